@@ -368,7 +368,7 @@ fn admit(acceptor: &Acceptor, listener: &Arc<str>, socket: Socket, peer: Option<
         client_software: RefCell::new(None),
         quotas: ResolvedCell::default(),
     };
-    let transport = Transport::plain(OwnedFd::from(socket)).map_err(|error| error.to_string())?;
+    let transport = Transport::plain(OwnedFd::from(socket));
     task_queue::spawn(Queue::Net, connection::serve(Rc::clone(shard), Rc::clone(net), transport, state, place)).detach();
     Ok(())
 }

@@ -23,7 +23,7 @@ use super::accept::Net;
 use super::pipeline::{Pipeline, Slot};
 use super::quota::ConnectionPlace;
 use super::receive_buffer::ReceiveBuffer;
-use super::transport::Transport;
+use super::transport::{Arrival, Transport};
 use super::{send, throttle};
 use crate::dispatch::{self, Route};
 use crate::error::HandlerError;
@@ -364,7 +364,8 @@ impl Reader {
             match self.receive(&mut buffer).await {
                 Ok(0) if self.connection.draining.get() => return self.drained().await,
                 Ok(0) => return Closing::Peer,
-                Ok(_) => {
+                Ok(read) => {
+                    self.net.metrics.add(Counter::BytesReceived, read as u64);
                     self.connection.progress.active_at.set(time::now());
                     self.received_us = monotonic_us();
                     if !partial {
@@ -448,22 +449,22 @@ impl Reader {
     /// Receives some bytes; returns 0 at the end of the stream.
     async fn receive(&self, buffer: &mut ReceiveBuffer) -> Result<usize, Closing> {
         let transport = &self.connection.transport;
-        if self.emptied.replace(false) {
-            buffer.shrink();
-            transport.readable().await.map_err(|_| Closing::Peer)?;
-        }
         loop {
+            if self.emptied.replace(false) {
+                buffer.shrink();
+                let arrival = transport.next_bytes(|bytes| buffer.put(bytes)).await.map_err(|_| Closing::Peer)?;
+                if let Arrival::Taken { bytes, emptied } = arrival {
+                    self.emptied.set(emptied);
+                    return Ok(bytes);
+                }
+            }
             let (bytes, most) = buffer.room().map_err(|error| Closing::Fault { request: None, reason: error.to_string() })?;
             match transport.receive(bytes, most) {
                 Ok(read) => {
                     self.emptied.set(read < most);
-                    self.net.metrics.add(Counter::BytesReceived, read as u64);
                     return Ok(read);
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    buffer.shrink();
-                    transport.readable().await.map_err(|_| Closing::Peer)?;
-                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.emptied.set(true),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(_) => return Err(Closing::Peer),
             }

@@ -100,6 +100,13 @@ impl ReceiveBuffer {
         Ok((&mut self.bytes, most.min(RECEIVE_STEP_BYTES)))
     }
 
+    /// Adds bytes that were received elsewhere.
+    pub fn put(&mut self, received: &[u8]) {
+        // Invalid framing is reported by `next_frame`.
+        let _ = self.room();
+        self.bytes.extend_from_slice(received);
+    }
+
     /// Frees memory while the connection is quiet. Space for frames of up to [`RECEIVE_TRUST_BYTES`] is still reserved at once later, but
     /// only when bytes arrive.
     pub fn shrink(&mut self) {

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
 use bytes::Buf;
+use futures_util::future::{Either, ready};
 
 use super::sendfile::{self, Step};
 use super::transport::Transport;
@@ -33,7 +34,7 @@ pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, mut pr
                 }
                 Err(error) => Err(error),
             },
-            Chunk::Bytes(_) => send_memory(transport, parts),
+            Chunk::Bytes(_) => send_memory(transport, parts).await,
         };
         match step {
             Ok(sent) => {
@@ -56,7 +57,13 @@ pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, mut pr
 }
 
 /// Sends the memory parts at the front with one call, and removes the sent bytes.
-fn send_memory(transport: &Transport, parts: &mut VecDeque<Chunk>) -> io::Result<usize> {
+async fn send_memory(transport: &Transport, parts: &mut VecDeque<Chunk>) -> io::Result<usize> {
+    let sent = start_send(transport, parts).await?;
+    remove_sent(parts, sent);
+    Ok(sent)
+}
+
+fn start_send<'a>(transport: &'a Transport, parts: &VecDeque<Chunk>) -> impl Future<Output = io::Result<usize>> + use<'a> {
     let mut slices = [IoSlice::new(&[]); SEND_PARTS_MAX];
     let mut used = 0;
     let mut bytes = 0;
@@ -74,7 +81,13 @@ fn send_memory(transport: &Transport, parts: &mut VecDeque<Chunk>) -> io::Result
         used += 1;
         bytes += part.len();
     }
-    let sent = transport.send(&slices[..used], more_after)?;
+    match (!more_after).then(|| transport.send_with_others(&slices[..used])).flatten() {
+        Some(sending) => Either::Left(sending),
+        None => Either::Right(ready(transport.send(&slices[..used], more_after))),
+    }
+}
+
+fn remove_sent(parts: &mut VecDeque<Chunk>, sent: usize) {
     let mut left = sent;
     while let Some(front) = parts.front_mut() {
         if let Chunk::Bytes(front) = front {
@@ -88,7 +101,6 @@ fn send_memory(transport: &Transport, parts: &mut VecDeque<Chunk>) -> io::Result
         }
         parts.pop_front();
     }
-    Ok(sent)
 }
 
 #[cfg(test)]
@@ -155,7 +167,7 @@ mod tests {
         let sent = glommio::LocalExecutorBuilder::default()
             .make()
             .unwrap()
-            .run(async move { send_and_close(Transport::plain(OwnedFd::from(ours)).unwrap(), parts).await });
+            .run(async move { send_and_close(Transport::plain(OwnedFd::from(ours)), parts).await });
         assert_same(&reader.join().unwrap(), &expected);
         assert_eq!(sent, expected.len());
     }

@@ -8,7 +8,7 @@ use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use bytes::BytesMut;
-use glommio::io::PollableFd;
+use glommio::io::RingSocket;
 use socket2::SockRef;
 
 use super::memory::MemorySocket;
@@ -17,22 +17,51 @@ use crate::sys;
 /// See the module documentation.
 pub enum Transport {
     /// A socket without encryption.
-    Plain(PollableFd<OwnedFd>),
+    Plain(RingSocket),
     /// A queue in this process.
     Memory(MemorySocket),
 }
 
+/// The result of [`Transport::next_bytes`].
+pub enum Arrival {
+    /// Bytes were passed on.
+    Taken {
+        /// Their number; 0 is the end of the stream.
+        bytes: usize,
+        /// The stream had no more.
+        emptied: bool,
+    },
+    /// The caller has to call [`Transport::receive`].
+    Readable,
+}
+
 impl Transport {
     /// Wraps a connected socket. It belongs to the executor of the current thread from then on.
-    pub fn plain(socket: OwnedFd) -> io::Result<Transport> {
-        Ok(Transport::Plain(PollableFd::new(socket)?))
+    pub fn plain(socket: OwnedFd) -> Transport {
+        Transport::Plain(RingSocket::new(socket))
     }
 
     /// Receives at most `len_max` bytes into the spare capacity of `buffer`. 0 is the end of the stream.
     pub fn receive(&self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
         match self {
-            Transport::Plain(socket) => sys::recv(socket.get_ref().as_fd(), buffer, len_max),
+            Transport::Plain(socket) => sys::recv(socket.as_fd(), buffer, len_max),
             Transport::Memory(socket) => socket.receive(buffer, len_max),
+        }
+    }
+
+    /// Waits for the next bytes of an empty stream and passes them to `take`, without a system call of its own.
+    pub async fn next_bytes(&self, take: impl FnOnce(&[u8])) -> io::Result<Arrival> {
+        let Transport::Plain(socket) = self else { return self.readable().await.map(|()| Arrival::Readable) };
+        let taken = |bytes| Arrival::Taken { bytes, emptied: bytes < RingSocket::RECEIVE_BYTES };
+        Ok(socket.receive(take).await?.map_or(Arrival::Readable, taken))
+    }
+
+    /// On a busy shard, sends a short response with the same system call as those of other connections. The future has the result, as of
+    /// [`Transport::send`]. `None` if nothing was sent.
+    pub fn send_with_others(&self, slices: &[IoSlice<'_>]) -> Option<impl Future<Output = io::Result<usize>> + use<'_>> {
+        match self {
+            Transport::Plain(socket) => socket.send_with_others(slices).then(|| socket.sent()),
+            Transport::Memory(_) => None,
         }
     }
 
@@ -42,7 +71,7 @@ impl Transport {
         match self {
             Transport::Plain(socket) => {
                 let more = if more_follows { libc::MSG_MORE } else { 0 };
-                SockRef::from(socket.get_ref()).send_vectored_with_flags(slices, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | more)
+                SockRef::from(socket).send_vectored_with_flags(slices, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | more)
             }
             Transport::Memory(socket) => socket.send(slices),
         }
@@ -51,7 +80,7 @@ impl Transport {
     /// The socket for `sendfile`. `None` if the transport has none: file ranges are then read and sent as bytes.
     pub fn sendfile_socket(&self) -> Option<BorrowedFd<'_>> {
         match self {
-            Transport::Plain(socket) => Some(socket.get_ref().as_fd()),
+            Transport::Plain(socket) => Some(socket.as_fd()),
             Transport::Memory(_) => None,
         }
     }
@@ -59,7 +88,7 @@ impl Transport {
     /// Waits until there may be something to receive, the end of the stream or an error.
     pub async fn readable(&self) -> io::Result<()> {
         match self {
-            Transport::Plain(socket) => socket.readable().await.map_err(io::Error::from),
+            Transport::Plain(socket) => socket.readable().await,
             Transport::Memory(socket) => {
                 socket.readable().await;
                 Ok(())
@@ -70,7 +99,7 @@ impl Transport {
     /// Waits until bytes can be sent or an error occurs.
     pub async fn writable(&self) -> io::Result<()> {
         match self {
-            Transport::Plain(socket) => socket.writable().await.map_err(io::Error::from),
+            Transport::Plain(socket) => socket.writable().await,
             Transport::Memory(socket) => {
                 socket.writable().await;
                 Ok(())
@@ -82,7 +111,7 @@ impl Transport {
     pub fn shutdown(&self, how: Shutdown) {
         match self {
             // An error means that the other side has already closed the connection.
-            Transport::Plain(socket) => drop(SockRef::from(socket.get_ref()).shutdown(how)),
+            Transport::Plain(socket) => drop(SockRef::from(socket).shutdown(how)),
             Transport::Memory(socket) => socket.shutdown(how),
         }
     }
@@ -90,7 +119,7 @@ impl Transport {
     /// Whether the other side has stopped sending, even if received bytes are still unread.
     pub fn is_closed_by_peer(&self) -> bool {
         match self {
-            Transport::Plain(socket) => sys::is_closed_by_peer(socket.get_ref().as_fd()),
+            Transport::Plain(socket) => sys::is_closed_by_peer(socket.as_fd()),
             Transport::Memory(socket) => socket.is_closed_by_peer(),
         }
     }

@@ -1,8 +1,7 @@
 //! Timers of a shard. No other code uses the executor's timers.
 //!
 //! All waits of a shard share one timer of the executor, which is set to the earliest deadline (`deadlines.rs`). The executor checks each
-//! of its timers in every iteration of its loop, and adds one with each poll of a pending wait. With one timer per produce request in
-//! flight, that took two thirds of the CPU time of a busy shard. On other threads, each wait has its own timer.
+//! of its timers in every iteration of its loop. On other threads, each wait has its own timer.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -18,7 +17,7 @@ use crate::runtime::simulation::{self, World};
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::time;
 
-/// Added to each timer: the executor rounds down to milliseconds, and a timer that fires early would make the loop spin.
+/// Added to each timer: deadlines within this time share one wake-up.
 const TIMER_SLACK: Duration = Duration::from_millis(1);
 /// Waits that are completed before the task yields.
 const WAKES_PER_TURN: usize = 256;
@@ -194,7 +193,6 @@ impl Future for Sleep {
                 self.set = Registered::Simulated(world, key);
             }
             None => {
-                // Create a new timer for each poll, otherwise the executor keeps the old one.
                 let mut timer = Timer::new(self.until - now + TIMER_SLACK);
                 if Pin::new(&mut timer).poll(cx).is_ready() {
                     return Poll::Ready(());

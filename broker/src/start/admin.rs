@@ -64,7 +64,7 @@ async fn accept_loop(source: Rc<Source>, listener: PollableFd<OwnedFd>) {
         if open.get() >= limits::ADMIN_CONNECTIONS_MAX || socket.set_nonblocking(true).is_err() {
             continue;
         }
-        let Ok(transport) = Transport::plain(OwnedFd::from(socket)) else { continue };
+        let transport = Transport::plain(OwnedFd::from(socket));
         let (source, open) = (Rc::clone(&source), Rc::clone(&open));
         open.set(open.get() + 1);
         task_queue::spawn(Queue::Background, async move {

@@ -12,10 +12,7 @@ use glommio::timer::Timer;
 /// A long timeout in place of none.
 const LONGEST: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// Completes after a duration: at once if it is zero, otherwise up to a few milliseconds late, never early.
-///
-/// Must be polled on a glommio executor. Creates a new timer for each poll and drops the old one, which the executor would otherwise keep
-/// until it expires and check on every turn.
+/// Completes after a duration, never early. Must be polled on a glommio executor.
 pub struct Sleep {
     until: Instant,
     timer: Option<Timer>,
@@ -33,16 +30,8 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let left = self.until.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            self.timer = None;
-            return Poll::Ready(());
-        }
-        // The executor rounds down to milliseconds; a timer that fires early would make it spin.
-        let mut timer = Timer::new(left + Duration::from_millis(1));
-        let polled = Pin::new(&mut timer).poll(cx).map(drop);
-        self.timer = Some(timer);
-        polled
+        let until = self.until;
+        Pin::new(self.timer.get_or_insert_with(|| Timer::new(until.saturating_duration_since(Instant::now())))).poll(cx).map(drop)
     }
 }
 

@@ -30,7 +30,7 @@ use nix::poll::PollFlags;
 
 type SharedChannelWakerChecker = (SmallVec<[Waker; 1]>, Option<Box<dyn Fn() -> usize>>);
 
-use timers::Timers;
+use crate::timer::Timers;
 
 struct SharedChannels {
     id: u64,
@@ -67,45 +67,11 @@ impl SharedChannels {
     }
 }
 
-// ============================================================================
-// Timer implementation using StagedWheel
-// ============================================================================
-
-mod timers {
-    use super::*;
-    use crate::timer::reactor_adapter::ReactorTimers;
-    use crate::timer::timer_id::TimerId;
-
-    pub(super) struct Timers {
-        wheel: ReactorTimers,
-    }
-
-    impl Timers {
-        pub(super) fn new() -> Timers {
-            Timers {
-                wheel: ReactorTimers::new(),
-            }
-        }
-
-        pub(super) fn insert_with_handle(&mut self, when: Instant, waker: Waker) -> TimerId {
-            self.wheel.insert(when, waker)
-        }
-
-        pub(super) fn remove_by_handle(&mut self, handle: TimerId) -> bool {
-            self.wheel.remove(handle)
-        }
-
-        pub(super) fn process_timers(&mut self) -> (Option<Duration>, usize) {
-            self.wheel.process_timers()
-        }
-    }
-}
-
 #[repr(align(64))]
 pub(crate) struct Reactor {
     pub(crate) sys: sys::Reactor,
 
-    timers: RefCell<Timers>,
+    pub(crate) timers: RefCell<Timers>,
 
     shared_channels: RefCell<SharedChannels>,
 
@@ -127,7 +93,7 @@ impl Reactor {
         let preempt_status = sys.preempt_status();
         Ok(Reactor {
             sys,
-            timers: RefCell::new(Timers::new()),
+            timers: RefCell::default(),
             shared_channels: RefCell::new(SharedChannels::new()),
             io_scheduler: Rc::new(IoScheduler::new()),
             record_io_latencies,
@@ -202,7 +168,9 @@ impl Reactor {
             .entry(id)
             .or_insert_with(|| (SmallVec::new(), None));
 
-        map.0.push(waker);
+        if !map.0.iter().any(|known| known.will_wake(&waker)) {
+            map.0.push(waker);
+        }
     }
 
     pub(crate) fn alloc_dma_buffer(&self, size: usize) -> DmaBuffer {
@@ -430,23 +398,8 @@ impl Reactor {
         source
     }
 
-    pub(crate) fn insert_timer(
-        &self,
-        when: Instant,
-        waker: Waker,
-    ) -> crate::timer::timer_id::TimerId {
-        let mut timers = self.timers.borrow_mut();
-        timers.insert_with_handle(when, waker)
-    }
-
-    pub(crate) fn remove_timer(&self, id: crate::timer::timer_id::TimerId) -> bool {
-        let mut timers = self.timers.borrow_mut();
-        timers.remove_by_handle(id)
-    }
-
-    fn process_timers(&self) -> (Option<Duration>, usize) {
-        let mut timers = self.timers.borrow_mut();
-        timers.process_timers()
+    fn process_timers(&self) -> (Option<Instant>, usize) {
+        self.timers.borrow_mut().process()
     }
 
     fn process_shared_channels(&self) -> usize {
@@ -478,7 +431,7 @@ impl Reactor {
         Ok(woke > 0)
     }
 
-    fn process_external_events(&self) -> (Option<Duration>, usize) {
+    fn process_external_events(&self) -> (Option<Instant>, usize) {
         let (next_timer, mut woke) = self.process_timers();
         woke += self.process_shared_channels();
         (next_timer, woke)

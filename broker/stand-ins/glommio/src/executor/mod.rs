@@ -873,7 +873,7 @@ impl LocalExecutor {
                     // Nothing can run: wait for an event. What was requested meanwhile goes to the kernel with the same call.
                     this.reactor.sys.install_eventfd();
                     while spin_before_park.is_zero() || !this.reactor.spin_poll_io().unwrap() {
-                        if pre_time.elapsed() >= spin_before_park {
+                        if spin_before_park.is_zero() || pre_time.elapsed() >= spin_before_park {
                             this.parker
                                 .park()
                                 .expect("Failed to park! This is actually pretty bad!");
@@ -882,17 +882,15 @@ impl LocalExecutor {
                     }
                     // reset the timer for deduct spin loop time
                     pre_time = Instant::now();
-                    continue;
+                    if this.preempt_timer_duration() < sys::PREEMPT_TIMER_MAX {
+                        continue;
+                    }
+                } else {
+                    // Requests go to the kernel before the tasks run, and the preemption timer is set.
+                    this.parker
+                        .poll_io(|| Some(this.preempt_timer_duration()))
+                        .expect("Failed to poll io! This is actually pretty bad!");
                 }
-
-                // We want to do I/O before we call run_task_queues,
-                // for the benefit of the latency ring. If there are pending
-                // requests that are latency sensitive we want them out of the
-                // ring ASAP (before we run the task queues). We will also use
-                // the opportunity to install the timer.
-                this.parker
-                    .poll_io(|| Some(this.preempt_timer_duration()))
-                    .expect("Failed to poll io! This is actually pretty bad!");
 
                 // run user code
                 this.run_task_queues();

@@ -28,6 +28,7 @@ mod glommio_file;
 mod open_options;
 mod pollable_fd;
 mod read_result;
+mod ring_socket;
 mod sched;
 
 use std::path::Path;
@@ -54,6 +55,7 @@ pub use self::{
     open_options::OpenOptions,
     pollable_fd::{PollState, PollableFd},
     read_result::ReadResult,
+    ring_socket::RingSocket,
     sched::ScheduledSource,
 };
 pub use crate::sys::DmaBuffer;

@@ -45,6 +45,7 @@ pub(crate) fn direct_io_ify(fd: RawFd, flags: libc::c_int) -> io::Result<()> {
 }
 
 mod dma_buffer;
+pub(crate) mod sockets;
 pub(crate) mod source;
 pub(crate) mod sysfs;
 mod uring;

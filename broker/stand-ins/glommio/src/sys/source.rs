@@ -52,7 +52,6 @@ pub(crate) enum SourceType {
     Splice,
     Truncate,
     Close,
-    LinkRings,
     ForeignNotifier(u64, bool),
     Statx(Box<RefCell<Statx>>),
     Timeout(TimeSpec64, u32),
@@ -146,6 +145,13 @@ pub struct Source {
     pub(crate) inner: Pin<Rc<RefCell<InnerSource>>>,
 }
 
+/// Completed sources that a thread keeps for its next requests; further ones are freed.
+const SPARE_MAX: usize = 256;
+
+thread_local! {
+    static SPARE: RefCell<Vec<Rc<RefCell<InnerSource>>>> = const { RefCell::new(Vec::new()) };
+}
+
 impl Source {
     pub(crate) fn new(
         ioreq: IoRequirements,
@@ -154,18 +160,24 @@ impl Source {
         stats_collection: Option<StatsCollection>,
         task_queue: Option<TaskQueueHandle>,
     ) -> Source {
-        Source {
-            inner: Rc::pin(RefCell::new(InnerSource {
-                raw,
-                wakers: Wakers::new(),
-                source_type,
-                io_requirements: ioreq,
-                enqueued: None,
-                timeout: None,
-                stats_collection,
-                task_queue,
-            })),
-        }
+        let new = InnerSource {
+            raw,
+            wakers: Wakers::new(),
+            source_type,
+            io_requirements: ioreq,
+            enqueued: None,
+            timeout: None,
+            stats_collection,
+            task_queue,
+        };
+        let inner = match SPARE.with_borrow_mut(Vec::pop) {
+            Some(spare) => {
+                spare.replace(new);
+                spare
+            }
+            None => Rc::new(RefCell::new(new)),
+        };
+        Source { inner: Pin::new(inner) }
     }
 
     pub(super) fn timeout_ref(&self) -> Ref<'_, Option<TimeSpec64>> {
@@ -237,7 +249,10 @@ impl Source {
     // adds a waiter to the list. Useful for streams that have many futures waiting
     // on a single I/O source
     pub(crate) fn add_waiter_many(&self, waker: Waker) {
-        self.inner.borrow_mut().wakers.waiters.push(waker)
+        let waiters = &mut self.inner.borrow_mut().wakers.waiters;
+        if !waiters.iter().any(|known| known.will_wake(&waker)) {
+            waiters.push(waker);
+        }
     }
 
     pub(super) fn is_installed(&self) -> Option<bool> {
@@ -271,7 +286,20 @@ impl Source {
 
 impl Drop for Source {
     fn drop(&mut self) {
+        let spare = Pin::into_inner(self.inner.clone());
         let mut inner = self.inner.borrow_mut();
+        // Neither a ring nor a thread of the pool has it.
+        if Rc::strong_count(&spare) == 2 && inner.enqueued.is_none() {
+            inner.source_type = SourceType::Invalid;
+            inner.wakers = Wakers::new();
+            let _ = SPARE.try_with(|kept| {
+                let mut kept = kept.borrow_mut();
+                if kept.len() < SPARE_MAX {
+                    kept.push(spare);
+                }
+            });
+            return;
+        }
         let enqueued = inner.enqueued.as_mut();
         if let Some(EnqueuedSource { id, queue, status }) = enqueued {
             match status {

@@ -39,6 +39,7 @@ use crate::{
     },
     GlommioError, IoRequirements, IoStats, ReactorErrorKind, RingIoStats, TaskQueueHandle,
 };
+use crate::sys::sockets::{Sockets, OF_SOCKET};
 use ahash::AHashMap;
 use buddy_alloc::buddy_alloc::{BuddyAlloc, BuddyAllocParam};
 use nix::sys::socket::SockFlag;
@@ -76,6 +77,7 @@ enum UringOpDescriptor {
     SockRecv(usize, i32),
     SockRecvMsg(usize, i32),
     Nop,
+    OfSocket(squeue::Entry),
 }
 
 #[derive(Debug)]
@@ -536,6 +538,7 @@ where
                     }
                 })
             }
+            UringOpDescriptor::OfSocket(ref entry) => return entry.clone(),
             UringOpDescriptor::Nop => opcode::Nop::new().build(),
         }
     };
@@ -611,7 +614,6 @@ fn extract_one_chain(
     source_map: &mut SourceMap,
     queue: &mut VecDeque<UringDescriptor>,
     chain: Range<usize>,
-    now: Instant,
 ) -> SmallVec<[UringDescriptor; 1]> {
     queue
         .drain(chain)
@@ -619,7 +621,7 @@ fn extract_one_chain(
             if op.user_data > 0 {
                 let id = from_user_data(op.user_data);
                 let status = source_map.peek_source_mut(from_user_data(op.user_data), |mut x| {
-                    x.wakers.submitted_at = Some(now);
+                    x.wakers.submitted_at = Some(Instant::now());
                     let current = x.enqueued.as_mut().expect("bug");
                     match current.status {
                         EnqueuedStatus::Enqueued => {
@@ -648,8 +650,6 @@ fn submit_event_chain(
     queue: &mut VecDeque<UringDescriptor>,
     ring_size: usize,
 ) -> Option<bool> {
-    let now = Instant::now();
-
     while let Some(chain) = peek_one_chain(queue, ring_size) {
         // A chain is linked with IOSQE_IO_LINK, so it is only meaningful whole:
         // committing part of one would submit a link timeout without the
@@ -661,7 +661,7 @@ fn submit_event_chain(
             return None;
         }
 
-        let ops = extract_one_chain(source_map, queue, chain, now);
+        let ops = extract_one_chain(source_map, queue, chain);
         if ops.is_empty() {
             // all the sources in the ring were cancelled
             continue;
@@ -998,7 +998,16 @@ impl UringCommon for PollRing {
     }
 }
 
+impl Drop for SleepableRing {
+    fn drop(&mut self) {
+        if let Some(sockets) = self.sockets.take() {
+            sockets.unregister(&self.ring);
+        }
+    }
+}
+
 struct SleepableRing {
+    sockets: Option<Sockets>,
     ring: IoUring,
     size: usize,
     submission_queue: ReactorQueue,
@@ -1018,8 +1027,13 @@ impl SleepableRing {
         source_map: Rc<RefCell<SourceMap>>,
     ) -> io::Result<Self> {
         check_uring_support()?;
+        // The kernel finishes operations of the main ring when this thread asks for them, instead of interrupting it (Linux 6.1).
+        let is_main = name == "main";
+        let deferred = || IoUring::builder().setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag().build(size as _).ok();
+        let ring = is_main.then(deferred).flatten().map_or_else(|| IoUring::new(size as _), Ok)?;
         Ok(SleepableRing {
-            ring: IoUring::new(size as _)?,
+            sockets: is_main.then(|| Sockets::new(&ring)).flatten(),
+            ring,
             size,
             submission_queue: UringQueueState::with_capacity(size * 4),
             name,
@@ -1029,10 +1043,6 @@ impl SleepableRing {
             source_map,
             in_kernel: 0,
         })
-    }
-
-    fn ring_fd(&self) -> RawFd {
-        std::os::unix::io::AsRawFd::as_raw_fd(&self.ring)
     }
 
     fn prepare_latency_preemption_timer(&mut self, d: Duration) -> Source {
@@ -1110,8 +1120,9 @@ impl SleepableRing {
 
             match &mut *eventfd_src.source_type_mut() {
                 SourceType::ForeignNotifier(_, installed) => {
-                    *installed = self.submit_sqes().is_ok();
-                    *installed
+                    // It goes to the kernel with the next call, at the latest with the one that waits.
+                    *installed = true;
+                    true
                 }
                 _ => unreachable!("Expected ForeignNotifier source type"),
             }
@@ -1133,47 +1144,18 @@ impl SleepableRing {
         Ok(())
     }
 
-    fn sleep(&mut self, link: &Source) -> io::Result<()> {
-        if link.inner.borrow().enqueued.is_none() {
-            if self.ring.submission().is_full() {
-                // Cannot link the rings now. Submit what there is and do not sleep.
-                self.submit_sqes()
-                    .or_else(Reactor::busy_ok)
-                    .or_else(Reactor::again_ok)
-                    .or_else(Reactor::intr_ok)?;
-                return Ok(());
-            }
-            let op = UringDescriptor {
-                fd: link.raw(),
-                flags: squeue::Flags::empty(),
-                user_data: to_user_data(
-                    self.source_map
-                        .borrow_mut()
-                        .add_source(link, self.submission_queue.clone()),
-                ),
-                args: UringOpDescriptor::PollAdd(common_flags() | read_flags()),
-            };
-            let entry = fill_sqe(&op, DmaBuffer::new, &mut self.source_map.borrow_mut());
-            // SAFETY: the poll targets the latency ring's fd, which outlives
-            // this reactor, and the source is held by the `SourceMap` until its
-            // completion is reaped. The emptiness check above means the push
-            // cannot fail.
-            unsafe {
-                self.ring
-                    .submission()
-                    .push(&entry)
-                    .expect("submission queue was checked to have room");
-            }
+    /// Submits, has the kernel finish deferred operations, and waits for so many completions. If not all entries are taken, the kernel
+    /// does not wait, and the rest goes with the next call.
+    fn enter(&mut self, completions: u32) -> io::Result<usize> {
+        const GETEVENTS: u32 = 1;
+        if let Some(sockets) = &mut self.sockets {
+            sockets.entered();
         }
-        // If not all entries are taken, the kernel does not wait, and the rest goes with the next call.
-        let submitted = self
-            .ring
-            .submit_and_wait(1)
-            .or_else(Reactor::busy_ok)
-            .or_else(Reactor::again_ok)
-            .or_else(Reactor::intr_ok)?;
+        let entries = self.ring.submission().len() as u32;
+        // SAFETY: there is no argument, and the entries were pushed with memory that lives until their completion.
+        let submitted = unsafe { self.ring.submitter().enter::<libc::sigset_t>(entries, completions, GETEVENTS, None) }?;
         self.in_kernel += submitted;
-        Ok(())
+        Ok(submitted)
     }
 }
 
@@ -1195,9 +1177,8 @@ impl UringCommon for SleepableRing {
     }
 
     fn needs_kernel_enter(&mut self) -> bool {
-        // We only need to enter the kernel to submit SQEs, not to collect CQEs (the
-        // kernel posts the CQEs asynchronously for us)
-        self.waiting_kernel_submission() > 0
+        let queue = self.ring.submission();
+        !queue.is_empty() || queue.taskrun() || queue.cq_overflow()
     }
 
     fn can_sleep(&mut self) -> bool {
@@ -1223,21 +1204,20 @@ impl UringCommon for SleepableRing {
     }
 
     fn submit_sqes(&mut self) -> io::Result<usize> {
-        let x = self.ring.submit()?;
-        self.in_kernel += x;
-        Ok(x)
+        self.enter(0)
     }
 
     fn consume_one_event(&mut self) -> Option<bool> {
-        let source_map = self.source_map.clone();
         // As above: reap first, then borrow `self` in the post-process closure.
-        let cqe = self.ring.completion().next();
+        let cqe = self.ring.completion().next()?;
+        if let Some(sockets) = self.sockets.as_mut().filter(|_| cqe.user_data() & OF_SOCKET != 0) {
+            self.in_kernel -= 1;
+            return Some(sockets.complete(&cqe).map(std::task::Waker::wake).is_some());
+        }
+        let source_map = self.source_map.clone();
         process_one_event(
-            cqe,
-            |source| match source.source_type {
-                SourceType::LinkRings => Some(()),
-                _ => None,
-            },
+            Some(cqe),
+            |_| None,
             |mut src, res| {
                 record_stats(self, &mut src, &res);
                 if let SourceType::ForeignNotifier(_, installed) = &mut src.source_type {
@@ -1271,7 +1251,6 @@ pub(crate) struct Reactor {
 
     latency_preemption_timeout_src: Cell<Option<Source>>,
     armed_timer: Cell<Option<(Source, Instant)>>,
-    link_rings: Source,
 
     // This keeps the `eventfd` alive. Drop will close it when we're done
     notifier: Arc<sys::SleepNotifier>,
@@ -1295,7 +1274,7 @@ pub(crate) fn read_flags() -> PollFlags {
     PollFlags::POLLIN | PollFlags::POLLPRI
 }
 
-const PREEMPT_TIMER_MAX: Duration = Duration::from_secs(60);
+pub(crate) const PREEMPT_TIMER_MAX: Duration = Duration::from_secs(60);
 
 macro_rules! consume_rings {
     (into $woke:expr; $( $ring:expr ),+ ) => {{
@@ -1390,7 +1369,6 @@ impl Reactor {
             },
         }
 
-        let link_fd = latency_ring.ring_fd();
 
         let eventfd_src = Source::new(
             IoRequirements::default(),
@@ -1401,7 +1379,7 @@ impl Reactor {
         );
 
         if !eventfd_src.is_installed().unwrap() {
-            latency_ring.install_eventfd(&eventfd_src);
+            main_ring.install_eventfd(&eventfd_src);
         }
 
         Ok(Reactor {
@@ -1410,13 +1388,6 @@ impl Reactor {
             poll_ring: RefCell::new(poll_ring),
             latency_preemption_timeout_src: Cell::new(None),
             armed_timer: Cell::new(None),
-            link_rings: Source::new(
-                IoRequirements::default(),
-                link_fd,
-                SourceType::LinkRings,
-                None,
-                None,
-            ),
             blocking_thread,
             notifier,
             eventfd_src,
@@ -1431,7 +1402,7 @@ impl Reactor {
 
     pub(crate) fn install_eventfd(&self) {
         if !self.eventfd_src.is_installed().unwrap() {
-            self.latency_ring
+            self.main_ring
                 .borrow_mut()
                 .install_eventfd(&self.eventfd_src);
         }
@@ -1613,8 +1584,14 @@ impl Reactor {
         }
     }
 
-    fn link_rings_and_sleep(&self, ring: &mut SleepableRing) -> io::Result<()> {
-        ring.sleep(&self.link_rings)
+    /// Queues the entry that `prepare` returns. False if there is none, or if this kernel has no provided buffers.
+    pub(crate) fn on_sockets(&self, prepare: impl FnOnce(&mut Sockets) -> Option<squeue::Entry>) -> bool {
+        let mut ring = self.main_ring.borrow_mut();
+        let Some(entry) = ring.sockets.as_mut().and_then(prepare) else { return false };
+        let args = UringOpDescriptor::OfSocket(entry);
+        let descriptor = UringDescriptor { args, fd: -1, flags: squeue::Flags::empty(), user_data: 0 };
+        ring.submission_queue.borrow_mut().submissions.push_back(descriptor);
+        true
     }
 
     pub(crate) fn poll_io(&self, woke: &mut usize) -> io::Result<()> {
@@ -1628,7 +1605,7 @@ impl Reactor {
     pub(crate) fn wait<Preempt, F>(
         &self,
         preempt_timer: Preempt,
-        user_timer: Option<Duration>,
+        user_timer: Option<Instant>,
         mut woke: usize,
         process_remote_channels: F,
     ) -> io::Result<bool>
@@ -1646,45 +1623,38 @@ impl Reactor {
         consume_rings!(into &mut woke; lat_ring, poll_ring, main_ring);
 
         let preempt = preempt_timer();
-        let may_sleep = preempt.is_none() && woke == 0;
-        if may_sleep {
-            // The main ring's entries go to the kernel with the call that waits.
+        let mut may_sleep = preempt.is_none() && woke == 0;
+        // The other two rings are idle unless the device is polled or tasks are preempted.
+        if !poll_ring.can_sleep() || !lat_ring.can_sleep() {
             flush_cancellations!(into &mut woke; lat_ring, poll_ring);
             flush_rings!(lat_ring, poll_ring)?;
+        }
+        if may_sleep && poll_ring.can_sleep() {
+            // A timer that is armed and fires no later is kept: an early wake-up costs less than a new timer for each sleep.
+            if let Some(due) = user_timer {
+                let armed = self.armed_timer.take();
+                let kept = armed.filter(|(source, at)| *at <= due && source.inner.borrow().enqueued.is_some());
+                let arm = || (main_ring.prepare_latency_preemption_timer(due.saturating_duration_since(Instant::now())), due);
+                self.armed_timer.set(Some(kept.unwrap_or_else(arm)));
+            }
+            // The main ring's entries go to the kernel with the call that waits.
             main_ring.fill_submissions()?;
         } else {
-            flush_cancellations!(into &mut woke; lat_ring, poll_ring, main_ring);
-            flush_rings!(lat_ring, poll_ring, main_ring)?;
+            main_ring.poll(&mut woke)?;
+            may_sleep = false;
         }
-        // pick up the results of any cancellations
-        consume_rings!(into &mut woke; lat_ring, poll_ring, main_ring);
+        // pick up the results of any cancellations. One of them may be the timer, so any completion prevents the sleep.
+        let completed = consume_rings!(into &mut woke; lat_ring, poll_ring, main_ring);
 
         // If we generated any event so far, we can't sleep. Need to handle them.
         let should_sleep = may_sleep
-            && woke == 0
+            && woke + completed == 0
             && poll_ring.can_sleep()
             && main_ring.submission_queue.borrow().is_empty()
             && main_ring.waiting_kernel_collection() == 0
             && lat_ring.can_sleep();
 
         if should_sleep {
-            // It's ok to sleep, but if there is a timer set, we need to make sure we wake up to handle it.
-            // One that is armed and fires no later is kept: an early wake-up costs less than a new timer for each sleep.
-            if let Some(dur) = user_timer {
-                let due = Instant::now() + dur;
-                let armed = self.armed_timer.take();
-                let kept = armed.filter(|(source, at)| *at <= due && source.inner.borrow().enqueued.is_some());
-                let timer = match kept {
-                    Some(kept) => kept,
-                    None => {
-                        let timer = lat_ring.prepare_latency_preemption_timer(dur);
-                        flush_cancellations!(into &mut 0; lat_ring);
-                        assert!(flush_rings!(lat_ring)? > 0);
-                        (timer, due)
-                    }
-                };
-                self.armed_timer.set(Some(timer));
-            }
             // From this moment on the remote executors are aware that we are sleeping
             // We have to sweep the remote channels function once more because since
             // last time until now it could be that something happened in a remote executor
@@ -1694,9 +1664,11 @@ impl Reactor {
             std::sync::atomic::fence(std::sync::atomic::Ordering::SeqCst);
             let events = process_remote_channels() + self.flush_syscall_thread();
             if events == 0 && self.eventfd_src.is_installed().unwrap() {
-                self.link_rings_and_sleep(&mut main_ring)?;
-                consume_rings!(into &mut 0; lat_ring, poll_ring, main_ring);
+                main_ring.enter(1).or_else(Reactor::busy_ok).or_else(Reactor::again_ok).or_else(Reactor::intr_ok)?;
+            } else {
+                flush_rings!(main_ring)?;
             }
+            consume_rings!(into &mut 0; main_ring);
             // Woke up, so no need to notify us anymore.
             self.notifier.wake_up();
         }
@@ -1740,7 +1712,6 @@ impl Reactor {
         // Dispatch requests according to the following rules:
         // * Disk reads/writes go to the poll ring if possible, or the main ring
         //   otherwise;
-        // * Network Rx and connect/accept go the latency ring;
         // * Every other request are dispatched to the main ring;
         // We avoid putting requests that come in high numbers on the latency ring
         // because the more request we issue there, the less effective it becomes.
@@ -1750,10 +1721,6 @@ impl Reactor {
                 PollableStatus::Pollable => self.poll_ring.borrow_mut(),
                 PollableStatus::NonPollable(_) => self.main_ring.borrow_mut(),
             },
-            SourceType::SockRecv(_)
-            | SourceType::SockRecvMsg(_, _, _, _)
-            | SourceType::Accept(_)
-            | SourceType::Connect(_) => self.latency_ring.borrow_mut(),
             SourceType::Invalid => {
                 unreachable!("called ring_for_source on invalid source")
             }

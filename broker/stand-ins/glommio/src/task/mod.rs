@@ -7,6 +7,7 @@
 
 pub(crate) mod header;
 pub(crate) mod join_handle;
+mod memory;
 pub(crate) mod raw;
 pub(crate) mod state;
 pub(crate) mod task_impl;
