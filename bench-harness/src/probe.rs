@@ -9,6 +9,7 @@ use std::time::Duration;
 use coreline_tuning::Facts;
 use coreline_tuning::knob::ProbeKind;
 use coreline_tuning::prove::disk::DiskFile;
+use coreline_tuning::prove::probe::Distribution;
 use coreline_tuning::sysfs::Root;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -39,6 +40,9 @@ pub struct DiskProbe {
     pub write_1mib: Spread,
     /// Write of 4 KiB and flush: the minimum for a durable acknowledgement.
     pub write_flush_4kib: Spread,
+    /// The same 500 times a second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub write_flush_4kib_paced: Option<Spread>,
 }
 
 /// The probes before and after a run; a difference shows other programs on the disk.
@@ -56,18 +60,19 @@ pub fn disk_unless(flag: &AtomicBool, dir: &Path, time: Duration) -> Option<Disk
     interrupt::on_thread(flag, Duration::ZERO, move || disk(&dir, time).ok())?
 }
 
-/// Probes the disk of a directory for about twice `time`. It writes 32 MiB into a file without a name.
+/// Probes the disk of a directory for about three times `time`. It writes 32 MiB into a file without a name.
 pub fn disk(dir: &Path, time: Duration) -> Result<DiskProbe, String> {
     let failed = |error: std::io::Error| format!("the disk of {} could not be measured: {error}", dir.display());
     let mut file = DiskFile::create(dir).map_err(failed)?;
-    let mut spread = |kind| {
-        let d = file.distribution(kind, time).map_err(failed)?;
+    let spread = |measured: std::io::Result<Distribution>| {
+        let d = measured.map_err(failed)?;
         let carried = d.samples >= 1000;
         Ok::<Spread, String>(Spread { samples: d.samples as u64, p50: d.p50, p90: d.p90, p99: carried.then_some(d.p99), max: d.max })
     };
     Ok(DiskProbe {
-        write_1mib: spread(ProbeKind::SequentialDisk)?,
-        write_flush_4kib: spread(ProbeKind::WriteFlush)?,
+        write_1mib: spread(file.distribution(ProbeKind::SequentialDisk, time))?,
+        write_flush_4kib: spread(file.distribution(ProbeKind::WriteFlush, time))?,
+        write_flush_4kib_paced: Some(spread(file.paced_write_flush(Duration::from_millis(2), time))?),
         is_direct: file.is_direct,
     })
 }

@@ -16,6 +16,7 @@ use crate::request::turn::RequestKind;
 use crate::request::{Begun, Chunk, RequestContext, Response};
 use crate::runtime::task_queue::Queue;
 use crate::shard::Shard;
+use crate::spare::{self, List};
 
 /// How to process a request, decided from its header.
 #[derive(Debug)]
@@ -147,20 +148,17 @@ pub fn outgoing(ctx: &RequestContext, response: Response) -> Result<Outgoing, Ha
     let body_bytes = response.len();
     let body = match response {
         Response::None => return Ok(Outgoing { request, ..Outgoing::default() }),
-        Response::Frame(body) => vec![Chunk::Bytes(body.freeze())],
+        Response::Frame(body) => List::of(Chunk::Bytes(body.freeze())),
         Response::Chunks(chunks) => chunks,
     };
     let header_bytes = header::response_header_len(api, ctx.api_version);
     let size = i32::try_from(header_bytes + body_bytes)
         .map_err(|_| HandlerError::close(format!("a response of {body_bytes} bytes exceeds the frame size limit")))?;
-    let mut head = BytesMut::with_capacity(4 + header_bytes);
+    let mut head = spare::buffer(4 + header_bytes);
     head.put_i32(size);
     header::encode_response_header(&mut head, api, ctx.api_version, ctx.correlation_id);
     debug_assert_eq!(head.remaining(), 4 + header_bytes);
-    let mut chunks = Vec::with_capacity(body.len() + 1);
-    chunks.push(Chunk::Bytes(head.freeze()));
-    chunks.extend(body);
-    Ok(Outgoing { chunks, bytes: 4 + header_bytes + body_bytes, request })
+    Ok(Outgoing { head: head.freeze(), chunks: body, bytes: 4 + header_bytes + body_bytes, request })
 }
 
 /// An ApiVersions v0 response with error 35 and a single entry: the supported versions of ApiVersions.
@@ -174,7 +172,7 @@ fn api_versions_not_supported(correlation_id: i32) -> Outgoing {
     frame.put_i16(spec.key.code());
     frame.put_i16(spec.advertised_min);
     frame.put_i16(spec.max);
-    Outgoing { bytes: frame.len(), chunks: vec![Chunk::Bytes(frame.freeze())], request: None }
+    Outgoing { bytes: frame.len(), head: frame.freeze(), ..Outgoing::default() }
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 //! reconnects to another shard gets FETCH_SESSION_ID_NOT_FOUND and starts a new session, as after a broker restart. Caller:
 //! `handler/fetch.rs`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coreline_wire::TopicId;
@@ -102,7 +101,8 @@ struct Session {
     last_used_ms: i64,
     next_order: u64,
     entries: HashMap<FetchKey, Entry>,
-    order: BTreeMap<u64, FetchKey>,
+    /// Sorted. A partition that moves or leaves makes a gap; gaps are removed when they are the majority.
+    order: Vec<(u64, Option<FetchKey>)>,
 }
 
 /// The sessions of a shard, at most `slots`.
@@ -129,7 +129,7 @@ impl Session {
             None => {
                 let order = self.next_order;
                 self.next_order += 1;
-                self.order.insert(order, key.clone());
+                self.order.push((order, Some(key.clone())));
                 self.entries
                     .insert(key, Entry { order, want, topic: name(), high_watermark: Offset::NONE, log_start_offset: Offset::NONE });
             }
@@ -138,7 +138,16 @@ impl Session {
 
     fn remove(&mut self, key: &FetchKey) {
         if let Some(entry) = self.entries.remove(key) {
-            self.order.remove(&entry.order);
+            self.vacate(entry.order);
+        }
+    }
+
+    fn vacate(&mut self, order: u64) {
+        if let Ok(at) = self.order.binary_search_by_key(&order, |place| place.0) {
+            self.order[at].1 = None;
+        }
+        if self.order.len() > 2 * self.entries.len() {
+            self.order.retain(|place| place.1.is_some());
         }
     }
 
@@ -146,9 +155,9 @@ impl Session {
         let order = self.next_order;
         self.next_order += 1;
         if let Some(entry) = self.entries.get_mut(key) {
-            self.order.remove(&entry.order);
-            entry.order = order;
-            self.order.insert(order, key.clone());
+            let before = std::mem::replace(&mut entry.order, order);
+            self.vacate(before);
+            self.order.push((order, Some(key.clone())));
         }
     }
 }
@@ -218,13 +227,14 @@ impl SessionCache {
         }
     }
 
-    /// At most `most` partitions of a session in its order, starting at a position, and the next position, `None` at the end. Empty if the
-    /// session does not exist.
-    pub fn listed(&self, session_id: i32, from: u64, most: usize) -> (Vec<(FetchKey, FetchWant)>, Option<u64>) {
-        let Some(session) = self.sessions.get(&session_id) else { return (Vec::new(), None) };
-        let some = session.order.range(from..).take(most);
-        let wants: Vec<_> = some.clone().filter_map(|(_, key)| session.entries.get(key).map(|entry| (key.clone(), entry.want))).collect();
-        (wants, some.last().filter(|_| most > 0).map(|(order, _)| order + 1))
+    /// Adds at most `most` partitions of a session to `into`, in its order and starting at a position. Returns the next position; `None` at
+    /// the end, or if the session does not exist.
+    pub fn listed(&self, session_id: i32, from: u64, most: usize, into: &mut impl Extend<(FetchKey, FetchWant)>) -> Option<u64> {
+        let session = self.sessions.get(&session_id)?;
+        let rest = &session.order[session.order.partition_point(|place| place.0 < from)..];
+        let keys = rest.iter().take(most).filter_map(|place| place.1.as_ref());
+        into.extend(keys.filter_map(|key| session.entries.get(key).map(|entry| (key.clone(), entry.want))));
+        rest.get(most).map(|place| place.0)
     }
 
     /// The name of a partition's topic when it was added to the session.
@@ -258,7 +268,7 @@ impl SessionCache {
             last_used_ms: now_ms,
             next_order: 0,
             entries: HashMap::new(),
-            order: BTreeMap::new(),
+            order: Vec::new(),
         };
         self.sessions.insert(id, session);
         id
@@ -344,7 +354,8 @@ mod tests {
             forgotten.iter().for_each(|key| cache.forget(session_id, key));
             let (mut all, mut from) = (Vec::new(), Some(0));
             while let Some(at) = from {
-                let (some, next) = cache.listed(session_id, at, 1);
+                let mut some = Vec::new();
+                let next = cache.listed(session_id, at, 1, &mut some);
                 all.extend(some);
                 from = next;
             }
@@ -411,7 +422,8 @@ mod tests {
         let (mut cache, id) = established(10);
         let (context, _) = begin(&mut cache, id, 1, false, vec![], &[key("a", 0), key("b", 0)], 1).expect("forget all");
         assert_eq!((context, cache.len()), (FetchContext::Incremental { session_id: id }, 0));
-        assert_eq!(cache.listed(id, 0, 10), (Vec::new(), None));
+        let mut listed = Vec::new();
+        assert_eq!((cache.listed(id, 0, 10, &mut listed), listed), (None, Vec::new()));
     }
 
     #[test]

@@ -29,6 +29,7 @@ pub mod random;
 pub mod request;
 pub mod runtime;
 pub mod shard;
+pub mod spare;
 pub mod stage;
 pub mod start;
 pub mod sys;

@@ -71,6 +71,13 @@ pub const FRAME_PROGRESS_SECONDS: u64 = 30;
 /// How long a connection that is closing, because the client closed it or violated the protocol, is kept to send pending responses.
 pub const LAST_ANSWERS: std::time::Duration = std::time::Duration::from_secs(1);
 
+/// Most lists, boxes or buffers of one kind that a shard keeps for later requests; further ones are freed.
+pub const SPARES_MAX: usize = 512;
+/// Largest list that is kept, in bytes: that of a request with a few hundred partitions.
+pub const SPARE_LIST_BYTES: usize = 64 * 1024;
+/// Most bytes of kept buffers of one size.
+pub const SPARE_BUFFER_BYTES: usize = 4 * 1024 * 1024;
+
 /// Messages in one lane of the mesh (one ordered pair of shards), a power of two. When it is full, the sender queues within its credits.
 pub const MESH_LANE_MESSAGES: usize = 256;
 /// Most open ordinary requests from one shard to another, and the same number of appends; further callers wait.

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use coreline_broker::start::cli::{self, Command};
 use coreline_broker::start::config_stored::MetadataLogs;
 use coreline_broker::start::{log_tool, logging, preflight, shards};
+use coreline_broker::sys::Allocator;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     let config = match cli::parse() {

@@ -3,10 +3,13 @@
 //! One of the few files of this crate that may use `unsafe`. Each function is a thin, checked call.
 #![allow(unsafe_code)]
 
+use std::alloc::{GlobalAlloc, Layout};
+use std::cell::Cell;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 use bytes::{BufMut, BytesMut};
+use mimalloc::MiMalloc;
 
 /// Reads at most `len_max` bytes from a socket into the spare capacity of `buffer`, without blocking. Returns 0 at the end of the stream.
 pub fn recv(socket: BorrowedFd<'_>, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
@@ -29,6 +32,53 @@ pub fn is_closed_by_peer(socket: BorrowedFd<'_>) -> bool {
     let mut asked = libc::pollfd { fd: socket.as_raw_fd(), events: libc::POLLRDHUP, revents: 0 };
     // SAFETY: one live `pollfd` for a descriptor that is open; with a timeout of 0 the call returns at once.
     unsafe { libc::poll(&raw mut asked, 1, 0) > 0 }
+}
+
+/// The allocator of the broker: mimalloc, with a count for each thread.
+pub struct Allocator;
+
+thread_local! {
+    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// How often this thread has allocated or grown memory, outside of [`uncounted`].
+pub fn allocations() -> u64 {
+    ALLOCATIONS.get()
+}
+
+/// Leaves the allocations of some work out of the count.
+pub fn uncounted<T>(work: impl FnOnce() -> T) -> T {
+    let before = ALLOCATIONS.get();
+    let result = work();
+    ALLOCATIONS.set(before);
+    result
+}
+
+fn counted() -> MiMalloc {
+    ALLOCATIONS.set(ALLOCATIONS.get() + 1);
+    MiMalloc
+}
+
+// SAFETY: each call is passed on unchanged; the counter has no destructor and never allocates.
+unsafe impl GlobalAlloc for Allocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        unsafe { counted().alloc(layout) }
+    }
+
+    // SAFETY: as above.
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        unsafe { counted().alloc_zeroed(layout) }
+    }
+
+    // SAFETY: as above.
+    unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        unsafe { counted().realloc(memory, layout, size) }
+    }
+
+    // SAFETY: as above.
+    unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
+        unsafe { MiMalloc.dealloc(memory, layout) }
+    }
 }
 
 /// Returns memory that this thread has freed to the system, after the start, which needs more than normal operation.

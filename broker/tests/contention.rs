@@ -98,11 +98,11 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
                     task_queue::create(Arc::clone(&pulse)).unwrap();
                     let pokes = watchdog::answer_pokes(ShardId(i as u16), Arc::clone(&pulse));
                     let mesh = end.join().await;
-                    mesh.serve(Rc::new(|_, Ping(n)| Box::pin(async move { n + 1 })));
+                    mesh.serve(Rc::new(|_, Ping(n)| coreline_broker::spare::BoxedFuture::new(async move { n + 1 })));
 
                     let appending = {
                         let (stop, pulse) = (Arc::clone(&stop), Arc::clone(&pulse));
-                        task_queue::spawn(Queue::Background, async move {
+                        task_queue::spawn(Queue::Background, "test", async move {
                             let disk = HostDisk::open(&dir).await.unwrap();
                             let file = disk.open(&dir.join(format!("appends-{i}")), OpenMode::CreateNew).await.unwrap();
                             let mut position = 0;
@@ -119,7 +119,7 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
                     };
                     let pinging = {
                         let (mesh, stop) = (mesh.clone(), Arc::clone(&stop));
-                        task_queue::spawn(Queue::Net, async move {
+                        task_queue::spawn(Queue::Net, "test", async move {
                             let n = Cell::new(0);
                             while i == 0 && !stop.load(Ordering::Relaxed) {
                                 let _work = pulse.work();

@@ -135,7 +135,7 @@ where
                     let mesh = end.join().await;
                     let seen = Rc::new(Seen::default());
                     let serving = Rc::clone(&seen);
-                    mesh.serve(Rc::new(move |_, ask| Box::pin(answer(Rc::clone(&serving), ask))));
+                    mesh.serve(Rc::new(move |_, ask| coreline_broker::spare::BoxedFuture::new(answer(Rc::clone(&serving), ask))));
                     body(ShardId(i as u16), mesh.clone(), seen).await;
                     done.fetch_add(1, Ordering::SeqCst);
                     while done.load(Ordering::SeqCst) < usize::from(count) {

@@ -279,9 +279,10 @@ impl Bench {
         }
         let end = log.log_end_offset().get();
         let began = Instant::now();
-        let plan = log.read_cached(Offset::new((round * 97) as i64 % end), max_bytes, Offset::new(end), true);
+        let mut bytes = 0;
+        log.read_cached(Offset::new((round * 97) as i64 % end), max_bytes, Offset::new(end), true, |slice| bytes += slice.as_ref().len());
         let took = began.elapsed();
-        assert!(plan.expect("in memory").unwrap().bytes > 0);
+        assert!(bytes > 0);
         took
     }
 }

@@ -323,9 +323,9 @@ fn log_append_time_is_stamped_and_the_batch_stays_valid() {
             let log = store.open_log(tp(0), config).await.unwrap();
             let appended = append(&log, 100).await;
             assert_eq!(appended.log_append_time_ms, Some(5_000));
-            let plan = log.read_cached(Offset::new(0), 10_000, Offset::MAX, true).unwrap().unwrap();
-            let [ReadSpan::Memory(bytes)] = plan.spans.as_slice() else { panic!("{plan:?}") };
-            let valid = RawBatch::new(bytes.clone()).validate(Origin::Log).unwrap();
+            let mut bytes = Vec::new();
+            log.read_cached(Offset::new(0), 10_000, Offset::MAX, true, |slice| bytes.extend_from_slice(slice.as_ref())).unwrap();
+            let valid = RawBatch::new(bytes.into()).validate(Origin::Log).unwrap();
             let header: BatchHeader = *valid.header();
             assert_eq!((header.max_timestamp, header.attributes.timestamp_type()), (5_000, TimestampType::LogAppendTime));
             assert_eq!(header.partition_leader_epoch, 1);

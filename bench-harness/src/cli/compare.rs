@@ -10,6 +10,7 @@ use super::{
 };
 use crate::compare::{self, Plan};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
+use crate::objective::Objective;
 use crate::probe;
 use crate::report::{html_compare, terminal};
 use crate::run::Progress;
@@ -41,6 +42,9 @@ pub(super) struct Arguments {
     /// Measure at these percentages of the slower target's capacity, such as 30,50,70,90. The capacity is measured first.
     #[arg(long, value_name = "LIST")]
     load_levels: Option<String>,
+    /// Compare the highest rates that meet an objective, such as 'p99(produce) <= 50ms'. Each block is a search of a few runs.
+    #[arg(long, conflicts_with = "load_levels")]
+    objective: Option<String>,
     /// Repeat a block in which only the load generator was late, at most this often.
     #[arg(long, value_name = "TIMES", default_value_t = 2)]
     repeat_late: usize,
@@ -75,6 +79,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         keep: arguments.keep,
         keep_max: arguments.keep_max,
         levels,
+        objective: arguments
+            .objective
+            .as_deref()
+            .map(Objective::parse)
+            .transpose()
+            .map_err(|error| BenchError::Config(error.to_string()))?,
         repeat_late: arguments.repeat_late,
         seed: arguments.seed,
         around: arguments.server.around(),

@@ -6,6 +6,7 @@
 //! not measured is stopped with SIGSTOP, so that a JVM is warm in every block. A block that is invalid only because the load generator was
 //! late is repeated a few times, and the result reports it. Nothing that a server did is repeated.
 
+mod highest_rate;
 mod levels;
 mod order;
 mod rows;
@@ -21,11 +22,14 @@ use crate::error::BenchError;
 use crate::figures;
 use crate::interrupt::{self, Flag};
 use crate::latency::Latency;
+use crate::objective::Objective;
 use crate::probe::{self, DiskProbes};
 use crate::result::{Metric, RunResult, TargetInfo};
 use crate::run::{self, Progress};
 use crate::scenario::Scenario;
 use crate::session::{self, Around};
+use crate::slo;
+use crate::stages::{Pauses, StageReport};
 use crate::stats::Better;
 
 pub use levels::{Level, Levels, parse_levels};
@@ -33,6 +37,7 @@ pub use order::{Block, Side, blocks};
 pub use rows::Row;
 pub use warm_up::{End, WarmBlock, WarmUp};
 
+use highest_rate::HighestRate;
 use rows::{complaints, rows};
 use warm_up::{Bounds, JVM_S};
 
@@ -49,6 +54,8 @@ pub struct Plan {
     pub keep_max: u32,
     /// Loads as percentages of the slower target's capacity, ascending; empty: the scenario's own load.
     pub levels: Vec<u32>,
+    /// Each block searches for the highest rate that meets this.
+    pub objective: Option<Objective>,
     /// How often a block is repeated if only the load generator was late.
     pub repeat_late: usize,
     /// Seed of the bootstrap.
@@ -77,6 +84,9 @@ pub struct Measured {
     /// Seconds of the measured phase in which records were due and none was acknowledged.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub stalled_s: u32,
+    /// The pauses of a Coreline's shards.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pauses: Vec<Pauses>,
     /// It was repeated because only the load generator was late; its figures do not count.
     #[serde(default)]
     pub repeated: bool,
@@ -93,6 +103,7 @@ impl Measured {
             started_unix_ms: 0,
             steal_s: None,
             stalled_s: 0,
+            pauses: Vec::new(),
             repeated: false,
         }
     }
@@ -235,10 +246,18 @@ pub fn run(
 
 /// Rejects impossible comparisons before anything is started.
 pub fn check(scenario: &Scenario, plan: &Plan) -> Result<(), BenchError> {
+    if let Some(objective) = &plan.objective {
+        slo::check(scenario, objective, &trials(scenario))?;
+    }
     match levels::refused(scenario).filter(|_| !plan.levels.is_empty()) {
         Some(why) => Err(BenchError::Config(format!("--load-levels and scenario {}: {why}", scenario.name))),
         None => Ok(()),
     }
+}
+
+/// The trials of a search are as long as ordinary blocks.
+fn trials(scenario: &Scenario) -> slo::Plan {
+    slo::Plan { floor: 1.0, ceiling: 1e9, trial_s: scenario.duration_s, warmup_s: scenario.warmup_s }
 }
 
 /// The result of a comparison that was interrupted before its servers were ready.
@@ -299,7 +318,10 @@ impl InTurns<'_> {
     /// Runs a block and repeats it if only the load generator was late.
     fn block(&mut self, scenario: &Scenario, block: Block, collected: &mut Collected) -> Result<(), BenchError> {
         for attempt in 0.. {
-            let result = self.one(scenario, block.side)?;
+            let result = match &self.plan.objective {
+                None => self.one(scenario, block.side)?,
+                Some(objective) => self.highest_rate(scenario, objective, block.side, collected)?,
+            };
             let again = attempt < self.plan.repeat_late && run::is_only_late(&result.verdict);
             let died = result.target.died.clone().filter(|_| self.keep.is_some());
             let measured = collected.add(block, again, result);
@@ -313,6 +335,37 @@ impl InTurns<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The run with the highest rate that met the objective, or an invalid one.
+    fn highest_rate(
+        &mut self,
+        scenario: &Scenario,
+        objective: &Objective,
+        side: Side,
+        so_far: &Collected,
+    ) -> Result<RunResult, BenchError> {
+        let last = so_far.blocks.iter().rev().filter(|m| m.block.side == side).find_map(|m| m.figures.get(highest_rate::FIGURE));
+        let mut search = HighestRate::from(last.copied().or(scenario.load.rate).unwrap_or(1000.0));
+        let mut best = None;
+        loop {
+            let rate = search.rate();
+            let mut result =
+                self.one(&slo::at_rate(&levels::loaded(scenario, Some(rate)), rate, objective, &trials(scenario), false), side)?;
+            if result.target.died.is_some() {
+                return Ok(result);
+            }
+            let met = slo::judge(&result, objective, rate, slo::Purpose::Climb).met;
+            if met {
+                result.figures.insert(highest_rate::FIGURE.into(), rate);
+                best = Some(result.clone());
+            }
+            if !search.record(met) {
+                result.verdict.valid = false;
+                result.verdict.reasons.push(format!("the objective was never met: not even at {rate} records/s"));
+                return Ok(best.unwrap_or(result));
+            }
+        }
     }
 
     /// One run of one target.
@@ -346,8 +399,9 @@ impl InTurns<'_> {
                 Ok(duration_s) => duration_s,
                 Err(end) => break Some(WarmUp { side, seconds, end, blocks }),
             };
-            // A preload may restart the server.
-            let load = Scenario { warmup_s: 0, warmup_max_s: 0, duration_s, preload: None, ..scenario.clone() };
+            // A preload that drops caches restarts the server.
+            let preload = scenario.preload.filter(|preload| !preload.drop_caches);
+            let load = Scenario { warmup_s: 0, warmup_max_s: 0, duration_s, preload, ..scenario.clone() };
             let result = session::measure(&load, server, &Around { probe: None, ..Around::default() }, self.flag, self.progress)?;
             interrupt::check(self.flag)?;
             if let Some(why) = result.target.died {
@@ -424,7 +478,8 @@ impl Collected {
         self.durability.clone_from(&result.durability);
         let (verdict, errors, started_unix_ms) = (result.verdict.clone(), result.errors.clone(), result.started_unix_ms);
         let stalled_s = figures::stalled_s(result);
-        Measured { figures: kept, verdict, errors, started_unix_ms, steal_s, stalled_s, ..Measured::of(block) }
+        let pauses = result.stages.as_ref().and_then(|stages| StageReport::deserialize(stages).ok()).unwrap_or_default().pauses;
+        Measured { pauses, figures: kept, verdict, errors, started_unix_ms, steal_s, stalled_s, ..Measured::of(block) }
     }
 
     fn finish(self, scenario: &Scenario, plan: &Plan, kept: bool, interrupted: bool, disk: Option<DiskProbes>) -> CompareResult {
@@ -474,7 +529,8 @@ fn notes(scenario: &Scenario, plan: &Plan, warm_up: &[WarmUp], targets: &[Target
         return Vec::new();
     }
     let (pairs, seconds) = GOOD;
-    let mut notes = Vec::new();
+    let searched = |objective: &Objective| format!("each block is the run at the highest rate that met `{}`", objective.text);
+    let mut notes: Vec<String> = plan.objective.iter().map(searched).collect();
     if plan.pairs < pairs || scenario.duration_s < seconds {
         let plural = if plan.pairs == 1 { "" } else { "s" };
         notes.push(format!(
@@ -523,6 +579,7 @@ mod tests {
             keep,
             keep_max: 180,
             levels: Vec::new(),
+            objective: None,
             repeat_late: 0,
             seed: 1,
             around: Around::default(),

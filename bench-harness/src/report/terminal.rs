@@ -12,7 +12,7 @@ use crate::quiet::Quiet;
 use crate::report::{metric_name, number};
 use crate::result::{Metric, RunResult, TargetInfo};
 use crate::slo::{SloResult, Sure};
-use crate::stages::StageReport;
+use crate::stages::{Pauses, StageReport};
 use crate::stats::{Better, Ratio, Verdict};
 
 const QUANTILES: [(f64, &str); 5] = [(0.5, "p50"), (0.9, "p90"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")];
@@ -201,13 +201,20 @@ fn stage_lines(out: &mut String, report: &StageReport) {
             out.push('\n');
         }
     }
+    if let Some(longest_s) = report.longest_pause_s {
+        let _ = writeln!(out, "\nlongest pause of a shard: at most {}", show_time(longest_s * 1e9));
+    }
+    for Pauses { task, cause, count, longest_s } in &report.pauses {
+        let _ = writeln!(out, "  {task} ({cause}): {count} of 1 ms to {}", show_time(longest_s * 1e9));
+    }
 }
 
 fn disk_line(out: &mut String, disk: &DiskProbes) {
     let spread = |label: &str, probe: &crate::probe::DiskProbe| {
         let p99 = probe.write_flush_4kib.p99.map_or(String::new(), |us| format!(", p99 {} us", number(us)));
+        let paced = probe.write_flush_4kib_paced.map_or(String::new(), |paced| format!(" (p50 {} us with pauses)", number(paced.p50)));
         format!(
-            "{label} 4 KiB write+flush p50 {} us{p99}, 1 MiB write p50 {} us",
+            "{label} 4 KiB write+flush p50 {} us{p99}{paced}, 1 MiB write p50 {} us",
             number(probe.write_flush_4kib.p50),
             number(probe.write_1mib.p50)
         )

@@ -16,6 +16,7 @@ committed![
     "keyed-small",
     "durable-64-partitions",
     "fan-out-20",
+    "consume-cached",
     "catch-up",
     "connections-10k",
     "partitions-10k",

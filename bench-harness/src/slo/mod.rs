@@ -209,7 +209,7 @@ pub fn interrupted_before(scenario: &Scenario, objective: &Objective, target: &s
     }
 }
 
-fn at_rate(scenario: &Scenario, rate: f64, objective: &Objective, plan: &Plan, first: bool) -> Scenario {
+pub(crate) fn at_rate(scenario: &Scenario, rate: f64, objective: &Objective, plan: &Plan, first: bool) -> Scenario {
     let mut scenario = scenario.clone();
     scenario.load.rate = Some(rate);
     scenario.load.shape = Shape::Constant;

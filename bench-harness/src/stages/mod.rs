@@ -4,12 +4,14 @@
 //! The difference of two samples shows the share of each stage for the requests at and beyond a quantile. A separate distribution for each
 //! stage could not show this, because a slow flush may belong to another request than a slow Produce.
 
+mod pauses;
 mod scrape;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use pauses::{Cumulative, Pauses};
 pub use scrape::Scrape;
 
 /// Fewest requests at and beyond a quantile.
@@ -24,6 +26,12 @@ pub struct StageReport {
     pub apis: Vec<ApiStages>,
     /// Increases of the server's counters.
     pub counters: BTreeMap<String, f64>,
+    /// No task held its shard for longer, seconds.
+    #[serde(default)]
+    pub longest_pause_s: Option<f64>,
+    /// The pauses of 1 ms or more.
+    #[serde(default)]
+    pub pauses: Vec<Pauses>,
 }
 
 /// The stages of one API.
@@ -69,7 +77,8 @@ impl StageReport {
         let grown = after.since(before);
         let apis = grown.bands.iter().map(|(api, bands)| api_stages(api, bands)).filter(|api| api.requests > 0).collect();
         let counters = grown.counters.into_iter().filter(|(_, by)| *by > 0.0).collect();
-        StageReport { apis, counters }
+        let longest_pause_s = grown.turns.count_and_longest_s().map(|(_, seconds)| seconds);
+        StageReport { apis, counters, longest_pause_s, pauses: pauses::listed(grown.pauses) }
     }
 
     /// The stage with the largest share of an API's time at a quantile.

@@ -6,6 +6,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use super::Band;
+use super::pauses::Cumulative;
 
 /// Longest wait for the server's answer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -21,6 +22,10 @@ pub struct Scrape {
     pub bands: BTreeMap<String, Vec<Band>>,
     /// Counters without labels but the shard.
     pub counters: BTreeMap<String, f64>,
+    /// How long tasks held their shard.
+    pub turns: Cumulative,
+    /// The long ones, by task and cause.
+    pub pauses: BTreeMap<(String, String), Cumulative>,
 }
 
 impl Scrape {
@@ -60,6 +65,12 @@ impl Scrape {
                 BAND_STAGE_SECONDS => {
                     if let (Some(band), Some(stage)) = (scrape.band(label("api"), label("le")), label("stage")) {
                         *band.stage_s.entry(stage.to_string()).or_default() += value;
+                    }
+                }
+                "coreline_turn_seconds_bucket" => scrape.turns.add(label("le"), value),
+                "coreline_pause_seconds_bucket" => {
+                    if let Some((task, cause)) = label("task").zip(label("cause")) {
+                        scrape.pauses.entry((task.into(), cause.into())).or_default().add(label("le"), value);
                     }
                 }
                 _ if name.starts_with("coreline_")
@@ -110,6 +121,10 @@ impl Scrape {
         }
         for (name, value) in &mut grown.counters {
             *value -= before.counters.get(name).copied().unwrap_or(0.0);
+        }
+        grown.turns.subtract(&before.turns);
+        for (name, times) in &mut grown.pauses {
+            before.pauses.get(name).into_iter().for_each(|earlier| times.subtract(earlier));
         }
         grown
     }

@@ -13,6 +13,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use crate::error::HandlerError;
 use crate::request::{Chunk, RequestContext, Response};
 use crate::runtime::yield_budget::Pace;
+use crate::spare::List;
 
 /// Decodes a request body. A malformed body closes the connection, as in Kafka.
 pub fn decode<T: Decodable>(ctx: &RequestContext, body: Bytes) -> Result<T, HandlerError> {
@@ -41,7 +42,7 @@ pub struct ArrayAnswer {
     version: i16,
     flexible: bool,
     block: BytesMut,
-    chunks: Vec<Chunk>,
+    chunks: List<Chunk>,
     pace: Pace,
 }
 
@@ -58,7 +59,7 @@ impl ArrayAnswer {
         let mut block = BytesMut::new();
         block.put_i32(0);
         put_array(&mut block, elements, flexible);
-        ArrayAnswer { version, flexible, block, chunks: Vec::new(), pace: Pace::new() }
+        ArrayAnswer { version, flexible, block, chunks: List::default(), pace: Pace::new() }
     }
 
     /// Adds the next element. `steps` is the cost of creating it, and also that of encoding it.

@@ -13,25 +13,22 @@ use bytes::Bytes;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
-use coreline_wire::message::chunk::{Chunk as WireChunk, SpanLen};
 use coreline_wire::message::current_leader::LeaderIdAndEpoch;
-use coreline_wire::message::fetch::{
-    EpochEndOffset, FetchEncoder, FetchPartitionResponse, FetchRequest, FetchResponse, FetchTopicResponse,
-};
-use coreline_wire::primitive::WireString;
+use coreline_wire::message::fetch::{EpochEndOffset, FetchEncoder, FetchPartition, FetchPartitionResponse, FetchRequest};
 use coreline_wire::{TopicId, TopicPartition};
 
+use super::listed::Listed;
 use crate::error::HandlerError;
 use crate::fetch_session::{FetchContext, FetchKey, FetchOutcome, FetchWant, SessionError, TopicKey};
 use crate::limits;
 use crate::metadata::MetadataImage;
 use crate::metrics::Gauge;
 use crate::partition::messages::{FetchPart, Fetched, PartitionReply, PartitionRequest};
-use crate::purgatory::first_of::first_of;
 use crate::request::{Chunk, HandlerResult, RequestContext, Response};
 use crate::runtime::clock;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::shard::{Shard, ask, route};
+use crate::spare::{self, List};
 use crate::stage::Stage;
 use crate::time;
 
@@ -39,12 +36,8 @@ use crate::time;
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 /// First version with sessions (KIP-227).
 const SESSION_VERSION_MIN: i16 = 7;
-
-impl SpanLen for Chunk {
-    fn span_len(&self) -> usize {
-        self.len()
-    }
-}
+/// Enough for the fields of a response, of a topic without its name, or of a partition without an error.
+const ROW_BYTES: usize = 48;
 
 /// One partition of the response.
 struct Row {
@@ -52,13 +45,17 @@ struct Row {
     want: FetchWant,
     /// The partition, or why it cannot be read.
     target: Result<TopicPartition, ErrorCode>,
-    fetched: Option<Fetched>,
+    fetched: Fetched,
+    /// False if the session makes it unnecessary in the response.
+    is_sent: bool,
 }
 
 /// Handles a fetch request.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let version = ctx.api_version;
-    let mut request = FetchRequest::decode(&body, version).map_err(|e| HandlerError::close(format!("malformed Fetch: {e}")))?;
+    let (mut topics, mut forgotten) = (Listed::default(), Listed::default());
+    let mut request = FetchRequest::decode_into(&body, version, &mut topics, &mut forgotten)
+        .map_err(|e| HandlerError::close(format!("malformed Fetch: {e}")))?;
     if body.len() > limits::PATIENT_FETCH_BYTES_MAX {
         request.max_wait_ms = request.max_wait_ms.min(500);
     }
@@ -66,13 +63,15 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let by_id = version >= TOPIC_ID_VERSION_MIN;
     let image = shard.image();
     let mut pace = Pace::new();
-    let asked = wants(&image, &request, by_id, &mut pace).await;
+    let asked = wants(&image, &topics, by_id, &mut pace).await;
     let epoch = if version >= SESSION_VERSION_MIN { request.session_epoch } else { crate::fetch_session::FINAL_EPOCH };
     let begun = shard.sessions.borrow_mut().begin(request.session_id, epoch, by_id, time::now_ms());
     let begun = match begun {
-        Ok(FetchContext::Incremental { session_id }) => in_session(shard, &image, &request, (session_id, by_id), asked, &mut pace).await,
+        Ok(FetchContext::Incremental { session_id }) => in_session(shard, &image, &forgotten, (session_id, by_id), asked, &mut pace).await,
         other => other.map(|context| (context, asked)),
     };
+    // A long poll does not keep the receive buffer.
+    drop((body, topics, forgotten));
     let (context, wanted) = match begun {
         Ok(begun) => begun,
         Err(error) => {
@@ -81,11 +80,11 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
                 SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
                 SessionError::TopicIdMix => ErrorCode::FetchSessionTopicIdError,
             };
-            return Ok(encode(FetchResponse { error_code, ..FetchResponse::default() }, version));
+            return Ok(without_topics(error_code, 0, version));
         }
     };
     let follower = request.replica_id >= 0;
-    let mut rows: Vec<Row> = Vec::with_capacity(wanted.len());
+    let mut rows: List<Row> = List::default();
     for (key, want) in wanted {
         pace.step().await;
         let target = match locate(&image, &key) {
@@ -93,7 +92,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             Err(ErrorCode::UnknownTopicId) => Err(missing_id(shard, &image, &context, &key)),
             target => target,
         };
-        rows.push(Row { key, want, target, fetched: None });
+        let fetched = Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError));
+        rows.push(Row { key, want, target, fetched, is_sent: true });
     }
     let mut max_bytes = request.max_bytes.clamp(0, shard.config.fetch_max_bytes);
     if shard.quotas.active() {
@@ -104,9 +104,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if shard.quotas.active() && throttled(shard, ctx, &rows) {
         // No records and no new session; an existing session is not changed.
         let session_id = if let FetchContext::Incremental { session_id } = context { session_id } else { 0 };
-        return Ok(encode(FetchResponse { session_id, ..FetchResponse::default() }, version));
+        return Ok(without_topics(ErrorCode::None, session_id, version));
     }
-    answer(shard, &image, rows, &context, &request, version).await
+    answer(shard, &image, &mut rows, &context, &request, version).await
 }
 
 /// Counts the bytes of the response and the time of the request; true if the quota requires to withhold the records (KIP-219).
@@ -114,17 +114,17 @@ fn throttled(shard: &Shard, ctx: &RequestContext, rows: &[Row]) -> bool {
     let worked_ns = ctx.track.take_worked_ns();
     let worked_ms = if worked_ns > 0 { shard.quotas.worked(ctx.quota_client(), worked_ns) } else { 0 };
     // What is not sent does not count.
-    let bytes = if worked_ms > 0 { 0 } else { rows.iter().filter_map(|row| row.fetched.as_ref()).map(|fetched| fetched.bytes).sum() };
+    let bytes = if worked_ms > 0 { 0 } else { rows.iter().map(|row| row.fetched.bytes).sum() };
     let fetched = shard.quotas.fetched(ctx.quota_client(), bytes);
     ctx.track.throttle(fetched.throttle_ms.max(worked_ms));
     fetched.withheld || worked_ms > 0
 }
 
-async fn wants(image: &MetadataImage, request: &FetchRequest, by_id: bool, pace: &mut Pace) -> Vec<(FetchKey, FetchWant)> {
-    let mut wants = Vec::new();
-    for topic in &request.topics {
-        let key = topic_key(image, by_id, &topic.name, topic.topic_id);
-        for p in &topic.partitions {
+async fn wants(image: &MetadataImage, topics: &Listed<FetchPartition>, by_id: bool, pace: &mut Pace) -> List<(FetchKey, FetchWant)> {
+    let mut wants = List::default();
+    for (topic, partitions) in topics.by_topic() {
+        let key = topic_key(image, by_id, &topic.name, topic.id);
+        for p in partitions {
             pace.step().await;
             let want = FetchWant {
                 fetch_offset: Offset::new(p.fetch_offset),
@@ -143,29 +143,28 @@ async fn wants(image: &MetadataImage, request: &FetchRequest, by_id: bool, pace:
 async fn in_session(
     shard: &Shard,
     image: &MetadataImage,
-    request: &FetchRequest,
+    forgotten: &Listed<i32>,
     (session_id, by_id): (i32, bool),
-    asked: Vec<(FetchKey, FetchWant)>,
+    asked: List<(FetchKey, FetchWant)>,
     pace: &mut Pace,
-) -> Result<(FetchContext, Vec<(FetchKey, FetchWant)>), SessionError> {
+) -> Result<(FetchContext, List<(FetchKey, FetchWant)>), SessionError> {
     for (key, want) in asked {
         pace.step().await;
         let name = topic_name(image, &key);
         shard.sessions.borrow_mut().want(session_id, key, want, name)?;
     }
-    for topic in &request.forgotten_topics {
-        let key = topic_key(image, by_id, &topic.name, topic.topic_id);
-        for &partition in &topic.partitions {
+    for (topic, partitions) in forgotten.by_topic() {
+        let key = topic_key(image, by_id, &topic.name, topic.id);
+        for &partition in partitions {
             pace.step().await;
             shard.sessions.borrow_mut().forget(session_id, &(key.clone(), partition));
         }
     }
-    let (mut wanted, mut from) = (Vec::new(), Some(0));
+    let (mut wanted, mut from) = (List::default(), Some(0));
     while let Some(at) = from {
-        let (some, next) = shard.sessions.borrow().listed(session_id, at, STEPS_PER_TURN);
-        pace.steps(some.len()).await;
-        wanted.extend(some);
-        from = next;
+        let before = wanted.len();
+        from = shard.sessions.borrow().listed(session_id, at, STEPS_PER_TURN, &mut wanted);
+        pace.steps(wanted.len() - before).await;
     }
     let context = if wanted.is_empty() { FetchContext::Sessionless } else { FetchContext::Incremental { session_id } };
     Ok((context, wanted))
@@ -230,8 +229,8 @@ async fn long_poll(
         }
         // Release the results during the wait, because they hold memory and files, and read again afterwards.
         let mut pace = Pace::new();
-        for fetched in rows.iter_mut().filter_map(|row| row.fetched.as_mut()).filter(|fetched| fetched.bytes > 0) {
-            fetched.records = Vec::new();
+        for fetched in rows.iter_mut().map(|row| &mut row.fetched).filter(|fetched| fetched.bytes > 0) {
+            fetched.records = List::default();
             pace.step().await;
         }
         let stopping = async {
@@ -259,8 +258,8 @@ fn is_enough(rows: &[Row], min_bytes: i32) -> bool {
     }
     for row in known {
         match &row.fetched {
-            Some(f) if f.error == ErrorCode::KafkaStorageError => {}
-            Some(f) if f.error == ErrorCode::None && f.diverging.is_none() && !(f.limited && f.bytes > 0) => bytes += f.bytes,
+            f if f.error == ErrorCode::KafkaStorageError => {}
+            f if f.error == ErrorCode::None && f.diverging.is_none() && !(f.limited && f.bytes > 0) => bytes += f.bytes,
             _ => return true,
         }
     }
@@ -277,28 +276,26 @@ async fn read(shard: &Rc<Shard>, rows: &mut [Row], max_bytes: i32) -> Result<(),
     let mut pace = Pace::new();
     pace.steps(rows.len() / 2).await;
     let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchRead { parts, max_bytes }).await?;
-    let mut answers: Vec<Option<Fetched>> = rows.iter().map(|row| row.target.err().map(Fetched::failed)).collect();
     for (places, reply) in asked.answers().await? {
         if let PartitionReply::Fetched(fetched) = reply {
-            route::gather(&mut answers, &places, fetched);
+            places.iter().zip(fetched).for_each(|(&place, fetched)| rows[place].fetched = fetched);
             pace.steps(places.len() / 2).await;
         }
     }
     let mut left = u64::from(max_bytes.max(0) as u32);
     let mut nothing_yet = true;
-    for (row, answer) in rows.iter_mut().zip(answers) {
+    for row in rows {
         pace.step().await;
-        let mut fetched = answer.unwrap_or_else(|| Fetched::failed(ErrorCode::UnknownServerError));
+        let fetched = &mut row.fetched;
         // Each shard applied the limits separately. Together, the results may exceed them, with more than one batch above its partition's
         // limit.
         let most = left.min(u64::from(row.want.max_bytes.max(0) as u32));
         if fetched.bytes > most && !nothing_yet {
-            fetched.records.clear();
+            fetched.records = List::default();
             (fetched.bytes, fetched.limited) = (0, true);
         }
         left = left.saturating_sub(fetched.bytes);
         nothing_yet &= fetched.bytes == 0;
-        row.fetched = Some(fetched);
     }
     Ok(())
 }
@@ -306,21 +303,20 @@ async fn read(shard: &Rc<Shard>, rows: &mut [Row], max_bytes: i32) -> Result<(),
 /// Waits until one of the rows has new data; returns an error if an owner shard is gone.
 async fn wait(shard: &Rc<Shard>, rows: &[Row]) -> Result<Waited, HandlerError> {
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
-        let known = row.fetched.as_ref().filter(|fetched| fetched.error == ErrorCode::None)?.high_watermark;
+        let known = (row.fetched.error == ErrorCode::None).then_some(row.fetched.high_watermark)?;
         Some((i, row.target.ok()?, (row.target.ok()?, known.next())))
     });
     let shares = route::split(parts, shard.count);
     Pace::new().steps(rows.len() / 2).await;
     let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchWait { parts }).await?;
-    let (_, first) = first_of(asked.calls()).await;
-    first?;
+    asked.first().await?;
     Ok(Waited::Moved)
 }
 
 async fn answer(
     shard: &Shard,
     image: &MetadataImage,
-    rows: Vec<Row>,
+    rows: &mut [Row],
     context: &FetchContext,
     request: &FetchRequest,
     version: i16,
@@ -334,52 +330,56 @@ async fn answer(
             shard.sessions.borrow_mut().establish(shard.random_i32(), by_id, rows.len(), time::now_ms())
         }
     };
-    let mut topics: Vec<FetchTopicResponse<Chunk>> = Vec::new();
-    let mut last: Option<TopicKey> = None;
-    for row in rows {
+    // The topics of the response, each with the number of its partitions.
+    let mut topics: List<(TopicKey, usize)> = List::default();
+    for row in rows.iter_mut() {
         pace.steps(2).await;
         match context {
             FetchContext::Sessionless => {}
             FetchContext::Full => {
                 let name = topic_name(image, &row.key);
-                shard.sessions.borrow_mut().remember(session_id, &row.key, row.want, outcome(&row), name);
+                shard.sessions.borrow_mut().remember(session_id, &row.key, row.want, outcome(row), name);
             }
-            FetchContext::Incremental { session_id } => {
-                if !shard.sessions.borrow_mut().must_send(*session_id, &row.key, outcome(&row)) {
-                    continue;
-                }
-            }
+            FetchContext::Incremental { .. } => row.is_sent = shard.sessions.borrow_mut().must_send(session_id, &row.key, outcome(row)),
         }
-        if last.as_ref() != Some(&row.key.0) {
-            let (name, topic_id) = match &row.key.0 {
-                TopicKey::Name(name) => (WireString::from(&**name), TopicId::ZERO),
-                TopicKey::Id(id) => (WireString::EMPTY, *id),
-            };
-            topics.push(FetchTopicResponse { name, topic_id, partitions: Vec::new() });
-            last = Some(row.key.0.clone());
-        }
-        if let Some(topic) = topics.last_mut() {
-            if let Ok(partition) = row.target {
-                shard.metrics.fetched(partition.topic, row.fetched.as_ref().map_or(0, |f| f.bytes));
-            }
-            topic.partitions.push(partition_answer(shard, row, request.isolation_level, version));
+        match topics.last_mut() {
+            _ if !row.is_sent => {}
+            Some((topic, partitions)) if *topic == row.key.0 => *partitions += 1,
+            _ => topics.push((row.key.0.clone(), 1)),
         }
     }
-    let mut encoder = FetchEncoder::begin(version, 0, ErrorCode::None, session_id, topics.len());
-    for topic in topics {
-        encoder.topic(&topic.name, topic.topic_id, topic.partitions.len());
-        for partition in topic.partitions {
+    let fields: usize = topics.iter().map(|(topic, partitions)| name_and_id(topic).0.len() + (1 + partitions) * ROW_BYTES).sum();
+    let mut encoder = FetchEncoder::begin(spare::buffer(ROW_BYTES + fields), version, 0, ErrorCode::None, session_id, topics.len());
+    let mut chunks = List::default();
+    let mut sent = rows.iter_mut().filter(|row| row.is_sent);
+    for (topic, partitions) in topics {
+        let (name, id) = name_and_id(&topic);
+        encoder.topic(name, id, partitions);
+        for row in sent.by_ref().take(partitions) {
             pace.step().await;
-            encoder.partition(partition);
+            if let Ok(partition) = row.target {
+                shard.metrics.fetched(partition.topic, row.fetched.bytes);
+            }
+            let records = std::mem::take(&mut row.fetched.records);
+            let fields = partition_answer(shard, row, request.isolation_level, version);
+            chunks.extend(encoder.partition(&fields, records.iter().map(Chunk::len).sum()).map(Chunk::Bytes));
+            chunks.extend(records);
         }
         encoder.topic_end();
     }
-    Ok(Response::Chunks(encoder.end(&[]).into_iter().map(into_chunk).collect()))
+    chunks.extend(encoder.end(&[]).map(Chunk::Bytes));
+    Ok(Response::Chunks(chunks))
+}
+
+fn name_and_id(topic: &TopicKey) -> (&str, TopicId) {
+    match topic {
+        TopicKey::Name(name) => (name, TopicId::ZERO),
+        TopicKey::Id(id) => ("", *id),
+    }
 }
 
 fn outcome(row: &Row) -> FetchOutcome {
-    let failed = Fetched::failed(ErrorCode::UnknownServerError);
-    let f = row.fetched.as_ref().unwrap_or(&failed);
+    let f = &row.fetched;
     FetchOutcome {
         high_watermark: f.high_watermark,
         log_start_offset: f.log_start_offset,
@@ -389,8 +389,9 @@ fn outcome(row: &Row) -> FetchOutcome {
     }
 }
 
-fn partition_answer(shard: &Shard, row: Row, isolation_level: i8, version: i16) -> FetchPartitionResponse<Chunk> {
-    let f = row.fetched.unwrap_or_else(|| Fetched::failed(ErrorCode::UnknownServerError));
+/// The fields of a partition, without its records.
+fn partition_answer(shard: &Shard, row: &Row, isolation_level: i8, version: i16) -> FetchPartitionResponse<Bytes> {
+    let f = &row.fetched;
     let stale = matches!(f.error, ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower);
     FetchPartitionResponse {
         partition: row.key.1,
@@ -410,17 +411,11 @@ fn partition_answer(shard: &Shard, row: Row, isolation_level: i8, version: i16) 
             _ => None,
         },
         preferred_read_replica: -1,
-        records: f.records,
+        records: Vec::new(),
     }
 }
 
-fn encode(response: FetchResponse<Chunk>, version: i16) -> Response {
-    Response::Chunks(response.encode(version).into_iter().map(into_chunk).collect())
-}
-
-fn into_chunk(chunk: WireChunk<Chunk>) -> Chunk {
-    match chunk {
-        WireChunk::Bytes(bytes) => Chunk::Bytes(bytes),
-        WireChunk::Span(span) => span,
-    }
+fn without_topics(error: ErrorCode, session_id: i32, version: i16) -> Response {
+    let fields = FetchEncoder::begin(spare::buffer(ROW_BYTES), version, 0, error, session_id, 0).end(&[]);
+    Response::Chunks(fields.map(Chunk::Bytes).into_iter().collect())
 }

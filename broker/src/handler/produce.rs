@@ -6,18 +6,20 @@
 
 use std::rc::Rc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::message::produce::{ProducePartitionResponse, ProduceRequest, ProduceResponse, ProduceTopicResponse, RecordError};
+use coreline_wire::message::produce::{ProduceEncoder, ProducePartition, ProducePartitionResponse, ProduceRequest, RecordError};
 use coreline_wire::primitive::WireString;
 
+use super::listed::Listed;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart, Produced};
 use crate::request::{Begun, HandlerResult, RequestContext, Response};
 use crate::runtime::yield_budget::Pace;
 use crate::shard::{Shard, ask, route};
+use crate::spare::{self, List};
 use crate::stage::Stage;
 
 /// The client id that may write to internal topics: Kafka's admin client.
@@ -26,11 +28,14 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 const ZSTD_VERSION_MIN: i16 = 7;
 /// First version with topic ids (KIP-516).
 const TOPIC_ID_VERSION_MIN: i16 = 13;
+/// Enough for a topic of a response without its name, or for a partition without an error message.
+const ROW_BYTES: usize = 40;
 
 /// The topics and partitions of a request, with the results that are already known.
 struct Places {
-    topics: Vec<(WireString, coreline_wire::TopicId, Vec<i32>)>,
-    outcomes: Vec<Option<Produced>>,
+    /// Without their records.
+    listed: Listed<ProducePartition>,
+    outcomes: List<Option<Produced>>,
 }
 
 /// Runs the ordered part, which appends every batch, and returns the rest as a future.
@@ -44,7 +49,9 @@ pub async fn begin(shard: &Rc<Shard>, ctx: RequestContext, body: Bytes) -> Begun
 async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<Begun, HandlerError> {
     let version = ctx.api_version;
     let request_bytes = body.len() as u64;
-    let request = ProduceRequest::decode(&body, version).map_err(|e| HandlerError::close(format!("malformed Produce: {e}")))?;
+    let mut places = Places { listed: Listed::default(), outcomes: List::default() };
+    let request = ProduceRequest::decode_into(&body, version, &mut places.listed)
+        .map_err(|e| HandlerError::close(format!("malformed Produce: {e}")))?;
     ctx.mark(Stage::Decode);
     ctx.planted(Stage::Decode).await;
     let (timeout_ms, wire_acks) = (request.timeout_ms, request.acks);
@@ -56,7 +63,7 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     };
     // Yielding is safe: the connection starts its next request only after this function.
     let mut pace = Pace::new();
-    let (mut places, parts) = resolve(&shard.image(), request, version, ctx.client_id.as_deref(), acks.err(), &mut pace).await;
+    let parts = resolve(&shard.image(), &mut places, version, ctx.client_id.as_deref(), acks.err(), &mut pace).await;
     let acks = acks.unwrap_or(Acks::All);
     let appender = Appender::Client { zstd_allowed: version >= ZSTD_VERSION_MIN };
     let all = parts.len();
@@ -89,21 +96,20 @@ type Part = (usize, TopicPartition, ProducePart);
 
 async fn resolve(
     image: &MetadataImage,
-    request: ProduceRequest,
+    places: &mut Places,
     version: i16,
     client_id: Option<&str>,
     refusal: Option<ErrorCode>,
     pace: &mut Pace,
-) -> (Places, Vec<Part>) {
-    let mut places = Places { topics: Vec::with_capacity(request.topics.len()), outcomes: Vec::new() };
-    let mut parts = Vec::new();
-    for topic in request.topics {
+) -> List<Part> {
+    let mut parts = List::default();
+    let mut partitions = places.listed.partitions.iter_mut();
+    for topic in places.listed.topics.iter() {
         let by_id = version >= TOPIC_ID_VERSION_MIN;
-        let found = if by_id { image.topic(topic.topic_id) } else { image.topic_by_name(&topic.name) };
-        let mut indexes = Vec::with_capacity(topic.partitions.len());
-        for partition in topic.partitions {
+        let found = if by_id { image.topic(topic.id) } else { image.topic_by_name(&topic.name) };
+        for partition in partitions.by_ref().take(topic.partitions) {
             pace.step().await;
-            indexes.push(partition.index);
+            let records = partition.records.take();
             let place = places.outcomes.len();
             let checked = match (refusal, found) {
                 (Some(code), _) => Err((code, None)),
@@ -113,7 +119,7 @@ async fn resolve(
                     Err((ErrorCode::InvalidTopicException, Some(format!("Cannot append to internal topic {}", t.name))))
                 }
                 (None, Some(t)) if t.partition(partition.index).is_none() => Err((ErrorCode::UnknownTopicOrPartition, None)),
-                (None, Some(t)) => Ok((TopicPartition { topic: t.id, partition: partition.index }, partition.records)),
+                (None, Some(t)) => Ok((TopicPartition { topic: t.id, partition: partition.index }, records)),
             };
             match checked {
                 Ok((id, Some(records))) => {
@@ -124,9 +130,8 @@ async fn resolve(
                 Err((code, message)) => places.outcomes.push(Some(Produced::failed(code, message))),
             }
         }
-        places.topics.push((topic.name, topic.topic_id, indexes));
     }
-    (places, parts)
+    parts
 }
 
 async fn finish(places: Places, version: i16, acks: Acks, pace: &mut Pace) -> HandlerResult {
@@ -138,18 +143,18 @@ async fn finish(places: Places, version: i16, acks: Acks, pace: &mut Pace) -> Ha
             None => Ok(Response::None),
         };
     }
-    let mut topics = Vec::with_capacity(places.topics.len());
-    for (name, topic_id, indexes) in places.topics.into_iter().filter(|(_, _, indexes)| !indexes.is_empty()) {
-        let mut partitions = Vec::with_capacity(indexes.len());
-        for index in indexes {
+    let listed = &places.listed;
+    let mut out = spare::buffer(listed.topics.iter().map(|topic| topic.name.len() + (1 + topic.partitions) * ROW_BYTES).sum());
+    let mut encoder = ProduceEncoder::begin(&mut out, version, listed.topics.len());
+    for (topic, partitions) in listed.by_topic() {
+        encoder.topic(&topic.name, topic.id, partitions.len());
+        for partition in partitions {
             pace.step().await;
-            partitions.push(answer(index, outcomes.next().unwrap_or_else(lost)));
+            encoder.partition(&answer(partition.index, outcomes.next().unwrap_or_else(lost)));
         }
-        topics.push(ProduceTopicResponse { name, topic_id, partitions });
+        encoder.topic_end();
     }
-    let response = ProduceResponse { topics, throttle_time_ms: 0, node_endpoints: Vec::new() };
-    let mut out = BytesMut::with_capacity(response.encoded_len(version));
-    response.encode(version, &mut out);
+    encoder.end(0, &[]);
     Ok(Response::Frame(out))
 }
 

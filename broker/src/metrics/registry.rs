@@ -124,6 +124,8 @@ metrics! {
         Stalls = "coreline_stalls_total",
         /// Tasks that ran for 2 ms or longer without yielding, not counting time in which the CPU ran another thread.
         OwnStalls = "coreline_own_stalls_total",
+        /// Memory allocations of the shard, without those of background work. Produce and Fetch requests need none once it is warm.
+        Allocations = "coreline_foreground_allocations_total",
         /// Number of times a request with many partitions, topics or groups yielded the shard to other tasks.
         GaveWay = "coreline_gave_way_total",
         /// Parts of fetch responses that waited for a disk read, on another thread, before they were sent.
@@ -243,6 +245,12 @@ pub const BAND_STAGE_SECONDS: MetricSpec = MetricSpec {
     name: "coreline_request_band_stage_seconds_total",
     kind: MetricKind::Counter,
     help: "Time spent in each stage by the requests of a band, see coreline_request_band_requests_total.",
+};
+/// Pauses of a shard by name.
+pub const PAUSE_SECONDS: MetricSpec = MetricSpec {
+    name: "coreline_pause_seconds",
+    kind: MetricKind::Histogram,
+    help: "Times of 1 ms or more for which a task or request held its shard. The cause is host if the CPU ran another thread, else broker.",
 };
 /// Gauges that clients push.
 pub const CLIENT_METRIC: MetricSpec = MetricSpec {
@@ -370,6 +378,7 @@ pub fn all() -> Vec<MetricSpec> {
         STAGE_SECONDS,
         BAND_REQUESTS,
         BAND_STAGE_SECONDS,
+        PAUSE_SECONDS,
         BUILD_INFO,
         PROCESS_CPU,
         PROCESS_RESIDENT,

@@ -57,6 +57,12 @@ pub fn render_prometheus(shards: &[ShardSnapshot], process: &ProcessFacts) -> St
         }
     }
     out.bands(shards);
+    out.head(&registry::PAUSE_SECONDS);
+    for s in shards {
+        for (task, cause, times) in &s.pauses {
+            out.histogram(registry::PAUSE_SECONDS.name, &[("shard", &s.shard.to_string()), ("task", task), ("cause", cause)], times);
+        }
+    }
     for timing in Timing::ALL {
         out.head(&timing.spec());
         for s in shards {

@@ -1,6 +1,7 @@
 //! The metrics of one shard in plain cells, and their snapshot for other shards.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coreline_wire::TopicId;
@@ -41,6 +42,8 @@ pub struct ShardMetrics {
     stages: RefCell<Vec<Option<Distribution>>>,
     bands: [RefCell<Option<Box<Bands>>>; BANDED.len()],
     timings: RefCell<Vec<Option<Distribution>>>,
+    /// By task and cause, which are fixed names.
+    pauses: RefCell<BTreeMap<(&'static str, &'static str), Option<Distribution>>>,
     /// Traffic by topic. Deleted topics are removed when the metrics are read.
     topics: RefCell<HashMap<TopicId, Traffic>>,
 }
@@ -57,6 +60,7 @@ impl ShardMetrics {
             stages: RefCell::new(empty(API_SLOTS * SLOTS_PER_API)),
             bands: [const { RefCell::new(None) }; _],
             timings: RefCell::new(empty(Timing::ALL.len())),
+            pauses: RefCell::default(),
             topics: RefCell::default(),
         }
     }
@@ -149,6 +153,11 @@ impl ShardMetrics {
         record(&mut self.timings.borrow_mut()[timing as usize], PRECISE, us);
     }
 
+    /// Records how long a task held the shard, if that was long.
+    pub fn pause(&self, task: &'static str, cause: &'static str, us: u64) {
+        record(self.pauses.borrow_mut().entry((task, cause)).or_default(), COARSE, us);
+    }
+
     /// A copy that can be sent to other shards.
     pub fn snapshot(&self) -> ShardSnapshot {
         let stages = self.stages.borrow();
@@ -176,6 +185,7 @@ impl ShardMetrics {
             apis,
             errors: errors.filter(|(_, n)| *n > 0).map(|(code, n)| (code.name(), n)).collect(),
             timings: self.timings.borrow().iter().map(distribution).collect(),
+            pauses: self.pauses.borrow().iter().filter_map(|(&(task, cause), times)| Some((task, cause, distribution(times)?))).collect(),
         }
     }
 }
@@ -215,6 +225,8 @@ pub struct ShardSnapshot {
     pub errors: Vec<(&'static str, u64)>,
     /// By [`Timing`]; `None` before the first value.
     pub timings: Vec<Option<Buckets>>,
+    /// Task, cause and lengths of pauses.
+    pub pauses: Vec<(&'static str, &'static str, Buckets)>,
 }
 
 /// The counts of one API on one shard.

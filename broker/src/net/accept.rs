@@ -248,7 +248,7 @@ pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, listeners: Vec<BoundListener>, pe
     });
     let accept_on = |listener: BoundListener| {
         let socket = PollableFd::new(OwnedFd::from(listener.socket)).map_err(io::Error::from)?;
-        Ok(task_queue::spawn(Queue::Net, accept_loop(Rc::clone(&acceptor), listener.name, socket)))
+        Ok(task_queue::spawn(Queue::Net, "accept", accept_loop(Rc::clone(&acceptor), listener.name, socket)))
     };
     listeners.into_iter().map(accept_on).collect()
 }
@@ -342,7 +342,7 @@ fn hold(shard: &Rc<Shard>, socket: Socket, ms: u64) {
         clock::sleep(Duration::from_millis(ms)).await;
         drop((socket, held));
     };
-    task_queue::spawn(Queue::Background, wait).detach();
+    task_queue::spawn(Queue::Background, "accept", wait).detach();
 }
 
 /// Starts the connection's task. If the connection is refused, its socket is closed.
@@ -369,7 +369,7 @@ fn admit(acceptor: &Acceptor, listener: &Arc<str>, socket: Socket, peer: Option<
         quotas: ResolvedCell::default(),
     };
     let transport = Transport::plain(OwnedFd::from(socket));
-    task_queue::spawn(Queue::Net, connection::serve(Rc::clone(shard), Rc::clone(net), transport, state, place)).detach();
+    task_queue::spawn(Queue::Net, "receive", connection::serve(Rc::clone(shard), Rc::clone(net), transport, state, place)).detach();
     Ok(())
 }
 

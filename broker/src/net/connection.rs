@@ -32,12 +32,13 @@ use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quota::ShardQuotas;
 use crate::request::Outgoing;
 use crate::request::turn::RequestKind;
-use crate::request::{Begun, ConnectionState, HandlerResult, RequestContext, Track};
-use crate::runtime::clock;
+use crate::request::{Begun, Chunk, ConnectionState, HandlerResult, RequestContext, Track};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Queue, Task};
+use crate::runtime::{clock, stall};
 use crate::shard::Shard;
+use crate::spare::BoxedFuture;
 use crate::stage::{Stage, StageStamps};
 use crate::time::{self, monotonic_us};
 
@@ -232,7 +233,7 @@ pub async fn serve(shard: Rc<Shard>, net: Rc<Net>, transport: Transport, state: 
     });
     net.connections.borrow_mut().insert(state.id, Rc::clone(&connection));
     net.metrics.inc(Counter::ConnectionsAccepted);
-    let writer = task_queue::spawn(Queue::Net, write_loop(Rc::clone(&connection), Rc::clone(&net.metrics)));
+    let writer = task_queue::spawn(Queue::Net, "send", write_loop(Rc::clone(&connection), Rc::clone(&net.metrics)));
 
     let mut reader = Reader {
         shard,
@@ -284,6 +285,7 @@ async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetrics>) {
             connection.writer.wait_until(|| pipeline.borrow().front_is_done()).await;
         }
         while let Some(outgoing) = { connection.pipeline.borrow_mut().take_ready() } {
+            parts.push_back(Chunk::Bytes(outgoing.head));
             parts.extend(outgoing.chunks);
             answered.extend(outgoing.request);
         }
@@ -452,7 +454,7 @@ impl Reader {
         loop {
             if self.emptied.replace(false) {
                 buffer.shrink();
-                let arrival = transport.next_bytes(|bytes| buffer.put(bytes)).await.map_err(|_| Closing::Peer)?;
+                let arrival = transport.next_bytes(|bytes, emptied| buffer.put(bytes, emptied)).await.map_err(|_| Closing::Peer)?;
                 if let Arrival::Taken { bytes, emptied } = arrival {
                     self.emptied.set(emptied);
                     return Ok(bytes);
@@ -491,7 +493,7 @@ impl Reader {
             peer: self.connection.state.peer,
             connection: Rc::clone(&self.connection.state),
             received_at: time::now(),
-            track: Rc::new(Track::start(self.frame_us, Some(self.shard.pulse.work()))),
+            track: Track::start(self.frame_us, Some(self.shard.pulse.work())),
         };
         self.frame_us = self.received_us;
         ctx.mark(Stage::Receive);
@@ -504,11 +506,12 @@ impl Reader {
             }
             Route::Close(reason) => return Err(self.unanswerable(slot, &ctx, reason)),
         };
+        stall::name_turn(api.spec().name);
         let timed = self.shard.quotas.times_requests();
         let mut beginning = std::pin::pin!(AssertUnwindSafe(dispatch::begin(&self.shard, api, ctx.clone(), body)).catch_unwind());
         let begun = if timed { throttle::timed(Rc::clone(&ctx.track), beginning.as_mut()).await } else { beginning.await };
         let future = match begun {
-            Ok(Begun::Pending(future)) if timed => Box::pin(throttle::timed(Rc::clone(&ctx.track), future)),
+            Ok(Begun::Pending(future)) if timed => BoxedFuture::new(throttle::timed(Rc::clone(&ctx.track), future)),
             Ok(Begun::Done(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),
             Ok(Begun::Done(result)) => {
                 self.connection.conclude(slot, &ctx, result);
@@ -526,7 +529,7 @@ impl Reader {
             Poll::Pending => {
                 let connection = Rc::clone(&self.connection);
                 let net = Rc::clone(&self.net);
-                let task = task_queue::spawn(dispatch::queue(api), async move {
+                let task = task_queue::spawn(dispatch::queue(api), api.spec().name, async move {
                     match future.await {
                         Ok(result) => connection.conclude(slot, &ctx, result),
                         Err(panic) => {

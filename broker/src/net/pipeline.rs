@@ -136,16 +136,17 @@ impl<T> Pipeline<T> {
 mod tests {
     use super::*;
     use crate::request::Chunk;
+    use crate::spare::List;
     use bytes::Bytes;
 
     fn answer(n: u8, bytes: usize) -> Outgoing {
-        Outgoing { chunks: vec![Chunk::Bytes(Bytes::from(vec![n; bytes]))], bytes, request: None }
+        Outgoing { chunks: List::of(Chunk::Bytes(Bytes::from(vec![n; bytes]))), bytes, ..Outgoing::default() }
     }
 
     fn first_byte(outgoing: &Outgoing) -> u8 {
         match &outgoing.chunks[0] {
             Chunk::Bytes(bytes) => bytes[0],
-            Chunk::File(_) => unreachable!("the test sends bytes"),
+            _ => unreachable!("the test sends bytes"),
         }
     }
 

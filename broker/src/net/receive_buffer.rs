@@ -2,11 +2,12 @@
 //!
 //! Sans-I/O. The buffer grows with the bytes that arrive, not by the length that a frame claims. For a frame that does not fit, it grows to
 //! four times the received bytes, up to the frame's exact size. It grows to that size at once if the connection has recently sent frames as
-//! big. Frames share the buffer's allocation, which is freed when they are answered.
+//! big. Frames share the buffer's memory, which is used again when they are answered. A quiet connection holds none.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::limits::{RECEIVE_BUFFER_BYTES, RECEIVE_STEP_BYTES, RECEIVE_TRUST_BYTES};
+use crate::spare;
 
 /// Bytes of a frame's length prefix.
 const PREFIX_BYTES: usize = 4;
@@ -74,37 +75,42 @@ impl ReceiveBuffer {
 
     /// Reserves space and returns the buffer to read into, with the most bytes to read.
     pub fn room(&mut self) -> Result<(&mut BytesMut, usize), FrameError> {
-        let have = self.bytes.len();
-        let wanted = match self.frame_bytes()? {
-            // Reserve space for a frame like the recent ones, so that it need not be moved later, but do not read into the next frame.
-            None if self.recent_frame_bytes > RECEIVE_BUFFER_BYTES => {
-                let needed = self.recent_frame_bytes - have;
-                if self.bytes.capacity() - have < needed {
-                    self.bytes.reserve(needed);
-                }
-                return Ok((&mut self.bytes, RECEIVE_BUFFER_BYTES - have));
-            }
-            // Small frames: read on into the next ones.
-            None => RECEIVE_BUFFER_BYTES,
-            Some(size) if size <= RECEIVE_BUFFER_BYTES => RECEIVE_BUFFER_BYTES,
-            Some(size) => size.min(RECEIVE_BUFFER_BYTES.max(4 * have).max(self.recent_frame_bytes)),
-        };
-        let spare = self.bytes.capacity() - have;
-        let needed = wanted.saturating_sub(have).max(1);
-        // Before a small frame, a quarter of the buffer is enough free space; before a big frame, the space must be exact.
-        let enough = if wanted == RECEIVE_BUFFER_BYTES { needed.min(RECEIVE_BUFFER_BYTES / 4) } else { needed };
-        if spare < enough {
-            self.bytes.reserve(needed);
+        let (have, capacity) = (self.bytes.len(), self.bytes.capacity());
+        let recent = self.recent_frame_bytes.max(PREFIX_BYTES);
+        // A frame whose length has not arrived is expected to be like the recent ones.
+        let size = self.frame_bytes()?.unwrap_or(recent).max(have + 1);
+        let trusted = self.usual_bytes().max(4 * have);
+        if capacity < size && (size <= trusted || capacity == have) {
+            self.move_to(size.clamp(self.usual_bytes(), trusted));
         }
-        let most = if wanted == RECEIVE_BUFFER_BYTES { self.bytes.capacity() - have } else { needed };
-        Ok((&mut self.bytes, most.min(RECEIVE_STEP_BYTES)))
+        // Read on into as many further frames as probably fit whole, so that none has to be moved.
+        let capacity = self.bytes.capacity();
+        let end = capacity - capacity.saturating_sub(size) % recent;
+        Ok((&mut self.bytes, (end - have).min(RECEIVE_STEP_BYTES)))
     }
 
-    /// Adds bytes that were received elsewhere.
-    pub fn put(&mut self, received: &[u8]) {
-        // Invalid framing is reported by `next_frame`.
-        let _ = self.room();
+    /// Adds bytes that were received elsewhere; `emptied` if no more had arrived.
+    pub fn put(&mut self, received: &[u8], emptied: bool) {
+        let (have, needed) = (self.bytes.len(), self.bytes.len() + received.len());
+        if needed > self.bytes.capacity() {
+            self.move_to(if emptied && have == 0 { needed } else { needed.max(2 * have).max(self.usual_bytes()) });
+        }
         self.bytes.extend_from_slice(received);
+    }
+
+    /// Space for a few frames like the recent ones, and for at least one.
+    fn usual_bytes(&self) -> usize {
+        (8 * self.recent_frame_bytes).clamp(RECEIVE_BUFFER_BYTES, RECEIVE_STEP_BYTES).max(self.recent_frame_bytes)
+    }
+
+    fn move_to(&mut self, capacity: usize) {
+        if self.bytes.is_empty() {
+            // Released first, so that the same memory can be taken again.
+            self.bytes = BytesMut::new();
+        }
+        let mut larger = spare::buffer(capacity);
+        larger.extend_from_slice(&self.bytes);
+        self.bytes = larger;
     }
 
     /// Frees memory while the connection is quiet. Space for frames of up to [`RECEIVE_TRUST_BYTES`] is still reserved at once later, but

@@ -34,7 +34,7 @@ pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, mut pr
                 }
                 Err(error) => Err(error),
             },
-            Chunk::Bytes(_) => send_memory(transport, parts).await,
+            Chunk::Bytes(_) | Chunk::Tail(_) => send_memory(transport, parts).await,
         };
         match step {
             Ok(sent) => {
@@ -69,7 +69,7 @@ fn start_send<'a>(transport: &'a Transport, parts: &VecDeque<Chunk>) -> impl Fut
     let mut bytes = 0;
     let mut more_after = false;
     for part in parts.iter().filter(|part| !part.is_empty()) {
-        let Chunk::Bytes(part) = part else {
+        let Some(part) = part.memory() else {
             more_after = true;
             break;
         };
@@ -90,11 +90,13 @@ fn start_send<'a>(transport: &'a Transport, parts: &VecDeque<Chunk>) -> impl Fut
 fn remove_sent(parts: &mut VecDeque<Chunk>, sent: usize) {
     let mut left = sent;
     while let Some(front) = parts.front_mut() {
-        if let Chunk::Bytes(front) = front {
-            let taken = left.min(front.len());
-            front.advance(taken);
-            left -= taken;
+        let taken = left.min(front.len());
+        match front {
+            Chunk::Bytes(bytes) => bytes.advance(taken),
+            Chunk::Tail(slice) => slice.advance(taken),
+            Chunk::File(_) => debug_assert_eq!(taken, 0),
         }
+        left -= taken;
         // Stop at the first part that is not completely sent.
         if !front.is_empty() {
             break;

@@ -182,7 +182,8 @@ mod tests {
 
     #[test]
     fn an_answer_in_parts_is_told_in_its_first() {
-        let mut response = Response::Chunks(vec![Chunk::Bytes(Bytes::from_static(&[0; 16])), Chunk::Bytes(Bytes::from_static(b"records"))]);
+        let mut response =
+            Response::Chunks([&[0; 16], &b"records"[..]].into_iter().map(|part| Chunk::Bytes(Bytes::from_static(part))).collect());
         write_throttle_time(1, 12, &mut response, 7);
         let Response::Chunks(chunks) = response else { panic!("still parts") };
         let Chunk::Bytes(first) = &chunks[0] else { panic!("memory") };

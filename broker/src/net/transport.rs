@@ -49,11 +49,12 @@ impl Transport {
         }
     }
 
-    /// Waits for the next bytes of an empty stream and passes them to `take`, without a system call of its own.
-    pub async fn next_bytes(&self, take: impl FnOnce(&[u8])) -> io::Result<Arrival> {
+    /// Waits for the next bytes of an empty stream and passes them to `take`, with whether they were all. Needs no system call of its own.
+    pub async fn next_bytes(&self, take: impl FnOnce(&[u8], bool)) -> io::Result<Arrival> {
         let Transport::Plain(socket) = self else { return self.readable().await.map(|()| Arrival::Readable) };
-        let taken = |bytes| Arrival::Taken { bytes, emptied: bytes < RingSocket::RECEIVE_BYTES };
-        Ok(socket.receive(take).await?.map_or(Arrival::Readable, taken))
+        let is_all = |bytes| bytes < RingSocket::RECEIVE_BYTES;
+        let received = socket.receive(|bytes| take(bytes, is_all(bytes.len()))).await?;
+        Ok(received.map_or(Arrival::Readable, |bytes| Arrival::Taken { bytes, emptied: is_all(bytes) }))
     }
 
     /// On a busy shard, sends a short response with the same system call as those of other connections. The future has the result, as of

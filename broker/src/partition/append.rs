@@ -27,6 +27,7 @@ use crate::runtime::clock;
 use crate::runtime::planted_delay::planted;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::yield_budget::Pace;
+use crate::spare::List;
 use crate::stage::{Stage, StageStamps};
 use crate::time::{self, monotonic_us};
 
@@ -43,12 +44,12 @@ const OWN_DISK_MIN_MS: i32 = 1_000;
 /// Appends each part and waits as `acks` requires. The answers have the order of the parts.
 pub async fn produce<D: Disk>(
     partitions: &PartitionManager<D>,
-    parts: Vec<ProducePart>,
+    parts: List<ProducePart>,
     acks: Acks,
     timeout_ms: i32,
     appender: Appender,
     stamps: &mut StageStamps,
-) -> Vec<Produced> {
+) -> List<Produced> {
     let began_us = monotonic_us();
     stamps.mark(Stage::ShardHop, began_us);
     let deadline = Duration::from_millis(timeout_ms.max(OWN_DISK_MIN_MS) as u64);
@@ -58,7 +59,7 @@ pub async fn produce<D: Disk>(
     let entering = partitions.appends.enter();
     let mut pace = Pace::new();
     // Validate before this request's turn, so that batches of different requests are decompressed in parallel.
-    let mut unplaced = Vec::with_capacity(parts.len());
+    let mut unplaced = List::default();
     for part in parts {
         unplaced.push(UnplacedBatch { partition: part.partition, batch: check_part(partitions, part, acks, appender) });
         pace.steps(STEPS_OF_AN_APPEND).await;
@@ -67,7 +68,7 @@ pub async fn produce<D: Disk>(
         return unplaced.iter().map(|_| Produced::failed(ErrorCode::RequestTimedOut, None)).collect();
     };
     planted(Stage::ShardHop, stamps).await;
-    let mut placed = Vec::with_capacity(unplaced.len());
+    let mut placed = List::default();
     for batch in unplaced {
         placed.push(place(partitions, batch, appender, &append_deadline).await);
         // The append queue prevents other requests from placing batches between those of this one.
@@ -82,7 +83,7 @@ pub async fn produce<D: Disk>(
             planted(stage, stamps).await;
         }
     }
-    let mut produced = Vec::with_capacity(placed.len());
+    let mut produced = List::default();
     for outcome in placed {
         produced.push(outcome.map_or_else(|failed| failed, |p| finish(&p, acks)));
         pace.step().await;
@@ -260,7 +261,9 @@ fn validate<D: Disk>(
     let unread = Unread::new(batch, config, (Arc::clone(&partition.topic), partition.id.partition), now_ms);
     match unread.read_here() {
         ReadHere::Read(read) => read.map(Validation::Done).map_err(|refused| in_log(partition, refused)),
-        ReadHere::TakesLong(unread) => Ok(Validation::Running(task_queue::spawn(Queue::Produce, compute(move || unread.read())))),
+        ReadHere::TakesLong(unread) => {
+            Ok(Validation::Running(task_queue::spawn(Queue::Produce, "validation", compute(move || unread.read()))))
+        }
     }
 }
 

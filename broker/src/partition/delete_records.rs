@@ -28,7 +28,7 @@ pub async fn delete_records<D: Disk>(partitions: &PartitionManager<D>, parts: &[
     let count = moves.len();
     let store = partitions.store().clone();
     // This task also completes when the client disconnects; otherwise partly removed files would remain.
-    let moving = task_queue::spawn(Queue::Background, async move {
+    let moving = task_queue::spawn(Queue::Background, "DeleteRecords", async move {
         let moves: Vec<_> = moves.iter().map(|(log, before)| (log, *before)).collect();
         store.delete_records_of_many(&moves).await
     });

@@ -2,7 +2,7 @@
 //!
 //! Nothing is copied here: an answer is a list of ranges in memory and in files. Caller: `messages.rs`.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use coreline_storage::io::Disk;
 use coreline_storage::{ReadError, ReadSpan};
@@ -17,17 +17,18 @@ use crate::partition::messages::{FetchPart, Fetched};
 use crate::purgatory::WakeOnAny;
 use crate::request::{Chunk, FileSpan};
 use crate::runtime::yield_budget::Pace;
+use crate::spare::{BoxedFuture, List};
 
 /// Maximum size of an answer in bytes if the store copies records from files.
 const COPIED_BYTES_MAX: i32 = 4 << 20;
 
 /// Reads the parts in order until `max_bytes` are found. The first batch is returned even if it is larger (KIP-74).
-pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: &[FetchPart], max_bytes: i32) -> Vec<Fetched> {
+pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: &[FetchPart], max_bytes: i32) -> List<Fetched> {
     // Copied records use memory until the client has received them.
     let copied_max = if partitions.store().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
     let mut left = i64::from(max_bytes.clamp(0, copied_max));
     let mut nothing_yet = true;
-    let mut answers = Vec::with_capacity(parts.len());
+    let mut answers = List::default();
     let mut pace = Pace::new();
     for part in parts {
         pace.step().await;
@@ -55,7 +56,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, want: &FetchWant, budget: i
         log_start_offset: log.log_start_offset(),
         diverging: None,
         leader_epoch: partition.leader_epoch(),
-        records: Vec::new(),
+        records: List::default(),
         bytes: 0,
         limited: false,
     };
@@ -81,7 +82,15 @@ async fn read_one<D: Disk>(partition: &Partition<D>, want: &FetchWant, budget: i
         answer.limited = true;
         return answer;
     }
-    match log.read(want.fetch_offset, most, high_watermark, at_least_one).await {
+    let from = want.fetch_offset;
+    if let Some(next_offset) = log.read_cached(from, most, high_watermark, at_least_one, |slice| answer.records.push(Chunk::Tail(slice))) {
+        answer.limited = next_offset < high_watermark;
+        answer.bytes = answer.records.iter().map(|chunk| chunk.len() as u64).sum();
+        return answer;
+    }
+    // Boxed, because this future is large and most reads do not need it.
+    let log = log.clone();
+    match BoxedFuture::new(async move { log.read(from, most, high_watermark, at_least_one).await }).await {
         Ok(plan) => {
             answer.limited = plan.next_offset < high_watermark;
             answer.bytes = plan.bytes as u64;
@@ -110,27 +119,34 @@ fn into_chunk(span: ReadSpan) -> Chunk {
 /// Waits until one of the partitions reaches the high watermark given for it, or is deleted. An unknown partition ends the wait at once.
 pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: &[(TopicPartition, Offset)]) {
     let mut pace = Pace::new();
-    let mut held = Vec::with_capacity(parts.len());
+    let moved = WakeOnAny::default();
+    let mut watched = List::default();
     for &(id, at_least) in parts {
         match partitions.get(id) {
-            Ok(partition) => held.push((partition, at_least)),
-            Err(_) => return,
+            Ok(partition) if partition.high_watermark.get() < at_least && !partition.high_watermark.is_closed() => {
+                watched.push(Watched { key: partition.high_watermark.watch(at_least, moved.waker()), partition });
+            }
+            _ => moved.waker().wake(),
         }
-        pace.step().await;
-    }
-    let news = Arc::new(WakeOnAny::default());
-    let mut waits = Vec::with_capacity(held.len());
-    for (partition, at_least) in &held {
-        let mut wait = partition.high_watermark.at_least(*at_least);
-        news.expect(&mut wait);
-        waits.push(wait);
-        if news.has_come() {
+        if moved.has_come() {
             break;
         }
         pace.step().await;
     }
-    news.come().await;
-    while waits.pop().is_some() {
+    moved.come().await;
+    for _ in watched {
         pace.step().await;
+    }
+}
+
+/// A wait for the high watermark of a partition. Dropping it ends the wait.
+struct Watched<D: Disk> {
+    partition: Rc<Partition<D>>,
+    key: u64,
+}
+
+impl<D: Disk> Drop for Watched<D> {
+    fn drop(&mut self) {
+        self.partition.high_watermark.unwatch(self.key);
     }
 }

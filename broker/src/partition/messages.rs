@@ -10,6 +10,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use crate::fetch_session::FetchWant;
 use crate::request::Chunk;
+use crate::spare::List;
 use crate::stage::StageStamps;
 
 /// One batch for one partition.
@@ -98,7 +99,7 @@ pub struct FetchPart {
 }
 
 /// What one partition gives to a fetch.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Fetched {
     /// The code, `None` for success.
     pub error: ErrorCode,
@@ -113,7 +114,7 @@ pub struct Fetched {
     /// Leader epoch here, for clients whose own is out of date.
     pub leader_epoch: LeaderEpoch,
     /// Whole batches, in offset order.
-    pub records: Vec<Chunk>,
+    pub records: List<Chunk>,
     /// Bytes of `records`.
     pub bytes: u64,
     /// True when more could be read at once, had the byte limits been larger: waiting would not fill the answer.
@@ -130,7 +131,7 @@ impl Fetched {
             log_start_offset: Offset::NONE,
             diverging: None,
             leader_epoch: LeaderEpoch::NONE,
-            records: Vec::new(),
+            records: List::default(),
             bytes: 0,
             limited: false,
         }
@@ -213,39 +214,39 @@ pub enum PartitionRequest {
         /// Where the request has spent its time so far.
         stamps: StageStamps,
         /// The batches; at most one per partition, in request order.
-        parts: Vec<ProducePart>,
+        parts: List<ProducePart>,
     },
     /// Read what is there.
     FetchRead {
         /// From where.
-        parts: Vec<FetchPart>,
+        parts: List<FetchPart>,
         /// Bytes of all parts together; the first batch is given even when it is larger.
         max_bytes: i32,
     },
     /// Wait until one of the partitions' high watermark is at least the number beside it. Ends early when the caller goes away.
     FetchWait {
         /// Partition and high watermark.
-        parts: Vec<(TopicPartition, Offset)>,
+        parts: List<(TopicPartition, Offset)>,
     },
     /// Look offsets up by time.
-    ListOffsets(Vec<OffsetQuery>),
+    ListOffsets(List<OffsetQuery>),
     /// Where epochs end.
-    EpochEnd(Vec<EpochQuery>),
+    EpochEnd(List<EpochQuery>),
     /// Move log start offsets: partition and first offset to keep, -1 for the high watermark.
-    DeleteRecords(Vec<(TopicPartition, Offset)>),
+    DeleteRecords(List<(TopicPartition, Offset)>),
     /// Bytes of logs.
-    LogSizes(Vec<TopicPartition>),
+    LogSizes(List<TopicPartition>),
     /// The producers that logs remember.
-    Producers(Vec<TopicPartition>),
+    Producers(List<TopicPartition>),
 }
 
 /// The answer to a [`PartitionRequest`], variant by variant.
 #[derive(Debug)]
 pub enum PartitionReply {
     /// To `Produce`: what became of each batch, and where the time went.
-    Produced(Vec<Produced>, StageStamps),
+    Produced(List<Produced>, StageStamps),
     /// To `FetchRead`.
-    Fetched(Vec<Fetched>),
+    Fetched(List<Fetched>),
     /// To `FetchWait`.
     Moved,
     /// To `ListOffsets`.

@@ -219,7 +219,7 @@ impl<D: Disk> Partition<D> {
                     storage_error_code(&error)
                 })
             };
-            let loading = task_queue::spawn(Queue::Background, load).shared();
+            let loading = task_queue::spawn(Queue::Background, "log_load", load).shared();
             *self.loading.borrow_mut() = Some(loading.clone());
             loading
         });

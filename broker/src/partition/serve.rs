@@ -12,11 +12,12 @@ use super::{PartitionManager, append, delete_records, fetch, lookup};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
+use crate::spare::BoxedFuture;
 
 /// The partitions of a shard as the rest of it sees them, whatever disk they are on. `R` is what a reply becomes on its way.
 pub trait Partitions<R> {
     /// Answers a request. The part that has to happen in order is over at the first wait.
-    fn serve(self: Rc<Self>, request: PartitionRequest) -> LocalBoxFuture<'static, R>;
+    fn serve(self: Rc<Self>, request: PartitionRequest) -> BoxedFuture<R>;
     /// Brings the partitions to what `image` says, looking only at what `delta` names.
     fn apply<'a>(&'a self, image: &'a MetadataImage, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
     /// Id, bytes of the log and high watermark of each.
@@ -26,8 +27,30 @@ pub trait Partitions<R> {
 }
 
 impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionManager<D> {
-    fn serve(self: Rc<Self>, request: PartitionRequest) -> LocalBoxFuture<'static, R> {
-        Box::pin(async move { serve(&self, request).await.into() })
+    fn serve(self: Rc<Self>, request: PartitionRequest) -> BoxedFuture<R> {
+        // A future of its own for each kind: one for all would be as large as the largest, and is copied into its box.
+        macro_rules! reply {
+            ($reply:expr) => {
+                BoxedFuture::new(async move { $reply.into() })
+            };
+        }
+        match request {
+            PartitionRequest::Produce { acks, timeout_ms, appender, mut stamps, parts } => {
+                reply!(PartitionReply::Produced(append::produce(&self, parts, acks, timeout_ms, appender, &mut stamps).await, stamps))
+            }
+            PartitionRequest::FetchRead { parts, max_bytes } => {
+                reply!(PartitionReply::Fetched(fetch::read(&self, &parts, max_bytes).await))
+            }
+            PartitionRequest::FetchWait { parts } => reply!({
+                fetch::wait(&self, &parts).await;
+                PartitionReply::Moved
+            }),
+            PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
+            PartitionRequest::EpochEnd(queries) => reply!(PartitionReply::Epochs(lookup::epoch_ends(&self, &queries).await)),
+            PartitionRequest::DeleteRecords(parts) => reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts).await)),
+            PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
+            PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
+        }
     }
 
     fn apply<'a>(&'a self, image: &'a MetadataImage, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>> {
@@ -41,25 +64,5 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     fn observe(&self) {
         self.metrics().observe_store(&self.store().stats());
         self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
-    }
-}
-
-/// Answers a request for partitions of this shard. The part that has to happen in order is over at the first wait.
-async fn serve<D: Disk>(partitions: &PartitionManager<D>, request: PartitionRequest) -> PartitionReply {
-    match request {
-        PartitionRequest::Produce { acks, timeout_ms, appender, mut stamps, parts } => {
-            let produced = append::produce(partitions, parts, acks, timeout_ms, appender, &mut stamps).await;
-            PartitionReply::Produced(produced, stamps)
-        }
-        PartitionRequest::FetchRead { parts, max_bytes } => PartitionReply::Fetched(fetch::read(partitions, &parts, max_bytes).await),
-        PartitionRequest::FetchWait { parts } => {
-            fetch::wait(partitions, &parts).await;
-            PartitionReply::Moved
-        }
-        PartitionRequest::ListOffsets(queries) => PartitionReply::Offsets(lookup::list_offsets(partitions, &queries).await),
-        PartitionRequest::EpochEnd(queries) => PartitionReply::Epochs(lookup::epoch_ends(partitions, &queries).await),
-        PartitionRequest::DeleteRecords(parts) => PartitionReply::Deleted(delete_records::delete_records(partitions, &parts).await),
-        PartitionRequest::LogSizes(parts) => PartitionReply::LogSizes(lookup::log_sizes(partitions, &parts).await),
-        PartitionRequest::Producers(parts) => PartitionReply::Producers(lookup::producers(partitions, &parts).await),
     }
 }

@@ -1,10 +1,9 @@
 //! Requests that wait for a condition or a deadline; each completes exactly once.
 //!
-//! `watermark` has the waits for a partition's high watermark. `first_of` waits for the first of several futures, and `wake_on_any` does
-//! the same for very many without polling all of them again. For deadlines, the caller races the wait against a timer.
+//! `watermark` has the waits for a partition's high watermark. `wake_on_any` waits for the first of very many futures
+//! without polling all of them again. For deadlines, the caller races the wait against a timer.
 
 pub mod append_queue;
-pub mod first_of;
 pub mod wake_on_any;
 pub mod watermark;
 

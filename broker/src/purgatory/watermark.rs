@@ -62,15 +62,14 @@ impl<T: Copy + Ord + Display> Watermark<T> {
             return;
         }
         self.value.set(value);
-        let mut due = Vec::new();
+        // Waking only schedules a task, so nobody else uses the waiters meanwhile.
         self.waiters.borrow_mut().retain(|w| {
             let keep = w.at_least > value;
             if !keep {
-                due.push(w.waker.clone());
+                w.waker.wake_by_ref();
             }
             keep
         });
-        due.into_iter().for_each(Waker::wake);
     }
 
     /// Ends all current and future waits with [`Reached::Closed`].
@@ -88,6 +87,23 @@ impl<T: Copy + Ord + Display> Watermark<T> {
     /// Waits until the value is at least `at_least`.
     pub fn at_least(&self, at_least: T) -> AtLeast<'_, T> {
         AtLeast { watermark: self, at_least, key: None }
+    }
+}
+
+impl<T: Copy> Watermark<T> {
+    /// Wakes `waker` when the value, which is below `at_least`, reaches it. Returns the key for [`Watermark::unwatch`].
+    pub fn watch(&self, at_least: T, waker: Waker) -> u64 {
+        let key = self.next_key.replace(self.next_key.get() + 1);
+        self.waiters.borrow_mut().push(Waiter { key, at_least, waker });
+        key
+    }
+
+    /// Removes a waiter, unless it was woken.
+    pub fn unwatch(&self, key: u64) {
+        let mut waiters = self.waiters.borrow_mut();
+        if let Some(i) = waiters.iter().position(|w| w.key == key) {
+            waiters.swap_remove(i);
+        }
     }
 }
 
@@ -115,11 +131,8 @@ impl<T: Copy + Ord + Unpin> Future for AtLeast<'_, T> {
         match self.key.and_then(|key| waiters.iter_mut().find(|x| x.key == key)) {
             Some(waiter) => waiter.waker.clone_from(cx.waker()),
             None => {
-                let key = w.next_key.get();
-                w.next_key.set(key + 1);
-                waiters.push(Waiter { key, at_least: self.at_least, waker: cx.waker().clone() });
                 drop(waiters);
-                self.key = Some(key);
+                self.key = Some(w.watch(self.at_least, cx.waker().clone()));
             }
         }
         Poll::Pending
@@ -129,10 +142,7 @@ impl<T: Copy + Ord + Unpin> Future for AtLeast<'_, T> {
 impl<T: Copy> Drop for AtLeast<'_, T> {
     fn drop(&mut self) {
         if let Some(key) = self.key {
-            let mut waiters = self.watermark.waiters.borrow_mut();
-            if let Some(i) = waiters.iter().position(|w| w.key == key) {
-                waiters.swap_remove(i);
-            }
+            self.watermark.unwatch(key);
         }
     }
 }

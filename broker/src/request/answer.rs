@@ -1,14 +1,15 @@
 //! `Response`: an answer made of bytes in memory and ranges of files, which are sent one after the other without being joined.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use coreline_storage::io::Slice;
 use coreline_wire::api::ApiKey;
 
 use crate::error::HandlerError;
 use crate::runtime::blocking::SendSource;
+use crate::spare::{BoxedFuture, List};
 use crate::stage::StageStamps;
 
 /// A handler's answer, without the response header.
@@ -17,7 +18,7 @@ pub enum Response {
     /// The whole body in one buffer.
     Frame(BytesMut),
     /// The body in parts that are sent one after the other without being joined.
-    Chunks(Vec<Chunk>),
+    Chunks(List<Chunk>),
     /// No response is sent (a produce with acks=0).
     None,
 }
@@ -43,6 +44,8 @@ impl Response {
 pub enum Chunk {
     /// Bytes in memory.
     Bytes(Bytes),
+    /// Records at the end of a log, in the log's own memory. All consumers share it.
+    Tail(Slice),
     /// A range of a file that is sent with `sendfile`. The bytes in this range never change.
     File(FileSpan),
 }
@@ -52,7 +55,17 @@ impl Chunk {
     pub fn len(&self) -> usize {
         match self {
             Chunk::Bytes(bytes) => bytes.len(),
+            Chunk::Tail(slice) => slice.as_ref().len(),
             Chunk::File(span) => span.len as usize,
+        }
+    }
+
+    /// The bytes, unless they are in a file.
+    pub fn memory(&self) -> Option<&[u8]> {
+        match self {
+            Chunk::Bytes(bytes) => Some(bytes),
+            Chunk::Tail(slice) => Some(slice.as_ref()),
+            Chunk::File(_) => None,
         }
     }
 
@@ -78,9 +91,11 @@ pub struct FileSpan {
 /// A response ready for the socket: size prefix, header and body in parts. Empty when the request has no response.
 #[derive(Debug, Default)]
 pub struct Outgoing {
-    /// The parts, in order.
-    pub chunks: Vec<Chunk>,
-    /// Total length of the parts in bytes.
+    /// Size prefix and header.
+    pub head: Bytes,
+    /// The parts of the body, in order.
+    pub chunks: List<Chunk>,
+    /// Total length in bytes.
     pub bytes: usize,
     /// The request's API and the time it took so far, for the metrics.
     pub request: Option<(ApiKey, StageStamps)>,
@@ -94,12 +109,12 @@ pub enum Begun {
     /// The answer is ready.
     Done(HandlerResult),
     /// The request continues while other requests of the connection run.
-    Pending(Pin<Box<dyn Future<Output = HandlerResult>>>),
+    Pending(BoxedFuture<HandlerResult>),
 }
 
 impl Begun {
     /// A request without an ordered part of its own.
     pub fn pending(future: impl Future<Output = HandlerResult> + 'static) -> Self {
-        Begun::Pending(Box::pin(future))
+        Begun::Pending(BoxedFuture::new(future))
     }
 }

@@ -13,6 +13,7 @@ use crate::runtime::parked::parked;
 use crate::runtime::planted_delay;
 use crate::runtime::watchdog::WorkGuard;
 use crate::runtime::work::Account;
+use crate::spare;
 use crate::stage::{Stage, StageStamps};
 use crate::time::{self, monotonic_us};
 
@@ -105,7 +106,16 @@ impl RequestContext {
                 quotas: ResolvedCell::default(),
             }),
             received_at: time::now(),
-            track: Rc::new(Track::start(monotonic_us(), None)),
+            track: Track::start(monotonic_us(), None),
+        }
+    }
+}
+
+impl Drop for RequestContext {
+    fn drop(&mut self) {
+        if Rc::strong_count(&self.track) == 1 {
+            self.track.work.take();
+            spare::keep(Rc::clone(&self.track));
         }
     }
 }
@@ -124,13 +134,16 @@ pub struct Track {
 
 impl Track {
     /// Starts the clock, at the first byte of the request on the clock of [`monotonic_us`].
-    pub fn start(first_byte_us: u64, work: Option<WorkGuard>) -> Self {
-        Track {
+    pub fn start(first_byte_us: u64, work: Option<WorkGuard>) -> Rc<Track> {
+        let track = Track {
             stamps: Cell::new(StageStamps::start(first_byte_us)),
             worked_ns: Cell::new(0),
             throttle_ms: Cell::new(0),
             work: RefCell::new(work),
-        }
+        };
+        let Some(mut kept) = spare::take::<Rc<Track>>() else { return Rc::new(track) };
+        *Rc::get_mut(&mut kept).expect("it was kept by its last owner") = track;
+        kept
     }
 
     /// What was not counted yet, nanoseconds; from now on it is.

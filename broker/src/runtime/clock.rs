@@ -41,7 +41,7 @@ pub fn start() -> Task<()> {
     let clock =
         Rc::new(ShardClock { origin: time::now(), deadlines: RefCell::default(), armed_us: Cell::new(None), driver: RefCell::new(None) });
     CLOCK.with(|place| *place.borrow_mut() = Some(Rc::clone(&clock)));
-    task_queue::spawn(Queue::Net, Driver { clock, timer: None })
+    task_queue::spawn(Queue::Net, "timers", Driver { clock, timer: None })
 }
 
 /// Number of pending waits of this shard; 0 on other threads.
@@ -254,7 +254,7 @@ mod tests {
                 .into_iter()
                 .map(|ms| {
                     let ended = Rc::clone(&ended);
-                    task_queue::spawn(Queue::Net, async move {
+                    task_queue::spawn(Queue::Net, "test", async move {
                         let began = Instant::now();
                         sleep(millis(ms)).await;
                         assert!(began.elapsed() >= millis(ms), "{ms} ms was over after {:?}", began.elapsed());
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn an_earlier_wait_does_not_wait_for_a_later_one() {
         on_a_shard(async {
-            let late = task_queue::spawn(Queue::Net, sleep(Duration::from_secs(60)));
+            let late = task_queue::spawn(Queue::Net, "test", sleep(Duration::from_secs(60)));
             sleep(millis(5)).await;
             let began = Instant::now();
             sleep(millis(5)).await;
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn waits_go_on_without_the_driver() {
         on_a_shard(async {
-            let wait = task_queue::spawn(Queue::Net, sleep(millis(30)));
+            let wait = task_queue::spawn(Queue::Net, "test", sleep(millis(30)));
             task_queue::reactor_turn().await;
             assert_eq!(waiting(), 1);
             CLOCK.with(|place| place.borrow_mut().take());

@@ -3,8 +3,11 @@
 //! The executor checks all its timers in every iteration of its loop, so a shard uses only one, for the earliest of these deadlines. There
 //! is one deadline per request in flight, long poll and sleeping task.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::task::Waker;
+
+use hashbrown::HashMap;
 
 /// Identifies a pending deadline. The number distinguishes deadlines with the same time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -16,7 +19,9 @@ pub struct DeadlineKey {
 /// The pending deadlines.
 #[derive(Debug, Default)]
 pub struct Deadlines {
-    waiting: BTreeMap<DeadlineKey, Waker>,
+    waiting: HashMap<DeadlineKey, Waker>,
+    /// The earliest is always pending. Cleared ones stay until they are the earliest, or until they are the majority.
+    order: BinaryHeap<Reverse<DeadlineKey>>,
     next_number: u64,
 }
 
@@ -26,6 +31,7 @@ impl Deadlines {
         let key = DeadlineKey { at_us, number: self.next_number };
         self.next_number += 1;
         self.waiting.insert(key, waker);
+        self.order.push(Reverse(key));
         key
     }
 
@@ -38,18 +44,29 @@ impl Deadlines {
 
     /// Removes a deadline, if it is still pending.
     pub fn clear(&mut self, key: DeadlineKey) {
-        self.waiting.remove(&key);
+        self.remove(key);
+    }
+
+    fn remove(&mut self, key: DeadlineKey) -> Option<Waker> {
+        let waker = self.waiting.remove(&key)?;
+        if self.order.len() > 2 * self.waiting.len() {
+            self.order.retain(|key| self.waiting.contains_key(&key.0));
+        }
+        while self.order.peek().is_some_and(|key| !self.waiting.contains_key(&key.0)) {
+            self.order.pop();
+        }
+        Some(waker)
     }
 
     /// The earliest deadline.
     pub fn next_us(&self) -> Option<u64> {
-        self.waiting.first_key_value().map(|(key, _)| key.at_us)
+        self.order.peek().map(|key| key.0.at_us)
     }
 
     /// Removes and returns the earliest deadline if it has passed.
     pub fn pop_due(&mut self, now_us: u64) -> Option<Waker> {
-        let first = self.waiting.first_entry()?;
-        (first.key().at_us <= now_us).then(|| first.remove())
+        let due = self.order.peek().filter(|key| key.0.at_us <= now_us)?;
+        self.remove(due.0)
     }
 
     /// Number of pending deadlines.

@@ -27,6 +27,7 @@ use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::{LaneCount, Pulse};
 use crate::runtime::work::{self, Account};
+use crate::spare::{BoxedFuture, HeapList};
 
 /// Why a call to another shard failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +69,7 @@ pub trait MeshRequest: Send + 'static {
 }
 
 /// Handles requests on the receiving shard. `from` is the sender.
-pub type Service<Q, R> = Rc<dyn Fn(ShardId, Q) -> Pin<Box<dyn Future<Output = R>>>>;
+pub type Service<Q, R> = Rc<dyn Fn(ShardId, Q) -> BoxedFuture<R>>;
 
 /// One shard's end of the mesh. Clones share it.
 pub struct Mesh<Q: MeshRequest, R: Send + 'static> {
@@ -141,8 +142,8 @@ impl<Q: MeshRequest, R: Send + 'static> MeshEnd<Q, R> {
         for (peer, receiver) in receivers.into_iter().enumerate() {
             if let (Some((receiver, count)), Some(lane)) = (receiver, inner.lanes[peer].clone()) {
                 let peer = ShardId(peer as u16);
-                tasks.push(task_queue::spawn(Queue::Net, pump(lane.clone())));
-                tasks.push(task_queue::spawn(Queue::Net, receive(Rc::downgrade(&inner), lane, peer, receiver, count)));
+                tasks.push(task_queue::spawn(Queue::Net, "mesh", pump(lane.clone())));
+                tasks.push(task_queue::spawn(Queue::Net, "mesh", receive(Rc::downgrade(&inner), lane, peer, receiver, count)));
             }
         }
         *inner.receivers.borrow_mut() = tasks;
@@ -230,7 +231,7 @@ pub struct Call<Q: MeshRequest, R: Send + 'static>(CallKind<Q, R>);
 
 enum CallKind<Q: MeshRequest, R: Send + 'static> {
     Done(Option<R>),
-    Local(Pin<Box<dyn Future<Output = R>>>),
+    Local(BoxedFuture<R>),
     Remote { lane: Rc<Lane<Q, R>>, id: u64 },
 }
 
@@ -242,7 +243,7 @@ impl<Q: MeshRequest, R: Send + 'static> Future for Call<Q, R> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut self.0 {
             CallKind::Done(reply) => Poll::Ready(reply.take().ok_or(MeshError::Gone)),
-            CallKind::Local(future) => future.as_mut().poll(cx).map(Ok),
+            CallKind::Local(future) => future.poll_unpin(cx).map(Ok),
             CallKind::Remote { lane, id } => lane.poll_call(*id, cx),
         }
     }
@@ -256,12 +257,12 @@ impl<Q: MeshRequest, R: Send + 'static> Drop for Call<Q, R> {
     }
 }
 
-/// A message in a lane. Payloads are boxed, so that rings stay small.
+/// A message in a lane. Payloads are on the heap, so that rings stay small.
 enum Envelope<Q, R> {
     /// With `timed`, the response has the time that the shard worked on it.
     Request {
         id: u64,
-        request: Box<Q>,
+        request: HeapList<Q>,
         timed: bool,
     },
     Cancel {
@@ -269,7 +270,7 @@ enum Envelope<Q, R> {
     },
     Reply {
         id: u64,
-        reply: Option<Box<R>>,
+        reply: Option<HeapList<R>>,
         worked_ns: u64,
     },
 }
@@ -350,7 +351,7 @@ impl<Q: MeshRequest, R: Send + 'static> Lane<Q, R> {
         let account = work::current();
         let timed = account.is_some();
         self.calls.borrow_mut().insert(id, CallState::Waiting { waker: None, kind, account });
-        self.post(Envelope::Request { id, request: Box::new(request), timed });
+        self.post(Envelope::Request { id, request: HeapList::of(request), timed });
         Ok(id)
     }
 
@@ -490,7 +491,7 @@ async fn receive<Q: MeshRequest, R: Send + 'static>(
         count.taken();
         match message {
             Envelope::Reply { id, reply, worked_ns } => {
-                lane.answered(id, reply.map(|reply| *reply).ok_or(MeshError::Panicked), worked_ns);
+                lane.answered(id, reply.and_then(|mut reply| reply.next()).ok_or(MeshError::Panicked), worked_ns);
             }
             Envelope::Cancel { id } => {
                 let cancelled = lane.running.borrow_mut().remove(&id);
@@ -500,6 +501,7 @@ async fn receive<Q: MeshRequest, R: Send + 'static>(
                 }
             }
             Envelope::Request { id, request, timed } => {
+                let request = { request }.next().expect("an envelope holds one request");
                 let service = loop {
                     let Some(inner) = inner.upgrade() else { return };
                     let service = inner.service.borrow().clone();
@@ -509,7 +511,7 @@ async fn receive<Q: MeshRequest, R: Send + 'static>(
                         None => lane.serving.wait_once().await,
                     }
                 };
-                start_request(&lane, peer, &service, id, *request, timed).await;
+                start_request(&lane, peer, &service, id, request, timed).await;
             }
         }
         taken += 1;
@@ -547,10 +549,10 @@ async fn start_request<Q: MeshRequest, R: Send + 'static>(
     // Poll once here, so that the ordered part is complete before the next request starts and a request without waits needs no task. The
     // task polls it again and registers its own waker.
     match futures_util::poll!(&mut future) {
-        Poll::Ready(reply) => lane.post(Envelope::Reply { id, reply: reply.ok().map(Box::new), worked_ns: worked_ns() }),
+        Poll::Ready(reply) => lane.post(Envelope::Reply { id, reply: reply.ok().map(HeapList::of), worked_ns: worked_ns() }),
         Poll::Pending => {
             let (owner, pulse) = (Rc::downgrade(lane), Arc::clone(&lane.pulse));
-            let task = task_queue::spawn(queue, async move {
+            let task = task_queue::spawn(queue, "forwarded_request", async move {
                 let reply = if parks { parked(pulse, future).await } else { future.await };
                 drop(work);
                 if let Some(lane) = owner.upgrade()
@@ -558,7 +560,7 @@ async fn start_request<Q: MeshRequest, R: Send + 'static>(
                 {
                     // Dropping the handle would cancel the task, which is just completing.
                     task.detach();
-                    lane.post(Envelope::Reply { id, reply: reply.ok().map(Box::new), worked_ns: worked_ns() });
+                    lane.post(Envelope::Reply { id, reply: reply.ok().map(HeapList::of), worked_ns: worked_ns() });
                 }
             });
             lane.running.borrow_mut().insert(id, task);

@@ -1,7 +1,7 @@
 //! Long waits (long polls) and the watchdog: a waiting request does not count as pending work, but from its wake-up to its next poll it
-//! does. If the executor misses the wake-up, the watchdog then repairs that within milliseconds.
+//! does. If the executor misses the wake-up, the watchdog then repairs that.
 //!
-//! The future is polled with a wrapper around its waker that records wake-ups. This costs one small allocation per wait.
+//! The future is polled with a wrapper around its waker that records wake-ups.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -12,10 +12,14 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures_util::task::AtomicWaker;
 
 use crate::runtime::watchdog::Pulse;
+use crate::spare;
 
 /// Waits for a future; counts as pending work of the shard from each wake-up to the next poll.
 pub async fn parked<T>(pulse: Arc<Pulse>, wait: impl Future<Output = T>) -> T {
-    let noted = Arc::new(Noted { pulse, woken: AtomicBool::new(false), task: AtomicWaker::new() });
+    // A spare one that some waker still refers to cannot be used.
+    let spare = spare::take::<Arc<Noted>>().filter(|noted| Arc::strong_count(noted) == 1 && Arc::ptr_eq(&noted.pulse, &pulse));
+    let noted = spare.unwrap_or_else(|| Arc::new(Noted { pulse, woken: AtomicBool::new(false), task: AtomicWaker::new() }));
+    noted.woken.store(false, Ordering::Release);
     Parked { waker: Waker::from(Arc::clone(&noted)), noted, wait: pin!(wait) }.await
 }
 
@@ -71,6 +75,7 @@ impl<F> Drop for Parked<'_, F> {
         if self.noted.woken.swap(true, Ordering::AcqRel) {
             self.noted.pulse.end_work();
         }
+        spare::keep(Arc::clone(&self.noted));
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Wall-clock time includes waits for the disk inside the kernel, and time in which the CPU runs another thread. A second distribution
 //! subtracts the latter, using the scheduler's statistics (`RunDelay`): if a poll is long in both distributions, the broker is the cause;
-//! if it is long only in the first, the host is. Polls during start-up are not counted.
+//! if it is long only in the first, the host is. A poll of a millisecond or more is a pause, which is counted under the name of its
+//! task or request. Polls during start-up are not counted.
 
 use std::cell::{Cell, OnceCell};
 use std::fs::File;
@@ -12,15 +13,25 @@ use std::time::{Duration, Instant};
 
 use crate::metrics::{Counter, Gauge, ShardMetrics, Timing};
 
-/// A poll at least this long is a stall, which is counted and logged at `debug`.
+/// A poll at least this long is counted as a stall.
 pub const STALL: Duration = Duration::from_millis(2);
 /// The longest poll is taken over the last one or two of these windows, so that it reflects the current state.
 const WINDOW: Duration = Duration::from_secs(30);
-/// Only for polls at least this long, the time of other threads is determined.
+/// A poll at least this long is a pause: the time of other threads is determined, and it is logged at `debug`.
 const LONG: Duration = Duration::from_millis(1);
-/// How often the scheduler's statistics are read, at the start of a poll. This limits both the cost (about 1 us per reading) and the error
-/// for a long poll.
-const READ_EVERY: Duration = Duration::from_micros(500);
+/// The scheduler's statistics are read at the start of a poll, after so much time in polls or so much time in all. This limits both the
+/// cost (a system call) and the error for a long poll.
+const READ_AFTER_WORK: Duration = Duration::from_millis(1);
+const READ_AFTER: Duration = Duration::from_millis(20);
+
+thread_local! {
+    static NAME: Cell<&'static str> = const { Cell::new("") };
+}
+
+/// Gives the current poll another name than that of its task.
+pub fn name_turn(name: &'static str) {
+    NAME.set(name);
+}
 
 /// Measures the polls of one shard.
 #[derive(Default)]
@@ -46,23 +57,31 @@ impl StallDetector {
     }
 
     /// Call at the start of a poll; returns the time.
-    pub fn turn(&self) -> Instant {
+    pub fn turn(&self, name: &'static str) -> Instant {
+        name_turn(name);
         let began = Instant::now();
         self.others.turn(began);
         began
     }
 
     /// Call at the end of a poll that began at `began`.
-    pub fn turn_over(&self, began: Instant, queue: &'static str) {
+    pub fn turn_over(&self, began: Instant) {
         let Some(metrics) = self.metrics.get() else { return };
         let took = began.elapsed();
-        let own = if took >= LONG { took.saturating_sub(self.others.within(began, began + took)) } else { took };
+        let mut own = took;
+        if took >= LONG {
+            own = self.others.own_part(began, took);
+            let (task, us) = (NAME.get(), took.as_micros() as u64);
+            metrics.pause(task, if own >= LONG { "broker" } else { "host" }, us);
+            tracing::debug!(task, us, own_us = own.as_micros() as u64, "task ran long without yielding");
+        } else {
+            self.others.worked.set(self.others.worked.get() + took);
+        }
         metrics.time(Timing::Turn, took.as_micros() as u64);
         metrics.time(Timing::TurnOwn, own.as_micros() as u64);
         if took >= STALL {
             metrics.inc(Counter::Stalls);
             metrics.add(Counter::OwnStalls, u64::from(own >= STALL));
-            tracing::debug!(queue, us = took.as_micros() as u64, own_us = own.as_micros() as u64, "task ran long without yielding");
         }
         self.longest.add(began, took);
     }
@@ -82,6 +101,8 @@ struct RunDelay {
     schedstat: OnceCell<File>,
     /// Time and total of the last reading.
     read: Cell<Option<(Instant, Duration)>>,
+    /// Time in polls since then.
+    worked: Cell<Duration>,
 }
 
 impl RunDelay {
@@ -94,21 +115,21 @@ impl RunDelay {
 
     /// Call at the start of a poll; reads the statistics if the last reading is old.
     fn turn(&self, now: Instant) {
-        if self.read.get().is_none_or(|(at, _)| now.saturating_duration_since(at) >= READ_EVERY) {
+        if self.worked.get() >= READ_AFTER_WORK || self.read.get().is_none_or(|(at, _)| now.saturating_duration_since(at) >= READ_AFTER) {
             self.read_at(now);
         }
     }
 
-    /// A lower bound for the time that other threads took between `from` and `to`, which is the current time. The time between the last
-    /// reading and `from` is assumed to be lost completely.
-    fn within(&self, from: Instant, to: Instant) -> Duration {
-        let Some((read_at, before)) = self.read.get() else { return Duration::ZERO };
-        self.read_at(to);
-        let total = self.read.get().map_or(before, |(_, total)| total);
-        lost(total.saturating_sub(before), from.saturating_duration_since(read_at))
+    /// The time of a poll that has just ended, without that of other threads. Waits for the CPU since the last reading cannot be separated
+    /// from those within the poll, so on a contended CPU the result is too low.
+    fn own_part(&self, began: Instant, took: Duration) -> Duration {
+        let Some((_, before)) = self.read.get() else { return took };
+        self.read_at(began + took);
+        took.saturating_sub(self.read.get().map_or(before, |(_, total)| total).saturating_sub(before))
     }
 
     fn read_at(&self, now: Instant) {
+        self.worked.take();
         let Some(file) = self.schedstat.get() else { return };
         // Three numbers: nanoseconds on the CPU, nanoseconds waiting for it, number of time slices.
         let mut text = [0; 80];
@@ -117,11 +138,6 @@ impl RunDelay {
             self.read.set(Some((now, Duration::from_nanos(ns))));
         }
     }
-}
-
-/// The part of `lost_since_reading` that belongs to a poll which began `before_it` after the reading.
-fn lost(lost_since_reading: Duration, before_it: Duration) -> Duration {
-    lost_since_reading.saturating_sub(before_it)
 }
 
 fn delay_ns(schedstat: &[u8]) -> Option<u64> {
@@ -184,11 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_took_is_never_more_than_the_scheduler_says() {
-        let ms = Duration::from_millis;
-        assert_eq!(lost(ms(5), ms(0)), ms(5));
-        assert_eq!(lost(ms(5), ms(2)), ms(3), "it may have been before the turn");
-        assert_eq!(lost(ms(1), ms(2)), ms(0));
+    fn the_wait_for_the_cpu_is_the_second_number() {
         assert_eq!(delay_ns(b"47479429 60340473 88\n"), Some(60_340_473));
         assert_eq!((delay_ns(b""), delay_ns(b"12"), delay_ns(b"1 x 2")), (None, None, None));
     }
@@ -196,15 +208,18 @@ mod tests {
     #[test]
     fn turns_are_counted_once_there_are_metrics() {
         let detector = StallDetector::default();
-        detector.turn_over(Instant::now() - STALL, "test");
+        detector.turn_over(Instant::now() - STALL);
         let metrics = Rc::new(ShardMetrics::new(0));
         detector.count_into(Rc::clone(&metrics));
-        detector.turn_over(Instant::now(), "test");
-        detector.turn_over(Instant::now() - 3 * STALL, "test");
+        detector.turn_over(Instant::now());
+        name_turn("compaction");
+        detector.turn_over(Instant::now() - 3 * STALL);
         detector.observe();
         assert_eq!(metrics.counter(Counter::Stalls), 1);
         assert!(metrics.gauge(Gauge::LongestTurn) >= 6_000);
         let turns = metrics.snapshot().timings[Timing::Turn as usize].clone().map(|b| b.count);
         assert_eq!(turns, Some(2));
+        let named = metrics.snapshot().pauses.into_iter().find(|(task, ..)| *task == "compaction");
+        assert!(named.is_some_and(|(_, _, times)| times.count == 1 && times.sum_us >= 6_000));
     }
 }

@@ -21,6 +21,8 @@ use crate::runtime::clock;
 use crate::runtime::simulation;
 use crate::runtime::stall::StallDetector;
 use crate::runtime::watchdog::Pulse;
+use crate::spare::BoxedFuture;
+use crate::sys;
 
 /// The queue of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +56,12 @@ thread_local! {
 pub fn create(pulse: Arc<Pulse>) -> io::Result<()> {
     let reactor_turn = Rc::new(ReactorTurn::new()?);
     pulse.on_this_thread();
+    glommio::around_submissions(|submit| {
+        let stalls = stalls();
+        let began = stalls.turn("io_submit");
+        submit();
+        stalls.turn_over(began);
+    });
     let handles =
         QUEUES.map(|(_, shares, name)| glommio::executor().create_task_queue(Shares::Static(shares), Latency::NotImportant, name));
     LOCAL.with(|local| *local.borrow_mut() = Some(Local { handles, pulse, stalls: Rc::default(), reactor_turn }));
@@ -84,15 +92,15 @@ pub fn count(counter: Counter, n: u64) {
     });
 }
 
-/// Starts a task of this shard. Dropping the handle cancels it: keep it, or `detach` it.
-pub fn spawn<T: 'static>(queue: Queue, future: impl Future<Output = T> + 'static) -> Task<T> {
+/// Starts a task of this shard; its pauses are reported under `name`. Dropping the handle cancels it: keep it, or `detach` it.
+pub fn spawn<T: 'static>(queue: Queue, name: &'static str, future: impl Future<Output = T> + 'static) -> Task<T> {
     let place = QUEUES.iter().position(|(q, ..)| *q == queue).unwrap_or(0);
     let local =
         LOCAL.with(|local| local.borrow().as_ref().map(|local| (local.handles[place], Arc::clone(&local.pulse), Rc::clone(&local.stalls))));
     match local {
         None => spawn_beside(future),
         Some((handle, pulse, stalls)) => {
-            let counted = Counted { pulse, stalls, queue: QUEUES[place].2, future: Box::pin(future) };
+            let counted = Counted { pulse, stalls, name, queue, future: BoxedFuture::new(future) };
             Task::Executor(glommio::spawn_local_into(counted, handle).expect("the queue was created on this executor and is never removed"))
         }
     }
@@ -118,21 +126,25 @@ pub async fn reactor_turn() {
 }
 
 /// Counts and times each poll.
-struct Counted<F> {
+struct Counted<T> {
     pulse: Arc<Pulse>,
     stalls: Rc<StallDetector>,
-    queue: &'static str,
-    future: Pin<Box<F>>,
+    name: &'static str,
+    queue: Queue,
+    future: BoxedFuture<T>,
 }
 
-impl<F: Future> Future for Counted<F> {
-    type Output = F::Output;
+impl<T> Future for Counted<T> {
+    type Output = T;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         self.pulse.turn_begins();
-        let began = self.stalls.turn();
-        let polled = self.future.as_mut().poll(cx);
-        self.stalls.turn_over(began, self.queue);
+        let began = self.stalls.turn(self.name);
+        let polled = match self.queue {
+            Queue::Background => sys::uncounted(|| Pin::new(&mut self.future).poll(cx)),
+            _ => Pin::new(&mut self.future).poll(cx),
+        };
+        self.stalls.turn_over(began);
         self.pulse.turn_ends();
         polled
     }

@@ -20,10 +20,10 @@ use futures_util::task::AtomicWaker;
 use crate::runtime::ShardId;
 use crate::runtime::task_queue::{self, Task};
 
-/// A shard with pending work that has not run for this long is woken.
-pub const POKE_AFTER: Duration = Duration::from_millis(10);
+/// A shard with pending work that has not run for this long is woken. Each check takes the CPU from a shard, so they are rare.
+pub const POKE_AFTER: Duration = Duration::from_millis(100);
 /// The watchdog goes to sleep after this many rounds in which no shard had work.
-const EMPTY_ROUNDS_BEFORE_SLEEP: u32 = 20;
+const EMPTY_ROUNDS_BEFORE_SLEEP: u32 = 2;
 /// Longest sleep; a shard that gets work wakes the watchdog earlier.
 const SLEEP: Duration = Duration::from_secs(1);
 /// Longest time counted for one round, so that a shard does not look dead after the process was stopped and continued.
@@ -433,11 +433,11 @@ mod tests {
     }
 
     #[test]
-    fn a_still_shard_with_work_is_poked_every_ten_milliseconds_and_in_the_end_dead() {
-        let mut watch = Watch::new(Duration::from_secs(1));
+    fn a_still_shard_with_work_is_poked_every_hundred_milliseconds_and_in_the_end_dead() {
+        let mut watch = Watch::new(Duration::from_secs(10));
         let mut pokes = 0;
         for round in 1..=200 {
-            match watch.check(5 * MS, 0, 1) {
+            match watch.check(50 * MS, 0, 1) {
                 Verdict::Fine => assert!(round % 2 == 1, "round {round}"),
                 Verdict::Poke => pokes += 1,
                 Verdict::Dead => {
@@ -451,10 +451,10 @@ mod tests {
 
     #[test]
     fn an_answered_poke_starts_the_count_again() {
-        let mut watch = Watch::new(20 * MS);
-        assert_eq!(watch.check(15 * MS, 0, 1), Verdict::Poke);
-        assert_eq!(watch.check(15 * MS, 1, 1), Verdict::Fine);
-        assert_eq!(watch.check(15 * MS, 1, 1), Verdict::Poke);
-        assert_eq!(watch.check(15 * MS, 1, 1), Verdict::Dead);
+        let mut watch = Watch::new(200 * MS);
+        assert_eq!(watch.check(150 * MS, 0, 1), Verdict::Poke);
+        assert_eq!(watch.check(150 * MS, 1, 1), Verdict::Fine);
+        assert_eq!(watch.check(150 * MS, 1, 1), Verdict::Poke);
+        assert_eq!(watch.check(150 * MS, 1, 1), Verdict::Dead);
     }
 }

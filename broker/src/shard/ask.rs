@@ -4,49 +4,63 @@
 //! such as a partition's append queue or a checkpoint's lock. So it is sent last, and nothing else is awaited before all calls are polled
 //! together.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::Poll;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt;
+use futures_util::future::{MaybeDone, maybe_done};
 
 use super::Shard;
 use super::route::Share;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::runtime::mesh::{Call, MeshError};
 use crate::shard::messages::{ShardReply, ShardRequest};
+use crate::spare::List;
 
 /// Calls in flight, each with the places of its parts in the request.
 #[must_use = "dropping it cancels the calls"]
-pub struct Asked(Vec<(Vec<usize>, Call<ShardRequest, ShardReply>)>);
+pub struct Asked(List<(List<usize>, MaybeDone<Call<ShardRequest, ShardReply>>)>);
 
 /// Sends each share as the request that `request` builds from its parts. Await [`Asked::answers`] next.
 pub async fn send<T>(
     shard: &Rc<Shard>,
-    mut shares: Vec<Share<T>>,
-    request: impl Fn(Vec<T>) -> PartitionRequest,
+    mut shares: List<Share<T>>,
+    request: impl Fn(List<T>) -> PartitionRequest,
 ) -> Result<Asked, MeshError> {
-    shares.sort_by_key(|share| share.shard == shard.id);
-    let mut calls = Vec::with_capacity(shares.len());
+    shares.sort_unstable_by_key(|share| share.shard == shard.id);
+    let mut calls = List::default();
     for Share { shard: owner, places, parts } in shares {
-        calls.push((places, shard.mesh.send(owner, ShardRequest::Partition(request(parts))).await?));
+        calls.push((places, maybe_done(shard.mesh.send(owner, ShardRequest::Partition(request(parts))).await?)));
     }
     Ok(Asked(calls))
 }
 
 impl Asked {
     /// Waits for all answers.
-    pub async fn answers(self) -> Result<Vec<(Vec<usize>, PartitionReply)>, MeshError> {
-        let answers = join_all(self.0.into_iter().map(async |(places, call)| (places, call.await))).await;
-        let mut replies = Vec::with_capacity(answers.len());
-        for (places, reply) in answers {
-            if let ShardReply::Partition(reply) = reply? {
-                replies.push((places, reply));
+    pub async fn answers(mut self) -> Result<List<(List<usize>, PartitionReply)>, MeshError> {
+        self.answered(self.0.len()).await;
+        let mut replies = List::default();
+        for (places, call) in self.0.iter_mut() {
+            if let Some(ShardReply::Partition(reply)) = Pin::new(call).take_output().transpose()? {
+                replies.push((std::mem::take(places), reply));
             }
         }
         Ok(replies)
     }
 
-    /// The calls alone, for the caller to poll together.
-    pub fn calls(self) -> impl Iterator<Item = Call<ShardRequest, ShardReply>> {
-        self.0.into_iter().map(|(_, call)| call)
+    /// Waits for the first answer and cancels the other calls. Never ends if there are no calls.
+    pub async fn first(mut self) -> Result<(), MeshError> {
+        self.answered(1).await;
+        self.0.iter_mut().find_map(|(_, call)| Pin::new(call).take_output()).transpose().map(drop)
+    }
+
+    /// Polls all calls until so many are answered.
+    fn answered(&mut self, wanted: usize) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            let answered = self.0.iter_mut().map(|(_, call)| call.poll_unpin(cx)).filter(Poll::is_ready).count();
+            if answered >= wanted { Poll::Ready(()) } else { Poll::Pending }
+        })
     }
 }

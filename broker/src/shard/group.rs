@@ -57,7 +57,7 @@ impl Runtime for ShardRuntime {
     }
 
     fn spawn(&self, task: LocalFuture<'static, ()>) {
-        task_queue::spawn(Queue::Net, task).detach();
+        task_queue::spawn(Queue::Net, "coordinator", task).detach();
     }
 
     fn random(&self) -> [u8; 16] {

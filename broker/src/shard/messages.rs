@@ -2,9 +2,7 @@
 //!
 //! Payloads are owned and `Send`. The receiving shard answers in `serve`.
 
-use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
 use std::rc::Rc;
 
 use futures_util::FutureExt;
@@ -20,6 +18,8 @@ use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::runtime::ShardId;
 use crate::runtime::mesh::{self, Kind, MeshRequest};
 use crate::runtime::task_queue::Queue;
+use crate::spare::BoxedFuture;
+use crate::sys;
 
 /// The mesh between shards.
 pub type Mesh = mesh::Mesh<ShardRequest, ShardReply>;
@@ -92,12 +92,12 @@ impl From<PartitionReply> for ShardReply {
 }
 
 /// Answers a request of another shard or of this one. Runs up to its first wait before the sender's next request starts.
-pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> Pin<Box<dyn Future<Output = ShardReply>>> {
+pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFuture<ShardReply> {
     let _ = from;
     if let ShardRequest::Partition(request) = request {
         return Rc::clone(&shard.partitions).serve(request);
     }
-    Box::pin(async move {
+    BoxedFuture::new(async move {
         match request {
             ShardRequest::Controller(request) => ShardReply::Controller(shard.controller.submit(*request).await),
             ShardRequest::Group(request) => ShardReply::Group(shard.groups.call(request).await),
@@ -116,7 +116,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> Pin<Box<
                 }
                 ShardReply::Published
             }
-            ShardRequest::Metrics => ShardReply::Metrics(Box::new(shard.snapshot())),
+            ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted(|| Box::new(shard.snapshot()))),
             ShardRequest::Topics => ShardReply::Topics(super::topics::shares(&shard).await),
             ShardRequest::Ping => ShardReply::Pong,
         }

@@ -36,10 +36,10 @@ use crate::metrics::{Counter, Gauge, ShardMetrics, ShardSnapshot};
 use crate::partition::serve::Partitions;
 use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
-use crate::random;
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, task_queue};
 use crate::telemetry::TelemetryStore;
+use crate::{random, sys};
 
 /// The operations that a shard needs on its accepted connections.
 pub trait Connections {
@@ -166,6 +166,7 @@ impl Shard {
         let metrics = &self.metrics;
         task_queue::stalls().observe();
         metrics.total(Counter::Rescues, self.pulse.rescues());
+        metrics.total(Counter::Allocations, sys::allocations());
         self.partitions.observe();
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);
         if self.id == ShardId::METADATA {

@@ -6,28 +6,29 @@ use coreline_wire::TopicPartition;
 
 use crate::runtime::ShardId;
 use crate::runtime::placement::owner_shard;
+use crate::spare::List;
 
 /// The parts of one request that go to one shard, each with its place in the request.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct Share<T> {
     /// The owner shard.
     pub shard: ShardId,
     /// Place in the request of each part.
-    pub places: Vec<usize>,
+    pub places: List<usize>,
     /// The parts, in request order.
-    pub parts: Vec<T>,
+    pub parts: List<T>,
 }
 
 /// Splits `parts` by owner shard. The shares have the order in which their shards first appear. Usually a request concerns only one shard
 /// and results in one share.
-pub fn split<T>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, shards: u16) -> Vec<Share<T>> {
-    let mut shares: Vec<Share<T>> = Vec::new();
+pub fn split<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, shards: u16) -> List<Share<T>> {
+    let mut shares: List<Share<T>> = List::default();
     for (place, partition, part) in parts {
         let shard = owner_shard(partition, shards);
         let share = match shares.iter_mut().find(|s| s.shard == shard) {
             Some(share) => share,
             None => {
-                shares.push(Share { shard, places: Vec::new(), parts: Vec::new() });
+                shares.push(Share { shard, places: List::default(), parts: List::default() });
                 shares.last_mut().expect("one was just pushed")
             }
         };
@@ -60,7 +61,7 @@ mod tests {
             let shares = split(parts, shards);
             assert_eq!(shares.len(), usize::from(shards));
             let mut out = vec![None; 20];
-            for share in shares.into_iter().rev() {
+            for share in shares.into_iter().collect::<Vec<_>>().into_iter().rev() {
                 assert!(share.parts.is_sorted(), "order within a shard is the request's");
                 gather(&mut out, &share.places, share.parts);
             }

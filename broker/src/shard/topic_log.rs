@@ -24,6 +24,7 @@ use crate::request::Chunk;
 use crate::runtime::placement::owner_shard;
 use crate::runtime::{blocking, clock};
 use crate::shard::messages::{ShardReply, ShardRequest};
+use crate::spare::List;
 use crate::stage::StageStamps;
 use crate::time::monotonic_us;
 
@@ -98,10 +99,10 @@ impl CoordinatorLog for TopicLog {
             timeout_ms: i32::MAX,
             appender: Appender::Coordinator { epoch },
             stamps: StageStamps::start(monotonic_us()),
-            parts: vec![ProducePart { partition: id, records: batch }],
+            parts: List::of(ProducePart { partition: id, records: batch }),
         };
         match self.ask(id, request).await? {
-            PartitionReply::Produced(mut answers, _) => match answers.pop() {
+            PartitionReply::Produced(answers, _) => match answers.into_iter().next() {
                 Some(produced) if produced.error == ErrorCode::None => Ok(produced.base_offset),
                 Some(produced) => Err(produced.error),
                 None => Err(ErrorCode::UnknownServerError),
@@ -115,7 +116,7 @@ impl CoordinatorLog for TopicLog {
         // The current epoch ends at the end of the log.
         let query = EpochQuery { partition: id, leader_epoch: epoch, current_leader_epoch: epoch };
         for _ in 0..BEHIND_POLLS_MAX {
-            let found = match self.ask(id, PartitionRequest::EpochEnd(vec![query])).await? {
+            let found = match self.ask(id, PartitionRequest::EpochEnd(List::of(query))).await? {
                 PartitionReply::Epochs(found) => found.first().copied().ok_or(ErrorCode::UnknownServerError)?,
                 _ => return Err(ErrorCode::UnknownServerError),
             };
@@ -141,12 +142,11 @@ impl CoordinatorLog for TopicLog {
                 current_leader_epoch: epoch,
                 last_fetched_epoch: LeaderEpoch::NONE,
             };
-            let parts = vec![FetchPart { partition: id, want }];
-            let PartitionReply::Fetched(mut answers) = self.ask(id, PartitionRequest::FetchRead { parts, max_bytes: READ_BYTES }).await?
-            else {
+            let parts = List::of(FetchPart { partition: id, want });
+            let PartitionReply::Fetched(answers) = self.ask(id, PartitionRequest::FetchRead { parts, max_bytes: READ_BYTES }).await? else {
                 return Err(ErrorCode::UnknownServerError);
             };
-            let Some(fetched) = answers.pop() else { return Err(ErrorCode::UnknownServerError) };
+            let Some(fetched) = answers.into_iter().next() else { return Err(ErrorCode::UnknownServerError) };
             match fetched.error {
                 ErrorCode::None => {
                     let (batches, next) = gather(&fetched.records, offset).await?;
@@ -163,7 +163,7 @@ impl CoordinatorLog for TopicLog {
 impl TopicLog {
     async fn log_start(&self, id: TopicPartition, epoch: LeaderEpoch) -> Result<Offset, ErrorCode> {
         let query = OffsetQuery { partition: id, timestamp: marker::EARLIEST, current_leader_epoch: epoch };
-        match self.ask(id, PartitionRequest::ListOffsets(vec![query])).await? {
+        match self.ask(id, PartitionRequest::ListOffsets(List::of(query))).await? {
             PartitionReply::Offsets(found) => found.first().map(|f| f.offset).ok_or(ErrorCode::UnknownServerError),
             _ => Err(ErrorCode::UnknownServerError),
         }
@@ -176,6 +176,7 @@ async fn gather(records: &[Chunk], from: Offset) -> Result<(Vec<Bytes>, Offset),
     for chunk in records {
         match chunk {
             Chunk::Bytes(bytes) => joined.extend_from_slice(bytes),
+            Chunk::Tail(slice) => joined.extend_from_slice(slice.as_ref()),
             Chunk::File(span) => {
                 let bytes = blocking::read_range(Arc::clone(&span.file), span.position, span.len).await.map_err(|error| {
                     tracing::error!(%error, "a coordinator's log cannot be read");

@@ -41,7 +41,7 @@ struct Source {
 pub fn start(lifecycle: Arc<Lifecycle>, shard: Rc<OnceCell<Weak<Shard>>>, listener: Socket) -> io::Result<Task<()>> {
     listener.listen(limits::ADMIN_CONNECTIONS_MAX as i32)?;
     let listener = PollableFd::new(OwnedFd::from(listener)).map_err(io::Error::from)?;
-    Ok(task_queue::spawn(Queue::Background, accept_loop(Rc::new(Source { lifecycle, shard }), listener)))
+    Ok(task_queue::spawn(Queue::Background, "admin", accept_loop(Rc::new(Source { lifecycle, shard }), listener)))
 }
 
 async fn accept_loop(source: Rc<Source>, listener: PollableFd<OwnedFd>) {
@@ -67,7 +67,7 @@ async fn accept_loop(source: Rc<Source>, listener: PollableFd<OwnedFd>) {
         let transport = Transport::plain(OwnedFd::from(socket));
         let (source, open) = (Rc::clone(&source), Rc::clone(&open));
         open.set(open.get() + 1);
-        task_queue::spawn(Queue::Background, async move {
+        task_queue::spawn(Queue::Background, "admin", async move {
             let answered = answer(&source, &transport);
             let deadline = clock::sleep(Duration::from_secs(limits::ADMIN_SECONDS));
             futures_lite::pin!(answered, deadline);

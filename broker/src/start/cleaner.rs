@@ -27,9 +27,9 @@ pub fn start<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>, r
     let mine = removed.iter().copied().filter(|id| owner_shard(*id, shard.count) == shard.id).collect();
     let (retaining, compacting, scrubbing) = (Rc::clone(shard), Rc::clone(shard), Rc::clone(shard));
     [
-        task_queue::spawn(Queue::Background, retain(retaining, store.clone(), mine)),
-        task_queue::spawn(Queue::Background, compact(compacting, store.clone())),
-        task_queue::spawn(Queue::Background, scrub(scrubbing, store.clone())),
+        task_queue::spawn(Queue::Background, "retention", retain(retaining, store.clone(), mine)),
+        task_queue::spawn(Queue::Background, "compaction", compact(compacting, store.clone())),
+        task_queue::spawn(Queue::Background, "scrub", scrub(scrubbing, store.clone())),
     ]
 }
 

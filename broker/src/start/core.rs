@@ -30,6 +30,7 @@ use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{self, Mesh};
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
 use crate::shard::{Connections, Shard};
+use crate::spare::BoxedFuture;
 use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, maintenance};
 use crate::sys;
@@ -154,7 +155,7 @@ impl<D: Disk> Core<D> {
         let serving = Rc::downgrade(&shard);
         shard.mesh.serve(Rc::new(move |from, request| match serving.upgrade() {
             Some(shard) => messages::serve(shard, from, request),
-            None => Box::pin(std::future::pending()),
+            None => BoxedFuture::new(std::future::pending()),
         }));
         enter(id, &lifecycle, Phase::Meshed).await;
         Ok(Core { shard, partitions, disk, dir, boot, metadata, groups, storing })
@@ -170,7 +171,8 @@ impl<D: Disk> Core<D> {
         if let Some(metadata) = &self.metadata {
             metadata.controller.attach_publisher(Rc::new(MeshPublisher(self.shard.mesh.clone())));
         }
-        let coordinating = self.groups.clone().map(|groups| task_queue::spawn(Queue::Background, async move { groups.run().await }));
+        let coordinating =
+            self.groups.clone().map(|groups| task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
         let maintaining = maintenance::start(&self.shard, &self.partitions);
         let cleaning = cleaner::start(&self.shard, &self.partitions, self.boot.get().map_or(&[], |boot| &boot.removed));
         sys::give_back_memory();
@@ -261,9 +263,11 @@ fn run_store<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>) -
         }
         metrics.observe_frame(cost);
     });
-    let journal = task_queue::spawn(Queue::Produce, async move { failed("cannot write the journal", store.run_journal().await) });
+    let journal =
+        task_queue::spawn(Queue::Produce, "journal", async move { failed("cannot write the journal", store.run_journal().await) });
     let store = partitions.store().clone();
-    let flusher = task_queue::spawn(Queue::Background, async move { fail("cannot write segments", store.run_flusher().await) });
+    let flusher =
+        task_queue::spawn(Queue::Background, "checkpoint", async move { fail("cannot write segments", store.run_flusher().await) });
     vec![journal, flusher]
 }
 

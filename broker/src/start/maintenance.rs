@@ -21,7 +21,7 @@ const PARTITIONS_PER_TURN: usize = 256;
 /// Starts the tasks; cancel the returned task to end them.
 pub fn start<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>) -> Task<()> {
     let (shard, partitions) = (Rc::clone(shard), Rc::clone(partitions));
-    task_queue::spawn(Queue::Background, async move {
+    task_queue::spawn(Queue::Background, "maintenance", async move {
         futures_lite::future::zip(forget_producers(&partitions), open_partitions(&shard, &partitions)).await;
     })
 }

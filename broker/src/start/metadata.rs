@@ -84,7 +84,7 @@ pub(super) async fn open<D: Disk>(
     );
     let running = {
         let controller = controller.clone();
-        task_queue::spawn(Queue::Net, async move {
+        task_queue::spawn(Queue::Net, "metadata", async move {
             if let Err(error) = controller.run().await {
                 fail(Fatal::new(format!("controller failed: {error}")));
             }

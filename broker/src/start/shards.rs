@@ -301,8 +301,8 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     task_queue::stalls().count_into(Rc::clone(&shard.metrics));
 
     let accepting = accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
-    let sweeping = task_queue::spawn(Queue::Background, Rc::clone(&net).sweep(id));
-    let following = task_queue::spawn(Queue::Background, follow_reloads(Rc::clone(&shard), reloads));
+    let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
+    let following = task_queue::spawn(Queue::Background, "reload", follow_reloads(Rc::clone(&shard), reloads));
 
     lifecycle.reached(Phase::Draining).await;
     for task in accepting {

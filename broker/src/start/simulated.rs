@@ -103,7 +103,7 @@ impl SimulatedBroker {
             config: Arc::new(config),
             lifecycle: Arc::clone(&lifecycle),
         };
-        let main = task_queue::spawn(Queue::Background, supervise(received, Arc::clone(&lifecycle), usize::from(shards)));
+        let main = task_queue::spawn(Queue::Background, "main", supervise(received, Arc::clone(&lifecycle), usize::from(shards)));
         let pulses = Pulse::for_shards(shards);
         let mut cores: Vec<(Rc<OnceCell<Weak<Shard>>>, Rc<Net>)> = Vec::new();
         for (i, end) in mesh::ends::<ShardRequest, ShardReply>(&pulses).into_iter().enumerate() {
@@ -130,7 +130,7 @@ impl SimulatedBroker {
                     Err(fatal) => lifecycle.fail(fatal),
                 }
             };
-            task_queue::spawn(Queue::Net, life).detach();
+            task_queue::spawn(Queue::Net, "shard", life).detach();
         }
         let mut main = main;
         let ready = futures_lite::future::or(
@@ -181,7 +181,7 @@ async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>) -> Re
     let drained_within = Duration::from_millis(u64::try_from(process.config.shutdown_drain_ms).unwrap_or(0));
     let core = Core::open(&process, place, disk).await?;
     let serving = core.serve().await;
-    let sweeping = task_queue::spawn(Queue::Background, Rc::clone(&net).sweep(id));
+    let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
     lifecycle.reached(Phase::Draining).await;
     serving.drain();
     net.drain(drained_within).await;

@@ -37,7 +37,7 @@ struct Shared {
     lent_bytes: AtomicUsize,
     /// Bytes in `free`; changed under its lock.
     free_bytes: AtomicUsize,
-    /// Blocks for reuse. The lock is taken once per chunk, never per append or read.
+    /// Blocks for reuse. Appends and reads never wait for the lock: if another thread has it, they allocate or free the block.
     free: Mutex<Vec<Memory>>,
 }
 
@@ -112,7 +112,7 @@ impl Shared {
     }
 
     fn take_free(&self, capacity: usize) -> Option<Memory> {
-        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = self.free.try_lock().ok()?;
         let at = free.iter().rposition(|m| m.layout.size() == capacity)?;
         self.free_bytes.fetch_sub(capacity, Ordering::Relaxed);
         Some(free.swap_remove(at))
@@ -120,7 +120,7 @@ impl Shared {
 
     fn give_back(&self, memory: Memory) {
         self.used_bytes.fetch_sub(memory.layout.size(), Ordering::Relaxed);
-        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let Ok(mut free) = self.free.try_lock() else { return };
         let kept = self.free_bytes.load(Ordering::Relaxed) + memory.layout.size();
         if free.len() < FREE_BLOCKS_MAX && kept <= self.budget_bytes / FREE_BYTES_PART {
             self.free_bytes.store(kept, Ordering::Relaxed);
@@ -237,12 +237,15 @@ impl Chunk {
     ///
     /// # Panics
     /// When `range` is not within the published bytes.
-    pub fn slice(&self, range: Range<usize>) -> Bytes {
+    pub fn share(&self, range: Range<usize>) -> Slice {
         assert!(range.start <= range.end && range.end <= self.len(), "slice {range:?} of a chunk with {} published bytes", self.len());
-        if range.is_empty() {
-            return Bytes::new();
-        }
-        Bytes::from_owner(Slice { block: self.block.clone(), range })
+        Slice { block: self.block.clone(), range }
+    }
+
+    /// As `share`, at the price of an allocation.
+    pub fn slice(&self, range: Range<usize>) -> Bytes {
+        let slice = self.share(range);
+        if slice.range.is_empty() { Bytes::new() } else { Bytes::from_owner(slice) }
     }
 }
 
@@ -262,10 +265,24 @@ impl std::fmt::Debug for Chunk {
     }
 }
 
-/// The owner of a `Bytes`: keeps the block alive and holds the range of published bytes.
-struct Slice {
+/// A range of published bytes, which keeps their memory.
+#[derive(Clone)]
+pub struct Slice {
     block: Arc<Block>,
     range: Range<usize>,
+}
+
+impl Slice {
+    /// Removes the first `len` bytes, at most all.
+    pub fn advance(&mut self, len: usize) {
+        self.range.start += len.min(self.range.len());
+    }
+}
+
+impl std::fmt::Debug for Slice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Slice").field(&self.range).finish()
+    }
 }
 
 impl AsRef<[u8]> for Slice {

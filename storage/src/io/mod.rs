@@ -42,7 +42,7 @@ mod write_threads;
 use bytes::Bytes;
 
 pub use crate::error::{IoError, IoOp, IoResult};
-pub use aligned::{Chunk, ChunkPool};
+pub use aligned::{Chunk, ChunkPool, Slice};
 pub use disk_space::DiskSpace;
 pub use glommio::GlommioDisk;
 /// The production disk, so that callers need not name the I/O engine.

@@ -182,11 +182,17 @@ impl Piece {
         }
         self.range.end = end;
     }
+
+    /// Gives back all of it.
+    pub fn release(&mut self) {
+        self.region.lent.borrow_mut().retain(|lent| lent.start != self.range.start);
+        self.range = 0..0;
+    }
 }
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.region.lent.borrow_mut().retain(|lent| lent.start != self.range.start);
+        self.release();
     }
 }
 

@@ -30,9 +30,21 @@ pub(super) struct WriteThreads(RefCell<Vec<WriteThread>>);
 
 /// The shard's handle of a thread. The thread ends when this is dropped.
 struct WriteThread {
+    /// The thread parks instead of waiting on the channel, which would make the shard take a lock.
     jobs: SyncSender<Job>,
+    /// After `jobs`, so that it finds the channel closed.
+    thread: Unparked,
     results: Receiver<io::Result<Written>>,
     answered: PollableFd<Answered>,
+}
+
+/// A thread that is also woken when this is dropped.
+struct Unparked(std::thread::Thread);
+
+impl Drop for Unparked {
+    fn drop(&mut self) {
+        self.0.unpark();
+    }
 }
 
 /// The result of a write.
@@ -121,6 +133,7 @@ impl WriteThreads {
             lent.take_back();
             return None;
         }
+        thread.thread.0.unpark();
         let result = thread.answer().await;
         if let Ok(result) = result {
             lent.take_back();
@@ -137,9 +150,9 @@ impl WriteThread {
         let (jobs, to_do) = sync_channel(1);
         let (answers, results) = sync_channel(1);
         let wake = answered.clone();
-        std::thread::Builder::new().name(format!("write-{number}")).spawn(move || serve(&to_do, &answers, &wake.0))?;
         let answered = PollableFd::new(answered).map_err(|e| io::Error::other(e.to_string()))?;
-        Ok(WriteThread { jobs, results, answered })
+        let started = std::thread::Builder::new().name(format!("write-{number}")).spawn(move || serve(&to_do, &answers, &wake.0))?;
+        Ok(WriteThread { jobs, thread: Unparked(started.thread().clone()), results, answered })
     }
 
     /// Waits for the thread's result; fails if the thread has ended.
@@ -159,9 +172,15 @@ impl WriteThread {
 /// Runs writes until the shard has ended.
 fn serve(jobs: &Receiver<Job>, answers: &SyncSender<io::Result<Written>>, wake: &EventFd) {
     priority::before_shards();
-    while let Ok(job) = jobs.recv() {
-        if answers.send(write(&job).map_err(io::Error::from)).is_err() || wake.write(1).is_err() {
-            return;
+    loop {
+        match jobs.try_recv() {
+            Ok(job) => {
+                if answers.send(write(&job).map_err(io::Error::from)).is_err() || wake.write(1).is_err() {
+                    return;
+                }
+            }
+            Err(TryRecvError::Empty) => std::thread::park(),
+            Err(TryRecvError::Disconnected) => return,
         }
     }
 }

@@ -24,7 +24,7 @@ use super::recycle::JournalFile;
 use super::shared::SharedFrames;
 use super::{FrameCost, Inner, SyncMode, Ticket};
 use crate::error::{StorageError, StorageResult};
-use crate::io::{Disk, DiskBuffer, DiskFile, JournalIo};
+use crate::io::{Disk, DiskBuffer, DiskFile, JournalIo, Piece};
 
 /// Runs the writer until the journal is closed and drained, or until a device error.
 pub(super) async fn run<D: Disk>(inner: &Inner<D>, on_complete: impl FnMut(Ticket)) -> StorageResult<()> {
@@ -81,6 +81,35 @@ struct Taken<D: Disk> {
     durable_by: DurableBy,
 }
 
+/// The counted references through which a worker lends frames to the disk. They are kept, so that a small frame costs no allocation.
+struct Lent<D: Disk> {
+    own: Option<Rc<D::Buffer>>,
+    shared: Option<Rc<Piece>>,
+}
+
+/// A larger buffer is freed after its write, not with the next frame.
+const LENT_KEPT_BYTES: usize = 16 * 1024;
+
+impl<D: Disk> Lent<D> {
+    fn release(&mut self) {
+        self.own.take_if(|buffer| buffer.bytes().len() > LENT_KEPT_BYTES);
+        match self.shared.as_mut().and_then(Rc::get_mut) {
+            Some(piece) => piece.release(),
+            None => self.shared = None,
+        }
+    }
+}
+
+fn lend<T>(kept: &mut Option<Rc<T>>, value: T) -> Rc<T> {
+    if let Some(counted) = kept
+        && let Some(place) = Rc::get_mut(counted)
+    {
+        *place = value;
+        return Rc::clone(counted);
+    }
+    Rc::clone(kept.insert(Rc::new(value)))
+}
+
 /// How a frame becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DurableBy {
@@ -94,13 +123,14 @@ enum DurableBy {
 
 impl<D: Disk> Inner<D> {
     async fn work_on_frames<F: FnMut(Ticket)>(&self, on_complete: &RefCell<F>) -> StorageResult<()> {
+        let mut lent = Lent { own: None, shared: None };
         loop {
             let next = self.work.until(|| self.take_frame());
             let Some(Taken { frame, buffer, durable_by }) = next.await? else {
                 return Ok(());
             };
             self.progress.notify();
-            let mut cost = self.write_frame(&frame, buffer, durable_by).await?;
+            let mut cost = self.write_frame(&frame, buffer, durable_by, &mut lent).await?;
             // Another task's device error ends acknowledgements too.
             self.config.poison.check()?;
             let sequence = frame.sequence;
@@ -146,7 +176,13 @@ impl<D: Disk> Inner<D> {
         }
     }
 
-    async fn write_frame(&self, frame: &Sealed, buffer: FrameBuffer<D>, durable_by: DurableBy) -> StorageResult<FrameCost> {
+    async fn write_frame(
+        &self,
+        frame: &Sealed,
+        buffer: FrameBuffer<D>,
+        durable_by: DurableBy,
+        lent: &mut Lent<D>,
+    ) -> StorageResult<FrameCost> {
         let file = self.work.until(|| self.state.borrow_mut().files.bind(frame.place.slot)).await;
         let len = buffer.bytes().len() as u64;
         let end = frame.place.position + len;
@@ -162,12 +198,13 @@ impl<D: Disk> Inner<D> {
                     FrameBuffer::Own(buffer) => buffer,
                     FrameBuffer::Shared(piece) => copy(&self.disk, piece.bytes()),
                 };
-                file.frames.write_at(Rc::new(buffer), position).await.map(|()| Duration::ZERO)
+                file.frames.write_at(lend(&mut lent.own, buffer), position).await.map(|()| Duration::ZERO)
             }
-            (_, FrameBuffer::Own(buffer)) => file.plain.write_now(Rc::new(buffer), position, sync).await,
-            (_, FrameBuffer::Shared(piece)) => file.plain.write_piece_now(Rc::new(piece), position, sync).await,
+            (_, FrameBuffer::Own(buffer)) => file.plain.write_now(lend(&mut lent.own, buffer), position, sync).await,
+            (_, FrameBuffer::Shared(piece)) => file.plain.write_piece_now(lend(&mut lent.shared, piece), position, sync).await,
         };
         drop(in_flight);
+        lent.release();
         let flush_ns = self.config.poison.guard(write)?.as_nanos() as u64;
         let took_ns = self.disk.now().saturating_sub(began).as_nanos() as u64;
         let write_ns = took_ns.saturating_sub(flush_ns);

@@ -101,11 +101,13 @@ struct Pending<D: Disk> {
     queue: RefCell<VecDeque<PendingAppend<D>>>,
     /// The event has happened for frames up to this one.
     reached: Cell<Ticket>,
+    /// Empty between two reports; keeps its memory.
+    advanced: Cell<Vec<Rc<LogInner<D>>>>,
 }
 
 impl<D: Disk> Default for Pending<D> {
     fn default() -> Self {
-        Pending { queue: RefCell::default(), reached: Cell::new(Ticket(0)) }
+        Pending { queue: RefCell::default(), reached: Cell::new(Ticket(0)), advanced: Cell::default() }
     }
 }
 
@@ -128,7 +130,7 @@ impl<D: Disk> Pending<D> {
     /// some are left.
     fn report_some(&self, report: impl Fn(&Rc<LogInner<D>>, Offset)) -> bool {
         let reached = self.reached.get();
-        let mut advanced: Vec<Rc<LogInner<D>>> = Vec::new();
+        let mut advanced = self.advanced.take();
         {
             let mut queue = self.queue.borrow_mut();
             for _ in 0..REPORTED_AT_ONCE {
@@ -141,11 +143,12 @@ impl<D: Disk> Pending<D> {
                 }
             }
         }
-        for log in advanced {
+        for log in advanced.drain(..) {
             if let Some(end) = log.completed_end.take() {
                 report(&log, end);
             }
         }
+        self.advanced.set(advanced);
         self.queue.borrow().front().is_some_and(|front| front.ticket <= reached)
     }
 

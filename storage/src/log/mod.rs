@@ -402,9 +402,17 @@ impl<D: Disk> Log<D> {
         reader::read(&self.0, ReadRequest { offset, max_bytes, upper, at_least_one }).await
     }
 
-    /// The same as `read` when the answer lies in memory (or is empty, or an error); `None` when it needs the disk.
-    pub fn read_cached(&self, offset: Offset, max_bytes: u32, upper: Offset, at_least_one: bool) -> Option<Result<ReadPlan, ReadError>> {
-        reader::read_cached(&self.0, ReadRequest { offset, max_bytes, upper, at_least_one })
+    /// As `read` for records in memory, without waiting or allocating: passes their bytes to `found` and returns the offset after them.
+    /// `None` if `read` has to answer.
+    pub fn read_cached(
+        &self,
+        offset: Offset,
+        max_bytes: u32,
+        upper: Offset,
+        at_least_one: bool,
+        found: impl FnMut(crate::io::Slice),
+    ) -> Option<Offset> {
+        reader::read_cached(&self.0, ReadRequest { offset, max_bytes, upper, at_least_one }, found)
     }
 
     /// First record below `upper` whose timestamp is at least `timestamp_ms`, exact to the record.

@@ -109,10 +109,19 @@ pub fn plan(state: &LogState, request: &ReadRequest, hint: Option<&ScanHint>, pr
     if offset >= upper.min(log_end) {
         return Ok(ReadDecision::Empty);
     }
-    if state.tail.first_offset().is_some_and(|first| first <= offset) && (prefer == Prefer::Memory || !is_flushed(state, offset)) {
-        return Ok(from_memory(state, request));
+    if is_from_memory(state, offset, prefer) {
+        let mut ranges = Vec::new();
+        let next_offset = from_memory(state, request, |range| ranges.push(range));
+        return Ok(if ranges.is_empty() { ReadDecision::Empty } else { ReadDecision::Memory { ranges, next_offset } });
     }
     from_segment(state, request, hint, prefer)
+}
+
+/// Whether the log has this offset and a read of it is answered from the tail.
+pub(super) fn is_from_memory(state: &LogState, offset: Offset, prefer: Prefer) -> bool {
+    let is_held =
+        !state.deleted && state.tail.first_offset().is_some_and(|first| (first.max(state.log_start)..state.log_end()).contains(&offset));
+    is_held && (prefer == Prefer::Memory || !is_flushed(state, offset))
 }
 
 /// Whether the segment's file has the batch with this offset, which is in memory.
@@ -124,24 +133,26 @@ fn is_flushed(state: &LogState, offset: Offset) -> bool {
         .is_some_and(|(base, batch)| state.segments.get(base).is_some_and(|s| batch.end <= s.flushed))
 }
 
-fn from_memory(state: &LogState, request: &ReadRequest) -> ReadDecision {
-    let mut ranges: Vec<SegmentRange> = Vec::new();
+/// Passes the ranges of the answer to `found`, in order and one per segment. Returns the offset after them.
+pub(super) fn from_memory(state: &LogState, request: &ReadRequest, mut found: impl FnMut(SegmentRange)) -> Offset {
+    let mut range: Option<SegmentRange> = None;
     let mut next_offset = request.offset;
     let mut bytes = 0u64;
     for (segment_base, batch) in state.tail.batches_from_offset(request.offset) {
         let size = u64::from(batch.end - batch.position);
-        let fits = bytes + size <= u64::from(request.max_bytes) || (ranges.is_empty() && request.at_least_one);
+        let fits = bytes + size <= u64::from(request.max_bytes) || (range.is_none() && request.at_least_one);
         if !fits || batch.next_offset > request.upper {
             break;
         }
         bytes += size;
         next_offset = batch.next_offset;
-        match ranges.last_mut() {
+        match &mut range {
             Some(last) if last.segment_base == segment_base && last.to == batch.position => last.to = batch.end,
-            _ => ranges.push(SegmentRange { segment_base, from: batch.position, to: batch.end }),
+            _ => range.replace(SegmentRange { segment_base, from: batch.position, to: batch.end }).into_iter().for_each(&mut found),
         }
     }
-    if ranges.is_empty() { ReadDecision::Empty } else { ReadDecision::Memory { ranges, next_offset } }
+    range.into_iter().for_each(found);
+    next_offset
 }
 
 fn from_segment(state: &LogState, request: &ReadRequest, hint: Option<&ScanHint>, prefer: Prefer) -> Result<ReadDecision, ReadError> {

@@ -13,21 +13,17 @@ use super::read_plan::{self, KnownBatch, Prefer, ReadDecision, ReadRequest, Scan
 use super::state::LogState;
 use super::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader, locate, scan, sums};
 use crate::error::StorageError;
-use crate::io::{Disk, IoError, IoOp, descriptors};
+use crate::io::{Disk, IoError, IoOp, Slice, descriptors};
 use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
 use crate::segment::name;
 
 /// Reads without waiting, when the answer is in memory.
-pub(super) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest) -> Option<Result<ReadPlan, ReadError>> {
+pub(super) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest, mut found: impl FnMut(Slice)) -> Option<Offset> {
     let prefer = prefer(&*log.store().ok()?);
     let state = log.state.borrow();
-    match read_plan::plan(&state, &request, None, prefer) {
-        Err(error) => Some(Err(error)),
-        Ok(ReadDecision::Empty) => Some(Ok(ReadPlan::empty(request.offset))),
-        Ok(ReadDecision::Memory { ranges, next_offset }) => Some(Ok(memory_plan(&state, &ranges, next_offset))),
-        Ok(_) => None,
-    }
+    let found = |range: SegmentRange| state.tail.shares(range.segment_base, range.from, range.to).for_each(&mut found);
+    read_plan::is_from_memory(&state, request.offset, prefer).then(|| read_plan::from_memory(&state, &request, found))
 }
 
 /// Reads.

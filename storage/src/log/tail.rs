@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
-use crate::io::{Chunk, ChunkPool};
+use crate::io::{Chunk, ChunkPool, Slice};
 use crate::journal::Ticket;
 
 /// One batch in memory.
@@ -88,7 +88,8 @@ impl Tail {
         let capacity = doubled.min(chunk_bytes_max).max(bytes);
         let memory = pool.chunk(capacity).or_else(|| pool.chunk(bytes)).ok_or(NoRoom { bytes })?;
         self.drop_empty_newest();
-        self.chunks.push_back(TailChunk { id, segment_base, start: position, batches: Vec::new(), memory });
+        let batches = Vec::with_capacity(self.chunks.back().map_or(0, |last| last.batches.len()));
+        self.chunks.push_back(TailChunk { id, segment_base, start: position, batches, memory });
         Ok(true)
     }
 
@@ -164,6 +165,11 @@ impl Tail {
     /// is left out.
     pub fn slices(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = Bytes> {
         self.pieces(segment_base, from, to).map(|(chunk, start, end)| chunk.memory.slice(start..end))
+    }
+
+    /// As `slices`, without allocating.
+    pub fn shares(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = Slice> {
+        self.pieces(segment_base, from, to).map(|(chunk, start, end)| chunk.memory.share(start..end))
     }
 
     /// Copies the bytes of a range of positions of a segment into `out`, where `out[0]` stands for position `from`. Returns how many were

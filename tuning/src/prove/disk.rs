@@ -60,10 +60,7 @@ impl DiskFile {
     /// Latencies of one probe, microseconds (for large pieces: per MiB).
     pub fn distribution(&mut self, kind: ProbeKind, time: Duration) -> io::Result<Distribution> {
         let values = match kind {
-            ProbeKind::WriteFlush => self.repeat(time, |file, i| {
-                file.write_at(i * BLOCK as u64 % FILE_BYTES, BLOCK)?;
-                file.direct.sync_data()
-            })?,
+            ProbeKind::WriteFlush => self.repeat(time, DiskFile::write_flush)?,
             ProbeKind::SequentialDisk => self.repeat(time, |file, i| file.write_at(i * LARGE as u64 % FILE_BYTES, LARGE))?,
             ProbeKind::RandomDisk => self.repeat(time, |file, _| {
                 let (at, start) = (file.random_place(), file.start);
@@ -71,6 +68,25 @@ impl DiskFile {
             })?,
             _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a probe of the disk")),
         };
+        Ok(Distribution::of(values))
+    }
+
+    fn write_flush(&mut self, block: u64) -> io::Result<()> {
+        self.write_at(block * BLOCK as u64 % FILE_BYTES, BLOCK)?;
+        self.direct.sync_data()
+    }
+
+    /// Latencies of a write and flush every `interval`, microseconds. Device and CPU go idle in between, as they do at a low rate.
+    pub fn paced_write_flush(&mut self, interval: Duration, time: Duration) -> io::Result<Distribution> {
+        let mut values = Vec::new();
+        self.repeat(time, |file, block| {
+            let begun = Instant::now();
+            file.write_flush(block)?;
+            values.push(micros(begun.elapsed()));
+            #[allow(clippy::disallowed_methods)] // The pause is part of the probe.
+            std::thread::sleep(interval.saturating_sub(begun.elapsed()));
+            Ok(())
+        })?;
         Ok(Distribution::of(values))
     }
 

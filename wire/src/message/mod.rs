@@ -15,6 +15,7 @@ pub use fetch::{FetchRequest, FetchResponse};
 pub use offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 pub use offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 pub use produce::{ProduceRequest, ProduceResponse};
+pub use topic::Listing;
 
 use crate::api::{ApiKey, ApiSpec};
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};

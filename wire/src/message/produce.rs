@@ -20,7 +20,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::current_leader::{LeaderIdAndEpoch, NodeEndpoint};
-use super::topic::{min_topic_size, read_topic, skip_tags, write_no_tags, write_topic};
+use super::topic::{Listing, min_topic_size, nested_listing, read_listing, read_topic, skip_tags, write_no_tags, write_topic};
 use super::{read_array, served};
 use crate::api::ApiKey;
 use crate::decode::{DecodeError, Decoder};
@@ -137,27 +137,30 @@ impl ProducePartitionResponse {
     }
 }
 
+nested_listing!(ProduceTopic, ProducePartition);
+
 impl ProduceRequest {
     /// Decodes a request body, and ignores what follows it. Records and strings share `body`'s memory.
     pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError> {
+        let mut topics = Vec::new();
+        ProduceRequest::decode_into(body, version, &mut topics).map(|request| ProduceRequest { topics, ..request })
+    }
+
+    /// As `decode`, without allocating: the topics go to `topics` instead of the result.
+    pub fn decode_into(body: &Bytes, version: i16, topics: &mut impl Listing<ProducePartition>) -> Result<ProduceRequest, DecodeError> {
         let flexible = served(ApiKey::Produce, version)?.is_flexible(version);
         let mut d = Decoder::new(body);
         let transactional_id = d.nullable_string(body, flexible)?;
         let acks = d.i16()?;
         let timeout_ms = d.i32()?;
-        let topics = read_array(&mut d, flexible, false, min_topic_size(version, flexible), |d| {
-            let (name, topic_id) = read_topic(d, body, version, flexible)?;
-            let partitions = read_array(d, flexible, false, if flexible { 6 } else { 8 }, |d| {
-                let index = d.i32()?;
-                let records = d.nullable_bytes(flexible)?.map(|range| body.slice(range));
-                skip_tags(d, flexible)?;
-                Ok(ProducePartition { index, records })
-            })?;
+        read_listing(&mut d, body, (version, flexible), if flexible { 6 } else { 8 }, topics, |d| {
+            let index = d.i32()?;
+            let records = d.nullable_bytes(flexible)?.map(|range| body.slice(range));
             skip_tags(d, flexible)?;
-            Ok(ProduceTopic { name, topic_id, partitions })
+            Ok(ProducePartition { index, records })
         })?;
         skip_tags(&mut d, flexible)?;
-        Ok(ProduceRequest { transactional_id, acks, timeout_ms, topics })
+        Ok(ProduceRequest { transactional_id, acks, timeout_ms, topics: Vec::new() })
     }
 
     /// Exact size of the encoded body in bytes.
@@ -237,23 +240,58 @@ impl ProduceResponse {
     }
 
     fn write<W: Sink>(&self, w: &mut W, version: i16) {
+        let mut encoder = ProduceEncoder::begin(w, version, self.topics.len());
+        for topic in &self.topics {
+            encoder.topic(&topic.name, topic.topic_id, topic.partitions.len());
+            topic.partitions.iter().for_each(|partition| encoder.partition(partition));
+            encoder.topic_end();
+        }
+        encoder.end(self.throttle_time_ms, &self.node_endpoints);
+    }
+}
+
+/// Encodes an answer piece by piece: the head, then each topic with its partitions, then the end.
+#[derive(Debug)]
+pub struct ProduceEncoder<'a, W> {
+    w: &'a mut W,
+    version: i16,
+    flexible: bool,
+}
+
+impl<'a, W: Sink> ProduceEncoder<'a, W> {
+    /// Begins an answer of so many topics. `version` must be a served one.
+    pub fn begin(w: &'a mut W, version: i16, topics: usize) -> Self {
         let spec = ApiKey::Produce.spec();
         assert!(spec.serves(version), "Produce v{version} is not served");
         let flexible = spec.is_flexible(version);
-        put_array(w, self.topics.len(), flexible);
-        for topic in &self.topics {
-            write_topic(w, &topic.name, topic.topic_id, version, flexible);
-            put_array(w, topic.partitions.len(), flexible);
-            for partition in &topic.partitions {
-                partition.write(w, version, flexible);
-            }
-            write_no_tags(w, flexible);
-        }
-        w.i32(self.throttle_time_ms);
+        put_array(w, topics, flexible);
+        ProduceEncoder { w, version, flexible }
+    }
+
+    /// Begins a topic of so many partitions.
+    pub fn topic(&mut self, name: &str, topic_id: TopicId, partitions: usize) {
+        write_topic(self.w, name, topic_id, self.version, self.flexible);
+        put_array(self.w, partitions, self.flexible);
+    }
+
+    /// A partition of the topic.
+    pub fn partition(&mut self, partition: &ProducePartitionResponse) {
+        partition.write(self.w, self.version, self.flexible);
+    }
+
+    /// Ends a topic, after its last partition.
+    pub fn topic_end(&mut self) {
+        write_no_tags(self.w, self.flexible);
+    }
+
+    /// Ends the answer.
+    pub fn end(self, throttle_time_ms: i32, node_endpoints: &[NodeEndpoint]) {
+        let ProduceEncoder { w, version, flexible } = self;
+        w.i32(throttle_time_ms);
         if flexible {
-            if version >= 10 && !self.node_endpoints.is_empty() {
+            if version >= 10 && !node_endpoints.is_empty() {
                 w.unsigned_varint(1);
-                tagged_field::write_field(w, 0, |w| NodeEndpoint::write_array(&self.node_endpoints, w));
+                tagged_field::write_field(w, 0, |w| NodeEndpoint::write_array(node_endpoints, w));
             } else {
                 tagged_field::write_none(w);
             }

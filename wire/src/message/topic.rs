@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::decode::{DecodeError, Decoder};
+use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
 use crate::ids::TopicId;
 use crate::primitive::{WireString, put_string};
@@ -15,6 +15,53 @@ const FIRST_WITH_ID: i16 = 13;
 /// Reads the name or the id of a topic, whichever the version carries; the other is empty.
 pub(super) fn read_topic(d: &mut Decoder<'_>, body: &Bytes, version: i16, flexible: bool) -> Result<(WireString, TopicId), DecodeError> {
     if version >= FIRST_WITH_ID { Ok((WireString::EMPTY, TopicId(d.uuid()?))) } else { Ok((d.string(body, flexible)?, TopicId::ZERO)) }
+}
+
+/// Receives the topics of a request while it is decoded, so that the caller decides where they are stored.
+pub trait Listing<P> {
+    /// The next topic, by name or by id; so many partitions follow.
+    fn topic(&mut self, name: WireString, topic_id: TopicId, partitions: usize);
+    /// The next partition of the last topic.
+    fn partition(&mut self, partition: P);
+}
+
+/// Implements [`Listing`] for a vector of topics that each hold their partitions.
+macro_rules! nested_listing {
+    ($topic:ident, $partition:ty) => {
+        impl Listing<$partition> for Vec<$topic> {
+            fn topic(&mut self, name: WireString, topic_id: TopicId, partitions: usize) {
+                // The count was checked against the bytes that are left and against the element budget.
+                self.push($topic { name, topic_id, partitions: Vec::with_capacity(partitions) });
+            }
+
+            fn partition(&mut self, partition: $partition) {
+                self.last_mut().expect("a topic comes first").partitions.push(partition);
+            }
+        }
+    };
+}
+pub(super) use nested_listing;
+
+/// Reads an array of topics whose partitions have at least `min_size` bytes each.
+pub(super) fn read_listing<'a, P>(
+    d: &mut Decoder<'a>,
+    body: &Bytes,
+    (version, flexible): (i16, bool),
+    min_size: usize,
+    into: &mut impl Listing<P>,
+    mut partition: impl FnMut(&mut Decoder<'a>) -> Result<P, DecodeError>,
+) -> Result<(), DecodeError> {
+    let count = |d: &mut Decoder<'a>, size| d.nullable_array(flexible, size)?.ok_or_else(|| d.error(DecodeErrorKind::UnexpectedNull));
+    for _ in 0..count(d, min_topic_size(version, flexible))? {
+        let (name, topic_id) = read_topic(d, body, version, flexible)?;
+        let partitions = count(d, min_size)?;
+        into.topic(name, topic_id, partitions);
+        for _ in 0..partitions {
+            into.partition(partition(d)?);
+        }
+        skip_tags(d, flexible)?;
+    }
+    Ok(())
 }
 
 /// Reads the id of a topic.

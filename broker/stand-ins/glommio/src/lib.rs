@@ -289,3 +289,5 @@ impl IoStats {
     }
 }
 
+
+pub use sys::uring::around_submissions;

@@ -6,8 +6,8 @@ use crate::api::ApiKey;
 use crate::decode::{DecodeError, Decoder};
 use crate::encode::{Sink, measure};
 use crate::ids::{PartitionIndex, TopicId};
-use crate::message::topic::{min_topic_size, read_topic, skip_tags, write_no_tags, write_topic};
-use crate::message::{read_array, served};
+use crate::message::served;
+use crate::message::topic::{Listing, nested_listing, read_listing, write_no_tags, write_topic};
 use crate::primitive::{WireString, put_array, put_nullable_string, put_string};
 use crate::tagged_field;
 
@@ -117,9 +117,24 @@ pub struct ForgottenTopic {
     pub partitions: Vec<PartitionIndex>,
 }
 
+nested_listing!(FetchTopic, FetchPartition);
+nested_listing!(ForgottenTopic, PartitionIndex);
+
 impl FetchRequest {
     /// Decodes a request body, and ignores what follows it. Strings share `body`'s memory.
     pub fn decode(body: &Bytes, version: i16) -> Result<FetchRequest, DecodeError> {
+        let (mut topics, mut forgotten_topics) = (Vec::new(), Vec::new());
+        let request = FetchRequest::decode_into(body, version, &mut topics, &mut forgotten_topics)?;
+        Ok(FetchRequest { topics, forgotten_topics, ..request })
+    }
+
+    /// As `decode`, without allocating: the topics go to `topics` and `forgotten` instead of the result.
+    pub fn decode_into(
+        body: &Bytes,
+        version: i16,
+        topics: &mut impl Listing<FetchPartition>,
+        forgotten: &mut impl Listing<PartitionIndex>,
+    ) -> Result<FetchRequest, DecodeError> {
         let flexible = served(ApiKey::Fetch, version)?.is_flexible(version);
         let mut d = Decoder::new(body);
         let mut out = FetchRequest::default();
@@ -134,20 +149,9 @@ impl FetchRequest {
             out.session_id = d.i32()?;
             out.session_epoch = d.i32()?;
         }
-        let topic_size = min_topic_size(version, flexible);
-        out.topics = read_array(&mut d, flexible, false, topic_size, |d| {
-            let (name, topic_id) = read_topic(d, body, version, flexible)?;
-            let partitions = read_array(d, flexible, false, 16, |d| FetchPartition::decode(d, version, flexible))?;
-            skip_tags(d, flexible)?;
-            Ok(FetchTopic { name, topic_id, partitions })
-        })?;
+        read_listing(&mut d, body, (version, flexible), 16, topics, |d| FetchPartition::decode(d, version, flexible))?;
         if version >= 7 {
-            out.forgotten_topics = read_array(&mut d, flexible, false, topic_size, |d| {
-                let (name, topic_id) = read_topic(d, body, version, flexible)?;
-                let partitions = read_array(d, flexible, false, 4, |d| d.i32())?;
-                skip_tags(d, flexible)?;
-                Ok(ForgottenTopic { name, topic_id, partitions })
-            })?;
+            read_listing(&mut d, body, (version, flexible), 4, forgotten, |d| d.i32())?;
         }
         if version >= 11 {
             out.rack_id = d.string(body, flexible)?;

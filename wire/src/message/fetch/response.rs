@@ -128,11 +128,10 @@ pub struct AbortedTransaction {
 /// Encodes an answer piece by piece: the head, then each topic with its partitions, then the end. The number of topics and of each topic's
 /// partitions is said beforehand. So an answer of very many partitions need not be encoded at one go.
 #[derive(Debug)]
-pub struct FetchEncoder<S> {
+pub struct FetchEncoder {
     version: i16,
     flexible: bool,
     fields: BytesMut,
-    chunks: Vec<Chunk<S>>,
 }
 
 /// Fields are collected in blocks of so many bytes, which the chunks between record data share.
@@ -151,13 +150,12 @@ impl Sink for BlockSink<'_> {
 
 struct BlockSink<'a>(&'a mut BytesMut);
 
-impl<S: SpanLen> FetchEncoder<S> {
-    /// Begins an answer of so many topics. `version` must be a served one.
-    pub fn begin(version: i16, throttle_time_ms: i32, error_code: ErrorCode, session_id: i32, topics: usize) -> Self {
+impl FetchEncoder {
+    /// Begins an answer of so many topics in the empty buffer `fields`. `version` must be a served one.
+    pub fn begin(fields: BytesMut, version: i16, throttle_time_ms: i32, error_code: ErrorCode, session_id: i32, topics: usize) -> Self {
         let spec = ApiKey::Fetch.spec();
         assert!(spec.serves(version), "Fetch v{version} is not served");
-        let fields = BytesMut::with_capacity(FIRST_BLOCK_BYTES);
-        let mut encoder = FetchEncoder { version, flexible: spec.is_flexible(version), fields, chunks: Vec::new() };
+        let mut encoder = FetchEncoder { version, flexible: spec.is_flexible(version), fields };
         let flexible = encoder.flexible;
         let w = &mut encoder.sink();
         w.i32(throttle_time_ms);
@@ -177,19 +175,17 @@ impl<S: SpanLen> FetchEncoder<S> {
         put_array(w, partitions, flexible);
     }
 
-    /// A partition of the topic.
-    pub fn partition(&mut self, partition: FetchPartitionResponse<S>) {
+    /// A partition of the topic with `records_len` bytes of records, which the caller sends itself. If there are any, returns the fields
+    /// that come before them.
+    pub fn partition<S: SpanLen>(&mut self, partition: &FetchPartitionResponse<S>, records_len: usize) -> Option<Bytes> {
         let (version, flexible) = (self.version, self.flexible);
         partition.write_before_records(&mut self.sink(), version, flexible);
-        let mut spans = partition.records.into_iter().filter(|span| span.span_len() > 0).peekable();
-        if spans.peek().is_some() {
-            self.chunks.push(Chunk::Bytes(self.fields.split().freeze()));
-            // An empty span would read as the end of a file to whoever sends it.
-            self.chunks.extend(spans.map(Chunk::Span));
-        }
+        put_bytes_len(&mut self.sink(), records_len, flexible);
+        let before = (records_len > 0).then(|| self.fields.split().freeze());
         if flexible {
             write_tags(&mut self.sink(), partition.diverging_epoch, partition.current_leader, partition.snapshot_id);
         }
+        before
     }
 
     /// Ends a topic, behind its last partition.
@@ -198,8 +194,8 @@ impl<S: SpanLen> FetchEncoder<S> {
         write_no_tags(&mut self.sink(), flexible);
     }
 
-    /// Ends the answer. Fields that the version does not carry were left out; spans are passed through in order.
-    pub fn end(mut self, node_endpoints: &[NodeEndpoint]) -> Vec<Chunk<S>> {
+    /// Ends the answer. Returns the fields after the last records, if there are any.
+    pub fn end(mut self, node_endpoints: &[NodeEndpoint]) -> Option<Bytes> {
         if self.flexible {
             let with_endpoints = self.version >= 16 && !node_endpoints.is_empty();
             let w = &mut self.sink();
@@ -210,10 +206,7 @@ impl<S: SpanLen> FetchEncoder<S> {
                 tagged_field::write_none(w);
             }
         }
-        if !self.fields.is_empty() {
-            self.chunks.push(Chunk::Bytes(self.fields.freeze()));
-        }
-        self.chunks
+        (!self.fields.is_empty()).then(|| self.fields.freeze())
     }
 
     fn sink(&mut self) -> BlockSink<'_> {
@@ -224,13 +217,19 @@ impl<S: SpanLen> FetchEncoder<S> {
 impl<S: SpanLen> FetchResponse<S> {
     /// Encodes the body at one go; see [`FetchEncoder`].
     pub fn encode(self, version: i16) -> Vec<Chunk<S>> {
-        let mut encoder = FetchEncoder::begin(version, self.throttle_time_ms, self.error_code, self.session_id, self.topics.len());
+        let (fields, mut chunks) = (BytesMut::with_capacity(FIRST_BLOCK_BYTES), Vec::new());
+        let mut encoder = FetchEncoder::begin(fields, version, self.throttle_time_ms, self.error_code, self.session_id, self.topics.len());
         for topic in self.topics {
             encoder.topic(&topic.name, topic.topic_id, topic.partitions.len());
-            topic.partitions.into_iter().for_each(|partition| encoder.partition(partition));
+            for partition in topic.partitions {
+                chunks.extend(encoder.partition(&partition, partition.records_len()).map(Chunk::Bytes));
+                // An empty span would read as the end of a file to whoever sends it.
+                chunks.extend(partition.records.into_iter().filter(|span| span.span_len() > 0).map(Chunk::Span));
+            }
             encoder.topic_end();
         }
-        encoder.end(&self.node_endpoints)
+        chunks.extend(encoder.end(&self.node_endpoints).map(Chunk::Bytes));
+        chunks
     }
 }
 
@@ -262,7 +261,6 @@ impl<S: SpanLen> FetchPartitionResponse<S> {
         if version >= 11 {
             w.i32(self.preferred_read_replica);
         }
-        put_bytes_len(w, self.records_len(), flexible);
     }
 }
 

@@ -48,7 +48,7 @@ mod dma_buffer;
 pub(crate) mod sockets;
 pub(crate) mod source;
 pub(crate) mod sysfs;
-mod uring;
+pub(crate) mod uring;
 
 pub use self::dma_buffer::DmaBuffer;
 pub(crate) use self::{source::*, uring::*};

@@ -1144,6 +1144,16 @@ impl SleepableRing {
         Ok(())
     }
 
+    /// Operations on files can take long to submit, so they do not go with the call that waits.
+    fn submit_for_files(&mut self, woke: &mut usize) -> io::Result<()> {
+        use UringOpDescriptor::{OfSocket, PollAdd};
+        let mut result = Ok(());
+        if self.submission_queue.borrow().submissions.iter().any(|op| !matches!(op.args, OfSocket(_) | PollAdd(_))) {
+            AROUND_SUBMISSIONS.get()(&mut || result = self.poll(woke));
+        }
+        result
+    }
+
     /// Submits, has the kernel finish deferred operations, and waits for so many completions. If not all entries are taken, the kernel
     /// does not wait, and the rest goes with the next call.
     fn enter(&mut self, completions: u32) -> io::Result<usize> {
@@ -1272,6 +1282,16 @@ pub(crate) fn common_flags() -> PollFlags {
 
 pub(crate) fn read_flags() -> PollFlags {
     PollFlags::POLLIN | PollFlags::POLLPRI
+}
+
+thread_local! {
+    static AROUND_SUBMISSIONS: Cell<fn(&mut dyn FnMut())> = const { Cell::new(|submit| submit()) };
+}
+
+/// Has this thread's executor submit operations on files inside `around`, which can measure how long the kernel holds the thread. It must
+/// not use the executor.
+pub fn around_submissions(around: fn(&mut dyn FnMut())) {
+    AROUND_SUBMISSIONS.set(around);
 }
 
 pub(crate) const PREEMPT_TIMER_MAX: Duration = Duration::from_secs(60);
@@ -1596,6 +1616,7 @@ impl Reactor {
 
     pub(crate) fn poll_io(&self, woke: &mut usize) -> io::Result<()> {
         self.poll_ring.borrow_mut().poll(woke)?;
+        self.main_ring.borrow_mut().submit_for_files(woke)?;
         self.main_ring.borrow_mut().poll(woke)?;
         self.latency_ring.borrow_mut().poll(woke)?;
         *woke += self.flush_syscall_thread();
@@ -1621,6 +1642,8 @@ impl Reactor {
 
         // consume all events from the rings
         consume_rings!(into &mut woke; lat_ring, poll_ring, main_ring);
+
+        main_ring.submit_for_files(&mut woke)?;
 
         let preempt = preempt_timer();
         let mut may_sleep = preempt.is_none() && woke == 0;

@@ -1,0 +1,52 @@
+//! Memory that one request leaves for the next, so that Produce and Fetch allocate nothing once a shard is warm.
+//!
+//! Each thread keeps its own spares, by type and without locks. If none is left a new one is allocated; beyond the limits they are freed.
+
+mod buffer;
+mod future;
+mod list;
+
+use std::any::{Any, TypeId};
+use std::cell::RefCell;
+
+use hashbrown::HashMap;
+
+pub use buffer::buffer;
+pub use future::BoxedFuture;
+pub use list::{HeapList, List};
+
+use crate::limits::SPARES_MAX;
+
+thread_local! {
+    static STORES: RefCell<HashMap<TypeId, Box<dyn Any>>> = RefCell::default();
+}
+
+/// Uses this thread's store of a type; `None` while the thread ends.
+fn with_store<S: Default + 'static, R>(using: impl FnOnce(&mut S) -> R) -> Option<R> {
+    let using = |stores: &RefCell<HashMap<TypeId, Box<dyn Any>>>| {
+        stores.borrow_mut().entry(TypeId::of::<S>()).or_insert_with(|| Box::new(S::default())).downcast_mut().map(using)
+    };
+    STORES.try_with(using).ok().flatten()
+}
+
+/// The value of this type that was kept last.
+pub fn take<T: 'static>() -> Option<T> {
+    with_store(Vec::<T>::pop).flatten()
+}
+
+/// Keeps a value for [`take`]. It must hold nothing but its own memory.
+pub fn keep<T: 'static>(value: T) {
+    with_store(|kept: &mut Vec<T>| (kept.len() < SPARES_MAX).then(|| kept.push(value)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spares_are_kept_by_type_and_up_to_the_limit() {
+        (0..SPARES_MAX + 10).for_each(keep);
+        assert_eq!(take::<u8>(), None);
+        assert_eq!(std::iter::from_fn(take::<usize>).count(), SPARES_MAX);
+    }
+}
