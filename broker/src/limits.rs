@@ -29,6 +29,8 @@ pub const PENDING_RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const SHARD_REQUEST_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Requests that a connection starts before it yields to others.
 pub const REQUESTS_PER_TURN: usize = 32;
+/// Time after which a connection or a lane of the mesh yields before its next request.
+pub const TURN: std::time::Duration = std::time::Duration::from_micros(300);
 /// Largest step of one `sendfile`, in bytes.
 pub const SENDFILE_STEP_BYTES: usize = 256 * 1024;
 /// The same while a journal write or flush is in flight, since the responses that wait for it are delayed by each step.

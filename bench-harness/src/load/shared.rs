@@ -145,7 +145,8 @@ impl Plan {
 
     /// Streams of a run: producers times partitions.
     pub fn streams(&self) -> usize {
-        self.scenario.producers.count as usize * self.scenario.topic.all_partitions() as usize
+        // A backlog is written by one producer if the scenario has none.
+        self.scenario.producers.count.max(self.preload_id.is_some().into()) as usize * self.scenario.topic.all_partitions() as usize
     }
 }
 

@@ -5,6 +5,7 @@
 //! the wait. Exceptions are unknown topics next to known ones, and unreadable logs: clients would otherwise retry immediately and forever.
 //! Not supported: fetches by followers, which return NOT_LEADER_OR_FOLLOWER, preferred replicas, and aborted transactions.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -206,7 +207,7 @@ fn missing_id(shard: &Shard, image: &MetadataImage, context: &FetchContext, key:
 /// Why a wait ended before its deadline.
 enum Waited {
     /// A partition has new data.
-    Moved,
+    Moved(ask::Answers),
     /// The broker is stopping.
     Stopping,
 }
@@ -220,29 +221,35 @@ async fn long_poll(
     max_bytes: i32,
 ) -> Result<(), HandlerError> {
     let deadline = time::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    read(shard, rows, max_bytes).await?;
     loop {
-        read(shard, rows, max_bytes).await?;
         ctx.mark(Stage::Validate);
         let left = deadline.saturating_duration_since(time::now());
         if left.is_zero() || is_enough(rows, request.min_bytes.min(max_bytes)) {
             return Ok(());
         }
+        // If there are no records so far, the shard that gets some returns them at once, and the other shards have nothing to add.
+        let then_read = rows.iter().all(|row| row.fetched.bytes == 0).then_some(max_bytes);
         // Release the results during the wait, because they hold memory and files, and read again afterwards.
         let mut pace = Pace::new();
         for fetched in rows.iter_mut().map(|row| &mut row.fetched).filter(|fetched| fetched.bytes > 0) {
             fetched.records = List::default();
             pace.step().await;
         }
-        let stopping = async {
-            shard.stopping.at_least(1).await;
-            Ok(Waited::Stopping)
+        let waited = {
+            let stopping = async {
+                shard.stopping.at_least(1).await;
+                Ok(Waited::Stopping)
+            };
+            // Pinned here: each function that takes a future by value would hold another copy of it.
+            let moved = pin!(wait(shard, rows, then_read));
+            let waited = pin!(clock::within(left, futures_lite::future::or(moved, stopping)));
+            let _parked = shard.metrics.held(Gauge::DelayedOperations);
+            ctx.parked(waited).await
         };
-        let waited = clock::within(left, futures_lite::future::or(wait(shard, rows), stopping));
-        let parked = shard.metrics.held(Gauge::DelayedOperations);
-        let waited = ctx.parked(waited).await;
-        drop(parked);
         match waited {
-            Some(Ok(Waited::Moved)) => {}
+            Some(Ok(Waited::Moved(answers))) if then_read.is_some() => take_answers(rows, answers, max_bytes).await,
+            Some(Ok(Waited::Moved(_))) => read(shard, rows, max_bytes).await?,
             Some(Err(error)) => return Err(error),
             // Read a last time to include data below `min_bytes`.
             Some(Ok(Waited::Stopping)) | None => return read(shard, rows, max_bytes).await,
@@ -266,17 +273,23 @@ fn is_enough(rows: &[Row], min_bytes: i32) -> bool {
     bytes >= i64::from(min_bytes).max(0) as u64
 }
 
-/// Reads all rows concurrently on their owner shards, then applies `max_bytes` in the order of the rows.
+/// Reads all rows concurrently on their owner shards.
 async fn read(shard: &Rc<Shard>, rows: &mut [Row], max_bytes: i32) -> Result<(), HandlerError> {
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
         let partition = row.target.ok()?;
         Some((i, partition, FetchPart { partition, want: row.want }))
     });
     let shares = route::split(parts, shard.count);
-    let mut pace = Pace::new();
-    pace.steps(rows.len() / 2).await;
+    Pace::new().steps(rows.len() / 2).await;
     let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchRead { parts, max_bytes }).await?;
-    for (places, reply) in asked.answers().await? {
+    take_answers(rows, asked.answers().await?, max_bytes).await;
+    Ok(())
+}
+
+/// Puts what the owner shards have read into the rows, then applies `max_bytes` in their order.
+async fn take_answers(rows: &mut [Row], answers: ask::Answers, max_bytes: i32) {
+    let mut pace = Pace::new();
+    for (places, reply) in answers {
         if let PartitionReply::Fetched(fetched) = reply {
             places.iter().zip(fetched).for_each(|(&place, fetched)| rows[place].fetched = fetched);
             pace.steps(places.len() / 2).await;
@@ -297,20 +310,19 @@ async fn read(shard: &Rc<Shard>, rows: &mut [Row], max_bytes: i32) -> Result<(),
         left = left.saturating_sub(fetched.bytes);
         nothing_yet &= fetched.bytes == 0;
     }
-    Ok(())
 }
 
 /// Waits until one of the rows has new data; returns an error if an owner shard is gone.
-async fn wait(shard: &Rc<Shard>, rows: &[Row]) -> Result<Waited, HandlerError> {
+async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result<Waited, HandlerError> {
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
         let known = (row.fetched.error == ErrorCode::None).then_some(row.fetched.high_watermark)?;
-        Some((i, row.target.ok()?, (row.target.ok()?, known.next())))
+        let partition = row.target.ok()?;
+        Some((i, partition, (FetchPart { partition, want: row.want }, known.next())))
     });
     let shares = route::split(parts, shard.count);
     Pace::new().steps(rows.len() / 2).await;
-    let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchWait { parts }).await?;
-    asked.first().await?;
-    Ok(Waited::Moved)
+    let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchWait { parts, then_read }).await?;
+    Ok(Waited::Moved(asked.at_least(1).await?))
 }
 
 async fn answer(

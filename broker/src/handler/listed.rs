@@ -15,7 +15,7 @@ pub(super) struct ListedTopic {
 
 /// See the module documentation. Topics without partitions are left out.
 #[derive(Default)]
-pub(super) struct Listed<P> {
+pub(super) struct Listed<P: 'static> {
     pub(super) topics: List<ListedTopic>,
     pub(super) partitions: List<P>,
 }

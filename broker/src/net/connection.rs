@@ -350,7 +350,8 @@ impl Reader {
                     return fault;
                 }
                 started += 1;
-                if started % limits::REQUESTS_PER_TURN == 0 {
+                if started >= limits::REQUESTS_PER_TURN || stall::is_turn_used_up() {
+                    started = 0;
                     task_queue::reactor_turn().await;
                 }
             }
@@ -362,6 +363,10 @@ impl Reader {
             }
             self.muted().await;
             self.expect_progress(&buffer);
+            if self.emptied.get() {
+                // The wait that follows lets others run.
+                started = 0;
+            }
             let partial = buffer.pending_bytes() > 0;
             match self.receive(&mut buffer).await {
                 Ok(0) if self.connection.draining.get() => return self.drained().await,

@@ -6,7 +6,6 @@ use std::rc::Rc;
 
 use coreline_storage::io::Disk;
 use coreline_storage::{ReadError, ReadSpan};
-use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
@@ -23,7 +22,7 @@ use crate::spare::{BoxedFuture, List};
 const COPIED_BYTES_MAX: i32 = 4 << 20;
 
 /// Reads the parts in order until `max_bytes` are found. The first batch is returned even if it is larger (KIP-74).
-pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: &[FetchPart], max_bytes: i32) -> List<Fetched> {
+pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = &FetchPart>, max_bytes: i32) -> List<Fetched> {
     // Copied records use memory until the client has received them.
     let copied_max = if partitions.store().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
     let mut left = i64::from(max_bytes.clamp(0, copied_max));
@@ -117,12 +116,12 @@ fn into_chunk(span: ReadSpan) -> Chunk {
 }
 
 /// Waits until one of the partitions reaches the high watermark given for it, or is deleted. An unknown partition ends the wait at once.
-pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: &[(TopicPartition, Offset)]) {
+pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: &[(FetchPart, Offset)]) {
     let mut pace = Pace::new();
     let moved = WakeOnAny::default();
     let mut watched = List::default();
-    for &(id, at_least) in parts {
-        match partitions.get(id) {
+    for &(part, at_least) in parts {
+        match partitions.get(part.partition) {
             Ok(partition) if partition.high_watermark.get() < at_least && !partition.high_watermark.is_closed() => {
                 watched.push(Watched { key: partition.high_watermark.watch(at_least, moved.waker()), partition });
             }

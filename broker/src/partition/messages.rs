@@ -226,7 +226,9 @@ pub enum PartitionRequest {
     /// Wait until one of the partitions' high watermark is at least the number beside it. Ends early when the caller goes away.
     FetchWait {
         /// Partition and high watermark.
-        parts: List<(TopicPartition, Offset)>,
+        parts: List<(FetchPart, Offset)>,
+        /// If set, the answer is that of a `FetchRead` of so many bytes after the wait, which saves a message.
+        then_read: Option<i32>,
     },
     /// Look offsets up by time.
     ListOffsets(List<OffsetQuery>),

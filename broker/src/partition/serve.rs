@@ -39,11 +39,14 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
                 reply!(PartitionReply::Produced(append::produce(&self, parts, acks, timeout_ms, appender, &mut stamps).await, stamps))
             }
             PartitionRequest::FetchRead { parts, max_bytes } => {
-                reply!(PartitionReply::Fetched(fetch::read(&self, &parts, max_bytes).await))
+                reply!(PartitionReply::Fetched(fetch::read(&self, parts.iter(), max_bytes).await))
             }
-            PartitionRequest::FetchWait { parts } => reply!({
+            PartitionRequest::FetchWait { parts, then_read } => reply!({
                 fetch::wait(&self, &parts).await;
-                PartitionReply::Moved
+                match then_read {
+                    Some(max_bytes) => PartitionReply::Fetched(fetch::read(&self, parts.iter().map(|(part, _)| part), max_bytes).await),
+                    None => PartitionReply::Moved,
+                }
             }),
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
             PartitionRequest::EpochEnd(queries) => reply!(PartitionReply::Epochs(lookup::epoch_ends(&self, &queries).await)),

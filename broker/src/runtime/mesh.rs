@@ -24,6 +24,7 @@ use crate::runtime::ShardId;
 use crate::runtime::credits::{Credits, WakerCell};
 use crate::runtime::link::{self, NotSent, Receiver, ReceiverEnd, Sender, SenderEnd};
 use crate::runtime::parked::parked;
+use crate::runtime::stall;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::{LaneCount, Pulse};
 use crate::runtime::work::{self, Account};
@@ -258,7 +259,7 @@ impl<Q: MeshRequest, R: Send + 'static> Drop for Call<Q, R> {
 }
 
 /// A message in a lane. Payloads are on the heap, so that rings stay small.
-enum Envelope<Q, R> {
+enum Envelope<Q: 'static, R: 'static> {
     /// With `timed`, the response has the time that the shard worked on it.
     Request {
         id: u64,
@@ -515,7 +516,7 @@ async fn receive<Q: MeshRequest, R: Send + 'static>(
             }
         }
         taken += 1;
-        if taken >= limits::MESH_MESSAGES_PER_TURN {
+        if taken >= limits::MESH_MESSAGES_PER_TURN || stall::is_turn_used_up() {
             taken = 0;
             task_queue::reactor_turn().await;
         }

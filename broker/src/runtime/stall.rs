@@ -11,6 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use crate::limits;
 use crate::metrics::{Counter, Gauge, ShardMetrics, Timing};
 
 /// A poll at least this long is counted as a stall.
@@ -26,6 +27,12 @@ const READ_AFTER: Duration = Duration::from_millis(20);
 
 thread_local! {
     static NAME: Cell<&'static str> = const { Cell::new("") };
+    static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Whether a task that has more to do should let others run first. Never on other threads than a shard's, nor in a simulation.
+pub fn is_turn_used_up() -> bool {
+    BEGAN.get().is_some_and(|began| began.elapsed() >= limits::TURN)
 }
 
 /// Gives the current poll another name than that of its task.
@@ -60,19 +67,21 @@ impl StallDetector {
     pub fn turn(&self, name: &'static str) -> Instant {
         name_turn(name);
         let began = Instant::now();
+        BEGAN.set(Some(began));
         self.others.turn(began);
         began
     }
 
     /// Call at the end of a poll that began at `began`.
     pub fn turn_over(&self, began: Instant) {
+        BEGAN.set(None);
         let Some(metrics) = self.metrics.get() else { return };
         let took = began.elapsed();
         let mut own = took;
         if took >= LONG {
             own = self.others.own_part(began, took);
             let (task, us) = (NAME.get(), took.as_micros() as u64);
-            metrics.pause(task, if own >= LONG { "broker" } else { "host" }, us);
+            metrics.pause(task, if own >= took / 2 { "broker" } else { "host" }, us);
             tracing::debug!(task, us, own_us = own.as_micros() as u64, "task ran long without yielding");
         } else {
             self.others.worked.set(self.others.worked.get() + took);

@@ -23,6 +23,9 @@ use crate::spare::List;
 #[must_use = "dropping it cancels the calls"]
 pub struct Asked(List<(List<usize>, MaybeDone<Call<ShardRequest, ShardReply>>)>);
 
+/// The replies, each with the places of its parts in the request.
+pub type Answers = List<(List<usize>, PartitionReply)>;
+
 /// Sends each share as the request that `request` builds from its parts. Await [`Asked::answers`] next.
 pub async fn send<T>(
     shard: &Rc<Shard>,
@@ -39,8 +42,18 @@ pub async fn send<T>(
 
 impl Asked {
     /// Waits for all answers.
-    pub async fn answers(mut self) -> Result<List<(List<usize>, PartitionReply)>, MeshError> {
-        self.answered(self.0.len()).await;
+    pub fn answers(self) -> impl Future<Output = Result<Answers, MeshError>> {
+        let all = self.0.len();
+        self.at_least(all)
+    }
+
+    /// Waits until so many calls are answered, and cancels the others. Never ends if there are fewer calls.
+    pub async fn at_least(mut self, wanted: usize) -> Result<Answers, MeshError> {
+        poll_fn(|cx| {
+            let answered = self.0.iter_mut().map(|(_, call)| call.poll_unpin(cx)).filter(Poll::is_ready).count();
+            if answered >= wanted { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
         let mut replies = List::default();
         for (places, call) in self.0.iter_mut() {
             if let Some(ShardReply::Partition(reply)) = Pin::new(call).take_output().transpose()? {
@@ -48,19 +61,5 @@ impl Asked {
             }
         }
         Ok(replies)
-    }
-
-    /// Waits for the first answer and cancels the other calls. Never ends if there are no calls.
-    pub async fn first(mut self) -> Result<(), MeshError> {
-        self.answered(1).await;
-        self.0.iter_mut().find_map(|(_, call)| Pin::new(call).take_output()).transpose().map(drop)
-    }
-
-    /// Polls all calls until so many are answered.
-    fn answered(&mut self, wanted: usize) -> impl Future<Output = ()> {
-        poll_fn(move |cx| {
-            let answered = self.0.iter_mut().map(|(_, call)| call.poll_unpin(cx)).filter(Poll::is_ready).count();
-            if answered >= wanted { Poll::Ready(()) } else { Poll::Pending }
-        })
     }
 }

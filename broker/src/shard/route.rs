@@ -10,7 +10,7 @@ use crate::spare::List;
 
 /// The parts of one request that go to one shard, each with its place in the request.
 #[derive(Debug)]
-pub struct Share<T> {
+pub struct Share<T: 'static> {
     /// The owner shard.
     pub shard: ShardId,
     /// Place in the request of each part.

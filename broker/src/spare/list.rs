@@ -3,43 +3,54 @@
 
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use crate::limits::{SPARE_LIST_BYTES, SPARES_MAX};
 
 /// See the module documentation.
 #[derive(Debug)]
-pub struct List<T>(Elements<T>);
+pub struct List<T: 'static>(Elements<T>);
 
 #[derive(Debug)]
-enum Elements<T> {
+enum Elements<T: 'static> {
     Few(Option<T>),
     Many(HeapList<T>),
 }
 
 /// Elements on the heap; as an iterator it returns them in order.
 #[derive(Debug)]
-pub struct HeapList<T> {
+pub struct HeapList<T: 'static> {
     /// Contiguous: nothing is added after one was taken.
     elements: VecDeque<T>,
-    home: Option<SyncSender<VecDeque<T>>>,
+    /// `None` for a list that was made while its thread ended.
+    home: Option<Arc<SyncSender<VecDeque<T>>>>,
 }
 
-/// Emptied lists of one thread. Nobody waits on the channel, so it takes no lock.
-struct Home<T>(SyncSender<VecDeque<T>>, Receiver<VecDeque<T>>);
+/// The emptied lists of one thread.
+struct Home<T> {
+    /// Those that it emptied itself, each with its reference to `address`; the last one is still in the CPU's caches.
+    own: Vec<(VecDeque<T>, Arc<SyncSender<VecDeque<T>>>)>,
+    /// Those that other threads return. Nobody waits on the channel, so it takes no lock.
+    returned: Receiver<VecDeque<T>>,
+    address: Arc<SyncSender<VecDeque<T>>>,
+}
 
 impl<T> Default for Home<T> {
     fn default() -> Self {
-        let (sender, receiver) = sync_channel(SPARES_MAX);
-        Home(sender, receiver)
+        let (address, returned) = sync_channel(SPARES_MAX);
+        Home { own: Vec::new(), returned, address: Arc::new(address) }
     }
 }
 
-impl<T: 'static> HeapList<T> {
+impl<T> HeapList<T> {
     /// A list of one element, in place of a box.
     pub fn of(first: T) -> HeapList<T> {
-        let spare = super::with_store(|home: &mut Home<T>| (home.1.try_recv().unwrap_or_default(), Some(home.0.clone())));
-        let (mut elements, home) = spare.unwrap_or_default();
+        let spare = super::with_store(|home: &mut Home<T>| {
+            home.own.pop().unwrap_or_else(|| (home.returned.try_recv().unwrap_or_default(), Arc::clone(&home.address)))
+        });
+        let (elements, home) = spare.unzip();
+        let mut elements = elements.unwrap_or_default();
         elements.reserve_exact(1);
         elements.push_back(first);
         HeapList { elements, home }
@@ -56,15 +67,22 @@ impl<T> Iterator for HeapList<T> {
 
 impl<T> Drop for HeapList<T> {
     fn drop(&mut self) {
-        if let Some(home) = self.home.as_ref().filter(|_| self.elements.capacity() * size_of::<T>() <= SPARE_LIST_BYTES) {
-            self.elements.clear();
-            // Through a vector, so that it begins at the start of its memory. If the channel is full, the memory is freed.
-            let _ = home.try_send(Vec::from(std::mem::take(&mut self.elements)).into());
-        }
+        let Some(address) = self.home.take().filter(|_| self.elements.capacity() * size_of::<T>() <= SPARE_LIST_BYTES) else { return };
+        self.elements.clear();
+        // Through a vector, so that it begins at the start of its memory.
+        let emptied = Vec::from(std::mem::take(&mut self.elements)).into();
+        super::with_store(|home: &mut Home<T>| {
+            if !Arc::ptr_eq(&address, &home.address) {
+                // If the channel is full, the memory is freed.
+                let _ = address.try_send(emptied);
+            } else if home.own.len() < SPARES_MAX {
+                home.own.push((emptied, address));
+            }
+        });
     }
 }
 
-impl<T: 'static> List<T> {
+impl<T> List<T> {
     /// A list of one element.
     pub fn of(element: T) -> List<T> {
         List(Elements::Few(Some(element)))
@@ -111,13 +129,13 @@ impl<T> DerefMut for List<T> {
     }
 }
 
-impl<T: 'static> Extend<T> for List<T> {
+impl<T> Extend<T> for List<T> {
     fn extend<I: IntoIterator<Item = T>>(&mut self, elements: I) {
         elements.into_iter().for_each(|element| self.push(element));
     }
 }
 
-impl<T: 'static> FromIterator<T> for List<T> {
+impl<T> FromIterator<T> for List<T> {
     fn from_iter<I: IntoIterator<Item = T>>(elements: I) -> Self {
         let mut list = List::default();
         list.extend(elements);
@@ -126,7 +144,7 @@ impl<T: 'static> FromIterator<T> for List<T> {
 }
 
 /// The elements of a list, in order.
-pub struct IntoIter<T>(Elements<T>);
+pub struct IntoIter<T: 'static>(Elements<T>);
 
 impl<T> IntoIterator for List<T> {
     type Item = T;

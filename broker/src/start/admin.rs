@@ -24,8 +24,8 @@ use crate::metrics::{ProcessFacts, render_prometheus};
 use crate::net::send;
 use crate::net::transport::Transport;
 use crate::request::Chunk;
-use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue, Task};
+use crate::runtime::{blocking, clock};
 use crate::shard::Shard;
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
@@ -140,7 +140,10 @@ async fn metrics(shard: &Rc<Shard>) -> String {
         };
         snapshots.extend(snapshot);
     }
-    let mut text = render_prometheus(&snapshots, &ProcessFacts::read());
+    // This takes a millisecond or two for each shard. If the pool is stuck on the disk, the metrics are needed all the more.
+    let snapshots = Arc::new(snapshots);
+    let render = move || render_prometheus(&snapshots, &ProcessFacts::read());
+    let mut text = within_seconds(1, blocking::compute(render.clone())).await.unwrap_or_else(render);
     topics::append(&mut text, shard).await;
     crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000);
     text

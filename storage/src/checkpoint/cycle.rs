@@ -19,7 +19,7 @@ use super::table::{self, CheckpointEntry, CheckpointFile, Covered, SavedProducer
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::journal::Ticket;
-use crate::log::flusher::{FlushMode, flush_all, segment_file};
+use crate::log::flusher::{FlushMode, flush_all, segment_file, write_bytes_for};
 use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, PRODUCERS_KIND, PRODUCERS_VERSION};
 use crate::log::shard_logs::{LOGS_PER_TURN, ShardLogs};
 use crate::log::state::BlockHead;
@@ -52,6 +52,8 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         let much = written >= RESTART_BYTES;
         let due = since_last >= store.config.flush_interval || (much && since_last >= store.config.flush_interval / 8);
         let waited_for = store.has_waiting_appends();
+        let is_behind = journal_pressed || memory_pressed || waited_for || store.memory.unflushed() >= RESTART_BYTES / 2;
+        let write_bytes = if is_behind { usize::MAX } else { write_bytes_for(written, since_last) };
         // Also if only frames of deleted logs are left and appends wait for their space.
         let dirty = store.dirty_count() > 0 || (waited_for && needless(store) > checkpoints.covered.get());
         if dirty && (journal_pressed || memory_pressed || due || waited_for) {
@@ -63,7 +65,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             let few = written / (store.dirty_count() as u64).max(1) >= LAST_BLOCK_SHARE * store.disk.alignment() as u64;
             let horizon = if due && !few && !journal_pressed && !memory_pressed && !waited_for { last_completed } else { completed };
             let file = checkpoints.lock().await;
-            match cycle(checkpoints, file, horizon, false).await {
+            match cycle(checkpoints, file, horizon, write_bytes, false).await {
                 Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
                     store.space.note_full(&error);
                     wait_for_room(store).await;
@@ -90,7 +92,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         if store.memory.unflushed() >= store.write_behind_bytes() {
             store.journal.flush_written().await?;
             let _lock = checkpoints.lock().await;
-            match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind).await {
+            match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind, write_bytes).await {
                 Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
                     store.space.note_full(&error);
                     wait_for_room(store).await;
@@ -99,7 +101,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             }
         }
         store.memory.wake_after(store.write_behind_bytes());
-        if !dirty {
+        if !dirty && since_last >= store.config.flush_interval * IDLE_INTERVALS {
             store.memory.pool().shrink();
             store.open.buffers().clear();
         }
@@ -133,7 +135,7 @@ pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> R
     let file = checkpoints.lock().await;
     let newest = store.journal.usage().newest;
     unless_full(store, store.wait_durable(newest)).await??;
-    cycle(checkpoints, file, newest, true).await
+    cycle(checkpoints, file, newest, usize::MAX, true).await
 }
 
 /// One checkpoint. Partly filled blocks are written where they hold bytes of frames up to `horizon`.
@@ -141,11 +143,12 @@ async fn cycle<D: Disk>(
     checkpoints: &Checkpoints<D>,
     mut file: MutexGuard<'_, CheckpointFile>,
     horizon: Ticket,
+    write_bytes: usize,
     last: bool,
 ) -> Result<(), StorageError> {
     let store = &checkpoints.logs;
     let logs = store.dirty_logs();
-    flush_all(store, &logs, FlushMode::Checkpoint(horizon)).await?;
+    flush_all(store, &logs, FlushMode::Checkpoint(horizon), write_bytes).await?;
     let mut flushed: Vec<Flushed<D>> = Vec::with_capacity(logs.len());
     // When the disk is full nothing of it comes into a table.
     gather(checkpoints, &logs, last, &mut flushed).await?;
@@ -543,6 +546,8 @@ fn needless<D: Disk>(store: &ShardLogs<D>) -> Ticket {
 
 /// Part of the tail's budget that flushed bytes may keep after a checkpoint.
 const CACHED_PART: usize = 4;
+/// Memory that is kept for reuse is freed after so many flush intervals without records. New memory costs a page fault every 4 KiB.
+const IDLE_INTERVALS: u32 = 5;
 /// Tables that one cycle may write.
 const TABLES_PER_CYCLE: usize = 2;
 /// Indexes of active segments saved by one cycle.

@@ -21,7 +21,7 @@ use crate::limits::ALIGNMENT_MIN;
 /// Most blocks that a pool keeps for reuse; further ones are freed.
 const FREE_BLOCKS_MAX: usize = 1024;
 /// Divisor of the budget that gives the most bytes kept for reuse.
-const FREE_BYTES_PART: usize = 4;
+const FREE_BYTES_PART: usize = 2;
 /// Divisor of the budget that gives the lent bytes allowed in addition to it. Lent bytes beyond that count towards the budget.
 const LENT_BYTES_PART: usize = 2;
 

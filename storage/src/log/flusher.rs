@@ -1,15 +1,17 @@
-//! Writes batches from memory to segment files: whole blocks, in large aligned direct writes, in order, and only batches that are durable
+//! Writes batches from memory to segment files: whole blocks, in aligned direct writes, in order, and only batches that are durable
 //! in the journal.
 //!
 //! `next_write` decides (pure), `flush_log` executes. A partly filled last block is written only for a checkpoint and only if no batch
 //! follows it. The next append then puts the image of that block into the journal first (see `LogState::image_needed`), so a block with
 //! acknowledged bytes is never rewritten in place without a copy of them in the journal. The checkpoint makes the writes durable.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
+use futures_util::lock::Mutex;
 use futures_util::stream::StreamExt;
 
 use super::state::{BlockHead, LogState};
@@ -86,15 +88,51 @@ pub(crate) fn next_write(state: &LogState, mode: FlushMode, completed: Ticket, w
     (to > segment.written).then_some(SegmentWrite { segment_base: base, from, to, partial: write_ragged })
 }
 
+/// Size of the writes for a shard that received `bytes` within `time`. A large write holds the shard and the device for a millisecond or
+/// more, so they are only as large as the rate makes necessary.
+pub(crate) fn write_bytes_for(bytes: u64, time: Duration) -> usize {
+    let each = bytes.saturating_mul(WRITE_EVERY_MS) / (time.as_millis() as u64).max(WRITE_EVERY_MS);
+    each.clamp(WRITE_BYTES_MIN, 1 << 30).next_power_of_two() as usize
+}
+
+const WRITE_EVERY_MS: u64 = 10;
+const WRITE_BYTES_MIN: u64 = 64 << 10;
+/// Bytes that are copied for writes before other tasks run.
+const FILLED_PER_TURN: u64 = 256 << 10;
+
+/// Keeps the logs of one flush, which share a task, from all filling their buffers in the same turn.
+#[derive(Default)]
+struct Turns {
+    filled: Cell<u64>,
+    line: Mutex<()>,
+}
+
+impl Turns {
+    async fn wait(&self, disk: &impl Disk) {
+        let _first = self.line.lock().await;
+        if self.filled.get() >= FILLED_PER_TURN {
+            disk.sleep(Duration::ZERO).await;
+            self.filled.set(0);
+        }
+    }
+}
+
 /// Flushes logs, a few at a time. After an error no other log is begun, and those that were are waited for: an operation that is abandoned
 /// happens all the same, so that a segment's file would be there that nobody knows of, or a write would come after its own repetition.
-pub(crate) async fn flush_all<D: Disk>(store: &ShardLogs<D>, logs: &[Log<D>], mode: FlushMode) -> Result<(), StorageError> {
+pub(crate) async fn flush_all<D: Disk>(
+    store: &ShardLogs<D>,
+    logs: &[Log<D>],
+    mode: FlushMode,
+    write_bytes: usize,
+) -> Result<(), StorageError> {
     let failed: RefCell<Option<StorageError>> = RefCell::new(None);
+    let write_bytes = write_bytes.min(store.config.flush_chunk_bytes).next_multiple_of(store.disk.alignment()) as u32;
+    let turns = Turns::default();
     let flush = async |log: &Log<D>| {
         if failed.borrow().is_some() {
             return;
         }
-        if let Err(error) = flush_log(store, log.inner(), mode).await {
+        if let Err(error) = flush_log(store, log.inner(), mode, write_bytes, &turns).await {
             let mut failed = failed.borrow_mut();
             // What ends the store goes before what is tried again.
             if failed.as_ref().is_none_or(StorageError::is_disk_full) {
@@ -107,15 +145,21 @@ pub(crate) async fn flush_all<D: Disk>(store: &ShardLogs<D>, logs: &[Log<D>], mo
 }
 
 /// Writes everything that `mode` asks for. The caller holds the checkpoint lock, so that one log is flushed by one task at a time.
-async fn flush_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, mode: FlushMode) -> Result<(), StorageError> {
+async fn flush_log<D: Disk>(
+    store: &ShardLogs<D>,
+    log: &Rc<LogInner<D>>,
+    mode: FlushMode,
+    write_bytes: u32,
+    turns: &Turns,
+) -> Result<(), StorageError> {
     let alignment = store.disk.alignment() as u32;
-    let write_bytes = (store.config.flush_chunk_bytes as u32).next_multiple_of(alignment);
     // A busy log grows while it is flushed: what comes after this moment is left to the next flush.
     let target = {
         let state = log.state.borrow();
         (state.segments.active().base_offset, state.segments.active().size)
     };
     loop {
+        turns.wait(&store.disk).await;
         store.poison.check()?;
         let step = {
             let mut state = log.state.borrow_mut();
@@ -139,6 +183,7 @@ async fn flush_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, mode: F
         };
         let (step, buffer, head_before) = step;
         let written = buffer.len() as u64;
+        turns.filled.set(turns.filled.get() + written);
         match write_step(store, log, &step, buffer).await {
             // Nothing is lost: the bytes are in the journal and in memory, and are written again when there is space. What the block holds
             // on the disk is what it held before, and its image lies in the journal before the first batch after it.
@@ -336,5 +381,12 @@ mod tests {
         assert_eq!(next(&s, FlushMode::Checkpoint(Ticket(0)), 3), Some((0, 6000, false)));
         s.segments.get_mut(Offset::new(0)).unwrap().written = 6000;
         assert_eq!(next_write(&s, FlushMode::Checkpoint(ALL), Ticket(3), 4096, 4096).unwrap().segment_base, Offset::new(2));
+    }
+
+    #[test]
+    fn writes_grow_with_the_rate() {
+        let per_second = |bytes| write_bytes_for(bytes, Duration::from_secs(1)) >> 10;
+        assert_eq!([0, 5_000_000, 20_000_000, 100_000_000].map(per_second), [64, 64, 256, 1024]);
+        assert_eq!(write_bytes_for(u64::MAX, Duration::ZERO), 1 << 30);
     }
 }

@@ -1260,7 +1260,7 @@ pub(crate) struct Reactor {
     poll_ring: RefCell<PollRing>,
 
     latency_preemption_timeout_src: Cell<Option<Source>>,
-    armed_timer: Cell<Option<(Source, Instant)>>,
+    armed_timers: RefCell<Vec<(Source, Instant)>>,
 
     // This keeps the `eventfd` alive. Drop will close it when we're done
     notifier: Arc<sys::SleepNotifier>,
@@ -1407,7 +1407,7 @@ impl Reactor {
             latency_ring: RefCell::new(latency_ring),
             poll_ring: RefCell::new(poll_ring),
             latency_preemption_timeout_src: Cell::new(None),
-            armed_timer: Cell::new(None),
+            armed_timers: RefCell::default(),
             blocking_thread,
             notifier,
             eventfd_src,
@@ -1655,10 +1655,13 @@ impl Reactor {
         if may_sleep && poll_ring.can_sleep() {
             // A timer that is armed and fires no later is kept: an early wake-up costs less than a new timer for each sleep.
             if let Some(due) = user_timer {
-                let armed = self.armed_timer.take();
-                let kept = armed.filter(|(source, at)| *at <= due && source.inner.borrow().enqueued.is_some());
-                let arm = || (main_ring.prepare_latency_preemption_timer(due.saturating_duration_since(Instant::now())), due);
-                self.armed_timer.set(Some(kept.unwrap_or_else(arm)));
+                let mut armed = self.armed_timers.borrow_mut();
+                armed.retain(|(source, _)| source.inner.borrow().enqueued.is_some());
+                if armed.iter().all(|(_, at)| *at > due) {
+                    // A few later ones stay armed as well: they are probably needed after this one.
+                    armed.truncate(7);
+                    armed.push((main_ring.prepare_latency_preemption_timer(due.saturating_duration_since(Instant::now())), due));
+                }
             }
             // The main ring's entries go to the kernel with the call that waits.
             main_ring.fill_submissions()?;

@@ -15,7 +15,7 @@ use core::{
 use crate::{
     dbg_context,
     task::{
-        header::{Header, RefCount},
+        header::Header,
         state::*,
     },
 };
@@ -54,11 +54,7 @@ impl<R> JoinHandle<R> {
                 (*header).state = new;
 
                 if state & (SCHEDULED | RUNNING) == 0 {
-                    // If we schedule it, need to bump the reference count, since after run() we
-                    // decrement it.
-                    let refs = (*header).references.fetch_add(1, Ordering::Relaxed);
-                    assert_ne!(refs, RefCount::MAX);
-
+                    // This counts the reference that `run` gives up.
                     ((*header).vtable.schedule)(ptr);
                 }
 
@@ -118,8 +114,6 @@ impl<R> Drop for JoinHandle<R> {
                     // schedule dropping its future or destroy it.
                     if refs == 0 {
                         if state & CLOSED == 0 {
-                            let refs = (*header).references.fetch_add(1, Ordering::Relaxed);
-                            assert_ne!(refs, RefCount::MAX);
                             ((*header).vtable.schedule)(ptr);
                         } else {
                             ((*header).vtable.destroy)(ptr);

@@ -1,0 +1,115 @@
+//! A warm shard serves Produce and Fetch without allocating: counted by the allocator of a real process.
+#![allow(clippy::unwrap_used)]
+
+#[path = "common/mod.rs"]
+mod common;
+
+use std::io::Write;
+use std::net::TcpStream;
+
+use bytes::{Bytes, BytesMut};
+use common::{Broker, command, dir, frame, read_frame};
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use coreline_wire::message::produce::{ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic};
+use coreline_wire::record::BatchBuilder;
+
+const ALLOCATIONS: &str = "coreline_foreground_allocations_total";
+/// Each round is one produce and at least one fetch.
+const ROUNDS: u32 = 2000;
+/// A log that grows needs memory for its records and its index now and then, and the journal saves its state. One allocation in every
+/// tenth round is more than that.
+const ALLOCATIONS_MAX: f64 = ROUNDS as f64 / 10.0;
+
+/// A producer, and a consumer that waits at the end of all partitions with a session.
+struct Clients {
+    producer: TcpStream,
+    consumer: TcpStream,
+    offsets: Vec<i64>,
+    produced: i64,
+    session: (i32, i32),
+}
+
+impl Clients {
+    fn round(&mut self) {
+        self.send_fetch();
+        self.produce();
+        self.read_fetch();
+        while self.offsets.iter().any(|offset| *offset < self.produced) {
+            self.send_fetch();
+            self.read_fetch();
+        }
+    }
+
+    fn produce(&mut self) {
+        let mut batch = BatchBuilder::new().producer(7, 0, self.produced as i32);
+        batch.push(1_700_000_000_000, None, Some(b"a record"), &[]);
+        let records = Some(batch.build().unwrap());
+        let partitions = (0..self.offsets.len() as i32).map(|index| ProducePartition { index, records: records.clone() }).collect();
+        let topics = vec![ProduceTopic { name: "t".into(), partitions, ..Default::default() }];
+        let mut body = BytesMut::new();
+        ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 60_000, topics }.encode(8, &mut body);
+        self.producer.write_all(&frame(0, 8, 1, &body)).unwrap();
+        for answer in &ProduceResponse::decode(&answer(&mut self.producer), 8).unwrap().topics[0].partitions {
+            assert_eq!((answer.error_code, answer.base_offset), (ErrorCode::None, self.produced));
+        }
+        self.produced += 1;
+    }
+
+    fn send_fetch(&mut self) {
+        let wanted =
+            |(partition, &fetch_offset)| FetchPartition { partition, fetch_offset, partition_max_bytes: 1000, ..Default::default() };
+        let topics =
+            vec![FetchTopic { name: "t".into(), partitions: (0..).zip(&self.offsets).map(wanted).collect(), ..Default::default() }];
+        let (session_id, session_epoch) = self.session;
+        let mut body = BytesMut::new();
+        FetchRequest { max_wait_ms: 50_000, min_bytes: 1, session_id, session_epoch, topics, ..Default::default() }.encode(11, &mut body);
+        self.consumer.write_all(&frame(1, 11, 1, &body)).unwrap();
+    }
+
+    fn read_fetch(&mut self) {
+        let response = FetchResponse::decode(&answer(&mut self.consumer), 11).unwrap();
+        self.session = (response.session_id, self.session.1 + 1);
+        for fetched in response.topics[0].partitions.iter().filter(|fetched| !fetched.records.is_empty()) {
+            let offset = &mut self.offsets[fetched.partition as usize];
+            assert_eq!(fetched.records[0][..8], offset.to_be_bytes());
+            *offset += 1;
+        }
+    }
+}
+
+fn answer(stream: &mut TcpStream) -> Bytes {
+    Bytes::from(read_frame(stream).unwrap()).slice(4..)
+}
+
+fn check(shards: &str, partitions: usize, setting: &str) {
+    let data = dir();
+    let partitions_setting = format!("num.partitions={partitions}");
+    let broker = Broker::start(data.path(), &["--shards", shards, "--set", setting, "--set", &partitions_setting]);
+    let at_start = broker.metric(ALLOCATIONS);
+    assert!(command().args(["topic", "create", "t", "-b", &broker.addr.to_string()]).status().unwrap().success());
+    let (producer, consumer) = (broker.connect(), broker.connect());
+    let mut clients = Clients { producer, consumer, offsets: vec![0; partitions], produced: 0, session: (0, 0) };
+    (0..ROUNDS).for_each(|_| clients.round());
+    let warm = broker.metric(ALLOCATIONS);
+    assert!(warm - at_start > ALLOCATIONS_MAX, "allocations are not counted: creating a topic needs hundreds");
+    (0..ROUNDS).for_each(|_| clients.round());
+    let allocations = broker.metric(ALLOCATIONS) - warm;
+    let counted = format!("{allocations} allocations in {ROUNDS} rounds: {shards} shards, {partitions} partitions, {setting}");
+    assert!(allocations < ALLOCATIONS_MAX, "{counted}");
+    eprintln!("{counted}");
+}
+
+#[test]
+fn one_partition_is_served_without_allocations() {
+    for setting in ["log.durability.class=replicated", "journal.sync.mode=flush", "journal.sync.mode=fua"] {
+        check("1", 1, setting);
+    }
+}
+
+#[test]
+fn partitions_of_two_shards_are_served_without_allocations() {
+    for setting in ["log.durability.class=replicated", "log.durability.class=durable"] {
+        check("2", 6, setting);
+    }
+}
