@@ -144,6 +144,7 @@ fn sample_compare() -> CompareResult {
         let value = if block.side == Side::A { 100.0 } else { 30.0 } + (i % 3) as f64;
         let figures = BTreeMap::from([("produce p99 us".to_string(), value)]);
         Measured {
+            pauses: Vec::new(),
             block,
             figures,
             verdict: Verdict::default(),

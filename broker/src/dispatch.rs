@@ -182,13 +182,8 @@ mod tests {
     use kafka_protocol::protocol::Decodable;
 
     fn bytes(outgoing: &Outgoing) -> Bytes {
-        let mut all = BytesMut::new();
-        for chunk in &outgoing.chunks {
-            match chunk {
-                Chunk::Bytes(bytes) => all.extend_from_slice(bytes),
-                Chunk::File(_) => panic!("no files here"),
-            }
-        }
+        let mut all = outgoing.head.to_vec();
+        all.extend(outgoing.chunks.iter().flat_map(|chunk| chunk.memory().unwrap()));
         assert_eq!(all.len(), outgoing.bytes);
         all.freeze()
     }

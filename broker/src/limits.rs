@@ -29,7 +29,7 @@ pub const PENDING_RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const SHARD_REQUEST_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Requests that a connection starts before it yields to others.
 pub const REQUESTS_PER_TURN: usize = 32;
-/// Time after which a connection or a lane of the mesh yields before its next request.
+/// Time after which a connection or a lane of the mesh yields before its next request or step.
 pub const TURN: std::time::Duration = std::time::Duration::from_micros(300);
 /// Largest step of one `sendfile`, in bytes.
 pub const SENDFILE_STEP_BYTES: usize = 256 * 1024;
@@ -42,7 +42,7 @@ pub const READ_ANNOUNCED_MAX: usize = 16;
 /// Most parts of one `sendmsg` call; further ones are sent by the next call.
 pub const SEND_PARTS_MAX: usize = 64;
 /// Bytes from memory that a connection sends before it yields to others; from files, it is one step.
-pub const SEND_STEP_BYTES: usize = 512 * 1024;
+pub const SEND_STEP_BYTES: usize = 256 * 1024;
 /// Smallest amount that a call counts towards [`SEND_STEP_BYTES`], because each call takes time.
 pub const SEND_CALL_BYTES: usize = 16 * 1024;
 /// The fraction of a big frame that must arrive within [`FRAME_PROGRESS_SECONDS`]: one part in this many, but at least 64 KiB or the whole

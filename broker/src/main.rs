@@ -19,6 +19,7 @@ fn main() -> ExitCode {
         Command::Config(command) => return ExitCode::from(u8::try_from(coreline_cli::run_config(&command, &MetadataLogs)).unwrap_or(1)),
         Command::Print(text) => return ExitCode::from(u8::try_from(coreline_cli::print(&text)).unwrap_or(1)),
     };
+    preflight::grow_descriptor_table();
     logging::init(&config);
     preflight::set_huge_pages(config.runtime_huge_pages);
     let ended = shards::run(Arc::new(config), cli::read_again);

@@ -101,13 +101,6 @@ pub fn probe_io_uring() -> io::Result<()> {
     Ok(())
 }
 
-/// Registers the process for private expedited memory barriers, once, before other threads exist.
-pub fn register_membarrier() {
-    const REGISTER_PRIVATE_EXPEDITED: libc::c_int = 1 << 4;
-    // SAFETY: no pointers; a kernel without the call answers with an error, and the executor then uses its own fallback.
-    unsafe { libc::syscall(libc::SYS_membarrier, REGISTER_PRIVATE_EXPEDITED, 0, 0) };
-}
-
 /// Sets the scheduler time slice of the calling thread. With a short slice, a thread that wakes up preempts threads with longer slices
 /// (Linux 6.12 and later, sched(7); earlier kernels ignore it). Its share of the CPU does not change. Threads that it starts inherit the
 /// slice, including the kernel's I/O workers. Threads with another scheduling policy are not changed. The kernel accepts 0.1 to 100 ms.

@@ -12,8 +12,8 @@ use coreline_storage::io::sim::{CrashMode, Fault, SimDisk};
 use coreline_storage::io::{Disk, IoOp, Poison};
 use coreline_storage::journal::SyncMode;
 use coreline_storage::{
-    AppendContext, AppendError, AppendOrigin, Appended, Claims, Log, LogConfig, ReadError, ReadSpan, StorageError, Store, StoreConfig,
-    begin_empty, recover,
+    AppendContext, AppendError, AppendOrigin, Appended, Claims, Log, LogConfig, ReadError, StorageError, Store, StoreConfig, begin_empty,
+    recover,
 };
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::record::{BatchBuilder, BatchHeader, Origin, RawBatch, TimestampType, ValidBatch};

@@ -312,15 +312,14 @@ settings! {
         log_format: String = "log.format" => Spec::new("human").one_of(&["human", "json"]);
         /// Lowest severity that is logged.
         log_level: String = "log.level" => Spec::new("info").one_of(&["off", "error", "warn", "info", "debug", "trace"]);
-        /// How long a task may run before the executor checks its rings. The default never fires, because tasks yield themselves. Values
-        /// below the minimum lose wake-ups on busy CPUs.
+        /// How long a task may run before the executor checks its rings. The default never fires, because tasks yield themselves.
         runtime_preempt_timer_ms: i64 = "runtime.preempt.timer.ms" => Spec::new("3600000").range(1_000, 3_600_000).unit(Unit::Ms);
         /// CPU time slice of shards and their kernel workers, in microseconds. With a slice shorter than that of other threads (about 3 ms)
         /// a shard runs as soon as it wakes up. Linux 6.12 and later; 0 keeps the kernel's.
         runtime_shard_slice_us: i32 = "runtime.shard.slice.us" => Spec::new("100").range(0, 100_000);
         /// How long a shard looks for new requests before it sleeps, in microseconds. For CPUs that are dedicated to shards: a value above
-        /// the usual pause between requests takes the wake-up off each answer and uses the whole CPU (5,000 records/s on a virtual
-        /// machine: median 42 instead of 49 us with 300). A smaller value only costs CPU time, and flushes can take longer.
+        /// the usual pause between requests takes the wake-up off each answer and uses the whole CPU; use 1000 from 1,000 requests/s
+        /// on. A smaller value only costs CPU time, and flushes can take longer.
         runtime_spin_us: i32 = "runtime.spin.us" => Spec::new("0").range(0, 10_000);
         /// End the process if a shard has work and makes no progress for this long, instead of leaving its partitions unavailable; 0 never.
         runtime_watchdog_ms: i64 = "runtime.watchdog.ms" => Spec::new("60000").at_least(0).unit(Unit::Ms);

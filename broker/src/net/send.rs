@@ -12,7 +12,7 @@ use super::sendfile::{self, Step};
 use super::transport::Transport;
 use crate::limits::{SEND_CALL_BYTES, SEND_PARTS_MAX, SEND_STEP_BYTES};
 use crate::request::Chunk;
-use crate::runtime::task_queue;
+use crate::runtime::{stall, task_queue};
 
 /// Sends all parts in order. Calls `progress` with the number of bytes that the transport took in each step. An error ends the connection.
 pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, mut progress: impl FnMut(usize)) -> io::Result<()> {
@@ -40,7 +40,7 @@ pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, mut pr
             Ok(sent) => {
                 progress(sent);
                 since_turn += sent.max(SEND_CALL_BYTES);
-                if since_turn >= turn_bytes {
+                if since_turn >= turn_bytes || (!parts.is_empty() && stall::is_turn_used_up()) {
                     since_turn = 0;
                     task_queue::reactor_turn().await;
                 }

@@ -345,7 +345,7 @@ mod tests {
             let tasks: Vec<_> = (0..3u64)
                 .map(|n| {
                     let noted = Rc::clone(&all);
-                    task_queue::spawn(Queue::Net, async move {
+                    task_queue::spawn(Queue::Net, "test", async move {
                         for _ in 0..3 {
                             noted.borrow_mut().push(n);
                             task_queue::reactor_turn().await;
@@ -376,7 +376,7 @@ mod tests {
         let alive = Rc::new(());
         let (held, other) = (Rc::clone(&alive), Rc::clone(&alive));
         let node = spawn_on(1, async move {
-            task_queue::spawn(Queue::Net, async move {
+            task_queue::spawn(Queue::Net, "test", async move {
                 clock::sleep(Duration::from_secs(60)).await;
                 drop(held);
             })

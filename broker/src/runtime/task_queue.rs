@@ -98,7 +98,7 @@ pub fn spawn<T: 'static>(queue: Queue, name: &'static str, future: impl Future<O
     let local =
         LOCAL.with(|local| local.borrow().as_ref().map(|local| (local.handles[place], Arc::clone(&local.pulse), Rc::clone(&local.stalls))));
     match local {
-        None => spawn_beside(future),
+        None => spawn_beside(name, future),
         Some((handle, pulse, stalls)) => {
             let counted = Counted { pulse, stalls, name, queue, future: BoxedFuture::new(future) };
             Task::Executor(glommio::spawn_local_into(counted, handle).expect("the queue was created on this executor and is never removed"))
@@ -106,11 +106,17 @@ pub fn spawn<T: 'static>(queue: Queue, name: &'static str, future: impl Future<O
     }
 }
 
-/// Starts a task on the queue of the current one.
-pub fn spawn_beside<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
-    match simulation::current() {
-        Some(world) => Task::Simulated(world.spawn(future)),
-        None => Task::Executor(glommio::spawn_local(future)),
+/// Starts background work on the queue of the current task.
+pub fn spawn_beside<T: 'static>(name: &'static str, future: impl Future<Output = T> + 'static) -> Task<T> {
+    let future = BoxedFuture::new(future);
+    match (simulation::current(), pulse()) {
+        (Some(world), _) => Task::Simulated(world.spawn(future)),
+        (None, None) => Task::Executor(glommio::spawn_local(future)),
+        (None, Some(pulse)) => {
+            let counted = Counted { pulse, stalls: stalls(), name, queue: Queue::Background, future };
+            let queue = glommio::executor().current_task_queue();
+            Task::Executor(glommio::spawn_local_into(counted, queue).expect("the current queue exists"))
+        }
     }
 }
 

@@ -113,6 +113,18 @@ pub fn lock_memory(wanted: bool) {
     }
 }
 
+/// Grows the kernel's table of descriptors while the process has one thread. With more, each doubling of the table holds the shard that
+/// accepts a connection or opens a file for several milliseconds. Errors are reported by [`check`].
+pub fn grow_descriptor_table() {
+    /// Half a megabyte of kernel memory.
+    const DESCRIPTORS: u64 = 65_536;
+    if let Ok(limit) = prepare_descriptors()
+        && let Ok(last) = nix::fcntl::fcntl(std::io::stderr(), nix::fcntl::F_DUPFD_CLOEXEC(limit.min(DESCRIPTORS) as i32 - 1))
+    {
+        let _ = nix::unistd::close(last);
+    }
+}
+
 /// Checks the host and prepares the process. `shards` is the setting, 0 for one per CPU; `path` is the data directory.
 pub fn check(shards: i32, path: &Path) -> Result<Plan, Fatal> {
     if !Path::new(CPU_TOPOLOGY).exists() {
@@ -128,7 +140,6 @@ pub fn check(shards: i32, path: &Path) -> Result<Plan, Fatal> {
     if !reports_residency {
         tracing::warn!("the kernel does not report page cache residency for the data directory: old records are read with direct I/O");
     }
-    sys::register_membarrier();
     Ok(Plan { cpus, io_memory, descriptors, reports_residency })
 }
 

@@ -11,11 +11,15 @@ use futures_util::future::{MaybeDone, maybe_done};
 
 use crate::io::{DiskFile, IoResult};
 
+/// The start of a file is read in small pieces. Most starts read no more, and fresh memory for large ones would take most of their time.
+const SMALL_PIECES_UNTIL: u64 = 10 << 20;
+const SMALL_PIECE_BYTES: usize = 256 << 10;
+
 /// A file with the current piece and the next one.
 pub(super) struct ReadAhead<F> {
     file: F,
     size: u64,
-    /// Minimum bytes per read.
+    /// Usual bytes per read.
     piece: usize,
     /// Position and bytes of the current piece.
     current: (u64, Bytes),
@@ -33,7 +37,7 @@ struct Reading {
 }
 
 impl<F: DiskFile> ReadAhead<F> {
-    /// Reads `file`, which has `size` bytes, at least `piece` bytes at a time.
+    /// Reads `file`, which has `size` bytes, usually `piece` bytes at a time.
     pub(super) fn new(file: F, size: u64, piece: usize) -> ReadAhead<F> {
         ReadAhead { file, size, piece, current: (0, Bytes::new()), next: None }
     }
@@ -49,7 +53,7 @@ impl<F: DiskFile> ReadAhead<F> {
         let head = self.rest_from(position);
         let (behind, wanted) = (position + head.len() as u64, len - head.len());
         match self.next.take().filter(|next| next.start == behind && next.len >= wanted) {
-            None => self.advance(self.begin(position, len.max(self.piece))).await?,
+            None => self.advance(self.begin(position, len.max(self.piece_at(position)))).await?,
             Some(next) => {
                 self.advance(next).await?;
                 if !head.is_empty() {
@@ -83,6 +87,10 @@ impl<F: DiskFile> ReadAhead<F> {
         inside.map_or_else(Bytes::new, |at| bytes.slice(at as usize..))
     }
 
+    fn piece_at(&self, position: u64) -> usize {
+        if position < SMALL_PIECES_UNTIL { self.piece.min(SMALL_PIECE_BYTES) } else { self.piece }
+    }
+
     fn begin(&self, start: u64, len: usize) -> Reading {
         let file = self.file.clone();
         let len = len.min((self.size - start) as usize);
@@ -94,7 +102,7 @@ impl<F: DiskFile> ReadAhead<F> {
     async fn advance(&mut self, mut reading: Reading) -> IoResult<()> {
         let behind = reading.start + reading.len as u64;
         self.current = (0, Bytes::new());
-        self.next = (behind < self.size).then(|| self.begin(behind, self.piece));
+        self.next = (behind < self.size).then(|| self.begin(behind, self.piece_at(behind)));
         poll_fn(|cx| {
             if let Some(next) = &mut self.next {
                 let _ = next.read.as_mut().poll(cx);

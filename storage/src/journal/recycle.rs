@@ -30,6 +30,8 @@ const FIRST_STEP_BYTES: u64 = 256 * 1024;
 const STEP_BYTES: u64 = 1024 * 1024;
 /// Steps per flush while no frame waits for the file, because each flush of fresh space costs a commit of the file system.
 const STEPS_AHEAD: usize = 8;
+/// Longest wait of the first job for the first durable frame.
+const FIRST_JOB_AFTER: Duration = Duration::from_millis(50);
 /// Time without new durable frames after which the journal's state records the newest one.
 const QUIET: Duration = Duration::from_millis(500);
 /// Time between attempts while the disk is full.
@@ -76,6 +78,8 @@ pub(super) struct Files<D: Disk> {
     quiet: bool,
     /// The last job failed because the disk was full.
     pub(super) no_room: bool,
+    /// A frame has reached the second half of the zeros in its file.
+    pub(super) is_nearly_used: bool,
 }
 
 /// The result of `open`.
@@ -153,6 +157,7 @@ pub(super) async fn open<D: Disk>(disk: &D, dir: &Path, config: &JournalConfig) 
         front_bytes: 0,
         quiet: false,
         no_room: false,
+        is_nearly_used: false,
     };
     let mut kept = Vec::new();
     for (number, path, size) in found {
@@ -388,6 +393,12 @@ enum Job<D: Disk> {
 impl<D: Disk> Inner<D> {
     /// Prepares and recycles files while the writer runs.
     pub(super) async fn keep_files_ready(&self, state_file: &mut SnapshotFile) -> StorageResult<()> {
+        // The flushes of a start and of its first appends are not queued behind zeros that nobody needs yet.
+        let needed = self.work.until(|| {
+            let state = self.state.borrow();
+            (state.closed || state.marks.completed() > 0 || state.files.is_nearly_used).then_some(())
+        });
+        or(needed, self.disk.sleep(FIRST_JOB_AFTER)).await;
         // Time of the last warning about a full disk.
         let mut warned_at: Option<Duration> = None;
         loop {

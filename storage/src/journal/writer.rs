@@ -186,6 +186,9 @@ impl<D: Disk> Inner<D> {
         let file = self.work.until(|| self.state.borrow_mut().files.bind(frame.place.slot)).await;
         let len = buffer.bytes().len() as u64;
         let end = frame.place.position + len;
+        if end > file.prewritten.get() / 2 && !std::mem::replace(&mut self.state.borrow_mut().files.is_nearly_used, true) {
+            self.work.notify();
+        }
         self.work.until(|| (file.prewritten.get() >= end).then_some(())).await;
         let began = self.disk.now();
         let position = frame.place.position;

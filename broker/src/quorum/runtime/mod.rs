@@ -50,7 +50,7 @@ impl AsyncRuntime for QuorumRuntime {
         T::Output: OptionalSend + 'static,
     {
         let guarded = AssertUnwindSafe(future).catch_unwind();
-        JoinHandle { task: Box::pin(task_queue::spawn_beside(guarded).detach()) }
+        JoinHandle { task: Box::pin(task_queue::spawn_beside("quorum", guarded).detach()) }
     }
 
     fn sleep(duration: Duration) -> Sleep {
