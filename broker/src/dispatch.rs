@@ -185,7 +185,7 @@ mod tests {
         let mut all = outgoing.head.to_vec();
         all.extend(outgoing.chunks.iter().flat_map(|chunk| chunk.memory().unwrap()));
         assert_eq!(all.len(), outgoing.bytes);
-        all.freeze()
+        all.into()
     }
 
     #[test]

@@ -16,10 +16,10 @@ use coreline_wire::record::BatchBuilder;
 
 const ALLOCATIONS: &str = "coreline_foreground_allocations_total";
 /// Each round is one produce and at least one fetch.
-const ROUNDS: u32 = 2000;
-/// A log that grows needs memory for its records and its index now and then, and the journal saves its state. One allocation in every
-/// tenth round is more than that.
-const ALLOCATIONS_MAX: f64 = ROUNDS as f64 / 10.0;
+const ROUNDS: u32 = 100;
+/// Now and then a log needs memory to grow, or the journal saves its state. So of this many series of rounds, some must allocate nothing.
+const SERIES_MAX: usize = 100;
+const SERIES_WITHOUT: usize = 3;
 
 /// A producer, and a consumer that waits at the end of all partitions with a session.
 struct Clients {
@@ -90,14 +90,21 @@ fn check(shards: &str, partitions: usize, setting: &str) {
     assert!(command().args(["topic", "create", "t", "-b", &broker.addr.to_string()]).status().unwrap().success());
     let (producer, consumer) = (broker.connect(), broker.connect());
     let mut clients = Clients { producer, consumer, offsets: vec![0; partitions], produced: 0, session: (0, 0) };
-    (0..ROUNDS).for_each(|_| clients.round());
-    let warm = broker.metric(ALLOCATIONS);
-    assert!(warm - at_start > ALLOCATIONS_MAX, "allocations are not counted: creating a topic needs hundreds");
-    (0..ROUNDS).for_each(|_| clients.round());
-    let allocations = broker.metric(ALLOCATIONS) - warm;
-    let counted = format!("{allocations} allocations in {ROUNDS} rounds: {shards} shards, {partitions} partitions, {setting}");
-    assert!(allocations < ALLOCATIONS_MAX, "{counted}");
-    eprintln!("{counted}");
+    let mut count = broker.metric(ALLOCATIONS);
+    assert!(count > at_start + 50.0, "allocations are not counted: creating a topic needs more");
+    let mut during = |rounds| {
+        (0..rounds).for_each(|_| clients.round());
+        let before = std::mem::replace(&mut count, broker.metric(ALLOCATIONS));
+        (count - before) as u64
+    };
+    during(ROUNDS);
+    let of_reading = (0..5).map(|_| during(0)).min().unwrap();
+    let mut series = Vec::new();
+    while series.iter().filter(|allocations| **allocations == 0).count() < SERIES_WITHOUT {
+        assert!(series.len() < SERIES_MAX, "{shards} shards, {setting}: allocations per {ROUNDS} rounds: {series:?}");
+        series.push(during(ROUNDS).saturating_sub(of_reading));
+    }
+    eprintln!("{shards} shards, {setting}: allocations per {ROUNDS} rounds: {series:?}, and {of_reading} to read the metric");
 }
 
 #[test]

@@ -36,10 +36,11 @@ use crate::metrics::{Counter, Gauge, ShardMetrics, ShardSnapshot};
 use crate::partition::serve::Partitions;
 use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
+use crate::random;
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, task_queue};
+use crate::sys;
 use crate::telemetry::TelemetryStore;
-use crate::{random, sys};
 
 /// The operations that a shard needs on its accepted connections.
 pub trait Connections {
