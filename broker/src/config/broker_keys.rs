@@ -240,8 +240,8 @@ settings! {
             "group.consumer.migration.policy" => Spec::new("bidirectional").one_of_any_case(MIGRATION_POLICIES);
         /// Partitions of `__consumer_offsets`. Used when that topic is created.
         offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions" => Spec::new("50").range(1, 10_000);
-        /// Replicas of `__consumer_offsets`. Used when that topic is created. Diverges: Kafka's default is 3, which one node cannot
-        /// provide.
+        /// Replicas of `__consumer_offsets`. Used when that topic is created. If it is not set, the topic gets one replica per node,
+        /// at most 3. Diverges: Kafka's default is 3, which one node cannot provide.
         offsets_topic_replication_factor: i16 = "offsets.topic.replication.factor" => Spec::new("1").at_least(1);
         /// `segment.bytes` of `__consumer_offsets`. Used when that topic is created.
         offsets_topic_segment_bytes: i32 =

@@ -57,7 +57,7 @@ pub fn answer(image: &MetadataImage, request: &DescribeClusterRequest, listener:
     DescribeClusterResponse::default()
         .with_endpoint_type(ENDPOINT_BROKER)
         .with_cluster_id(image.cluster_id.to_string().into())
-        .with_controller_id(BrokerId(image.controller_id.get()))
+        .with_controller_id(super::metadata::controller(image, listener))
         .with_brokers(brokers.collect())
         .with_cluster_authorized_operations(if asked { CLUSTER_OPERATIONS } else { OPERATIONS_NOT_ASKED })
 }

@@ -1,4 +1,4 @@
-//! FindCoordinator (key 10, v0-6): the broker that coordinates a group, which is always this one.
+//! FindCoordinator (key 10, v0-6): the broker that coordinates a group: the leader of its partition of `__consumer_offsets`.
 //!
 //! - v1: key types and messages
 //! - v3: flexible
@@ -6,8 +6,9 @@
 //! - v5: TRANSACTION_ABORTABLE (KIP-890), which is never returned
 //! - v6: share group keys (KIP-932)
 //!
-//! The first request creates `__consumer_offsets`. Until it exists, the response is COORDINATOR_NOT_AVAILABLE, which clients retry.
-//! Transactions and share groups are not supported and return INVALID_REQUEST with a message, which clients report without a retry.
+//! The first request creates `__consumer_offsets`. Until it exists, and while a partition has no leader, the response is
+//! COORDINATOR_NOT_AVAILABLE, which clients retry. Transactions and share groups are not supported and return INVALID_REQUEST with a
+//! message, which clients report without a retry.
 
 use std::rc::Rc;
 
@@ -18,11 +19,15 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
+use crate::coordinator::partition::partition_of;
+use crate::metadata::MetadataImage;
+use crate::metadata::image::GROUP_OFFSETS_TOPIC;
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
 
 /// First version with several keys.
 const BATCHED_VERSION: i16 = 4;
+const NO_TOPIC: &str = "the __consumer_offsets topic is not available yet";
 
 /// The address of the coordinator, or an error.
 struct Place {
@@ -42,52 +47,54 @@ impl Place {
 /// Returns the coordinator.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: FindCoordinatorRequest = codec::decode(ctx, body)?;
-    let place = match request.key_type {
-        0 => find_group_coordinator(shard, &ctx.connection.listener).await,
-        1 => Place::nowhere(ErrorCode::InvalidRequest, "transactions are not served by this broker"),
-        2 => Place::nowhere(ErrorCode::InvalidRequest, "share groups are not served by this broker"),
-        _ => Place::nowhere(ErrorCode::InvalidRequest, "the coordinator's key type is not known"),
+    let refusal = match request.key_type {
+        0 => Some(shard.groups.locate().await).filter(|error| !error.is_ok()).map(|error| (error, NO_TOPIC)),
+        1 => Some((ErrorCode::InvalidRequest, "transactions are not served by this broker")),
+        2 => Some((ErrorCode::InvalidRequest, "share groups are not served by this broker")),
+        _ => Some((ErrorCode::InvalidRequest, "the coordinator's key type is not known")),
     };
-    codec::encode(ctx, &respond(request, ctx.api_version, &place))
-}
-
-async fn find_group_coordinator(shard: &Rc<Shard>, listener: &str) -> Place {
-    let error = shard.groups.locate().await;
-    if !error.is_ok() {
-        return Place::nowhere(error, "the __consumer_offsets topic is not available yet");
-    }
     let image = shard.image();
-    match image.broker(shard.node_id()).and_then(|broker| broker.endpoint(listener)) {
-        Some(endpoint) => {
-            let (host, port) = (endpoint.host.clone(), i32::from(endpoint.port));
-            Place { error: ErrorCode::None, message: None, node_id: shard.node_id().get(), host, port }
-        }
-        None => Place::nowhere(ErrorCode::CoordinatorNotAvailable, "the coordinator advertises no address for this listener"),
-    }
+    let place = |key: &str| match refusal {
+        Some((error, message)) => Place::nowhere(error, message),
+        None => group_coordinator(&image, key, &ctx.connection.listener),
+    };
+    codec::encode(ctx, &respond(request, ctx.api_version, place))
 }
 
-fn respond(request: FindCoordinatorRequest, version: i16, place: &Place) -> FindCoordinatorResponse {
+fn group_coordinator(image: &MetadataImage, group: &str, listener: &str) -> Place {
+    let unavailable = |message| Place::nowhere(ErrorCode::CoordinatorNotAvailable, message);
+    let Some(topic) = image.topic_by_name(GROUP_OFFSETS_TOPIC) else { return unavailable(NO_TOPIC) };
+    let partition = topic.partition(partition_of(group, topic.partitions.len() as i32));
+    let Some(leader) = partition.and_then(|partition| image.broker(partition.leader)).filter(|broker| !broker.fenced) else {
+        return unavailable("the group's partition of __consumer_offsets has no leader");
+    };
+    let Some(endpoint) = leader.endpoint(listener) else { return unavailable("the coordinator advertises no address for this listener") };
+    Place { error: ErrorCode::None, message: None, node_id: leader.id.get(), host: endpoint.host.clone(), port: i32::from(endpoint.port) }
+}
+
+fn respond(request: FindCoordinatorRequest, version: i16, place_of: impl Fn(&str) -> Place) -> FindCoordinatorResponse {
     // Kafka's message for success, which differs between versions.
     let success = if version < BATCHED_VERSION { "NONE" } else { "" };
-    let message = Some(StrBytes::from_static_str(place.message.unwrap_or(success)));
-    let host = StrBytes::from_string(place.host.clone());
+    let message = |place: &Place| Some(StrBytes::from_static_str(place.message.unwrap_or(success)));
     let response = FindCoordinatorResponse::default();
     if version < BATCHED_VERSION {
+        let place = place_of(&request.key);
         return response
             .with_error_code(place.error.code())
-            .with_error_message(message)
+            .with_error_message(message(&place))
             .with_node_id(BrokerId(place.node_id))
-            .with_host(host)
+            .with_host(StrBytes::from_string(place.host))
             .with_port(place.port);
     }
-    let coordinator = |key| {
+    let coordinator = |key: StrBytes| {
+        let place = place_of(&key);
         Coordinator::default()
             .with_key(key)
-            .with_node_id(BrokerId(place.node_id))
-            .with_host(host.clone())
-            .with_port(place.port)
             .with_error_code(place.error.code())
-            .with_error_message(message.clone())
+            .with_error_message(message(&place))
+            .with_node_id(BrokerId(place.node_id))
+            .with_host(StrBytes::from_string(place.host))
+            .with_port(place.port)
     };
     response.with_coordinators(request.coordinator_keys.into_iter().map(coordinator).collect())
 }
@@ -98,6 +105,8 @@ mod tests {
     use kafka_protocol::protocol::{Decodable, Encodable};
 
     use super::*;
+    use crate::controller::ControllerRequest;
+    use crate::controller::testing::World;
 
     fn here() -> Place {
         Place { error: ErrorCode::None, message: None, node_id: 1, host: "localhost".into(), port: 9092 }
@@ -110,11 +119,29 @@ mod tests {
     }
 
     #[test]
+    fn each_group_is_coordinated_by_the_live_leader_of_its_partition() {
+        let found = |world: &World, listener| -> Vec<_> {
+            let response = respond(request(), 4, |key| group_coordinator(&world.image, key, listener));
+            response.coordinators.iter().map(|c| (c.error_code, c.node_id.0, c.port)).collect()
+        };
+        let unavailable = (ErrorCode::CoordinatorNotAvailable.code(), -1, -1);
+        let mut world = World::new();
+        world.register(2);
+        assert_eq!(found(&world, "PLAINTEXT"), [unavailable; 2]);
+        world.create_with_assignment(GROUP_OFFSETS_TOPIC, vec![vec![1], vec![2]]);
+        assert_eq!(found(&world, "PLAINTEXT"), [(0, 2, 9093), (0, 1, 9092)]);
+        assert_eq!(found(&world, "OTHER"), [unavailable; 2]);
+        let epoch = world.image.broker(2.into()).expect("registered").epoch;
+        let _ = world.submit(&ControllerRequest::FenceBroker { id: 2.into(), epoch });
+        assert_eq!(found(&world, "PLAINTEXT"), [unavailable, (0, 1, 9092)]);
+    }
+
+    #[test]
     fn every_version_tells_the_place_of_every_key() {
         for version in 0..=6 {
-            for place in [here(), Place::nowhere(ErrorCode::InvalidRequest, "no")] {
-                let mut bytes = BytesMut::new();
-                respond(request(), version, &place).encode(&mut bytes, version).expect("encodes");
+            for place_of in [here, || Place::nowhere(ErrorCode::InvalidRequest, "no")] {
+                let (place, mut bytes) = (place_of(), BytesMut::new());
+                respond(request(), version, |_| place_of()).encode(&mut bytes, version).expect("encodes");
                 let response = FindCoordinatorResponse::decode(&mut bytes.freeze(), version).expect("decodes");
                 if version < 4 {
                     let answered = (response.error_code, response.node_id.0, response.host.to_string(), response.port);

@@ -1,6 +1,6 @@
 //! Metadata (key 3, v0-13): brokers, controller, and topics with their partitions. Creates missing topics if that is allowed.
 //!
-//! - v0: an empty list of topics means all; from v1 null means all and empty means none
+//! - v0: an empty list of topics means all, and offline replicas are left out; from v1 null means all and empty means none
 //! - v4: the client says whether missing topics may be created (before, they may)
 //! - v5: offline replicas; v6: LISTENER_NOT_FOUND; v7: leader epochs; v8: authorized operations, flexible from v9
 //! - v10: topic ids in the answer; v12: topics asked for by id; v13: an error of the whole answer
@@ -111,9 +111,21 @@ pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, li
     MetadataResponse::default()
         .with_brokers(brokers(image, version, listener))
         .with_cluster_id(Some(image.cluster_id.to_string().into()))
-        .with_controller_id(BrokerId(image.controller_id.get()))
+        .with_controller_id(controller(image, listener))
         .with_topics(topics)
         .with_cluster_authorized_operations(if cluster { CLUSTER_OPERATIONS } else { OPERATIONS_NOT_ASKED })
+}
+
+/// The broker that clients send admin requests to. Every broker forwards them, so another one stands in if the leader of the quorum is
+/// not known or not reachable.
+pub(super) fn controller(image: &MetadataImage, listener: &str) -> BrokerId {
+    let others = image.live_brokers().map(|broker| broker.id);
+    let reached = std::iter::once(image.controller_id).chain(others).find(|id| is_reached(image, *id, listener));
+    BrokerId(reached.map_or(-1, ids::BrokerId::get))
+}
+
+fn is_reached(image: &MetadataImage, id: ids::BrokerId, listener: &str) -> bool {
+    image.broker(id).is_some_and(|broker| !broker.fenced && broker.endpoint(listener).is_some())
 }
 
 /// The response to ids in versions that have the field but do not support it: an error for each topic.
@@ -171,13 +183,18 @@ fn describe(image: &MetadataImage, topic: &TopicImage, version: i16, listener: &
     let partitions = topic.partitions.iter().enumerate().map(|(index, partition)| {
         let (leader, error) = leader_and_error(image, partition, listener);
         let error = if error == ErrorCode::ListenerNotFound && version < 6 { ErrorCode::LeaderNotAvailable } else { error };
+        let (mut replicas, mut isr) = (protocol_ids(&partition.replicas), protocol_ids(&partition.isr));
+        if version == 0 {
+            [&mut replicas, &mut isr].into_iter().for_each(|ids| ids.retain(|id| is_reached(image, id.0.into(), listener)));
+        }
+        let error = if error.is_ok() && replicas.len() < partition.replicas.len() { ErrorCode::ReplicaNotAvailable } else { error };
         MetadataResponsePartition::default()
             .with_error_code(error.code())
             .with_partition_index(index as i32)
             .with_leader_id(BrokerId(leader))
             .with_leader_epoch(if version >= 7 { partition.leader_epoch.get() } else { -1 })
-            .with_replica_nodes(protocol_ids(&partition.replicas))
-            .with_isr_nodes(protocol_ids(&partition.isr))
+            .with_replica_nodes(replicas)
+            .with_isr_nodes(isr)
             .with_offline_replicas(if version >= 5 { offline(image, partition, listener) } else { Vec::new() })
     });
     MetadataResponseTopic::default()
@@ -199,8 +216,7 @@ pub(super) fn leader_and_error(image: &MetadataImage, partition: &PartitionImage
 
 /// Replicas on brokers that a client of this listener cannot reach.
 pub(super) fn offline(image: &MetadataImage, partition: &PartitionImage, listener: &str) -> Vec<BrokerId> {
-    let is_reached = |id| image.broker(id).is_some_and(|broker| !broker.fenced && broker.endpoint(listener).is_some());
-    partition.replicas.iter().filter(|id| !is_reached(**id)).map(|id| BrokerId(id.get())).collect()
+    partition.replicas.iter().filter(|id| !is_reached(image, **id, listener)).map(|id| BrokerId(id.get())).collect()
 }
 
 /// Broker ids as the protocol's messages hold them.
@@ -268,7 +284,8 @@ mod tests {
             response.compute_size(version).unwrap_or_else(|error| panic!("v{version}: {error}"));
             assert_eq!(listed(&response), pairs(&[("two", 0), ("nope", 3), ("a b", 17)]));
             let partition = &response.topics[0].partitions[0];
-            assert_eq!((partition.leader_id.0, partition.error_code), (1, 0));
+            let (error, replicas) = if version == 0 { (9, 1) } else { (0, 2) };
+            assert_eq!((partition.leader_id.0, partition.error_code, partition.replica_nodes.len()), (1, error, replicas));
             assert_eq!(partition.leader_epoch, if version >= 7 { 1 } else { -1 });
             assert_eq!(partition.offline_replicas.len(), usize::from(version >= 5));
             assert_eq!(response.topics[0].topic_id.is_nil(), version < 10);
@@ -305,6 +322,21 @@ mod tests {
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id.0, partition.error_code, partition.offline_replicas.len()), (-1, 5, 1));
         assert!(response.brokers.is_empty());
+    }
+
+    #[test]
+    fn the_controller_is_always_a_listed_broker() {
+        let mut world = world();
+        world.register(2);
+        let named = |world: &mut World, leader: i32| {
+            world.image.controller_id = leader.into();
+            answer(&world.image, &ask(None), 12, "PLAINTEXT").controller_id.0
+        };
+        assert_eq!((named(&mut world, 2), named(&mut world, -1)), (2, 1));
+        let epoch = world.image.broker(1.into()).expect("registered").epoch;
+        let _ = world.submit(&ControllerRequest::FenceBroker { id: 1.into(), epoch });
+        assert_eq!(named(&mut world, 1), 2);
+        assert_eq!(controller(&world.image, "OTHER").0, -1);
     }
 
     #[test]

@@ -59,6 +59,20 @@ pub fn kill(node: Node) {
     let Some(world) = current() else { return };
     let tasks: Vec<u64> = world.tasks.borrow().iter().filter(|(_, held)| held.node == node).map(|(id, _)| *id).collect();
     tasks.into_iter().for_each(|task| world.remove(task));
+    resume(node);
+}
+
+/// Stops running the tasks of a node while time goes on, as SIGSTOP does.
+pub fn pause(node: Node) {
+    if let Some(world) = current() {
+        world.paused.borrow_mut().entry(node).or_default();
+    }
+}
+
+/// Ends the pause of a node, if it has one.
+pub fn resume(node: Node) {
+    let woken = current().and_then(|world| world.paused.borrow_mut().remove(&node));
+    woken.into_iter().flatten().for_each(|(_, waker)| waker.wake());
 }
 
 /// The simulation of this thread; dropping it ends the simulation.
@@ -74,6 +88,8 @@ pub(super) struct World {
     woken: Arc<Woken>,
     next_wait: Cell<u64>,
     waits: RefCell<BTreeMap<(Duration, u64), Waker>>,
+    /// The paused nodes, and their tasks that were woken meanwhile.
+    paused: RefCell<BTreeMap<Node, BTreeMap<u64, Waker>>>,
 }
 
 impl std::fmt::Debug for World {
@@ -128,6 +144,7 @@ impl Simulation {
             woken: Arc::default(),
             next_wait: Cell::default(),
             waits: RefCell::default(),
+            paused: RefCell::default(),
         });
         CURRENT.with_borrow_mut(|current| *current = Some(Rc::clone(&world)));
         Simulation(world)
@@ -186,6 +203,12 @@ impl World {
     /// Runs one task or moves the time. Returns false if no task can run and no timer is left.
     fn step(self: &Rc<Self>) -> bool {
         let Some(id) = self.next_task() else { return self.pass_time() };
+        if let Some(held) = self.tasks.borrow().get(&id)
+            && let Some(woken) = self.paused.borrow_mut().get_mut(&held.node)
+        {
+            woken.insert(id, held.waker.clone());
+            return true;
+        }
         let turn =
             self.tasks.borrow_mut().get_mut(&id).and_then(|held| Some((held.future.take()?, held.waker.clone(), held.node, held.name)));
         let Some((mut future, waker, node, name)) = turn else { return true };
@@ -368,6 +391,19 @@ mod tests {
         assert_eq!(first.1, Duration::from_secs(7200));
         assert_eq!(first.0[9..], [10, 11, 12]);
         assert!((0..20).any(|seed| run(seed).0 != first.0), "the order depends on the seed");
+    }
+
+    #[test]
+    fn a_paused_node_continues_when_it_is_resumed() {
+        let simulation = Simulation::new(1);
+        let node = spawn_on(1, clock::sleep(Duration::from_secs(1)));
+        pause(1);
+        spawn_on(0, async {
+            clock::sleep(Duration::from_secs(5)).await;
+            resume(1);
+        })
+        .detach();
+        assert_eq!((simulation.run(node), simulation.since_begin()), (Some(()), Duration::from_secs(6)));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Shard;
 use super::topic_log::TopicLog;
-use crate::config::Config;
+use crate::config::{Config, Source};
 use crate::controller::NewTopic;
 use crate::coordinator::machine::Machine;
 use crate::coordinator::{DriverConfig, GroupConfig, GroupCoordinator, GroupDriver, LocalFuture, Now, Runtime};
@@ -28,6 +28,7 @@ pub fn driver(config: &Config, shard: Rc<OnceCell<Weak<Shard>>>) -> ShardGroupDr
 
 /// Settings for creating `__consumer_offsets`: compacted, as in Kafka.
 fn new_topic(config: &Config) -> NewTopic {
+    let is_set = config.entry("offsets.topic.replication.factor").is_some_and(|(_, entry)| entry.source != Source::Default);
     let configs = [
         ("cleanup.policy", "compact".to_owned()),
         ("compression.type", "producer".to_owned()),
@@ -36,7 +37,8 @@ fn new_topic(config: &Config) -> NewTopic {
     NewTopic {
         name: GROUP_OFFSETS_TOPIC.to_owned(),
         partitions: config.offsets_topic_num_partitions,
-        replication_factor: config.offsets_topic_replication_factor,
+        // With -1 the controller chooses by the number of nodes.
+        replication_factor: if is_set { config.offsets_topic_replication_factor } else { -1 },
         configs: configs.into_iter().map(|(key, value)| (key.to_owned(), Some(value))).collect(),
         ..NewTopic::default()
     }

@@ -1,4 +1,4 @@
-//! A coordinator's log: the partitions of its internal topic, whichever shards of this node own them.
+//! A coordinator's log: the partitions of its internal topic that this node leads, whichever shards own them.
 //!
 //! Used only on the metadata shard. Appends take the same path as a client's with acks=all; reads return whole batches in memory.
 
@@ -164,7 +164,10 @@ impl TopicLog {
     async fn log_start(&self, id: TopicPartition, epoch: LeaderEpoch) -> Result<Offset, ErrorCode> {
         let query = OffsetQuery { partition: id, timestamp: marker::EARLIEST, current_leader_epoch: epoch };
         match self.ask(id, PartitionRequest::ListOffsets(List::of(query))).await? {
-            PartitionReply::Offsets(found) => found.first().map(|f| f.offset).ok_or(ErrorCode::UnknownServerError),
+            PartitionReply::Offsets(found) => match found.first() {
+                Some(found) if found.error == ErrorCode::None => Ok(found.offset),
+                found => Err(found.map_or(ErrorCode::UnknownServerError, |found| found.error)),
+            },
             _ => Err(ErrorCode::UnknownServerError),
         }
     }

@@ -20,6 +20,8 @@ const ANSWER_BYTES_MAX: i32 = 32 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 /// Added to the broker's maximum wait to get the timeout of a fetch.
 const ANSWER_GRACE: Duration = Duration::from_secs(30);
+/// Longest wait at each of several leaders. A poll ends with the last response, so an idle leader delays the records of the others.
+const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// What to do if a position is not in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +54,8 @@ pub(crate) struct Fetcher {
     turn: usize,
     /// Set while a leader cannot be read from: the deadline for it to recover.
     outage: Option<Backoff>,
+    /// Whether the last poll got records. The next one then waits at none of several leaders.
+    is_flowing: bool,
 }
 
 /// Why a poll failed.
@@ -72,7 +76,7 @@ impl<E> From<ClientError> for PollError<E> {
 impl Fetcher {
     /// A fetcher without partitions.
     pub(crate) fn new(reading: Reading) -> Fetcher {
-        Fetcher { reading, positions: BTreeMap::new(), scratch: Vec::new(), turn: 0, outage: None }
+        Fetcher { reading, positions: BTreeMap::new(), scratch: Vec::new(), turn: 0, outage: None, is_flowing: false }
     }
 
     /// Replaces the partitions to read.
@@ -97,7 +101,7 @@ impl Fetcher {
         cluster: &mut Cluster,
         mut each: impl FnMut(&Fetched<'_>) -> Result<Want, E>,
     ) -> Result<bool, PollError<E>> {
-        let mut partitions: Vec<Partition> = self.positions.keys().cloned().collect();
+        let partitions: Vec<Partition> = self.positions.keys().cloned().collect();
         if partitions.is_empty() {
             return Ok(true);
         }
@@ -106,13 +110,17 @@ impl Fetcher {
         let patience = Instant::now() + cluster.timeout();
         let mut backoff = self.outage.take().unwrap_or_else(|| Backoff::until(patience));
         let by_node = cluster.retry_within(&mut backoff, |cluster| cluster.by_leader(&partitions))?;
-        partitions.clear();
+        let wait = match (by_node.len(), std::mem::take(&mut self.is_flowing)) {
+            (1, _) => self.reading.wait,
+            (_, true) => Duration::ZERO,
+            (_, false) => self.reading.wait.min(SHARED_WAIT_MAX),
+        };
         let mut sent = Vec::new();
         let mut lost = None;
         for (node, mut partitions) in by_node {
             let turn = turn % partitions.len();
             partitions.rotate_left(turn);
-            match cluster.send::<FetchRequest>(node, Lane::Long, |version| self.request(&partitions, version)) {
+            match cluster.send::<FetchRequest>(node, Lane::Long, |version| self.request(&partitions, wait, version)) {
                 Ok(one) => sent.push((node, one)),
                 Err(error) if error.is_retriable() => lost = Some(error),
                 Err(error) => return Err(error.into()),
@@ -120,7 +128,7 @@ impl Fetcher {
         }
         let mut more = true;
         for (node, one) in sent {
-            match cluster.receive::<FetchRequest>(node, Lane::Long, one, self.reading.wait + ANSWER_GRACE) {
+            match cluster.receive::<FetchRequest>(node, Lane::Long, one, wait + ANSWER_GRACE) {
                 // Unread records are fetched again from the same position.
                 Ok(answer) if more => more = self.take(cluster, answer, &mut lost, &mut each)?,
                 Ok(_) => {}
@@ -138,7 +146,7 @@ impl Fetcher {
         Ok(more)
     }
 
-    fn request(&self, partitions: &[Partition], version: i16) -> FetchRequest {
+    fn request(&self, partitions: &[Partition], wait: Duration, version: i16) -> FetchRequest {
         let topics = by_topic(
             partitions,
             |p| {
@@ -153,7 +161,7 @@ impl Fetcher {
         );
         let request = FetchRequest::default()
             .with_replica_id((-1).into())
-            .with_max_wait_ms(i32::try_from(self.reading.wait.as_millis()).unwrap_or(i32::MAX))
+            .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
             .with_min_bytes(1)
             .with_max_bytes(ANSWER_BYTES_MAX)
             .with_isolation_level(i8::from(self.reading.committed))
@@ -204,6 +212,7 @@ impl Fetcher {
                         why: format!("the batch is damaged: {why}"),
                     }),
                 })?;
+                self.is_flowing |= next > position;
                 self.positions.insert(partition, next);
                 if want == Want::Enough {
                     return Ok(false);

@@ -56,59 +56,54 @@ pub(crate) struct DescribedMember {
 impl Cluster {
     /// The groups of all brokers, sorted by name.
     pub(crate) fn list_groups(&mut self) -> Result<Vec<Listed>, ClientError> {
-        let nodes: Vec<i32> = self.metadata(Topics::None)?.brokers.iter().map(|b| b.id).collect();
-        let mut all = Vec::new();
-        for node in nodes {
-            all.extend(self.ask(
-                &To::Node(node),
-                |_| ListGroupsRequest::default(),
-                |answer| {
-                    ClientError::check(answer.error_code, None, || format!("groups of broker {node}"))?;
-                    let listed = |g: &kafka_protocol::messages::list_groups_response::ListedGroup| Listed {
-                        group: g.group_id.to_string(),
-                        state: g.group_state.to_string(),
-                        kind: g.group_type.to_string().to_lowercase(),
-                        protocol: g.protocol_type.to_string(),
-                        coordinator: node,
-                    };
-                    Ok(answer.groups.iter().map(listed).collect::<Vec<_>>())
-                },
-            )?);
-        }
+        // If one broker fails, all are asked again, because its groups move to the others.
+        let mut all = self.retry(|cluster| {
+            let mut all = Vec::new();
+            for node in cluster.metadata(Topics::None)?.brokers.iter().map(|b| b.id) {
+                let answer = cluster.call(&To::Node(node), |_| ListGroupsRequest::default())?;
+                ClientError::check(answer.error_code, None, || format!("groups of broker {node}"))?;
+                all.extend(answer.groups.iter().map(|g| Listed {
+                    group: g.group_id.to_string(),
+                    state: g.group_state.to_string(),
+                    kind: g.group_type.to_string().to_lowercase(),
+                    protocol: g.protocol_type.to_string(),
+                    coordinator: node,
+                }));
+            }
+            Ok(all)
+        })?;
         all.sort_by(|a, b| a.group.cmp(&b.group));
+        // A group that moves meanwhile may be listed by two brokers.
+        all.dedup_by(|a, b| a.group == b.group);
         Ok(all)
     }
 
     /// A group with its members; `None` if it does not exist.
     pub(crate) fn describe_group(&mut self, group: &str) -> Result<Option<Described>, ClientError> {
-        let to = To::Coordinator(group.to_string());
-        let node = self.retry(|cluster| cluster.coordinator(group))?;
-        if self.supports::<ConsumerGroupDescribeRequest>(&To::Node(node))? {
-            let make = |_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))]);
-            let described = self.ask(&to, make, |answer| {
-                let found = answer.groups.into_iter().next();
-                match found.as_ref().map_or(ErrorCode::GroupIdNotFound, |g| ErrorCode::from_code(g.error_code)) {
-                    // The group uses the other protocol, or this one is disabled: try the other one.
-                    ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => Ok(None),
-                    ErrorCode::None => Ok(found.map(|g| of_consumer(group, node, g))),
-                    code => Err(ClientError::kafka(code.code(), None, format!("group '{group}'"))),
-                }
-            })?;
-            if described.is_some() {
-                return Ok(described);
+        self.retry(|cluster| cluster.describe_group_once(group))
+    }
+
+    fn describe_group_once(&mut self, group: &str) -> Result<Option<Described>, ClientError> {
+        let node = self.coordinator(group)?;
+        let (to, ids) = (To::Node(node), || vec![GroupId(text(group))]);
+        if self.supports::<ConsumerGroupDescribeRequest>(&to)?
+            && let Some(found) = self.call(&to, |_| ConsumerGroupDescribeRequest::default().with_group_ids(ids()))?.groups.pop()
+        {
+            match ErrorCode::from_code(found.error_code) {
+                // The group uses the other protocol, or this one is disabled: try the other one.
+                ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => {}
+                ErrorCode::None => return Ok(Some(of_consumer(group, node, found))),
+                code => return Err(ClientError::kafka(code.code(), None, format!("group '{group}'"))),
             }
         }
-        let make = |_| DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
-        self.ask(&to, make, |answer| {
-            let Some(found) = answer.groups.into_iter().next() else { return Ok(None) };
-            match ErrorCode::from_code(found.error_code) {
-                // KIP-1043. Older brokers report missing groups as dead.
-                ErrorCode::GroupIdNotFound => Ok(None),
-                ErrorCode::None if *found.group_state == *"Dead" => Ok(None),
-                ErrorCode::None => Ok(Some(of_classic(group, node, found))),
-                code => Err(ClientError::kafka(code.code(), found.error_message.as_deref(), format!("group '{group}'"))),
-            }
-        })
+        let Some(found) = self.call(&to, |_| DescribeGroupsRequest::default().with_groups(ids()))?.groups.pop() else { return Ok(None) };
+        match ErrorCode::from_code(found.error_code) {
+            // KIP-1043. Older brokers report missing groups as dead.
+            ErrorCode::GroupIdNotFound => Ok(None),
+            ErrorCode::None if *found.group_state == *"Dead" => Ok(None),
+            ErrorCode::None => Ok(Some(of_classic(group, node, found))),
+            code => Err(ClientError::kafka(code.code(), found.error_message.as_deref(), format!("group '{group}'"))),
+        }
     }
 
     /// Deletes a group; returns the error code.

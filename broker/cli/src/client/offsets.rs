@@ -121,8 +121,15 @@ impl Cluster {
         if offsets.is_empty() {
             return Ok(());
         }
-        let node = self.retry(|cluster| cluster.coordinator(group))?;
-        let answer = self.call(&To::Node(node), |version| commit_request(group, by, offsets, version))?;
+        let answer = self.retry(|cluster| {
+            let answer = cluster.call(&To::Coordinator(group.to_string()), |version| commit_request(group, by, offsets, version))?;
+            let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|p| ErrorCode::from_code(p.error_code));
+            use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+            match codes.find(|code| matches!(code, NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress)) {
+                Some(code) => Err(ClientError::kafka(code.code(), None, format!("cannot commit offsets of group '{group}'"))),
+                None => Ok(answer),
+            }
+        })?;
         for topic in answer.topics {
             for p in topic.partitions {
                 ClientError::check(p.error_code, None, || {

@@ -23,8 +23,24 @@ use crate::coordinator::{CoordinatorLog, LogRead, Runtime};
 pub(super) const LOADERS: usize = 8;
 /// The longest wait between two attempts to read the log.
 const LOAD_RETRY_MAX: Duration = Duration::from_secs(30);
-/// How often a load checks whether the end of the log is committed.
+/// The first and the longest wait between two checks whether the end of the log is committed.
 const COMMITTED_POLL: Duration = Duration::from_millis(10);
+const COMMITTED_POLL_MAX: Duration = Duration::from_millis(200);
+
+/// The progress of one partition's load.
+struct Load {
+    term: Term,
+    from: Offset,
+    /// The log end offset at the start of the load, once it is known.
+    end: Option<Offset>,
+    skipped: Skipped,
+    /// Whether the machine knows that the partition is unreadable.
+    is_damaged: bool,
+    /// The next wait after a failed read.
+    retry: Duration,
+    /// The next wait for the high watermark.
+    poll: Duration,
+}
 
 /// The pending loads and their watchers.
 #[derive(Default)]
@@ -40,7 +56,7 @@ pub(super) struct Loading {
 }
 
 impl Loading {
-    /// Completes when all loads are complete. Does not wait for damaged partitions.
+    /// Completes when all loads are complete. Does not wait for partitions that are damaged or wait for their replicas.
     pub(super) fn over(&self) -> oneshot::Receiver<()> {
         let (done, over) = oneshot::channel();
         if self.loaders.get() > 0 || !self.waiting.borrow().is_empty() {
@@ -112,28 +128,32 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
         }));
     }
 
-    /// Loads a partition. If it is damaged, a separate task keeps trying, so that other partitions can be loaded.
+    /// Loads a partition. If it has to wait, a separate task continues, so that other partitions can be loaded meanwhile.
     async fn load(self: &Rc<Self>, term: Term) {
-        if let Some(damaged_at) = self.load_from(term, Offset::ZERO, false).await {
+        let (retry, skipped) = (self.config.load_retry, Skipped::default());
+        let mut load = Load { term, from: Offset::ZERO, end: None, skipped, is_damaged: false, retry, poll: COMMITTED_POLL };
+        let mut next = self.read_on(&mut load).await;
+        if next.is_some() {
             let inner = self.clone();
-            self.apply(Event::Unreadable { partition: term.partition });
             self.runtime.spawn(Box::pin(async move {
-                inner.runtime.sleep(inner.config.load_retry).await;
-                inner.load_from(term, damaged_at, true).await;
+                while let Some(wait) = next {
+                    inner.runtime.sleep(wait).await;
+                    next = inner.read_on(&mut load).await;
+                }
             }));
         }
     }
 
-    /// Reads a partition from an offset to its end. Retries failed reads, because a partially loaded partition would give wrong responses.
-    /// Returns the offset of a damaged part, unless `is_damaged` is set, in which case it keeps trying.
-    async fn load_from(self: &Rc<Self>, term: Term, mut from: Offset, is_damaged: bool) -> Option<Offset> {
-        let (topic, Term { partition, epoch, .. }) = (M::TOPIC, term);
-        let (mut wait, mut skipped, mut end) = (self.config.load_retry, Skipped::default(), None);
+    /// Reads as far as possible. Returns the wait before the next attempt, or `None` if the partition is loaded or lost. It never gives up,
+    /// because a partially loaded partition would give wrong responses.
+    async fn read_on(self: &Rc<Self>, load: &mut Load) -> Option<Duration> {
+        let (topic, term @ Term { partition, epoch, .. }) = (M::TOPIC, load.term);
         let is_current = || !self.stopped.get() && self.holds(term);
         while is_current() {
+            let from = load.from;
             let read: Result<LogRead, ErrorCode> = async {
-                if end.is_none() {
-                    end = Some(self.log.end(partition, epoch).await?);
+                if load.end.is_none() {
+                    load.end = Some(self.log.end(partition, epoch).await?);
                 }
                 self.log.read(partition, epoch, from).await
             }
@@ -142,21 +162,19 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
                 break;
             }
             match read {
-                Ok(read) if read.batches.is_empty() && end.is_some_and(|end| read.high_watermark < end) => {
-                    self.runtime.sleep(COMMITTED_POLL).await;
-                    continue;
+                Ok(read) if read.batches.is_empty() && load.end.is_some_and(|end| read.high_watermark < end) => {
+                    return Some(double(&mut load.poll, COMMITTED_POLL_MAX));
                 }
                 Ok(read) if read.batches.is_empty() => {
-                    if skipped != Skipped::default() {
-                        tracing::warn!(topic, partition, ?skipped, "skipped records of a coordinator's topic");
+                    if load.skipped != Skipped::default() {
+                        tracing::warn!(topic, partition, skipped = ?load.skipped, "skipped records of a coordinator's topic");
                     }
                     self.apply(Event::Loaded { partition });
-                    return None;
+                    break;
                 }
                 Ok(read) if read.next > from => {
-                    self.replay(partition, from, &read, &mut skipped);
-                    from = read.next;
-                    wait = self.config.load_retry;
+                    self.replay(partition, from, &read, &mut load.skipped);
+                    (load.from, load.retry) = (read.next, self.config.load_retry);
                     continue;
                 }
                 Ok(read) => tracing::error!(
@@ -166,19 +184,23 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
                     next = read.next.get(),
                     "no progress reading a coordinator's topic"
                 ),
-                Err(error @ (ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError)) if !is_damaged => {
+                Err(error @ (ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError)) if !load.is_damaged => {
                     tracing::error!(
                         topic, partition, from = from.get(), %error,
                         "cannot read a partition of a coordinator's topic; requests for it are refused until its files are restored: see `coreline log verify`"
                     );
-                    return Some(from);
+                    load.is_damaged = true;
+                    self.apply(Event::Unreadable { partition });
+                }
+                // The partition's shard has the next publication before this one, which ends the term in a moment.
+                Err(error @ (ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower)) => {
+                    tracing::debug!(topic, partition, %error, "the leader of a coordinator's partition changed during its load");
                 }
                 Err(error) => {
                     tracing::warn!(topic, partition, from = from.get(), %error, "a coordinator's topic could not be read; trying again")
                 }
             }
-            self.runtime.sleep(wait).await;
-            wait = (wait * 2).min(LOAD_RETRY_MAX);
+            return Some(double(&mut load.retry, LOAD_RETRY_MAX));
         }
         None
     }
@@ -194,4 +216,9 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
         let mut machine = self.machine.borrow_mut();
         records.iter().for_each(|record| machine.replay(partition, record));
     }
+}
+
+/// Returns a wait and doubles the next one.
+fn double(wait: &mut Duration, longest: Duration) -> Duration {
+    std::mem::replace(wait, (*wait * 2).min(longest))
 }

@@ -58,8 +58,12 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
                     Err(ErrorCode::UnknownServerError)
                 }
             };
-            if let Err(error) = outcome {
-                tracing::warn!(topic, partition, %error, writes = writes.len(), "an append to a coordinator's topic failed");
+            match outcome {
+                Ok(()) => {}
+                Err(error @ (ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)) => {
+                    tracing::debug!(topic, partition, %error, "the leader of a coordinator's partition changed during an append");
+                }
+                Err(error) => tracing::warn!(topic, partition, %error, writes = writes.len(), "an append to a coordinator's topic failed"),
             }
             if !self.holds(term) {
                 return;

@@ -93,6 +93,24 @@ fn nothing_is_told_before_the_end_of_the_log_at_the_election_is_committed() {
 }
 
 #[test]
+fn partitions_that_wait_for_their_replicas_do_not_keep_the_others_from_loading() {
+    let partitions = 2 * LOADERS as i32;
+    let record = Record::Group { group: "g".into(), value: None }.encode().expect("encodes");
+    let batch = batch::encode(&[record], Compression::None, 0).expect("encodes");
+    let log = FakeLog::default();
+    *log.0.partitions.borrow_mut() = Some([vec![vec![batch]; LOADERS], vec![Vec::new(); LOADERS]].concat());
+    log.0.uncommitted.set(1);
+    let broker = Broker::start(log.clone());
+    let group = |waits: bool| (0..).map(|n| format!("g{n}")).find(|id| (partition_of(id, partitions) < LOADERS as i32) == waits);
+    let (waiting, other) = (group(true).expect("endless"), group(false).expect("endless"));
+    broker.world.advance(60_000);
+    assert_eq!((broker.fetch(&waiting), broker.fetch(&other)), (Err(ErrorCode::CoordinatorLoadInProgress), Ok(-1)));
+    log.0.uncommitted.set(0);
+    broker.world.advance(200);
+    assert_eq!(broker.fetch(&waiting), Ok(-1));
+}
+
+#[test]
 fn offsets_of_a_deleted_topic_go_with_it_or_when_their_partition_is_loaded() {
     let id = TopicId([7; 16]);
     let change = |deleted: &[DeletedTopic]| {

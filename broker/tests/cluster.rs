@@ -1,0 +1,40 @@
+//! Trials of a cluster of real `coreline` processes: founding, growing, kills, pauses and restarts, with clients that check every response.
+//!
+//! | variable | meaning |
+//! |---|---|
+//! | `CORELINE_ROUNDS` | how often each trial repeats its fault |
+//! | `CORELINE_SEED` | chooses nodes and records; a failure prints it |
+//! | `CORELINE_TIME_FACTOR` | multiplies the time limits, 5 by default; losses are never tolerated |
+//! | `CORELINE_KEEP` | keeps logs and data of a failed trial |
+//!
+//! The simulation uses `client`, `requests`, `load`, `member` and `history` too.
+#![allow(clippy::unwrap_used)]
+
+#[path = "cluster/client.rs"]
+mod client;
+#[path = "cluster/commands.rs"]
+mod commands;
+#[path = "cluster/failover.rs"]
+mod failover;
+#[path = "cluster/growth.rs"]
+mod growth;
+#[path = "cluster/history.rs"]
+mod history;
+#[path = "cluster/history_test.rs"]
+mod history_test;
+#[path = "cluster/load.rs"]
+mod load;
+#[path = "cluster/member.rs"]
+mod member;
+#[path = "cluster/nodes.rs"]
+mod nodes;
+#[path = "cluster/requests.rs"]
+mod requests;
+#[path = "cluster/sockets.rs"]
+mod sockets;
+#[path = "cluster/stock.rs"]
+mod stock;
+#[path = "cluster/times.rs"]
+mod times;
+#[path = "cluster/traffic.rs"]
+mod traffic;

@@ -1,0 +1,165 @@
+//! `Client`: connections to the brokers of a cluster, and the routes to leaders and coordinators, over any [`Network`].
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use coreline_broker::coordinator::partition::partition_of;
+use coreline_wire::ErrorCode;
+use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse, RequestHeader, ResponseHeader};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+
+/// How long a client waits for a response, unless the request is parked.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// Sockets and the clock, real or simulated.
+pub(crate) trait Network: Clone + 'static {
+    type Connection;
+    /// The addresses of all nodes, running or not.
+    fn addresses(&self) -> Vec<String>;
+    async fn connect(&self, address: &str) -> Option<Self::Connection>;
+    /// Sends a frame and receives the next one, without its size.
+    async fn exchange(&self, connection: &mut Self::Connection, frame: &[u8], timeout: Duration) -> Result<Bytes, Failed>;
+    async fn sleep(&self, duration: Duration);
+    /// The time since the start of the test.
+    fn now(&self) -> Duration;
+}
+
+/// Why a request had no success.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failed {
+    /// There is no route or no connection, or the connection has ended.
+    Closed,
+    TimedOut,
+    Refused(ErrorCode),
+}
+
+impl Failed {
+    /// Whether Kafka's clients retry without telling the application.
+    pub(crate) fn is_retriable(self) -> bool {
+        !matches!(self, Failed::Refused(code) if !code.is_retriable())
+    }
+}
+
+pub(crate) fn checked(code: i16) -> Result<(), Failed> {
+    if code == 0 { Ok(()) } else { Err(Failed::Refused(ErrorCode::from_code(code))) }
+}
+
+pub(crate) fn text(s: &str) -> StrBytes {
+    StrBytes::from_string(s.to_owned())
+}
+
+/// The newest known leaders. Metadata with an older leader epoch is ignored (KIP-320).
+#[derive(Default)]
+pub(crate) struct Routes {
+    brokers: BTreeMap<i32, String>,
+    /// Leader and leader epoch.
+    leaders: BTreeMap<(String, i32), (i32, i32)>,
+}
+
+/// Sends one request at a time.
+pub(crate) struct Client<N: Network> {
+    pub(crate) network: N,
+    routes: Arc<Mutex<Routes>>,
+    connections: BTreeMap<String, N::Connection>,
+    /// The broker that each group's last FindCoordinator has named.
+    coordinators: BTreeMap<String, i32>,
+    /// Counts the requests that any broker may answer, so that each gets some.
+    turn: usize,
+    correlation: i32,
+}
+
+impl<N: Network> Client<N> {
+    /// A client with routes of its own.
+    pub(crate) fn new(network: &N) -> Client<N> {
+        Client::sharing(network, &Arc::default())
+    }
+
+    /// A client that never uses an older leader than the other clients of these routes.
+    pub(crate) fn sharing(network: &N, routes: &Arc<Mutex<Routes>>) -> Client<N> {
+        let (connections, coordinators) = Default::default();
+        Client { network: network.clone(), routes: Arc::clone(routes), connections, coordinators, turn: 0, correlation: 0 }
+    }
+
+    pub(crate) async fn call<R: Request>(&mut self, to: &str, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
+        let mut connection = match self.connections.remove(to) {
+            Some(connection) => connection,
+            None => self.network.connect(to).await.ok_or(Failed::Closed)?,
+        };
+        self.correlation += 1;
+        let mut frame = BytesMut::from(&[0; 4][..]);
+        let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
+        let header = header.with_correlation_id(self.correlation).with_client_id(Some(text("trial")));
+        header.encode(&mut frame, R::header_version(version)).unwrap();
+        request.encode(&mut frame, version).unwrap();
+        let size = frame.len() as u32 - 4;
+        frame[..4].copy_from_slice(&size.to_be_bytes());
+        let mut response = self.network.exchange(&mut connection, &frame, timeout).await?;
+        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version)).unwrap();
+        assert_eq!(header.correlation_id, self.correlation, "API {}: the response to another request", R::KEY);
+        self.connections.insert(to.to_owned(), connection);
+        Ok(R::Response::decode(&mut response, version).unwrap())
+    }
+
+    /// Sends a request to the next node in turn.
+    pub(crate) async fn call_any<R: Request>(&mut self, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
+        let address = self.next_address();
+        self.call(&address, version, request, timeout).await
+    }
+
+    fn next_address(&mut self) -> String {
+        let mut addresses = self.network.addresses();
+        self.turn += 1;
+        addresses.swap_remove(self.turn % addresses.len())
+    }
+
+    /// Asks one node for all metadata, and learns the routes from them.
+    pub(crate) async fn metadata(&mut self, address: &str) -> Result<MetadataResponse, Failed> {
+        let metadata = self.call(address, 12, &MetadataRequest::default().with_topics(None), TIMEOUT / 2).await?;
+        let mut routes = self.routes.lock().unwrap();
+        routes.brokers.extend(metadata.brokers.iter().map(|broker| (*broker.node_id, format!("{}:{}", &*broker.host, broker.port))));
+        for topic in &metadata.topics {
+            let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+            for partition in &topic.partitions {
+                let (index, leader, epoch) = (partition.partition_index, *partition.leader_id, partition.leader_epoch);
+                let known = routes.leaders.entry((name.clone(), index)).or_insert((leader, epoch));
+                if epoch > known.1 || (epoch == known.1 && known.0 < 0) {
+                    *known = (leader, epoch);
+                }
+                assert!(epoch < known.1 || leader < 0 || leader == known.0, "{name}-{index} has two leaders in epoch {epoch}");
+            }
+        }
+        Ok(metadata)
+    }
+
+    /// Waits a moment and asks the next node for metadata, as clients do before they retry.
+    pub(crate) async fn back_off(&mut self) {
+        self.network.sleep(Duration::from_millis(20)).await;
+        self.coordinators.clear();
+        let address = self.next_address();
+        let _ = self.metadata(&address).await;
+    }
+
+    /// The address of a partition's leader, and its epoch.
+    pub(crate) fn leader(&self, topic: &str, partition: i32) -> Result<(String, i32), Failed> {
+        let routes = self.routes.lock().unwrap();
+        let (leader, epoch) = routes.leaders.get(&(topic.to_owned(), partition)).ok_or(Failed::Closed)?;
+        Ok((routes.brokers.get(leader).ok_or(Failed::Closed)?.clone(), *epoch))
+    }
+
+    /// The address of a group's coordinator. As in Kafka, a broker that has not heard of its successor still returns the offsets that it
+    /// has, so the coordinator must also be the newest known leader of the group's partition.
+    pub(crate) async fn coordinator(&mut self, group: &str) -> Result<String, Failed> {
+        if !self.coordinators.contains_key(group) {
+            let found = self.call_any(3, &FindCoordinatorRequest::default().with_key(text(group)), TIMEOUT).await?;
+            checked(found.error_code)?;
+            self.coordinators.insert(group.to_owned(), *found.node_id);
+        }
+        let routes = self.routes.lock().unwrap();
+        let leaders: Vec<i32> = routes.leaders.iter().filter(|((topic, _), _)| topic == OFFSETS_TOPIC).map(|(_, known)| known.0).collect();
+        let leader = leaders.get(partition_of(group, leaders.len().max(1) as i32) as usize);
+        leader.filter(|leader| **leader == self.coordinators[group]).and_then(|id| routes.brokers.get(id)).cloned().ok_or(Failed::Closed)
+    }
+}

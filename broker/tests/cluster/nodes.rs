@@ -1,0 +1,303 @@
+//! `Cluster`: real `coreline` processes on loopback, started as the documentation says, and the faults that a trial applies to them.
+//!
+//! Nodes are named by their index here, which is not their `node.id`. If a trial fails, their logs and the command that repeats it are
+//! printed.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use coreline_storage::io::sim::Rng;
+use futures_lite::future::block_on;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tempfile::TempDir;
+
+use crate::client::{Client, Network};
+use crate::sockets::{Sockets, sleep};
+
+/// Longest wait for anything that must happen.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Lines of each node's log that a failure prints.
+const LOG_LINES: usize = 150;
+/// Settings of every node: less disk space, and groups that form at once.
+const SETTINGS: [&str; 3] = ["journal.file.bytes=4194304", "offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0"];
+
+/// A number from the environment.
+pub(crate) fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
+}
+
+/// Prints a result, also if the test harness captures the output.
+pub(crate) fn report(line: &str) {
+    let _ = writeln!(std::io::stderr(), "cluster: {line}");
+}
+
+/// Says that a trial is skipped; with `CI=true` that is a failure.
+pub(crate) fn missing(what: &str) {
+    assert!(std::env::var("CI").as_deref() != Ok("true"), "CI=true, but {what} is missing");
+    report(&format!("SKIPPED a trial: {what} is missing"));
+}
+
+struct Node {
+    listen: String,
+    cluster_listen: String,
+    admin_listen: String,
+    /// The arguments of `--join`; none for a node that runs alone.
+    join: Vec<String>,
+    process: Option<Child>,
+}
+
+/// The nodes of one trial. Dropping it kills them.
+pub(crate) struct Cluster {
+    pub(crate) sockets: Sockets,
+    /// `CORELINE_SEED`, or a new one.
+    pub(crate) seed: u64,
+    pub(crate) rng: Rng,
+    /// Further arguments of the nodes that start from now on.
+    pub(crate) arguments: Vec<String>,
+    nodes: Vec<Node>,
+    dir: TempDir,
+    /// Keeps other test processes from taking a port while its node is down.
+    reserved: Vec<UnixListener>,
+    /// One trial runs at a time, because each keeps two cores busy.
+    _turn: MutexGuard<'static, ()>,
+}
+
+impl Cluster {
+    /// A cluster without nodes.
+    pub(crate) fn empty() -> Cluster {
+        static TURN: Mutex<()> = Mutex::new(());
+        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let seed = number("CORELINE_SEED").unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_micros().into());
+        let (nodes, reserved, arguments) = Default::default();
+        Cluster { sockets: Sockets::new(), seed, rng: Rng::new(seed), arguments, nodes, dir: tempfile::tempdir().unwrap(), reserved, _turn }
+    }
+
+    /// Founds a cluster of `count` nodes and waits until it is whole.
+    pub(crate) fn start(count: usize) -> Cluster {
+        let mut cluster = Cluster::empty();
+        cluster.found(count);
+        cluster
+    }
+
+    /// Adds `count` nodes, each with all nodes in `--join`, starts them in any order, and waits until the cluster is whole.
+    pub(crate) fn found(&mut self, count: usize) {
+        let mut all: Vec<usize> = (0..count).map(|_| self.add()).collect();
+        all.iter().for_each(|node| self.set_join(*node, &all));
+        while !all.is_empty() {
+            let next = all.swap_remove(self.rng.below(all.len() as u64) as usize);
+            self.spawn(next);
+        }
+        self.wait_until_whole();
+    }
+
+    /// Gives a new node its ports, without starting it.
+    pub(crate) fn add(&mut self) -> usize {
+        let [listen, cluster_listen, admin_listen] = [(); 3].map(|()| format!("127.0.0.1:{}", self.free_port()));
+        self.nodes.push(Node { listen, cluster_listen, admin_listen, join: Vec::new(), process: None });
+        self.nodes.len() - 1
+    }
+
+    /// Sets the nodes that a node's `--join` lists from its next start on.
+    pub(crate) fn set_join(&mut self, node: usize, others: &[usize]) {
+        self.nodes[node].join = others.iter().map(|other| self.nodes[*other].cluster_listen.clone()).collect();
+    }
+
+    /// A port below the ephemeral range, so that no outgoing connection takes it.
+    fn free_port(&mut self) -> u16 {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        loop {
+            let port = 10_000 + (std::process::id().wrapping_mul(7919).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000) as u16;
+            let name = SocketAddr::from_abstract_name(format!("coreline-test-port-{port}")).unwrap();
+            if let (Ok(reserved), Ok(_)) = (UnixListener::bind_addr(&name), TcpListener::bind(("127.0.0.1", port))) {
+                self.reserved.push(reserved);
+                return port;
+            }
+        }
+    }
+
+    /// Starts a node's process and does not wait for it. Nodes have different numbers of shards.
+    pub(crate) fn spawn(&mut self, node: usize) {
+        let Node { listen, cluster_listen, admin_listen, join, process } = &self.nodes[node];
+        assert!(process.is_none(), "node {node} is running");
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+        command.args(["serve", "--listen", listen, "--admin-listen", admin_listen, "--data-dir"]).arg(self.data_dir(node));
+        command.args(["--shards", &(1 + node % 2).min(cores).to_string()]);
+        if !join.is_empty() {
+            command.args(["--cluster-listen", cluster_listen, "--join", &join.join(",")]);
+        }
+        command.args(SETTINGS.iter().flat_map(|setting| ["--set", setting])).args(&self.arguments);
+        let mut addresses = self.sockets.addresses.lock().unwrap();
+        if !addresses.contains(listen) {
+            addresses.push(listen.clone());
+        }
+        drop(addresses);
+        let log = self.note(node, "start");
+        self.nodes[node].process = Some(command.env("NO_COLOR", "1").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+    }
+
+    /// Writes a step of the trial into a node's log.
+    fn note(&self, node: usize, step: &str) -> File {
+        let mut log = File::options().create(true).append(true).open(self.dir.path().join(format!("{node}.log"))).unwrap();
+        writeln!(log, "---- {:.3} s: {step}", self.sockets.now().as_secs_f64()).unwrap();
+        log
+    }
+
+    pub(crate) fn signal(&self, node: usize, signal: Signal) {
+        self.note(node, signal.as_str());
+        kill(Pid::from_raw(self.nodes[node].process.as_ref().expect("the node is running").id() as i32), signal).unwrap();
+    }
+
+    /// `kill -9` of these nodes at once.
+    pub(crate) fn kill(&mut self, nodes: &[usize]) {
+        nodes.iter().for_each(|node| self.signal(*node, Signal::SIGKILL));
+        for node in nodes {
+            self.nodes[*node].process.take().unwrap().wait().unwrap();
+        }
+    }
+
+    /// SIGTERM; the node must end well. Returns how long that took.
+    pub(crate) fn stop(&mut self, node: usize) -> Duration {
+        let began = Instant::now();
+        self.signal(node, Signal::SIGTERM);
+        loop {
+            if let Some(status) = self.nodes[node].process.as_mut().unwrap().try_wait().unwrap() {
+                assert!(status.success(), "node {node} stops with {status}");
+                self.nodes[node].process = None;
+                return began.elapsed();
+            }
+            assert!(began.elapsed() < PATIENCE, "node {node} does not stop");
+            sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Empties the disk of a node that is down.
+    pub(crate) fn wipe(&self, node: usize) {
+        self.note(node, "wipe");
+        fs::remove_dir_all(self.data_dir(node)).unwrap();
+    }
+
+    pub(crate) fn data_dir(&self, node: usize) -> PathBuf {
+        self.dir.path().join(format!("data-{node}"))
+    }
+
+    /// A node's address for clients.
+    pub(crate) fn address(&self, node: usize) -> String {
+        self.nodes[node].listen.clone()
+    }
+
+    /// Everything that a node has logged.
+    pub(crate) fn log(&self, node: usize) -> String {
+        fs::read_to_string(self.dir.path().join(format!("{node}.log"))).unwrap_or_default()
+    }
+
+    pub(crate) fn running(&self) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|node| self.nodes[*node].process.is_some()).collect()
+    }
+
+    /// Repeats `attempt` until it succeeds. Fails after [`PATIENCE`], or when a node ends by itself.
+    #[track_caller]
+    pub(crate) fn wait_for<T>(&mut self, what: &str, mut attempt: impl FnMut(&Cluster) -> Result<T, String>) -> T {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            for (i, node) in self.nodes.iter_mut().enumerate() {
+                let status = node.process.as_mut().and_then(|process| process.try_wait().unwrap());
+                assert_eq!(status, None, "node {i} has ended while the trial waits for {what}");
+            }
+            match attempt(self) {
+                Ok(found) => return found,
+                Err(why) => assert!(Instant::now() < deadline, "gave up waiting for {what}: {why}"),
+            }
+            sleep(Duration::from_millis(30));
+        }
+    }
+
+    /// Waits until the running nodes are the live brokers, every replica is in sync and the quorum has its voters.
+    #[track_caller]
+    pub(crate) fn wait_until_whole(&mut self) {
+        let addresses: Vec<String> = self.running().into_iter().map(|node| self.address(node)).collect();
+        let mut client = Client::new(&self.sockets);
+        self.wait_for("a whole cluster", |_| block_on(client.whole(&addresses)));
+    }
+
+    /// The `node.id` of a live node.
+    pub(crate) fn id(&mut self, node: usize) -> i32 {
+        let (address, mut client) = (self.address(node), Client::new(&self.sockets));
+        self.wait_for("the id of a node", |_| {
+            let metadata = block_on(client.metadata(&address)).map_err(|failed| format!("{failed:?}"))?;
+            let own = metadata.brokers.iter().find(|broker| format!("{}:{}", &*broker.host, broker.port) == address);
+            own.map(|broker| *broker.node_id).ok_or_else(|| "it does not list itself".to_owned())
+        })
+    }
+
+    /// The node that leads the metadata quorum.
+    pub(crate) fn controller(&mut self) -> usize {
+        let ids: Vec<(usize, i32)> = self.running().into_iter().map(|node| (node, self.id(node))).collect();
+        let (address, mut client) = (self.address(ids[0].0), Client::new(&self.sockets));
+        self.wait_for("a controller", |_| {
+            let leader = *block_on(client.quorum(&address)).map_err(|failed| format!("{failed:?}"))?.leader_id;
+            ids.iter().find(|(_, id)| *id == leader).map(|(node, _)| *node).ok_or_else(|| format!("the leader is {leader}"))
+        })
+    }
+
+    /// The node that leads a partition.
+    pub(crate) fn leader(&mut self, topic: &str, partition: i32) -> usize {
+        let mut client = Client::new(&self.sockets);
+        self.wait_for("a leader", |cluster| {
+            cluster.running().into_iter().for_each(|node| drop(block_on(client.metadata(&cluster.address(node)))));
+            let (address, _) = client.leader(topic, partition).map_err(|_| format!("{topic}-{partition} has none"))?;
+            cluster.running().into_iter().find(|node| cluster.address(*node) == address).ok_or_else(|| format!("{address} is down"))
+        })
+    }
+
+    /// Runs a command of `coreline` through one node. Returns its standard output, or all its output if it fails.
+    pub(crate) fn try_coreline(&self, through: usize, arguments: &[&str], input: &str) -> Result<String, String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+        command.args(arguments).env("CORELINE_BROKERS", self.address(through)).env("XDG_CONFIG_HOME", self.dir.path());
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        // A command that fails may not read its input.
+        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
+        let output = child.wait_with_output().unwrap();
+        let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        if output.status.success() { Ok(out.into_owned()) } else { Err(format!("coreline {arguments:?}: {}\n{out}{err}", output.status)) }
+    }
+
+    /// Runs a command that must succeed, through the first running node.
+    #[track_caller]
+    pub(crate) fn coreline(&self, arguments: &[&str]) -> String {
+        self.try_coreline(self.running()[0], arguments, "").unwrap_or_else(|output| panic!("{output}"))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for mut process in self.nodes.iter_mut().filter_map(|node| node.process.take()) {
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+        if !std::thread::panicking() {
+            return;
+        }
+        for node in 0..self.nodes.len() {
+            let log = self.log(node);
+            let lines: Vec<&str> = log.lines().collect();
+            eprintln!("==== node {node} at {} ====\n{}", self.address(node), lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"));
+        }
+        if std::env::var_os("CORELINE_KEEP").is_some() {
+            self.dir.disable_cleanup(true);
+            eprintln!("logs and data are in {}", self.dir.path().display());
+        }
+        let rounds = number("CORELINE_ROUNDS").map_or(String::new(), |rounds| format!("CORELINE_ROUNDS={rounds} "));
+        let trial = std::thread::current().name().unwrap_or_default().to_owned();
+        eprintln!("repeat it with CORELINE_SEED={} {rounds}cargo test -p coreline-broker --test cluster {trial}", self.seed);
+    }
+}
