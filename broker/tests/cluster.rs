@@ -22,10 +22,14 @@ mod growth;
 mod history;
 #[path = "cluster/history_test.rs"]
 mod history_test;
+#[path = "cluster/links.rs"]
+mod links;
 #[path = "cluster/load.rs"]
 mod load;
 #[path = "cluster/member.rs"]
 mod member;
+#[path = "cluster/namespaces.rs"]
+mod namespaces;
 #[path = "cluster/nodes.rs"]
 mod nodes;
 #[path = "cluster/requests.rs"]

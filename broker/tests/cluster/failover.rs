@@ -24,7 +24,7 @@ fn kill_and_restart(cluster: &mut Cluster, traffic: &mut Traffic, nodes: &[usize
 }
 
 /// A node that leads a partition of the topic and is not the controller.
-fn plain_leader(cluster: &mut Cluster) -> usize {
+pub(crate) fn plain_leader(cluster: &mut Cluster) -> usize {
     cluster.coreline(&["cluster", "elect"]);
     let controller = cluster.controller();
     let first = cluster.rng.below(PARTITIONS as u64) as i32;
@@ -76,7 +76,8 @@ fn a_rolling_restart_causes_no_error_and_no_rebalance() {
     let mut cluster = Cluster::start(3);
     let mut traffic = Traffic::start(&mut cluster);
     cluster.wait_for("two stable members in each group", |cluster| {
-        let groups: serde_json::Value = serde_json::from_str(&cluster.coreline(&["group", "describe", "classic", "consumer", "--json"])).unwrap();
+        let groups: serde_json::Value =
+            serde_json::from_str(&cluster.coreline(&["group", "describe", "classic", "consumer", "--json"])).unwrap();
         let is_stable = |group: &serde_json::Value| group["state"] == "Stable" && group["members"] == 2;
         if groups.as_array().unwrap().iter().filter(|group| is_stable(group)).count() == 2 { Ok(()) } else { Err(groups.to_string()) }
     });

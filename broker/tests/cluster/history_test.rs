@@ -47,6 +47,14 @@ fn the_checker_accepts_deletions_that_a_client_asked_for() {
 }
 
 #[test]
+fn the_checker_accepts_losses_only_after_it_is_told_to() {
+    let mut history = history();
+    finds(history.latest(0, 3, 1), "are lost");
+    history.excuse();
+    assert_eq!((history.latest(0, 3, 1), history.check(0, 0, &log(0, &[0, 2]))), (Ok(()), Ok(())));
+}
+
+#[test]
 fn the_checker_finds_committed_offsets_that_go_back() {
     let mut history = History::default();
     [5, 8, 9].into_iter().for_each(|offset| history.committing("g", 0, offset));

@@ -172,7 +172,8 @@ impl<N: Network> Member<N> {
         self.generation = response.member_epoch;
         if let Some(assignment) = response.assignment {
             let shares = assignment.topic_partitions.into_iter();
-            self.owned = shares.map(|share| TopicPartitions::default().with_topic_id(share.topic_id).with_partitions(share.partitions)).collect();
+            self.owned =
+                shares.map(|share| TopicPartitions::default().with_topic_id(share.topic_id).with_partitions(share.partitions)).collect();
             self.partitions = self.owned.iter().flat_map(|share| share.partitions.clone()).collect();
         }
         Ok(())

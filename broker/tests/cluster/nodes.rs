@@ -21,6 +21,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::client::{Client, Network};
+use crate::namespaces::{Namespaces, host};
 use crate::sockets::{Sockets, sleep};
 
 /// Longest wait for anything that must happen.
@@ -63,6 +64,8 @@ pub(crate) struct Cluster {
     pub(crate) rng: Rng,
     /// Further arguments of the nodes that start from now on.
     pub(crate) arguments: Vec<String>,
+    /// If set, each node runs in a network namespace of its own and uses the default ports.
+    pub(crate) namespaces: Option<Namespaces>,
     nodes: Vec<Node>,
     dir: TempDir,
     /// Keeps other test processes from taking a port while its node is down.
@@ -77,8 +80,18 @@ impl Cluster {
         static TURN: Mutex<()> = Mutex::new(());
         let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         let seed = number("CORELINE_SEED").unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_micros().into());
-        let (nodes, reserved, arguments) = Default::default();
-        Cluster { sockets: Sockets::new(), seed, rng: Rng::new(seed), arguments, nodes, dir: tempfile::tempdir().unwrap(), reserved, _turn }
+        let (nodes, reserved, arguments, namespaces) = Default::default();
+        Cluster {
+            sockets: Sockets::new(),
+            seed,
+            rng: Rng::new(seed),
+            arguments,
+            namespaces,
+            nodes,
+            dir: tempfile::tempdir().unwrap(),
+            reserved,
+            _turn,
+        }
     }
 
     /// Founds a cluster of `count` nodes and waits until it is whole.
@@ -101,7 +114,10 @@ impl Cluster {
 
     /// Gives a new node its ports, without starting it.
     pub(crate) fn add(&mut self) -> usize {
-        let [listen, cluster_listen, admin_listen] = [(); 3].map(|()| format!("127.0.0.1:{}", self.free_port()));
+        let [listen, cluster_listen, admin_listen] = match self.namespaces {
+            None => [(); 3].map(|()| format!("127.0.0.1:{}", self.free_port())),
+            Some(_) => [":9092", "", ":9644"].map(|port| host(self.nodes.len()) + port),
+        };
         self.nodes.push(Node { listen, cluster_listen, admin_listen, join: Vec::new(), process: None });
         self.nodes.len() - 1
     }
@@ -129,11 +145,13 @@ impl Cluster {
         let Node { listen, cluster_listen, admin_listen, join, process } = &self.nodes[node];
         assert!(process.is_none(), "node {node} is running");
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+        let program = env!("CARGO_BIN_EXE_coreline");
+        let mut command = self.namespaces.as_ref().map_or_else(|| Command::new(program), |namespaces| namespaces.command(node, program));
         command.args(["serve", "--listen", listen, "--admin-listen", admin_listen, "--data-dir"]).arg(self.data_dir(node));
         command.args(["--shards", &(1 + node % 2).min(cores).to_string()]);
         if !join.is_empty() {
-            command.args(["--cluster-listen", cluster_listen, "--join", &join.join(",")]);
+            command.args(["--join", &join.join(",")]);
+            command.args(["--cluster-listen", cluster_listen].iter().filter(|_| self.namespaces.is_none()));
         }
         command.args(SETTINGS.iter().flat_map(|setting| ["--set", setting])).args(&self.arguments);
         let mut addresses = self.sockets.addresses.lock().unwrap();
@@ -142,11 +160,12 @@ impl Cluster {
         }
         drop(addresses);
         let log = self.note(node, "start");
-        self.nodes[node].process = Some(command.env("NO_COLOR", "1").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        self.nodes[node].process =
+            Some(command.env("NO_COLOR", "1").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
     /// Writes a step of the trial into a node's log.
-    fn note(&self, node: usize, step: &str) -> File {
+    pub(crate) fn note(&self, node: usize, step: &str) -> File {
         let mut log = File::options().create(true).append(true).open(self.dir.path().join(format!("{node}.log"))).unwrap();
         writeln!(log, "---- {:.3} s: {step}", self.sockets.now().as_secs_f64()).unwrap();
         log

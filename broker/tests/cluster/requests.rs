@@ -35,7 +35,13 @@ pub(crate) struct Fetched {
 }
 
 impl<N: Network> Client<N> {
-    pub(crate) async fn create_topic(&mut self, name: &str, partitions: i32, replicas: i16, configs: &[(&str, &str)]) -> Result<(), Failed> {
+    pub(crate) async fn create_topic(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        replicas: i16,
+        configs: &[(&str, &str)],
+    ) -> Result<(), Failed> {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let topic = CreatableTopic::default()
             .with_name(text(name).into())

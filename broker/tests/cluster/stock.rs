@@ -58,7 +58,9 @@ fn kcat_loses_and_repeats_nothing_in_restarts_and_kills() {
     });
     let read: Arc<Mutex<Vec<(i64, Bytes)>>> = Arc::default();
     let (output, lines) = (BufReader::new(consumer.0.stdout.take().unwrap()), Arc::clone(&read));
-    std::thread::spawn(move || (0..).zip(output.lines().map_while(Result::ok)).for_each(|(i, line)| lines.lock().unwrap().push((i, line.into()))));
+    std::thread::spawn(move || {
+        (0..).zip(output.lines().map_while(Result::ok)).for_each(|(i, line)| lines.lock().unwrap().push((i, line.into())))
+    });
     let wait_for_reads = |cluster: &mut Cluster| {
         let wanted = written.load(Ordering::Relaxed).max(1) as usize;
         cluster.wait_for("kcat to read what it has written", |_| if read.lock().unwrap().len() >= wanted { Ok(()) } else { Err(said()) });

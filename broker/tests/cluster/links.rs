@@ -1,0 +1,56 @@
+//! A trial in which a node is deaf, mute or cut off from the others, while clients still reach it.
+
+use std::process::Command;
+use std::time::Duration;
+
+use crate::client::Network;
+use crate::failover::plain_leader;
+use crate::namespaces::Namespaces;
+use crate::nodes::{Cluster, missing, report};
+use crate::times::{judge, rounds};
+use crate::traffic::Traffic;
+
+#[test]
+fn a_leader_that_is_deaf_mute_or_cut_off_loses_nothing() {
+    if let Some(tool) = ["ip", "nft", "nsenter", "unshare"].into_iter().find(|tool| Command::new(tool).arg("-V").output().is_err()) {
+        return missing(tool);
+    }
+    // The thread of a test may run further tests, so it stays in the machine's network.
+    let name = std::thread::current().name().unwrap_or_default().to_owned();
+    if let Err(panic) = std::thread::Builder::new().name(name).spawn(trial).unwrap().join() {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+fn trial() {
+    let mut cluster = Cluster::empty();
+    match Namespaces::enter(3) {
+        Ok(namespaces) => cluster.namespaces = Some(namespaces),
+        Err(why) => return report(&format!("SKIPPED a trial: this machine allows no network namespaces with nft: {why}")),
+    }
+    cluster.found(3);
+    let mut traffic = Traffic::start(&mut cluster);
+    let (mut writes, mut whole) = (Vec::new(), Vec::new());
+    let faults = [("deaf", true, false), ("mute", false, true), ("cut off", true, true)];
+    let first = cluster.rng.below(2);
+    for round in 0..rounds(3) {
+        let (fault, deaf, mute) = faults[round as usize % 3];
+        let node = if (first + round) % 2 == 0 { plain_leader(&mut cluster) } else { cluster.controller() };
+        cluster.note(node, fault);
+        for other in (0..3).filter(|other| *other != node) {
+            let links = [deaf.then_some((other, node)), mute.then_some((node, other))];
+            links.into_iter().flatten().for_each(|(from, to)| cluster.namespaces.as_ref().unwrap().cut(from, to));
+        }
+        let since = cluster.sockets.now();
+        writes.push(traffic.wait_for_writes(&mut cluster, since));
+        traffic.wait_for_progress(&mut cluster);
+        cluster.note(node, "healed");
+        cluster.namespaces.as_ref().unwrap().heal();
+        let since = cluster.sockets.now();
+        cluster.wait_until_whole();
+        whole.push(cluster.sockets.now() - since);
+    }
+    judge("writes again after links are cut", writes, Duration::from_secs(8));
+    judge("whole again after links heal", whole, Duration::from_secs(10));
+    traffic.finish(&mut cluster);
+}
