@@ -78,14 +78,19 @@ pub(crate) struct Client {
     correlation: Cell<i32>,
 }
 
-struct Connection {
+/// A client's end of a connection.
+pub(crate) struct Connection {
     transport: Transport,
     received: BytesMut,
 }
 
 impl Connection {
+    pub(crate) fn new(transport: Transport) -> Connection {
+        Connection { transport, received: BytesMut::new() }
+    }
+
     /// Sends a request with its length and receives the answer to it; `None` when the connection ends first.
-    async fn exchange(&mut self, frame: &[u8]) -> Option<Bytes> {
+    pub(crate) async fn exchange(&mut self, frame: &[u8]) -> Option<Bytes> {
         let length = (frame.len() as u32).to_be_bytes();
         let mut left = [&length[..], frame].concat();
         while !left.is_empty() {
@@ -132,7 +137,7 @@ impl Client {
                     clock::sleep(Duration::from_millis(20)).await;
                     return None;
                 };
-                Connection { transport: broker.connect(self.core), received: BytesMut::new() }
+                Connection::new(broker.connect(self.core))
             }
         };
         // The way to the broker takes time; otherwise a reader of old records could go on for ever within one moment.

@@ -31,7 +31,7 @@ pub(crate) struct Ran {
 }
 
 /// Files are small, so that they are rolled, recycled and compacted.
-const SETTINGS: &[&str] = &[
+pub(crate) const SETTINGS: &[&str] = &[
     "log.dirs=/data",
     "journal.file.bytes=65536",
     "journal.memory.bytes=524288",
