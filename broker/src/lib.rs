@@ -22,6 +22,7 @@ pub mod metadata;
 pub mod metrics;
 pub mod net;
 pub mod partition;
+pub mod peer;
 pub mod purgatory;
 pub mod quorum;
 pub mod quota;

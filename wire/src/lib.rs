@@ -9,8 +9,10 @@
 //! | [`header`] | what surrounds a message |
 //! | [`message`] | Produce and Fetch, zero-copy; all other messages come from the `kafka-protocol` crate, behind [`fence`] |
 //! | [`record`] | record batches: header, records, codecs, checks |
+//! | [`cluster`] | the protocol between the nodes of a cluster |
 
 pub mod api;
+pub mod cluster;
 pub mod decode;
 pub mod encode;
 pub mod error_code;

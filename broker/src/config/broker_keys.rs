@@ -3,6 +3,7 @@
 //! A setting that Kafka has keeps Kafka's name, unit and default; "Diverges:" marks the few other defaults. "Accepted, has no effect:"
 //! marks a setting that is checked, stored and shown, and that nothing reads. Kafka's other settings are in `kafka_absent.rs`.
 
+use super::cluster::{check_address, check_addresses};
 use super::key::{Spec, Unit, settings};
 use super::listener::{check_host_port, check_listeners, check_overrides};
 use super::topic_keys::{CLEANUP_POLICIES, COMPRESSION_TYPES, DURABILITY_CLASSES, TIMESTAMP_TYPES, gzip_level};
@@ -18,7 +19,7 @@ pub const SEGMENT_BYTES_MIN: i64 = 1024 * 1024;
 settings! {
     /// The broker's settings, one typed field per key of [`BROKER_KEYS`].
     pub struct Settings from BROKER_KEYS {
-        /// ID of this node in its cluster. Belongs to the data directory.
+        /// ID of this node in its cluster. Belongs to the data directory. With `cluster.join` the cluster chooses it unless it is set.
         node_id: i32 = "node.id" => Spec::new("1").at_least(0);
         /// The data directory. Exactly one; created if it does not exist.
         log_dirs: String = "log.dirs" => Spec::new("./coreline-data").check(check_not_empty);
@@ -42,6 +43,21 @@ settings! {
         shards: i32 = "shards" => Spec::new("0").range(0, 1024);
         /// Rack of this broker, as clients see it in metadata.
         broker_rack: Option<String> = "broker.rack" => Spec::unset();
+
+        /// Makes this node part of a cluster: `HOST[:PORT],...` of nodes, port 9093 unless given. One that answers is enough to join. A new
+        /// cluster is founded by the first one when all of them answer and are empty. Coreline's own.
+        cluster_join: Option<Vec<String>> = "cluster.join" => Spec::unset().check(check_addresses);
+        /// Address of the port between nodes, `HOST[:PORT]`; by default port 9093 on the host of the first listener. It has neither
+        /// encryption nor authentication and belongs in a private network. A node that runs alone does not open it. Coreline's own.
+        cluster_listen: Option<String> = "cluster.listen" => Spec::unset().check(check_address);
+        /// Address at which other nodes reach `cluster.listen`; by default its own, or the host that clients are told if it binds all
+        /// addresses. Coreline's own.
+        cluster_advertise: Option<String> = "cluster.advertise" => Spec::unset().check(check_address);
+        /// A node that sends no heartbeat for this long is fenced, and other nodes lead its partitions. A process that has ended is noticed
+        /// at once. Diverges: Kafka's default is 9000.
+        broker_session_timeout_ms: i32 = "broker.session.timeout.ms" => Spec::new("3000").at_least(1).unit(Unit::Ms);
+        /// Time between two heartbeats of a node to the controller. Diverges: Kafka's default is 2000.
+        broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms" => Spec::new("500").at_least(1).unit(Unit::Ms);
 
         /// Partitions of a new topic if the request does not say how many, or if the topic is created automatically.
         num_partitions: i32 = "num.partitions" => Spec::new("1").at_least(1);

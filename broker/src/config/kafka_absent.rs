@@ -66,14 +66,12 @@ pub static ABSENT: &[Absent] = &[
             "controller.quorum.*",
             "controller.socket.*",
             "metadata.*",
-            "broker.heartbeat.interval.ms",
-            "broker.session.timeout.ms",
             "initial.broker.registration.timeout.ms",
             "early.start.listeners",
             "auto.leader.rebalance.enable",
             "leader.imbalance.*",
         ],
-        "the metadata quorum has one node and its own implementation",
+        "the metadata quorum has its own implementation; see cluster.join",
     ),
     passed_over(
         &[

@@ -9,6 +9,7 @@
 
 pub mod alter;
 pub mod broker_keys;
+mod cluster;
 pub mod describe;
 pub mod durability;
 pub mod effective;
@@ -406,7 +407,7 @@ impl ConfigBuilder {
             ),
             ("offsets.topic.replication.factor", settings.offsets_topic_replication_factor.into(), "consumer groups cannot work"),
         ];
-        for (name, factor, harm) in factors.into_iter().filter(|(_, factor, _)| *factor > 1) {
+        for (name, factor, harm) in factors.into_iter().filter(|(_, factor, _)| *factor > 1 && settings.cluster_join.is_none()) {
             notes.push(format!("{name} is {factor}, but the cluster has one node: {harm}; set it to 1"));
         }
         if client_listeners.iter().any(Listener::advertises_host_name) {
@@ -466,6 +467,14 @@ fn relations(config: &Config) -> Vec<Problem> {
         config.max_connections_per_ip > 0 || !config.max_connections_per_ip_overrides.is_empty(),
         "max.connections.per.ip",
         "can be 0 only if max.connections.per.ip.overrides is set: otherwise no client could connect".into(),
+    );
+    for (key, value) in [("cluster.listen", &config.cluster_listen), ("cluster.advertise", &config.cluster_advertise)] {
+        check(value.is_none() || config.is_clustered(), key, "is only used by a node of a cluster: add --join".into());
+    }
+    check(
+        !config.is_clustered() || config.broker_heartbeat_interval_ms < config.broker_session_timeout_ms,
+        "broker.heartbeat.interval.ms",
+        format!("must be shorter than broker.session.timeout.ms, which is {}", config.broker_session_timeout_ms),
     );
     check(
         config.journal_max_bytes >= 3 * config.journal_file_bytes,

@@ -194,7 +194,13 @@ struct Options {
     /// Number of shards, one core each [default: all CPUs the process may use].
     #[arg(long, value_name = "N")]
     shards: Option<String>,
-    /// Id of this node [default: 1].
+    /// Run as part of a cluster with these nodes; the same list on all of them (preview).
+    #[arg(long, value_name = "HOST[:PORT],...")]
+    join: Option<String>,
+    /// Port between the nodes of a cluster [default: port 9093 on the listener's host].
+    #[arg(long, value_name = "HOST:PORT")]
+    cluster_listen: Option<String>,
+    /// Id of this node [default: 1, or given by the cluster].
     #[arg(long, value_name = "N")]
     node_id: Option<String>,
     /// Set any setting, overriding the file; repeatable.
@@ -210,6 +216,8 @@ impl Options {
             ("--admin-listen", "admin.listen", self.admin_listen),
             ("--advertise", "advertised.listeners", self.advertise),
             ("--shards", "shards", self.shards),
+            ("--join", "cluster.join", self.join),
+            ("--cluster-listen", "cluster.listen", self.cluster_listen),
             ("--node-id", "node.id", self.node_id),
         ];
         let flags: Vec<_> = given.into_iter().filter_map(|(flag, key, value)| Some((flag, key, value?))).collect();

@@ -59,14 +59,17 @@ pub(crate) fn crate_uses(source: &Source) -> Vec<String> {
     complaints
 }
 
-pub(crate) const MODULE_RULE: &str = "Inside the broker every folder is a layer of its own and uses only those below it: start -> net -> dispatch -> handler -> shard -> \
-coordinator -> partition -> controller -> quorum -> telemetry -> request -> quota -> config -> metadata -> runtime -> purgatory -> metrics -> spare -> nouns. There are no \
+pub(crate) const MODULE_RULE: &str = "Inside the broker every folder is a layer of its own and uses only those below it: start -> cluster -> replication -> \
+peer -> net -> dispatch -> handler -> shard -> coordinator -> partition -> controller -> quorum -> telemetry -> request -> quota -> config -> metadata -> runtime -> purgatory -> metrics -> spare -> nouns. There are no \
 exceptions: move what is used down, pass it in, or let the upper layer call.";
 
 /// Layers from the top. A file outside a folder may share one with others; a folder may not.
 const BROKER_LAYERS: &[&[&str]] = &[
     &["main"],
     &["start"],
+    &["cluster"],
+    &["replication"],
+    &["peer"],
     &["net"],
     &["dispatch"],
     &["handler"],
@@ -186,7 +189,7 @@ bytes as arguments. Think: can the decision be separated from the doing, so that
 to the list.";
 
 /// Files and folders that may name glommio.
-const GLOMMIO_HOMES: &[&str] = &["storage/src/io/", "broker/src/net/", "broker/src/quorum/", "broker/src/runtime/", "broker/src/start/"];
+const GLOMMIO_HOMES: &[&str] = &["storage/src/io/", "broker/src/net/", "broker/src/peer/sockets.rs", "broker/src/quorum/", "broker/src/runtime/", "broker/src/start/"];
 
 /// Checks who does I/O.
 pub(crate) fn io_homes(source: &Source) -> Vec<String> {

@@ -1,0 +1,217 @@
+//! `Link`: one connection to another node, which carries frames. One task may send while another receives.
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, IoSlice};
+use std::net::Shutdown;
+use std::rc::Rc;
+
+use bytes::{Buf, Bytes, BytesMut};
+use coreline_wire::cluster::frame::{self, FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES, PREFACE};
+use serde::{Deserialize, Serialize};
+
+use super::hello::Hello;
+use crate::net::transport::Transport;
+
+/// Memory for frames of unknown length.
+const BUFFER_BYTES: usize = 16 * 1024;
+/// Most memory that is taken for bytes that a header has announced and that have not arrived.
+const AHEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Most slices in one system call.
+const SLICES_MAX: usize = 512;
+
+/// A received frame.
+#[derive(Clone, Debug)]
+pub struct Frame {
+    /// What the body is.
+    pub kind: u16,
+    /// The number of a request, repeated by its answer.
+    pub request: u32,
+    /// The message.
+    pub body: Bytes,
+    /// The bytes after the message.
+    pub raw: Bytes,
+}
+
+impl Frame {
+    /// The message in the body.
+    ///
+    /// # Errors
+    /// `InvalidData` when the body is not such a message.
+    pub fn decode<'a, M: Deserialize<'a>>(&'a self) -> io::Result<M> {
+        postcard::from_bytes(&self.body).map_err(|error| invalid(format!("a frame of kind {} cannot be read: {error}", self.kind)))
+    }
+}
+
+/// Header and body of a frame whose `raw_bytes` the caller sends after them.
+pub fn frame_head<M: Serialize>(kind: u16, request: u32, body: &M, raw_bytes: usize) -> Bytes {
+    let mut head = Vec::with_capacity(256);
+    head.resize(HEADER_BYTES, 0);
+    let mut head = postcard::to_extend(body, head).expect("messages have no sequences of unknown length");
+    frame::seal(&mut head, kind, request, raw_bytes);
+    head.into()
+}
+
+/// A connection after both Hellos.
+pub struct Link {
+    stream: Stream,
+    other: Hello,
+    /// Counts this connection among the accepted ones of its shard.
+    _counted: Option<Rc<()>>,
+}
+
+impl Link {
+    pub(super) fn new(stream: Stream, other: Hello, counted: Option<Rc<()>>) -> Link {
+        Link { stream, other, _counted: counted }
+    }
+
+    /// The other node, as it was when the connection was made.
+    pub fn other(&self) -> &Hello {
+        &self.other
+    }
+
+    /// Sends a frame. If the future is dropped in the middle of the frame, later calls fail.
+    ///
+    /// # Errors
+    /// When the connection is lost.
+    pub async fn send<M: Serialize>(&self, kind: u16, request: u32, body: &M, raw: &[Bytes]) -> io::Result<()> {
+        let head = frame_head(kind, request, body, raw.iter().map(Bytes::len).sum());
+        self.stream.send(&head, raw).await
+    }
+
+    /// Waits for the next frame. Nothing is lost if the future is dropped.
+    ///
+    /// # Errors
+    /// `UnexpectedEof` when the connection is closed, `InvalidData` for bytes that are no frame.
+    pub async fn receive(&self) -> io::Result<Frame> {
+        self.stream.receive(FRAME_BYTES_MAX).await
+    }
+
+    /// The byte stream, for sending raw parts.
+    pub fn transport(&self) -> &Transport {
+        &self.stream.transport
+    }
+
+    /// Closes both directions and wakes the tasks that wait for them.
+    pub fn close(&self) {
+        self.stream.transport.shutdown(Shutdown::Both);
+    }
+}
+
+/// Frames on a transport, also before the Hellos.
+pub(super) struct Stream {
+    pub(super) transport: Transport,
+    received: RefCell<BytesMut>,
+    /// A frame is partly sent.
+    in_frame: Cell<bool>,
+}
+
+impl Stream {
+    pub(super) fn new(transport: Transport) -> Stream {
+        Stream { transport, received: RefCell::default(), in_frame: Cell::new(false) }
+    }
+
+    pub(super) async fn send(&self, head: &[u8], raw: &[Bytes]) -> io::Result<()> {
+        if self.in_frame.replace(true) {
+            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "an earlier frame was not sent completely"));
+        }
+        let mut slices: Vec<IoSlice<'_>> = [head].into_iter().chain(raw.iter().map(|part| &part[..])).map(IoSlice::new).collect();
+        let mut rest = &mut slices[..];
+        while !rest.is_empty() {
+            match self.transport.send(&rest[..rest.len().min(SLICES_MAX)], false) {
+                Ok(sent) => IoSlice::advance_slices(&mut rest, sent),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.transport.writable().await?,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.in_frame.set(false);
+        Ok(())
+    }
+
+    pub(super) async fn receive_preface(&self) -> io::Result<()> {
+        self.fill(PREFACE.len()).await?;
+        let preface = self.received.borrow_mut().split_to(PREFACE.len());
+        if preface[..] == PREFACE { Ok(()) } else { Err(invalid("the other end does not speak the protocol between Coreline nodes")) }
+    }
+
+    pub(super) async fn receive(&self, limit: usize) -> io::Result<Frame> {
+        self.fill(HEADER_BYTES).await?;
+        let mut header = [0; HEADER_BYTES];
+        header.copy_from_slice(&self.received.borrow()[..HEADER_BYTES]);
+        let header = FrameHeader::read(&header, limit).map_err(invalid)?;
+        self.fill(header.frame_bytes()).await?;
+        let mut raw = self.received.borrow_mut().split_to(header.frame_bytes()).freeze();
+        let mut body = raw.split_to(HEADER_BYTES + header.body_bytes);
+        frame::verify(&body).map_err(invalid)?;
+        body.advance(HEADER_BYTES);
+        Ok(Frame { kind: header.kind, request: header.request, body, raw })
+    }
+
+    /// Receives until `wanted` bytes are there.
+    async fn fill(&self, wanted: usize) -> io::Result<()> {
+        // A frame is usually awaited before it has arrived, so a first attempt would only cost a system call.
+        let mut waits = self.received.borrow().is_empty();
+        while self.received.borrow().len() < wanted {
+            if waits {
+                self.transport.readable().await?;
+            }
+            let mut received = self.received.borrow_mut();
+            let missing = wanted - received.len();
+            if received.capacity() - received.len() < missing.min(BUFFER_BYTES) || received.is_empty() {
+                received.reserve(missing.clamp(BUFFER_BYTES, AHEAD_BYTES_MAX));
+            }
+            waits = match self.transport.receive(&mut received, missing.max(BUFFER_BYTES)) {
+                Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")),
+                Ok(_) => false,
+                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => true,
+                Err(error) => return Err(error),
+            };
+        }
+        Ok(())
+    }
+}
+
+fn invalid(why: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_lite::future::{block_on, poll_once, zip};
+
+    use super::*;
+    use crate::net::memory::MemorySocket;
+
+    fn pair() -> (Link, Link) {
+        let link = |socket| Link::new(Stream::new(Transport::Memory(socket)), Hello::new("n:1".into(), [1; 16], 1), None);
+        let (a, b) = MemorySocket::pair(1000);
+        (link(a), link(b))
+    }
+
+    #[test]
+    fn frames_larger_than_the_socket_arrive_whole_although_the_receiver_gives_up_in_between() {
+        let (a, b) = pair();
+        let raw = [Bytes::from(vec![1; 70_000]), Bytes::new(), Bytes::from_static(b"end"), Bytes::new()];
+        let sending = async {
+            a.send(100, 7, &"first", &raw).await.expect("sent");
+            a.send(101, 8, &5u32, &[]).await.expect("sent");
+        };
+        let receiving = async {
+            assert!(poll_once(b.receive()).await.is_none());
+            (b.receive().await.expect("a frame"), b.receive().await.expect("a frame"))
+        };
+        let ((), (first, second)) = block_on(zip(sending, receiving));
+        assert_eq!((first.kind, first.request, first.decode::<&str>().expect("text")), (100, 7, "first"));
+        assert_eq!(first.raw, raw.concat());
+        assert_eq!((second.kind, second.decode::<u32>().expect("a number"), second.raw.len()), (101, 5, 0));
+        a.close();
+        assert_eq!(block_on(b.receive()).expect_err("closed").kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn nothing_follows_half_a_frame() {
+        let (a, _b) = pair();
+        assert!(block_on(poll_once(a.send(1, 1, &(), &[Bytes::from(vec![0; 5000])]))).is_none());
+        assert_eq!(block_on(a.send(1, 2, &(), &[])).expect_err("refused").kind(), io::ErrorKind::BrokenPipe);
+    }
+}
