@@ -9,6 +9,7 @@
 //!
 //! Modules are listed one per line in alphabetical order, to avoid merge conflicts.
 
+pub mod cluster;
 pub mod config;
 pub mod controller;
 pub mod coordinator;

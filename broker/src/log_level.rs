@@ -11,7 +11,7 @@ use tracing::level_filters::LevelFilter;
 /// The default logger; its initial level is `log.level`.
 pub const ROOT: &str = "root";
 /// The consensus library, which is very verbose at the info level.
-const LIBRARY: &str = "openraft";
+pub const LIBRARY: &str = "openraft";
 /// The logger of shards. Its level also applies to the runtime and to start-up, unless they have their own.
 const SHARD: &str = "coreline_broker::shard";
 const PARTS_OF_SHARD: [&str; 2] = ["coreline_broker::runtime", "coreline_broker::start"];

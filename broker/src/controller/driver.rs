@@ -6,7 +6,8 @@
 //! ```
 //! Batches run one at a time, and each decision sees all records decided before it. Requests that arrive meanwhile share the next entry, so
 //! the number of flushes does not grow with the load. If the log fails, every request gets an error and `run` ends. The process must then
-//! end as well, because it is unknown which records were written.
+//! end as well, because it is unknown which records were written. In a cluster, a node that does not lead the quorum decides nothing and
+//! only publishes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -22,6 +23,8 @@ use super::client::{ControllerClient, ControllerTransport};
 use super::decide::decide;
 use super::decision::{ConfigValidator, ControllerLimits, Env, Randomness};
 use super::publishing::Publishing;
+use super::rules::RegisteredConfigs;
+use crate::config::Config;
 use crate::controller::api::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
@@ -79,6 +82,11 @@ impl Controller {
         }))
     }
 
+    /// Creates the controller of a broker with this configuration.
+    pub fn of_config(log: Rc<dyn MetadataLog>, config: &Arc<Config>) -> Controller {
+        Controller::new(log, ControllerLimits::from_config(config), Box::new(RegisteredConfigs(Arc::clone(config))), Box::new(SystemRandom))
+    }
+
     /// A client for the metadata shard itself.
     pub fn client(&self) -> ControllerClient {
         ControllerClient::new(Rc::new(self.clone()))
@@ -89,10 +97,21 @@ impl Controller {
         self.0.log.image()
     }
 
-    /// Starts to publish changes. Returns the image that the first publication's delta starts from; every shard must already have it.
-    /// Before this call, an answer means only that the change is committed and applied.
-    pub fn attach_publisher(&self, publisher: Rc<dyn Publisher>) -> Arc<MetadataImage> {
-        self.0.publishing.attach(&*self.0.log, publisher)
+    /// The image for the start of the shards. Later changes are kept for the first publication.
+    pub fn first_image(&self) -> Arc<MetadataImage> {
+        self.0.publishing.begin(&*self.0.log)
+    }
+
+    /// Starts to publish changes; every shard must have [`Controller::first_image`]. Before this call, an answer means only that the change
+    /// is committed and applied.
+    pub fn attach_publisher(&self, publisher: Rc<dyn Publisher>) {
+        self.0.publishing.attach(publisher);
+    }
+
+    /// Waits until an entry is applied here, and published if there is a publisher.
+    pub async fn reached(&self, index: u64) {
+        self.0.log.applied().at_least(index as i64).await;
+        self.0.publishing.reached(index).await;
     }
 
     /// Serves requests until [`Controller::shutdown`].
@@ -157,6 +176,10 @@ impl Controller {
     async fn serve(&self, batch: Vec<(ControllerRequest, oneshot::Sender<Answer>)>) -> Result<(), ControllerError> {
         let mut rest = VecDeque::from(batch);
         while !rest.is_empty() {
+            if self.0.log.prepare().await.is_err() {
+                rest.into_iter().for_each(|(_, answer)| drop(answer.send(Err(ControllerError::NotController))));
+                return Ok(());
+            }
             let before = self.0.log.image();
             let mut image = MetadataImage::clone(&before);
             let mut records: Vec<MetadataRecord> = Vec::new();
@@ -197,12 +220,14 @@ impl Controller {
     async fn commit(&self, records: Vec<MetadataRecord>, decided: MetadataImage) -> Result<(), ControllerError> {
         self.0.log.submit(records).await.map_err(|error| match error {
             QuorumError::NotLeader => ControllerError::NotController,
+            QuorumError::Unknown => ControllerError::TimedOut,
             QuorumError::Stopped => ControllerError::Stopping,
             other => ControllerError::Failed(other.to_string()),
         })?;
         let image = self.0.log.image();
         debug_assert!(
-            MetadataImage { position: image.position, controller_id: image.controller_id, ..decided } == *image,
+            image.position.quorum_epoch != decided.position.quorum_epoch
+                || MetadataImage { position: image.position, controller_id: image.controller_id, ..decided } == *image,
             "the applied image differs from the decided one"
         );
         self.0.publishing.reached(image.position.index).await;
@@ -339,8 +364,8 @@ mod tests {
             let client = controller.client();
             let work = async {
                 client.submit(register()).await.expect("registered");
-                let image = controller.attach_publisher(Rc::clone(&log) as Rc<dyn Publisher>);
-                assert_eq!(image.brokers().count(), 1);
+                assert_eq!(controller.first_image().brokers().count(), 1);
+                controller.attach_publisher(Rc::clone(&log) as Rc<dyn Publisher>);
                 client.submit(create("a")).await.expect("created");
                 log.seen.borrow_mut().push("answered".to_owned());
                 controller.shutdown().await;

@@ -24,13 +24,17 @@ impl Default for Publishing {
 }
 
 impl Publishing {
-    /// Starts to publish changes. Returns the image that they start from.
-    pub(super) fn attach(&self, log: &dyn MetadataLog, publisher: Rc<dyn Publisher>) -> Arc<MetadataImage> {
+    /// Returns the image that the first publication will start from.
+    pub(super) fn begin(&self, log: &dyn MetadataLog) -> Arc<MetadataImage> {
         let _ = log.take_delta();
-        *self.publisher.borrow_mut() = Some(publisher);
         self.published.advance(log.applied().get());
-        self.attached.advance(1);
         log.image()
+    }
+
+    /// Starts to publish the changes since `begin`.
+    pub(super) fn attach(&self, publisher: Rc<dyn Publisher>) {
+        *self.publisher.borrow_mut() = Some(publisher);
+        self.attached.advance(1);
     }
 
     /// Waits until every shard has this entry. Without a publisher it returns at once, because no shard serves requests yet.

@@ -144,6 +144,8 @@ metrics! {
         CompactionBytesRead = "coreline_compaction_read_bytes_total",
         /// Bytes written by compaction.
         CompactionBytesWritten = "coreline_compaction_written_bytes_total",
+        /// Leaders of the metadata quorum that this node of a cluster has seen since its start.
+        QuorumElections = "coreline_quorum_elections_total",
         /// Records removed by compaction.
         RecordsCompacted = "coreline_compacted_records_total",
     }
@@ -154,6 +156,10 @@ metrics! {
     pub enum Gauge: Gauge {
         /// Open client connections.
         Connections = "coreline_connections",
+        /// 1 if the metadata quorum has a leader that has answered this node within `broker.session.timeout.ms`.
+        QuorumHasLeader = "coreline_quorum_has_leader",
+        /// Entries of the metadata log that the leader had at this node's last heartbeat, and that this node has not applied.
+        QuorumLag = "coreline_quorum_lag_entries",
         /// Requests in progress.
         RequestsInFlight = "coreline_requests_in_flight",
         /// Bytes of requests in progress.

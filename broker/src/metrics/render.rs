@@ -14,15 +14,17 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The response to `/metrics`.
 pub fn render_prometheus(shards: &[ShardSnapshot], process: &ProcessFacts) -> String {
     let mut out = Text(String::with_capacity(16 * 1024));
+    // The quorum runs on shard 0. A zero of another shard would look like a quorum without a leader.
+    let having = |name: &'static str| shards.iter().filter(move |s| s.shard == 0 || !name.starts_with("coreline_quorum_"));
     for counter in Counter::ALL {
         out.head(&counter.spec());
-        for s in shards {
+        for s in having(counter.spec().name) {
             out.sample(counter.spec().name, &[("shard", &s.shard.to_string())], s.counters.get(*counter as usize).copied().unwrap_or(0));
         }
     }
     for gauge in Gauge::ALL {
         out.head(&gauge.spec());
-        for s in shards {
+        for s in having(gauge.spec().name) {
             out.sample(gauge.spec().name, &[("shard", &s.shard.to_string())], s.gauges.get(*gauge as usize).copied().unwrap_or(0));
         }
     }

@@ -121,6 +121,13 @@ impl<D: Disk> PartitionManager<D> {
         self.fenced.borrow().len()
     }
 
+    /// The partitions whose files are damaged.
+    pub fn fenced_ids(&self) -> Vec<TopicPartition> {
+        let mut ids: Vec<TopicPartition> = self.fenced.borrow().difference(&self.roomless.borrow()).copied().collect();
+        ids.sort_unstable();
+        ids
+    }
+
     /// Looks up a partition. The error is KAFKA_STORAGE_ERROR if its files cannot be used, and UNKNOWN_TOPIC_OR_PARTITION otherwise.
     pub fn get(&self, id: TopicPartition) -> Result<Rc<Partition<D>>, ErrorCode> {
         let found = self.partitions.borrow().get(&id).cloned();

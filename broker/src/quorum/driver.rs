@@ -1,5 +1,7 @@
 //! Starts the quorum, submits records to it, and stops it.
 //!
+//! This is the start of a node that runs alone; `member.rs` has that of a node of a cluster.
+//!
 //! A start on an empty directory creates a quorum with one voter. Later starts read its log, and the node leads again at once: the vote on
 //! disk is already accepted, and with a single voter every flushed entry is committed. No timer runs while there is a single voter.
 
@@ -21,10 +23,10 @@ use openraft::{Raft, ServerState, SnapshotPolicy};
 use super::disk_full_retry::DiskFullRetry;
 use super::log_file::LogFileConfig;
 use super::mark::{Mark, shorter_than_mark};
-use super::network::NoPeers;
+use super::network::Members;
 use super::state_machine::{MetadataState, StateMachine};
 use super::store::{LogReader, LogStore};
-use super::types::{LogId, QuorumTypes, RecordBatch};
+use super::types::{LogId, Membership, QuorumTypes, RecordBatch};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::purgatory::Watermark;
@@ -79,6 +81,9 @@ pub enum QuorumError {
     /// Another node leads the quorum, or no node does.
     #[error("this node does not lead the metadata quorum")]
     NotLeader,
+    /// The lead was lost while an entry was on its way. The next leader may still commit it.
+    #[error("the lead of the metadata quorum has changed, and the change may or may not be made")]
+    Unknown,
     /// The quorum was shut down.
     #[error("the metadata quorum is stopped")]
     Stopped,
@@ -86,6 +91,11 @@ pub enum QuorumError {
 
 /// A log of metadata records and the image that they produce. The controller's driver uses the quorum through this trait.
 pub trait MetadataLog {
+    /// Resolves when this node leads and the image has every earlier entry. The next submission must be decided on that image; it fails if
+    /// another node has led in between.
+    fn prepare(&self) -> LocalBoxFuture<'_, Result<(), QuorumError>> {
+        Box::pin(async { Ok(()) })
+    }
     /// Submits records as one batch. Resolves when they are committed and applied.
     fn submit(&self, records: Vec<MetadataRecord>) -> LocalBoxFuture<'_, Result<(), QuorumError>>;
     /// The applied image.
@@ -102,14 +112,16 @@ pub trait MetadataLog {
 
 /// The running quorum. Clones share it.
 pub struct QuorumHandle<D: Disk> {
-    raft: Raft<QuorumTypes, StateMachine<D>>,
-    state: MetadataState,
-    log: LogReader,
-    bytes_written: Rc<Cell<u64>>,
-    bytes_at_snapshot: Rc<Cell<u64>>,
-    snapshot_bytes: u64,
-    mark: Mark<D>,
-    retry: DiskFullRetry,
+    pub(super) raft: Raft<QuorumTypes, StateMachine<D>>,
+    pub(super) state: MetadataState,
+    pub(super) log: LogReader,
+    pub(super) bytes_written: Rc<Cell<u64>>,
+    pub(super) bytes_at_snapshot: Rc<Cell<u64>>,
+    pub(super) snapshot_bytes: u64,
+    pub(super) mark: Mark<D>,
+    pub(super) retry: DiskFullRetry,
+    /// In a cluster: the quorum epoch in which the next submission is decided.
+    pub(super) deciding_in: Option<Rc<Cell<u64>>>,
 }
 
 impl<D: Disk> Clone for QuorumHandle<D> {
@@ -123,6 +135,7 @@ impl<D: Disk> Clone for QuorumHandle<D> {
             snapshot_bytes: self.snapshot_bytes,
             mark: self.mark.clone(),
             retry: self.retry.clone(),
+            deciding_in: self.deciding_in.clone(),
         }
     }
 }
@@ -141,8 +154,12 @@ impl<D: Disk> QuorumHandle<D> {
         let machine = StateMachine::open(disk.clone(), dir).await?;
         let (log, state, retry) = (store.reader(), machine.state(), machine.disk_full_retry());
         store.set_disk_full_retry(retry.clone());
-        check_together(dir, &log, &machine)?;
-        store.set_sole_voter(is_sole_voter(&log, &machine, node));
+        let members = newest_membership(&log, &machine);
+        if members.as_ref().is_some_and(|members| members.nodes().count() > 1) {
+            return Err(QuorumError::Failed(format!("{} is the metadata log of a cluster: start the node with --join", dir.display())));
+        }
+        check_together(dir, &log, &machine, true)?;
+        store.set_sole_voter(members.is_some_and(|members| members.voter_ids().eq([node])));
         let bytes_written = store.bytes_written();
 
         let fresh = log.with(|content| content.vote.is_none() && content.last().is_none());
@@ -153,8 +170,8 @@ impl<D: Disk> QuorumHandle<D> {
         if log.last().map_or(0, |last| last.index) < durable {
             return Err(StorageError::corrupt(dir, None, shorter_than_mark(log.last(), durable)).into());
         }
-        let settings = library_config(&config)?;
-        let raft = Raft::new(node, Arc::new(settings), NoPeers, store, machine).await.map_err(fatal)?;
+        let settings = library_config(&config, false)?;
+        let raft = Raft::new(node, Arc::new(settings), Members(None), store, machine).await.map_err(fatal)?;
         if fresh {
             let members = BTreeMap::from([(node, BasicNode::new(&config.address))]);
             raft.initialize(members).await.map_err(|error| QuorumError::Failed(error.to_string()))?;
@@ -168,6 +185,7 @@ impl<D: Disk> QuorumHandle<D> {
             snapshot_bytes: config.snapshot_bytes,
             mark,
             retry,
+            deciding_in: None,
         };
         handle.lead(fresh).await?;
         handle.mark.reached(handle.state.last_applied());
@@ -237,11 +255,14 @@ impl<D: Disk> QuorumHandle<D> {
 
     async fn write(&self, records: Vec<MetadataRecord>) -> Result<(), QuorumError> {
         let batch = RecordBatch(records.into());
-        match self.raft.client_write(batch).await {
-            Ok(_) => {}
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => return Err(QuorumError::NotLeader),
-            Err(RaftError::APIError(error)) => return Err(QuorumError::Failed(error.to_string())),
-            Err(RaftError::Fatal(error)) => return Err(fatal(error)),
+        match &self.deciding_in {
+            Some(term) => self.write_in(term.get(), batch).await?,
+            None => match self.raft.client_write(batch).await {
+                Ok(_) => {}
+                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => return Err(QuorumError::NotLeader),
+                Err(RaftError::APIError(error)) => return Err(QuorumError::Failed(error.to_string())),
+                Err(RaftError::Fatal(error)) => return Err(fatal(error)),
+            },
         }
         self.mark.reached(self.state.last_applied());
         if self.bytes_written.get() - self.bytes_at_snapshot.get() > self.snapshot_bytes {
@@ -252,6 +273,15 @@ impl<D: Disk> QuorumHandle<D> {
 }
 
 impl<D: Disk> MetadataLog for QuorumHandle<D> {
+    fn prepare(&self) -> LocalBoxFuture<'_, Result<(), QuorumError>> {
+        Box::pin(async {
+            if let Some(term) = &self.deciding_in {
+                term.set(self.ready_to_decide().await?);
+            }
+            Ok(())
+        })
+    }
+
     fn submit(&self, records: Vec<MetadataRecord>) -> LocalBoxFuture<'_, Result<(), QuorumError>> {
         Box::pin(self.write(records))
     }
@@ -291,8 +321,8 @@ pub fn unknown_partition(path: &Path) -> String {
     )
 }
 
-fn library_config(config: &QuorumConfig) -> Result<openraft::Config, QuorumError> {
-    let settings = openraft::Config {
+pub(super) fn library_config(config: &QuorumConfig, clustered: bool) -> Result<openraft::Config, QuorumError> {
+    let alone = openraft::Config {
         cluster_name: "coreline".to_owned(),
         // A single voter needs no heartbeats and no election timer, so an idle broker does not wake up for them.
         enable_tick: false,
@@ -309,18 +339,35 @@ fn library_config(config: &QuorumConfig) -> Result<openraft::Config, QuorumError
         state_machine_channel_size: Some(64),
         ..openraft::Config::default()
     };
+    let in_cluster = openraft::Config {
+        enable_tick: true,
+        enable_heartbeat: true,
+        enable_elect: true,
+        enable_pre_vote: Some(true),
+        heartbeat_interval: 100,
+        election_timeout_min: 300,
+        election_timeout_max: 500,
+        backoff: "20ms 40ms ...200ms".to_owned(),
+        // The commit position reaches the disk late, so a leader that restarts must be elected again.
+        enable_leader_restore: Some(false),
+        // A member that was restored from a copy must not stop the leader. It gets a new id when it registers.
+        allow_log_reversion: Some(true),
+        // A node that was away for a moment gets entries, not a snapshot.
+        max_in_snapshot_log_to_keep: config.snapshot_entries,
+        ..alone.clone()
+    };
+    let settings = if clustered { in_cluster } else { alone };
     settings.validate().map_err(|error| QuorumError::Failed(error.to_string()))
 }
 
-/// True when the newest membership, in the log or in the snapshot, names this node as the only voter.
-fn is_sole_voter<D: Disk>(log: &LogReader, machine: &StateMachine<D>, node: u64) -> bool {
-    let in_log = log.with(|content| content.membership().map(|members| members.voter_ids().collect::<Vec<_>>()));
-    let voters = in_log.or_else(|| machine.snapshot_membership().map(|members| members.voter_ids().collect()));
-    voters.is_some_and(|voters| voters == [node])
+/// The newest membership in the log or in the snapshot.
+pub(super) fn newest_membership<D: Disk>(log: &LogReader, machine: &StateMachine<D>) -> Option<Membership> {
+    let in_log = log.with(|content| content.membership().filter(|_| content.last() >= machine.snapshot_last()).cloned());
+    in_log.or_else(|| machine.snapshot_membership().map(|members| members.membership().clone()))
 }
 
 /// Returns an error if the snapshot and the log cannot belong to the same history.
-fn check_together<D: Disk>(dir: &Path, log: &LogReader, machine: &StateMachine<D>) -> Result<(), QuorumError> {
+pub(super) fn check_together<D: Disk>(dir: &Path, log: &LogReader, machine: &StateMachine<D>, alone: bool) -> Result<(), QuorumError> {
     let snapshot = machine.snapshot_last();
     let refuse = |why: String| Err(QuorumError::Storage(StorageError::corrupt(dir, None, why)));
     log.with(|content| {
@@ -331,8 +378,8 @@ fn check_together<D: Disk>(dir: &Path, log: &LogReader, machine: &StateMachine<D
         if snapshot.is_some() && content.vote.is_none() {
             return refuse("there is a metadata snapshot but no metadata log: the log files were lost".to_owned());
         }
-        // A single voter makes snapshots only from the entries of its own log.
-        if content.last() < snapshot {
+        // A member without others makes snapshots only from the entries of its own log.
+        if alone && content.last() < snapshot {
             return refuse(shorter_than_snapshot(content.last(), snapshot));
         }
         Ok(())
@@ -348,7 +395,7 @@ pub fn shorter_than_snapshot(last: Option<LogId>, snapshot: Option<LogId>) -> St
     )
 }
 
-fn fatal(error: Fatal<QuorumTypes>) -> QuorumError {
+pub(super) fn fatal(error: Fatal<QuorumTypes>) -> QuorumError {
     match error {
         Fatal::Stopped => QuorumError::Stopped,
         other => QuorumError::Failed(other.to_string()),

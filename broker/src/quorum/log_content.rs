@@ -117,7 +117,8 @@ impl LogContent {
         FrameBody::State {
             node,
             vote: self.vote.as_ref().map(Into::into),
-            committed: self.committed.map(Into::into),
+            // A received snapshot is committed before the log is purged up to it.
+            committed: self.committed.filter(|committed| Some(*committed) <= self.last()).map(Into::into),
             purged: self.purged.map(Into::into),
             last: self.last().map(Into::into),
         }

@@ -308,6 +308,22 @@ impl<D: Disk> LogFiles<D> {
     }
 }
 
+/// The member that the log in `dir` names as its owner; `None` if there is no log.
+///
+/// # Errors
+/// As [`LogFiles::open`].
+pub async fn owner<D: Disk>(disk: &D, dir: &Path) -> StorageResult<Option<u64>> {
+    let entries = disk.list_dir(dir).await?;
+    let numbered = entries.iter().filter_map(|entry| Some((u64::from_str_radix(entry.name.strip_suffix(".log")?, 16).ok()?, &entry.name)));
+    let Some((number, name)) = numbered.min() else { return Ok(None) };
+    let path = dir.join(name);
+    let bytes = disk.read_file(&path, 2 * BODY_BYTES_MAX).await?.unwrap_or_default();
+    Ok(match scan_file(&path, &bytes, number)?.frames.first().map(|frame| &frame.body) {
+        Some(FrameBody::State { node, .. }) => Some(*node),
+        _ => None,
+    })
+}
+
 fn scan_file(path: &Path, bytes: &[u8], number: u64) -> StorageResult<Scan> {
     frame::scan(bytes, Some(number)).map_err(|error| match error {
         ScanError::Damaged { position, why } => StorageError::corrupt(path, Some(position), why),

@@ -2,8 +2,8 @@
 //!
 //! `runtime` adapts the executor. `frame`, `stored`, `log_content`, `log_file` and `store` keep the log and the vote, `mark` records the
 //! log's length, and `disk_full_retry` repeats writes on a full disk. `snapshot` and `state_machine` apply entries to the metadata image.
-//! `network` sends messages to other voters. `offline` changes the log of a stopped broker. The quorum runs only on the metadata shard.
-//! Callers: `controller/driver.rs` through [`MetadataLog`], start-up.
+//! In a cluster, `member` takes part in the quorum and `network` sends its messages. `offline` changes the log of a stopped broker. The
+//! quorum runs only on the metadata shard. Callers: `controller/driver.rs` through [`MetadataLog`], start-up.
 
 pub mod disk_full_retry;
 pub mod driver;
@@ -11,6 +11,7 @@ pub mod frame;
 pub mod log_content;
 pub mod log_file;
 pub mod mark;
+pub mod member;
 pub mod network;
 pub mod offline;
 pub mod runtime;

@@ -1,86 +1,168 @@
-//! The quorum's network to other voters. There are none yet: a single voter sends nothing, and a message to any other node fails as
-//! unreachable, which the library treats as a node that is down.
+//! The quorum's messages to other members, in forms whose encoding is fixed, and the sending side of the consensus library's network.
+//!
+//! Connections come from a [`QuorumNetwork`]; `member.rs` answers. The library's deadlines are not used for entries and snapshots, because
+//! they are as short as a heartbeat.
 
-use std::fmt;
 use std::future::Future;
+use std::io;
+use std::rc::Rc;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use serde::{Deserialize, Serialize};
 
+use super::stored::{Blob, StoredEntry, StoredLogId, StoredVote};
 use super::types::{MetadataSnapshot, QuorumTypes, Vote};
 
-/// A quorum without peers.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NoPeers;
+/// Bytes of a snapshot in one message.
+const PIECE_BYTES: usize = 1024 * 1024;
 
-/// A peer that cannot be reached.
-#[derive(Clone, Copy, Debug)]
-pub struct NoPeer {
-    target: u64,
+/// A message to another member. New variants go at the end.
+#[derive(Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the fields are those of Raft")]
+pub enum Message {
+    /// Entries of the leader; without any, its heartbeat.
+    Append { vote: StoredVote, previous: Option<StoredLogId>, entries: Vec<StoredEntry>, committed: Option<StoredLogId> },
+    /// A request for a vote. A `trial` changes nothing; `handed_over` says that the leader has asked for this election.
+    Vote { vote: StoredVote, last: Option<StoredLogId>, trial: bool, handed_over: bool },
+    /// The leader gives up its lead in favour of `to`.
+    HandOver { vote: StoredVote, to: u64, last: Option<StoredLogId> },
+    /// A part of a snapshot.
+    Piece { position: u64, bytes: Blob },
+    /// The pieces before this message are a whole snapshot.
+    Install { vote: StoredVote },
 }
 
-/// The error of a message to another node.
-#[derive(Debug)]
-struct NoRoute(u64);
+/// The answer to a [`Message`]. New variants go at the end.
+#[derive(Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the fields are those of Raft")]
+pub enum Answer {
+    /// The message has had its effect.
+    Done,
+    /// Entries up to this one were appended.
+    AppendedUpTo(Option<StoredLogId>),
+    /// The log does not have the previous entry.
+    Conflict,
+    /// The member's vote: a newer one than the sender's, or the answer to `Install`.
+    Vote(StoredVote),
+    /// To `Vote`.
+    Voted { vote: StoredVote, granted: bool, last: Option<StoredLogId> },
+}
 
-impl fmt::Display for NoRoute {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node {} cannot be reached: this quorum has one voter", self.0)
+/// Connections to other members.
+pub trait QuorumNetwork {
+    /// A line to a member. It connects when it is used.
+    fn line(&self, member: u64) -> Box<dyn QuorumLine>;
+}
+
+/// Carries one message at a time to a member.
+pub trait QuorumLine {
+    /// Sends a message and waits for its answer, for a bounded time. The future may be dropped.
+    fn call(&mut self, message: Message) -> LocalBoxFuture<'_, io::Result<Answer>>;
+}
+
+/// The library's network; `None` for a node that runs alone and sends nothing.
+pub(super) struct Members(pub(super) Option<Rc<dyn QuorumNetwork>>);
+
+/// The library's connection to one member.
+pub(super) struct Member(Option<Box<dyn QuorumLine>>);
+
+impl RaftNetworkFactory<QuorumTypes> for Members {
+    type Network = Member;
+
+    async fn new_client(&mut self, target: u64, _node: &openraft::impls::BasicNode) -> Member {
+        Member(self.0.as_ref().map(|network| network.line(target)))
     }
 }
 
-impl std::error::Error for NoRoute {}
+impl Member {
+    async fn call(&mut self, message: Message) -> Result<Answer, Unreachable<QuorumTypes>> {
+        let answer = match &mut self.0 {
+            Some(line) => line.call(message).await,
+            None => Err(io::Error::other("this node runs alone")),
+        };
+        answer.map_err(|error| Unreachable::new(&error))
+    }
 
-impl NoPeer {
-    fn unreachable(&self) -> Unreachable<QuorumTypes> {
-        Unreachable::new(&NoRoute(self.target))
+    async fn ask_for_vote(&mut self, rpc: VoteRequest<QuorumTypes>, trial: bool) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
+        let (vote, last) = ((&rpc.vote).into(), rpc.last_log_id.map(Into::into));
+        match self.call(Message::Vote { vote, last, trial, handed_over: rpc.leadership_transfer }).await? {
+            Answer::Voted { vote, granted, last } => Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), granted)),
+            other => Err(unexpected(&other).into()),
+        }
     }
 }
 
-impl RaftNetworkFactory<QuorumTypes> for NoPeers {
-    type Network = NoPeer;
-
-    async fn new_client(&mut self, target: u64, _node: &openraft::impls::BasicNode) -> NoPeer {
-        NoPeer { target }
-    }
+fn unexpected(answer: &Answer) -> Unreachable<QuorumTypes> {
+    Unreachable::new(&io::Error::other(format!("unexpected answer {answer:?}")))
 }
 
-impl RaftNetworkV2<QuorumTypes> for NoPeer {
+impl RaftNetworkV2<QuorumTypes> for Member {
     type SnapshotData = Bytes;
 
     async fn append_entries(
         &mut self,
-        _rpc: AppendEntriesRequest<QuorumTypes>,
+        rpc: AppendEntriesRequest<QuorumTypes>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<QuorumTypes>, RPCError<QuorumTypes>> {
-        Err(self.unreachable().into())
+        let message = Message::Append {
+            vote: (&rpc.vote).into(),
+            previous: rpc.prev_log_id.map(Into::into),
+            entries: rpc.entries.iter().map(Into::into).collect(),
+            committed: rpc.leader_commit.map(Into::into),
+        };
+        match self.call(message).await? {
+            Answer::Done => Ok(AppendEntriesResponse::Success),
+            Answer::AppendedUpTo(last) => Ok(AppendEntriesResponse::PartialSuccess(last.map(Into::into))),
+            Answer::Conflict => Ok(AppendEntriesResponse::Conflict),
+            Answer::Vote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
+            other => Err(unexpected(&other).into()),
+        }
     }
 
-    async fn vote(
-        &mut self,
-        _rpc: VoteRequest<QuorumTypes>,
-        _option: RPCOption,
-    ) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
-        Err(self.unreachable().into())
+    async fn vote(&mut self, rpc: VoteRequest<QuorumTypes>, _option: RPCOption) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
+        self.ask_for_vote(rpc, false).await
     }
 
     async fn pre_vote(
         &mut self,
-        _rpc: VoteRequest<QuorumTypes>,
+        rpc: VoteRequest<QuorumTypes>,
         _option: RPCOption,
     ) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
-        Err(self.unreachable().into())
+        self.ask_for_vote(rpc, true).await
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        rpc: TransferLeaderRequest<QuorumTypes>,
+        _option: RPCOption,
+    ) -> Result<TransferLeaderResponse<QuorumTypes>, RPCError<QuorumTypes>> {
+        let last = rpc.last_log_id().map(|last| (*last).into());
+        self.call(Message::HandOver { vote: rpc.from_leader().into(), to: *rpc.to_node_id(), last }).await?;
+        Ok(Ok(()))
     }
 
     async fn full_snapshot(
         &mut self,
-        _vote: Vote,
-        _snapshot: MetadataSnapshot,
-        _cancel: impl Future<Output = ReplicationClosed> + 'static,
+        vote: Vote,
+        snapshot: MetadataSnapshot,
+        cancel: impl Future<Output = ReplicationClosed> + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<QuorumTypes>, StreamingError<QuorumTypes>> {
-        Err(self.unreachable().into())
+        let sending = async {
+            for (number, piece) in snapshot.snapshot.chunks(PIECE_BYTES).enumerate() {
+                self.call(Message::Piece { position: (number * PIECE_BYTES) as u64, bytes: Blob(piece.to_vec()) }).await?;
+            }
+            match self.call(Message::Install { vote: (&vote).into() }).await? {
+                Answer::Vote(vote) => Ok(SnapshotResponse::new(vote.into())),
+                other => Err(unexpected(&other).into()),
+            }
+        };
+        futures_lite::future::or(sending, async { Err(cancel.await.into()) }).await
     }
 }

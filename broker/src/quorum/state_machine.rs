@@ -3,7 +3,7 @@
 //! Applying a batch cannot fail. [`MetadataState`] shares the image, and the delta since the last publication, with the controller's driver
 //! on the same shard. A snapshot is reported only when it is flushed and renamed into place.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -22,10 +22,11 @@ use openraft::{EntryPayload, OptionalSend};
 
 use super::disk_full_retry::DiskFullRetry;
 use super::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent};
+use super::store::LogReader;
 use super::types::{LogId, MetadataSnapshot, Payload, QuorumTypes, SnapshotMeta, StoredMembership};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
-use crate::metadata::{ImagePosition, MetadataDelta, MetadataImage};
+use crate::metadata::{BrokerImage, ImagePosition, MetadataDelta, MetadataImage};
 use crate::purgatory::Watermark;
 use crate::runtime::blocking::compute;
 
@@ -43,6 +44,8 @@ struct Shared {
     applied: RefCell<Applied>,
     /// Index of the last applied entry; tasks can wait for the next one.
     index: Watermark<i64>,
+    /// In a cluster: the log, whose vote names the leader.
+    log: OnceCell<LogReader>,
 }
 
 struct Applied {
@@ -60,7 +63,7 @@ impl MetadataState {
             last: None,
             membership: StoredMembership::default(),
         };
-        MetadataState(Rc::new(Shared { applied: RefCell::new(applied), index: Watermark::new(-1) }))
+        MetadataState(Rc::new(Shared { applied: RefCell::new(applied), index: Watermark::new(-1), log: OnceCell::new() }))
     }
 
     /// The applied image.
@@ -92,6 +95,23 @@ impl MetadataState {
         }
     }
 
+    /// From now on each applied entry names the node that leads as the controller. A new leader always writes one.
+    pub(super) fn name_controller_by(&self, log: LogReader) {
+        let _ = self.0.log.set(log);
+    }
+
+    fn name_controller(&self) {
+        let vote = self.0.log.get().and_then(|log| log.with(|content| content.vote)).filter(|vote| vote.committed);
+        let node = vote.and_then(|vote| {
+            let image = self.image();
+            let is_leader = |broker: &&Arc<BrokerImage>| broker.node.as_ref().is_some_and(|node| node.member == vote.leader_id.voted_for);
+            image.brokers().find(is_leader).map(|broker| broker.id)
+        });
+        if let Some(id) = node {
+            self.set_controller(id);
+        }
+    }
+
     /// Applies an entry. A large batch is replayed in steps on a private copy, so that readers never see a part of it.
     async fn apply<D: Disk>(&self, disk: &D, id: LogId, payload: Payload) {
         let replayed = match &payload {
@@ -117,6 +137,7 @@ impl MetadataState {
         image.position = ImagePosition { quorum_epoch: *id.leader_id, index: id.index };
         *last = Some(id);
         drop(applied);
+        self.name_controller();
         self.0.index.advance(id.index as i64);
     }
 
@@ -138,6 +159,7 @@ impl MetadataState {
         applied.last = meta.last_log_id;
         applied.membership = meta.last_membership.clone();
         drop(applied);
+        self.name_controller();
         self.0.index.advance(meta.last_log_id.map_or(-1, |id| id.index as i64));
     }
 
@@ -202,6 +224,10 @@ impl<D: Disk> StateMachine<D> {
 impl<D: Disk> Snapshots<D> {
     async fn write(&self, meta: SnapshotMeta, bytes: Bytes) -> io::Result<()> {
         let mut file = self.file.lock().await;
+        // The leader's snapshot has arrived while this one was made.
+        if self.current.borrow().as_ref().is_some_and(|(current, _)| current.last_log_id > meta.last_log_id) {
+            return Ok(());
+        }
         let written = self.retry.write(&self.disk, async || file.write(&self.disk, CONTENT_VERSION, &bytes).await).await;
         written.map_err(|error| io::Error::other(error.to_string()))?;
         *self.current.borrow_mut() = Some((meta, bytes));
@@ -278,7 +304,7 @@ fn store(image: &MetadataImage, meta: &SnapshotMeta) -> Bytes {
     Bytes::from_owner(content.to_bytes())
 }
 
-fn load(bytes: &[u8]) -> Result<(SnapshotMeta, MetadataImage), String> {
+pub(super) fn load(bytes: &[u8]) -> Result<(SnapshotMeta, MetadataImage), String> {
     let content = SnapshotContent::from_bytes(bytes)?;
     let membership = content.membership.to_membership()?;
     let last_membership = StoredMembership::new(content.membership_id.map(Into::into), membership);

@@ -12,13 +12,16 @@ use std::rc::Rc;
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
-use openraft::{OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 
 use super::disk_full_retry::DiskFullRetry;
 use super::log_content::LogContent;
 use super::log_file::{LogFileConfig, LogFiles};
 use super::stored::{FrameBody, StoredEntry};
 use super::types::{Entry, LogId, QuorumTypes, Vote};
+
+/// A message to another member with this many records takes no further entry.
+const RECORDS_PER_MESSAGE: usize = 20_000;
 
 /// The log on disk and its content in memory. One writer; readers are [`LogReader`]s.
 pub struct LogStore<D: Disk> {
@@ -99,6 +102,17 @@ impl RaftLogReader<QuorumTypes> for LogReader {
         let content = self.content.borrow();
         let from = content.entries.range((range.start_bound().cloned(), Bound::Unbounded));
         Ok(from.take_while(|(index, _)| range.contains(index)).map(|(_, entry)| entry.clone()).collect())
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+        let content = self.content.borrow();
+        let mut records = 0;
+        let fits = |entry: &&Entry| {
+            let before = records;
+            records += if let EntryPayload::Normal(batch) = &entry.payload { batch.0.len() } else { 0 };
+            before < RECORDS_PER_MESSAGE
+        };
+        Ok(content.entries.range(start..end.max(start)).map(|(_, entry)| entry).take_while(fits).cloned().collect())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -7,7 +7,7 @@ use super::runtime::QuorumRuntime;
 use crate::metadata::record::MetadataRecord;
 
 openraft::declare_raft_types!(
-    /// Types of the metadata quorum: node ids are broker ids, one leader per quorum epoch, payloads are record batches.
+    /// Types of the metadata quorum: node ids are member ids, one leader per quorum epoch, payloads are record batches.
     pub QuorumTypes:
         D = RecordBatch,
         R = (),

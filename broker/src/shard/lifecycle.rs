@@ -22,8 +22,18 @@ pub enum Phase {
     Recovered,
     /// Every shard answers on the mesh: shard 0 starts the controller and the coordinators, and partitions get their leaders.
     Meshed,
+    /// In a cluster: the controller knows which partitions are damaged. Every shard starts its replication.
+    Registered,
+    /// In a cluster: every shard copies partitions and lets them be copied. Shard 0 has the node unfenced.
+    Following,
     /// The listeners accept connections: the broker is ready.
     Serving,
+    /// In a cluster: the controlled stop has begun. Shard 0 hands over the lead of the quorum.
+    Leaving,
+    /// In a cluster: every shard holds back appends until its followers have all records.
+    Holding,
+    /// In a cluster: shard 0 has the controller move the leaders away.
+    Moving,
     /// No new connections or requests. Parked requests are answered, the others complete.
     Draining,
     /// All requests are answered: the shards flush everything.
@@ -32,7 +42,7 @@ pub enum Phase {
     Flushed,
 }
 
-const PHASES: [Phase; 7] = [Phase::Boot, Phase::Recovered, Phase::Meshed, Phase::Serving, Phase::Draining, Phase::Stopping, Phase::Flushed];
+const PHASES: [Phase; 12] = [Phase::Boot, Phase::Recovered, Phase::Meshed, Phase::Registered, Phase::Following, Phase::Serving, Phase::Leaving, Phase::Holding, Phase::Moving, Phase::Draining, Phase::Stopping, Phase::Flushed];
 
 /// An event for the main thread.
 #[derive(Debug)]

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use futures_util::FutureExt;
 
 use super::Shard;
+use super::quorum::QuorumView;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::coordinator::messages::{GroupRequest, GroupResponse};
 use crate::error::Fatal;
@@ -35,6 +36,8 @@ pub enum ShardRequest {
     Partition(PartitionRequest),
     /// A new metadata image; answered when this shard's partitions match it.
     Publish(Publication),
+    /// The state of a cluster's quorum, from the metadata shard.
+    Quorum,
     /// The metrics of a shard.
     Metrics,
     /// Traffic and sizes of a shard's topics.
@@ -54,6 +57,8 @@ pub enum ShardReply {
     Partition(PartitionReply),
     /// To `Publish`.
     Published,
+    /// To `Quorum`.
+    Quorum(Box<QuorumView>),
     /// To `Metrics`.
     Metrics(Box<ShardSnapshot>),
     /// To `Topics`.
@@ -69,7 +74,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Partition(PartitionRequest::FetchWait { .. }) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Kind::Append,
             // It waits for commit and publication, which may in turn wait for this shard.
-            ShardRequest::Controller(_) => Kind::Parked,
+            ShardRequest::Controller(_) | ShardRequest::Quorum => Kind::Parked,
             ShardRequest::Group(_) | ShardRequest::Partition(_) => Kind::Ordinary,
             ShardRequest::Publish(_) | ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Kind::Ordinary,
         }
@@ -77,7 +82,7 @@ impl MeshRequest for ShardRequest {
 
     fn queue(&self) -> Queue {
         match self {
-            ShardRequest::Controller(_) | ShardRequest::Group(_) | ShardRequest::Publish(_) => Queue::Net,
+            ShardRequest::Controller(_) | ShardRequest::Group(_) | ShardRequest::Publish(_) | ShardRequest::Quorum => Queue::Net,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Queue::Produce,
             ShardRequest::Partition(_) => Queue::Fetch,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
@@ -116,6 +121,10 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
                 }
                 ShardReply::Published
             }
+            ShardRequest::Quorum => match &shard.quorum {
+                Some(quorum) => ShardReply::Quorum(Box::new(quorum.describe().await)),
+                None => ShardReply::Quorum(Box::default()),
+            },
             ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted(|| Box::new(shard.snapshot()))),
             ShardRequest::Topics => ShardReply::Topics(super::topics::shares(&shard).await),
             ShardRequest::Ping => ShardReply::Pong,

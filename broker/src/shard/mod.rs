@@ -7,6 +7,7 @@ pub mod group;
 pub mod lifecycle;
 pub mod messages;
 pub mod producer_ids;
+pub mod quorum;
 pub mod remote;
 pub mod route;
 pub mod topic_log;
@@ -68,6 +69,8 @@ pub struct Shard {
     pub partitions: Rc<dyn Partitions<ShardReply>>,
     /// Client of the controller.
     pub controller: ControllerClient,
+    /// The state of the quorum; only on the metadata shard of a node of a cluster.
+    pub quorum: Option<Rc<dyn quorum::QuorumSource>>,
     /// Client of the group coordinator.
     pub groups: GroupClient,
     /// The group coordinator itself; only on the metadata shard.
@@ -172,6 +175,10 @@ impl Shard {
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);
         if self.id == ShardId::METADATA {
             self.quotas.observe();
+            match &self.quorum {
+                Some(quorum) => quorum.observe(metrics),
+                None => metrics.set(Gauge::QuorumHasLeader, 1),
+            }
         }
         if let Some(groups) = &self.coordinator {
             metrics.set(Gauge::Groups, groups.inspect(|machine| machine.group_count()) as i64);

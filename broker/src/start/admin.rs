@@ -108,8 +108,8 @@ async fn answer(source: &Source, transport: &Transport) {
         },
         Request::Get { path: Path::Ready, .. } => match source.lifecycle.phase() {
             Phase::Serving => (Status::Ok, TEXT, "ready\n".to_string()),
-            Phase::Boot | Phase::Recovered | Phase::Meshed => (Status::Unavailable, TEXT, "starting\n".to_string()),
-            Phase::Draining | Phase::Stopping | Phase::Flushed => (Status::Unavailable, TEXT, "stopping\n".to_string()),
+            phase if phase < Phase::Serving => (Status::Unavailable, TEXT, "starting\n".to_string()),
+            _ => (Status::Unavailable, TEXT, "stopping\n".to_string()),
         },
         Request::Get { path: Path::Other, .. } => (Status::NotFound, TEXT, "not found; available: /metrics, /health, /ready\n".to_string()),
         Request::OtherMethod => (Status::MethodNotAllowed, TEXT, "GET and HEAD only\n".to_string()),

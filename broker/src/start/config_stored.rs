@@ -15,6 +15,7 @@ use coreline_storage::io::OfflineDisk;
 use coreline_storage::verify::Severity;
 use futures_lite::future::block_on;
 
+use crate::cluster::node_file::NodeFile;
 use crate::config::Config;
 use crate::config::registry;
 use crate::controller::config::alter_configs;
@@ -61,6 +62,10 @@ impl StoredSettings for MetadataLogs {
         let dir = DataDir::new(path);
         drop(dir.lock_existing().map_err(|error| refuse(path, &error))?);
         let node_id = node_of(&dir)?;
+        if !matches!(block_on(NodeFile::read(&OfflineDisk, &dir)), Ok(None)) {
+            let path = path.display();
+            return Err(Failure::Usage(format!("{path} belongs to a cluster: change settings through a running node, without --data-dir")));
+        }
         check_owner(path)?;
         let _lock: DataDirLock = dir.lock().map_err(|error| refuse(path, &error))?;
         let config = Config::with(&[&format!("node.id={node_id}")]).map_err(|error| Failure::Failed(error.to_string()))?;

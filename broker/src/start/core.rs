@@ -4,12 +4,14 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, PoisonError};
+use std::time::Duration;
 
 use coreline_storage::data_dir::{CleanShutdown, DataDir, Meta};
 use coreline_storage::io::Disk;
 use coreline_storage::{StorageError, Store, StoreConfig};
 
+use crate::cluster::node_file::NodeFile;
 use crate::config::live::LiveConfig;
 use crate::config::{Config, effective};
 use crate::controller::ControllerClient;
@@ -19,10 +21,13 @@ use crate::fetch_session::SessionCache;
 use crate::metadata::{Endpoint, MetadataDelta, MetadataImage, Publication};
 use crate::metrics::ShardMetrics;
 use crate::partition::{PartitionConfig, PartitionManager};
+use crate::peer::Peers;
 use crate::purgatory::Watermark;
 use crate::quota::{QuotaRegistry, ShardQuotas};
 use crate::random;
+use crate::replication::Replication;
 use crate::runtime::ShardId;
+use crate::runtime::placement::owner_shard;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
 use crate::shard::group::{self, ShardGroupDriver};
@@ -32,9 +37,12 @@ use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
 use crate::shard::{Connections, Shard};
 use crate::spare::BoxedFuture;
 use crate::start::metadata::{self, Boot, Metadata};
-use crate::start::{cleaner, maintenance};
+use crate::start::{cleaner, maintenance, node};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
+
+/// In a controlled stop, the longest wait for the followers to have every record.
+const APPENDS_HELD_MAX: Duration = Duration::from_millis(100);
 
 /// State that all cores of a broker share.
 #[derive(Clone)]
@@ -43,6 +51,8 @@ pub(super) struct Process {
     pub(super) lifecycle: Arc<Lifecycle>,
     /// Addresses of the listeners for clients.
     pub(super) endpoints: Vec<Endpoint>,
+    /// Id of this boot of the machine; zero if it is unknown or not needed.
+    pub(super) boot_id: [u8; 16],
     pub(super) buckets: Arc<QuotaRegistry>,
     pub(super) telemetry: Arc<TelemetryStore>,
     /// Set by shard 0 before `Recovered`.
@@ -60,6 +70,8 @@ pub(super) struct Place {
     pub(super) mesh: Mesh,
     pub(super) metrics: Rc<ShardMetrics>,
     pub(super) connections: Rc<dyn Connections>,
+    /// Only on a node of a cluster.
+    pub(super) peers: Option<Rc<Peers>>,
     /// Set when the shard exists. Code that is created before the shard finds it here.
     pub(super) known: Rc<OnceCell<Weak<Shard>>>,
 }
@@ -71,7 +83,9 @@ pub(super) struct Core<D: Disk> {
     disk: D,
     dir: DataDir,
     boot: Arc<OnceLock<Boot>>,
-    metadata: Option<Metadata>,
+    metadata: Option<Metadata<D>>,
+    /// In a cluster: the connections to other nodes, and the task that accepts them.
+    peers: Option<(Rc<Peers>, Task<()>)>,
     groups: Option<ShardGroupDriver>,
     storing: Vec<Task<()>>,
 }
@@ -79,6 +93,7 @@ pub(super) struct Core<D: Disk> {
 /// A core that serves requests.
 pub(super) struct Serving<D: Disk> {
     core: Core<D>,
+    replication: Option<Replication>,
     coordinating: Option<Task<()>>,
     maintaining: Task<()>,
     cleaning: [Task<()>; 3],
@@ -87,12 +102,21 @@ pub(super) struct Serving<D: Disk> {
 impl<D: Disk> Core<D> {
     /// Opens the core's part of the store and its partitions; shard 0 opens the metadata first. Returns when all cores answer messages.
     pub(super) async fn open(process: &Process, place: Place, disk: D) -> Result<Core<D>, Fatal> {
-        let Process { config, lifecycle, endpoints, buckets, telemetry, boot } = process.clone();
-        let Place { id, segment_files, sendfile, pulse, mesh, metrics, connections, known } = place;
+        let Process { config, lifecycle, endpoints, buckets, telemetry, boot, .. } = process.clone();
+        let Place { id, segment_files, sendfile, pulse, mesh, metrics, connections, peers, known } = place;
+        let peers = peers.map(|peers| (Rc::clone(&peers), peers.serve()));
         let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
         let dir = DataDir::new(config.data_dir());
-        let metadata = match id {
-            ShardId::METADATA => {
+        let metadata = match (id, &peers) {
+            (ShardId::METADATA, Some((peers, _))) => {
+                let (opened, joined) = node::open(process, peers, &disk, &dir).await?;
+                let _ = boot.set(opened);
+                Some(Metadata::Cluster(Box::new(joined)))
+            }
+            (ShardId::METADATA, None) => {
+                if NodeFile::read(&disk, &dir).await.map_err(|error| judge_storage(&error))?.is_some() {
+                    return Err(metadata::belongs_to_cluster(&dir));
+                }
                 let (formatted, directory_id) = identify(&config, &disk, &dir).await.map_err(|error| judge_storage(&error))?;
                 let (opened, metadata) = metadata::open(&config, &disk, (&dir, formatted, directory_id), mesh.count(), endpoints, {
                     let lifecycle = Arc::clone(&lifecycle);
@@ -108,6 +132,7 @@ impl<D: Disk> Core<D> {
         enter(id, &lifecycle, Phase::Recovered).await;
 
         let opened = boot.get().ok_or_else(|| failed("start", &"shard 0 did not finish start-up"))?;
+        let config = Arc::clone(&opened.config);
         let mut store_config = effective::store_config(&config, segment_files);
         store_config.sendfile &= sendfile;
         let store = open_store(id, store_config, disk.clone(), &dir, opened).await?;
@@ -118,7 +143,7 @@ impl<D: Disk> Core<D> {
             Rc::new(move |image: &MetadataImage, topic: &str| PartitionConfig::of_topic(&config, image, topic))
         };
         let controller = match &metadata {
-            Some(metadata) => metadata.controller.client(),
+            Some(metadata) => metadata.client(),
             None => ControllerClient::new(Rc::new(MeshController(mesh.clone()))),
         };
         let groups = metadata.as_ref().map(|_| group::driver(&config, Rc::clone(&known)));
@@ -144,13 +169,21 @@ impl<D: Disk> Core<D> {
             coordinator: groups.clone(),
             directory_id: opened.directory_id,
             controller,
+            quorum: metadata.as_ref().and_then(Metadata::node).map(|node| Rc::clone(node) as _),
         });
         let _ = known.set(Rc::downgrade(&shard));
         let storing = run_store(&shard, &partitions);
+        if peers.is_some() {
+            // Not in the background as on a node that runs alone, because a partition may come back to this node.
+            for &gone in opened.removed.iter().filter(|gone| owner_shard(**gone, shard.count) == id) {
+                partitions.store().delete_log(gone).await.map_err(|error| failed("cannot remove a partition", &error))?;
+            }
+        }
         let everything = Publication { image: Arc::clone(&opened.image), delta: Arc::new(MetadataDelta::full(&opened.image)) };
         partitions.store().know_segments(Some(Arc::clone(&opened.segments)));
         shard.publish(&everything).await.map_err(|error| failed("cannot open the partitions", &error))?;
         partitions.store().know_segments(None);
+        opened.damaged.lock().unwrap_or_else(PoisonError::into_inner).extend(partitions.fenced_ids());
         // The shard owns the mesh, so the mesh must not keep the shard alive.
         let serving = Rc::downgrade(&shard);
         shard.mesh.serve(Rc::new(move |from, request| match serving.upgrade() {
@@ -158,7 +191,7 @@ impl<D: Disk> Core<D> {
             None => BoxedFuture::new(std::future::pending()),
         }));
         enter(id, &lifecycle, Phase::Meshed).await;
-        Ok(Core { shard, partitions, disk, dir, boot, metadata, groups, storing })
+        Ok(Core { shard, partitions, disk, dir, boot, metadata, peers, groups, storing })
     }
 
     /// The shard that requests use.
@@ -167,21 +200,59 @@ impl<D: Disk> Core<D> {
     }
 
     /// Starts the background tasks. Returns when all cores are ready.
-    pub(super) async fn serve(self) -> Serving<D> {
+    pub(super) async fn serve(mut self) -> Result<Serving<D>, Fatal> {
         if let Some(metadata) = &self.metadata {
-            metadata.controller.attach_publisher(Rc::new(MeshPublisher(self.shard.mesh.clone())));
+            metadata.controller().attach_publisher(Rc::new(MeshPublisher(self.shard.mesh.clone())));
         }
+        let replication = self.follow().await?;
         let coordinating =
             self.groups.clone().map(|groups| task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
         let maintaining = maintenance::start(&self.shard, &self.partitions);
-        let cleaning = cleaner::start(&self.shard, &self.partitions, self.boot.get().map_or(&[], |boot| &boot.removed));
+        let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
+        let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
+        if let Some(Metadata::Cluster(joined)) = &self.metadata {
+            joined.node().go_live(joined.neighbours()).await;
+        }
         sys::give_back_memory();
         enter(self.shard.id, &self.shard.lifecycle, Phase::Serving).await;
-        Serving { core: self, coordinating, maintaining, cleaning }
+        Ok(Serving { core: self, replication, coordinating, maintaining, cleaning })
+    }
+
+    /// In a cluster: reports damaged partitions, then starts to copy. Returns when all cores do.
+    async fn follow(&mut self) -> Result<Option<Replication>, Fatal> {
+        let Some((peers, _)) = &self.peers else { return Ok(None) };
+        if let (Some(Metadata::Cluster(joined)), Some(boot)) = (&mut self.metadata, self.boot.get()) {
+            let damaged = std::mem::take(&mut *boot.damaged.lock().unwrap_or_else(PoisonError::into_inner));
+            if !damaged.is_empty() {
+                joined.register(damaged).await?;
+            }
+        }
+        enter(self.shard.id, &self.shard.lifecycle, Phase::Registered).await;
+        let replication = Replication::start(&self.shard, &self.partitions, Rc::clone(peers));
+        enter(self.shard.id, &self.shard.lifecycle, Phase::Following).await;
+        Ok(Some(replication))
     }
 }
 
 impl<D: Disk> Serving<D> {
+    /// Returns when the broker is to drain. Before that, a node of a cluster hands its work to the others.
+    pub(super) async fn until_stopped(&self) {
+        let (id, lifecycle) = (self.core.shard.id, &self.core.shard.lifecycle);
+        lifecycle.reached(Phase::Leaving).await;
+        let Some(replication) = &self.replication else { return };
+        let node = self.core.metadata.as_ref().and_then(Metadata::node);
+        if let Some(node) = node {
+            node.hand_over().await;
+        }
+        enter(id, lifecycle, Phase::Holding).await;
+        replication.hold_appends(APPENDS_HELD_MAX).await;
+        enter(id, lifecycle, Phase::Moving).await;
+        if let Some(node) = node {
+            node.leave().await;
+        }
+        enter(id, lifecycle, Phase::Draining).await;
+    }
+
     /// Ends long polls, cleaning and the group coordinator. Requests in flight continue.
     pub(super) fn drain(&self) {
         self.core.shard.stop_parked();
@@ -193,10 +264,13 @@ impl<D: Disk> Serving<D> {
 
     /// Writes and flushes everything. Messages from other cores are answered until all cores have drained.
     pub(super) async fn close(self) -> Result<(), Fatal> {
-        let Serving { core, coordinating, maintaining, cleaning } = self;
+        let Serving { core, replication, coordinating, maintaining, cleaning } = self;
         let (id, lifecycle) = (core.shard.id, Arc::clone(&core.shard.lifecycle));
         enter(id, &lifecycle, Phase::Stopping).await;
         maintaining.cancel().await;
+        if let Some(replication) = replication {
+            replication.stop().await;
+        }
         for task in cleaning {
             task.await;
         }
@@ -206,6 +280,7 @@ impl<D: Disk> Serving<D> {
         if let Some(metadata) = core.metadata {
             metadata.close().await;
         }
+        drop(core.peers);
         close_store(id, &core.partitions, core.storing).await?;
         enter(id, &lifecycle, Phase::Flushed).await;
         if id == ShardId::METADATA {

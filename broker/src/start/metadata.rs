@@ -1,19 +1,19 @@
 //! The start-up steps of the metadata shard: the quorum, the controller, the registration of this broker, and the recovery of the store,
-//! which needs the list of partitions.
+//! which needs the list of partitions. This is the start of a node that runs alone; `node.rs` has that of a node of a cluster.
 
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use coreline_storage::data_dir::{DataDir, JournalId};
 use coreline_storage::io::{Disk, Poison};
-use coreline_storage::{Claims, SegmentListing, StorageError};
+use coreline_storage::{Claims, RecoveryReport, SegmentListing, StorageError};
 use coreline_wire::TopicPartition;
 
+use crate::cluster::Node;
+use crate::cluster::joining::Joining;
 use crate::config::{Config, effective};
-use crate::controller::decision::ControllerLimits;
-use crate::controller::driver::{Controller, SystemRandom};
-use crate::controller::rules::RegisteredConfigs;
-use crate::controller::{BrokerRegistration, ControllerRequest};
+use crate::controller::driver::Controller;
+use crate::controller::{BrokerRegistration, ControllerClient, ControllerRequest};
 use crate::error::{Fatal, judge_metadata_log, judge_recovery};
 use crate::metadata::{Endpoint, MetadataImage};
 use crate::quorum::driver::unknown_partition;
@@ -25,6 +25,8 @@ use crate::time;
 /// What shard 0 found out for all.
 #[derive(Debug)]
 pub(super) struct Boot {
+    /// The configuration with this node's id.
+    pub(super) config: Arc<Config>,
     /// The metadata of the last run, with this run's registration.
     pub(super) image: Arc<MetadataImage>,
     /// A journal for each shard.
@@ -38,20 +40,69 @@ pub(super) struct Boot {
     /// The first device failure of the data directory. Shared by all shards: after it, none acknowledges writes.
     pub(super) poison: Poison,
     pub(super) claims: Claims,
+    /// In a cluster: the partitions that the shards could not open, complete in the phase `Meshed`.
+    pub(super) damaged: Mutex<Vec<TopicPartition>>,
 }
 
-/// The running controller.
-pub(super) struct Metadata {
-    /// The controller; the task below serves its requests.
-    pub(super) controller: Controller,
-    running: Task<()>,
+impl Boot {
+    pub(super) fn new(
+        config: Arc<Config>,
+        image: Arc<MetadataImage>,
+        report: RecoveryReport,
+        removed: Vec<TopicPartition>,
+        directory_id: [u8; 16],
+        shards: u16,
+    ) -> Result<Boot, Fatal> {
+        let mut journals = report.journals;
+        while journals.len() < usize::from(shards) {
+            journals.push(JournalId(random::number().map_err(no_randomness)?));
+        }
+        let (segments, poison, claims) = (Arc::new(report.segments), Poison::new(), Claims::default());
+        Ok(Boot { config, image, journals, segments, removed, directory_id, poison, claims, damaged: Mutex::default() })
+    }
 }
 
-impl Metadata {
+/// The running quorum and controller.
+pub(super) enum Metadata<D: Disk> {
+    /// The controller of a node that runs alone, and the task that serves its requests.
+    Alone(Controller, Task<()>),
+    Cluster(Box<Joining<D>>),
+}
+
+impl<D: Disk> Metadata<D> {
+    /// The controller over this node's metadata log.
+    pub(super) fn controller(&self) -> Controller {
+        match self {
+            Metadata::Alone(controller, _) => controller.clone(),
+            Metadata::Cluster(joined) => joined.controller(),
+        }
+    }
+
+    /// The way to the controller that decides.
+    pub(super) fn client(&self) -> ControllerClient {
+        match self.node() {
+            Some(node) => ControllerClient::new(Rc::clone(node) as _),
+            None => self.controller().client(),
+        }
+    }
+
+    /// This node, if it is one of a cluster.
+    pub(super) fn node(&self) -> Option<&Rc<Node<D>>> {
+        match self {
+            Metadata::Alone(..) => None,
+            Metadata::Cluster(joined) => Some(joined.node()),
+        }
+    }
+
     /// Stops the controller and the quorum; everything they acknowledged is on disk.
     pub(super) async fn close(self) {
-        self.controller.shutdown().await;
-        self.running.cancel().await;
+        match self {
+            Metadata::Alone(controller, running) => {
+                controller.shutdown().await;
+                running.cancel().await;
+            }
+            Metadata::Cluster(joined) => joined.node().close().await,
+        }
     }
 }
 
@@ -64,8 +115,7 @@ pub(super) async fn open<D: Disk>(
     shards: u16,
     endpoints: Vec<Endpoint>,
     fail: impl Fn(Fatal) + 'static,
-) -> Result<(Boot, Metadata), Fatal> {
-    let no_randomness = |error: random::Error| Fatal::new(format!("cannot get random numbers from the operating system: {error}"));
+) -> Result<(Boot, Metadata<D>), Fatal> {
     let salt = random::number().map_err(no_randomness)?;
     let not_started = |error: QuorumError| match error {
         QuorumError::Storage(error) => judge_metadata_log(&error),
@@ -76,12 +126,10 @@ pub(super) async fn open<D: Disk>(
     let settings = QuorumConfig { founded: partitions.first().map(unknown), ..QuorumConfig::new(config.broker_id(), salt) };
     let quorum = QuorumHandle::start(disk.clone(), &dir.quorum(), settings).await.map_err(not_started)?;
     let whole_history = quorum.has_whole_history();
-    let controller = Controller::new(
-        Rc::new(quorum),
-        ControllerLimits::from_config(config),
-        Box::new(RegisteredConfigs(config.clone())),
-        Box::new(SystemRandom),
-    );
+    let controller = Controller::of_config(Rc::new(quorum), config);
+    if controller.image().is_cluster() {
+        return Err(belongs_to_cluster(dir));
+    }
     let running = {
         let controller = controller.clone();
         task_queue::spawn(Queue::Net, "metadata", async move {
@@ -97,7 +145,7 @@ pub(super) async fn open<D: Disk>(
     registered.map_err(|error| Fatal::new(format!("cannot register this broker in the metadata: {error}")))?;
     controller.wait_for_room();
 
-    let image = controller.image();
+    let image = controller.first_image();
     for note in effective::stored_notes(config, &image) {
         tracing::warn!("{note}");
     }
@@ -106,21 +154,13 @@ pub(super) async fn open<D: Disk>(
         false => coreline_storage::recover(disk, dir, &|id| image.contains(id), time::now_ms()).await,
     };
     let report = recovered.map_err(|error| judge_recovery(&error, &dir.topics()))?;
-    for note in &report.notes {
-        tracing::warn!("recovery: {note}");
-    }
     // Check this before a journal is opened with a new generation: its records of such a partition are kept until the metadata are
     // restored.
     let knows_all = whole_history && image.knows_all_removed();
     if let Some(partition) = report.forgotten.iter().find(|tp| knows_all && !image.was_removed(tp.topic)) {
         return Err(not_started(StorageError::corrupt(&dir.quorum(), None, unknown(partition)).into()));
     }
-    tracing::info!(
-        partitions = report.partitions,
-        entries = report.entries_redone,
-        bytes = report.bytes_redone,
-        "recovered from the journals"
-    );
+    log_recovery(&report);
     let (removed, strange): (Vec<_>, Vec<_>) = report.unknown.iter().copied().partition(|id| image.was_removed(id.topic));
     if !removed.is_empty() {
         tracing::info!(partitions = removed.len(), "resuming the removal of deleted partitions");
@@ -129,20 +169,26 @@ pub(super) async fn open<D: Disk>(
         // Files are removed only if the metadata log has the deletion, since this might be the wrong metadata log.
         tracing::warn!(%partition, path = %dir.partition(*partition).display(), "kept the files of a partition that is not in the metadata; if its topic was deleted, remove the directory");
     }
-    let mut journals = report.journals;
-    while journals.len() < usize::from(shards) {
-        journals.push(JournalId(random::number().map_err(no_randomness)?));
+    Ok((Boot::new(Arc::clone(config), image, report, removed, directory_id, shards)?, Metadata::Alone(controller, running)))
+}
+
+pub(super) fn log_recovery(report: &RecoveryReport) {
+    for note in &report.notes {
+        tracing::warn!("recovery: {note}");
     }
-    Ok((
-        Boot {
-            image,
-            journals,
-            segments: Arc::new(report.segments),
-            removed,
-            directory_id,
-            poison: Poison::new(),
-            claims: Claims::default(),
-        },
-        Metadata { controller, running },
-    ))
+    tracing::info!(
+        partitions = report.partitions,
+        entries = report.entries_redone,
+        bytes = report.bytes_redone,
+        "recovered from the journals"
+    );
+}
+
+/// The refusal to serve alone: the other nodes go on with the same partitions.
+pub(super) fn belongs_to_cluster(dir: &DataDir) -> Fatal {
+    Fatal::new(format!("{} belongs to a cluster: start this node with --join and the addresses of its nodes", dir.root().display()))
+}
+
+pub(super) fn no_randomness(error: random::Error) -> Fatal {
+    Fatal::new(format!("cannot get random numbers from the operating system: {error}"))
 }

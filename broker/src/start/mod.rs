@@ -11,6 +11,7 @@ pub mod logging;
 pub mod maintenance;
 mod memory_dir;
 mod metadata;
+mod node;
 pub mod preflight;
 pub mod shards;
 pub mod shutdown;

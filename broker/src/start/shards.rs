@@ -10,10 +10,11 @@
 //!    waits for its requests in flight                 Stopping    (stores flush and close)
 //!                                                     Flushed     (shard 0 records the clean shutdown, the shards end)
 //! ```
+//! A node of a cluster has further phases before `Serving` and before `Draining` (`shard/lifecycle.rs`).
 //! Each shard waits for all others before the next phase. Any failure ends the process with an error message.
 
 use std::cell::OnceCell;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -27,7 +28,7 @@ use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 use socket2::Socket;
 
 use crate::config::live::Reloads;
-use crate::config::{Config, HostPort, effective};
+use crate::config::{Config, HostPort, Source, effective};
 use crate::error::{Fatal, judge_storage};
 use crate::limits;
 use crate::log_level;
@@ -37,7 +38,10 @@ use crate::net::accept::{self, BoundListener, Net};
 use crate::net::connection::panic_text;
 use crate::net::quota::{ConnectionLimits, ConnectionQuota};
 use crate::net::read_ahead;
+use crate::peer::sockets::Sockets;
+use crate::peer::{Hello, Identity, Peers};
 use crate::quota::{QuotaRegistry, WindowSpec};
+use crate::random;
 use crate::runtime::mesh::{self, MeshEnd};
 use crate::runtime::task_queue::{self, Queue};
 use crate::runtime::watchdog::{self, Pulse, Watchdog};
@@ -47,6 +51,7 @@ use crate::shard::lifecycle::{Event, Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::admin;
 use crate::start::core::{Core, Place, Process};
+use crate::start::metadata::no_randomness;
 use crate::start::preflight;
 use crate::start::{logging, memory_dir, shutdown};
 use crate::sys;
@@ -70,8 +75,10 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     shutdown::signals::watch(Arc::clone(&lifecycle))?;
 
     let (listeners, endpoints) = bind_listeners(&config, count)?;
-    let (mut admin_listeners, admin_bound) = accept::bind(resolve(&config.admin_listen(), "admin.listen")?, 1, "admin.listen")?;
+    let (mut admin_listeners, admin_bound) = bind_admin(&config)?;
     tracing::info!("admin on http://{admin_bound}");
+    let mut networks = if config.is_clustered() { bind_cluster(&config, count)? } else { Vec::new() }.into_iter();
+    let boot_id = if config.is_clustered() { boot_id() } else { [0; 16] };
 
     let threads = usize::try_from(config.read_ahead_threads).unwrap_or(1);
     read_ahead::start(threads, u64::try_from(config.read_ahead_bytes).unwrap_or(0))
@@ -94,7 +101,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     .map_err(|error| Fatal::new(format!("cannot start the watchdog thread: {error}")))?;
 
     let process =
-        Process { config: Arc::clone(&config), lifecycle: Arc::clone(&lifecycle), endpoints, buckets, telemetry, boot: Arc::default() };
+        Process { config: Arc::clone(&config), lifecycle: Arc::clone(&lifecycle), endpoints, boot_id, buckets, telemetry, boot: Arc::default() };
     let reloads = Arc::new(Reloads::default());
     let memory_dir = memory_dir::choose(&config.journal_memory_dir);
     let mut threads = Vec::new();
@@ -111,6 +118,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
             mesh,
             listeners,
             admin: if i == 0 { admin_listeners.pop() } else { None },
+            network: networks.next(),
             quota: Arc::clone(&quota),
             reloads: Arc::clone(&reloads),
             memory_dir: memory_dir.clone(),
@@ -125,10 +133,15 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     // Lock memory only after the start has released its temporary memory, because locked memory cannot be released.
     let duties = shutdown::Duties {
         before_serving: || preflight::lock_memory(config.runtime_memory_lock),
-        reload: || reload(&config, &reloads, read_again()),
+        reload: || match process.boot.get().map(|boot| &boot.config) {
+            Some(config) => reload(config, &reloads, read_again().map(|fresh| fresh.with_node_id(config.broker_id()))),
+            None if config.is_clustered() => tracing::error!("configuration not reloaded: this node has not joined its cluster yet"),
+            None => reload(&config, &reloads, read_again()),
+        },
     };
-    shutdown::supervise(&received, &lifecycle, usize::from(count), started, &duties)?;
-    for thread in threads {
+    shutdown::supervise(&received, &lifecycle, (usize::from(count), config.is_clustered()), started, &duties)?;
+    // The shards of a node that is stopped while it waits for its cluster end with the process.
+    for thread in threads.into_iter().filter(|_| lifecycle.phase() == Phase::Flushed) {
         // Panics were already reported as events.
         let _ = thread.join();
     }
@@ -188,6 +201,49 @@ fn bind_listeners(config: &Config, shards: u16) -> Result<(Vec<Vec<BoundListener
     Ok((by_shard, endpoints))
 }
 
+/// Binds the admin listener. Several nodes of a cluster may run on one host, so there the default port gives way to a free one.
+fn bind_admin(config: &Config) -> Result<(Vec<Socket>, SocketAddr), Fatal> {
+    let address = resolve(&config.admin_listen(), "admin.listen")?;
+    if !config.is_clustered() || config.entry("admin.listen").is_some_and(|(_, entry)| entry.source != Source::Default) {
+        return accept::bind(address, 1, "admin.listen");
+    }
+    // Only a port that listens is taken for certain.
+    let listens = |(sockets, _): &(Vec<Socket>, _)| sockets.iter().all(|socket| socket.listen(1).is_ok());
+    accept::bind(address, 1, "admin.listen").ok().filter(listens).map(Ok).unwrap_or_else(|| {
+        tracing::warn!("admin.listen {address} is in use: taking a free port; choose one with --admin-listen");
+        accept::bind(SocketAddr::new(address.ip(), 0), 1, "admin.listen")
+    })
+}
+
+/// Binds the port between nodes: each shard's part of the network, with the identity that they share.
+fn bind_cluster(config: &Config, shards: u16) -> Result<Vec<(Sockets, Identity)>, Fatal> {
+    tracing::warn!("--join is a preview: do not keep the only copy of important data in a cluster yet");
+    let (sockets, bound) = accept::bind(resolve(&config.cluster_bind_address(), "cluster.listen")?, 1, "cluster.listen")?;
+    let address = config.cluster_address(bound).to_string();
+    tracing::info!("port between nodes on {bound}, reached as {address}");
+    let is_private = match bound.ip() {
+        IpAddr::V4(ip) => ip.is_private() || ip.is_loopback() || ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local(),
+    };
+    if !is_private {
+        tracing::warn!("cluster.listen {bound} is not a private address: whoever reaches it can read and change all data");
+    }
+    // The consensus library logs an error for each message to a node that is down. `cluster/` reports what an operator needs.
+    if !matches!(config.log_level.as_str(), "debug" | "trace") {
+        log_level::alter([(log_level::LIBRARY, Some(logging::level("off")))]);
+    }
+    let mut incarnation = [0; 16];
+    random::fill(&mut incarnation).map_err(no_randomness)?;
+    let identity = Identity::new(Hello::new(address, incarnation, shards));
+    Ok(sockets.into_iter().flat_map(|port| Sockets::of_shards(port, shards)).map(|part| (part, identity.clone())).collect())
+}
+
+/// The id of this boot of the machine; zero if the kernel does not say.
+fn boot_id() -> [u8; 16] {
+    let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    uuid::Uuid::parse_str(text.trim()).map_or([0; 16], uuid::Uuid::into_bytes)
+}
+
 /// The first address of a host and port.
 fn resolve(address: &HostPort, setting: &str) -> Result<SocketAddr, Fatal> {
     let text = address.to_string();
@@ -214,6 +270,8 @@ struct Setup {
     listeners: Vec<BoundListener>,
     /// The admin listener, on shard 0.
     admin: Option<Socket>,
+    /// Only on a node of a cluster.
+    network: Option<(Sockets, Identity)>,
     quota: Arc<ConnectionQuota>,
     reloads: Arc<Reloads>,
     /// For memory that outlives the process.
@@ -266,7 +324,7 @@ fn thread_main(setup: Setup) {
 
 /// Runs a shard from start to end.
 async fn shard_main(setup: Setup) -> Result<(), Fatal> {
-    let Setup { id, segment_files, sendfile, process, pulse, mesh, listeners, admin, quota, reloads, memory_dir, .. } = setup;
+    let Setup { id, segment_files, sendfile, process, pulse, mesh, listeners, admin, network, quota, reloads, memory_dir, .. } = setup;
     let (config, lifecycle) = (Arc::clone(&process.config), Arc::clone(&process.lifecycle));
     let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
     task_queue::create(Arc::clone(&pulse)).map_err(|error| failed("cannot create the task queues", &error))?;
@@ -288,7 +346,8 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     }
     let metrics = Rc::new(ShardMetrics::new(id.0));
     let net = Net::new(&config, Rc::clone(&metrics), quota);
-    let place = Place { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), known };
+    let peers = network.map(|(sockets, identity)| Peers::new(id, identity, Rc::new(sockets)));
+    let place = Place { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), peers, known };
     let core = Core::open(&process, place, disk).await?;
     let shard = core.shard();
 
@@ -297,14 +356,14 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
         let backlog = config.socket_listen_backlog_size.max(limits::LISTEN_BACKLOG_MIN);
         listener.socket.listen(backlog).map_err(|error| failed("listener", &error))?;
     }
-    let core = core.serve().await;
+    let core = core.serve().await?;
     task_queue::stalls().count_into(Rc::clone(&shard.metrics));
 
     let accepting = accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
     let following = task_queue::spawn(Queue::Background, "reload", follow_reloads(Rc::clone(&shard), reloads));
 
-    lifecycle.reached(Phase::Draining).await;
+    core.until_stopped().await;
     for task in accepting {
         task.cancel().await;
     }

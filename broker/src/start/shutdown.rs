@@ -28,6 +28,8 @@ pub(super) enum Action {
 #[derive(Debug)]
 pub(super) struct Supervisor {
     shards: usize,
+    /// The node is one of a cluster.
+    clustered: bool,
     phase: Phase,
     /// Number of shards that are ready for the next phase.
     arrived: usize,
@@ -36,8 +38,8 @@ pub(super) struct Supervisor {
 }
 
 impl Supervisor {
-    pub(super) fn new(shards: usize) -> Self {
-        Supervisor { shards, phase: Phase::Boot, arrived: 0, ended: 0, signalled: false }
+    pub(super) fn new(shards: usize, clustered: bool) -> Self {
+        Supervisor { shards, clustered, phase: Phase::Boot, arrived: 0, ended: 0, signalled: false }
     }
 
     pub(super) fn on(&mut self, event: Event) -> Option<Action> {
@@ -66,7 +68,9 @@ impl Supervisor {
                 self.signalled = true;
                 // During the start nothing is acknowledged yet, and the next start recovers.
                 match self.phase {
-                    Phase::Serving => Some(self.advance(Phase::Draining)),
+                    Phase::Serving => Some(self.advance(if self.clustered { Phase::Leaving } else { Phase::Draining })),
+                    // Waiting for the other nodes is no failure.
+                    _ if self.clustered => Some(Action::End(Ok(()))),
                     _ => Some(Action::End(Err(Fatal::new("interrupted by a signal during start-up")))),
                 }
             }
@@ -92,11 +96,11 @@ pub struct Duties<B, R> {
 pub fn supervise(
     events: &Receiver<Event>,
     lifecycle: &Arc<Lifecycle>,
-    shards: usize,
+    (shards, clustered): (usize, bool),
     started: Instant,
     duties: &Duties<impl Fn(), impl Fn()>,
 ) -> Result<(), Fatal> {
-    let mut supervisor = Supervisor::new(shards);
+    let mut supervisor = Supervisor::new(shards, clustered);
     loop {
         let event = events.recv().map_err(|_| Fatal::new("all shards have stopped"))?;
         match &event {
@@ -129,7 +133,8 @@ pub fn supervise(
                         tracing::info!(shards, start_ms = started.elapsed().as_millis() as u64, "ready");
                         notify::ready();
                     }
-                    Phase::Draining => notify::stopping(),
+                    Phase::Leaving => notify::stopping(),
+                    Phase::Draining if !clustered => notify::stopping(),
                     Phase::Stopping => tracing::info!("all requests answered; flushing"),
                     phase => tracing::debug!(?phase, "all shards reached a phase"),
                 }
@@ -153,7 +158,7 @@ mod tests {
     }
 
     fn serving(shards: usize) -> Supervisor {
-        let mut supervisor = Supervisor::new(shards);
+        let mut supervisor = Supervisor::new(shards, false);
         for phase in [Phase::Recovered, Phase::Meshed, Phase::Serving] {
             arrive(&mut supervisor, phase);
         }
@@ -195,7 +200,8 @@ mod tests {
 
     #[test]
     fn a_signal_during_the_start_ends_at_once() {
-        assert!(sentence(Supervisor::new(2).on(Event::Signal("SIGINT"))).contains("during start-up"));
+        assert!(sentence(Supervisor::new(2, false).on(Event::Signal("SIGINT"))).contains("during start-up"));
+        assert_eq!(Supervisor::new(2, true).on(Event::Signal("SIGINT")), Some(Action::End(Ok(()))));
     }
 
     #[test]

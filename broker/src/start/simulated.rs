@@ -22,8 +22,11 @@ use crate::net::connection;
 use crate::net::memory::MemorySocket;
 use crate::net::quota::{ConnectionLimits, ConnectionQuota};
 use crate::net::transport::Transport;
+use crate::peer::memory::MemoryNetwork;
+use crate::peer::{Hello, Identity, Peers};
 use crate::quota::shard::ResolvedCell;
 use crate::quota::{QuotaRegistry, WindowSpec};
+use crate::random;
 use crate::request::{ConnectionState, Principal};
 use crate::runtime::simulation::{self, Node};
 use crate::runtime::task_queue::{self, Queue, Task};
@@ -33,6 +36,7 @@ use crate::shard::Shard;
 use crate::shard::lifecycle::{Event, Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::core::{Core, Place, Process};
+use crate::start::metadata::no_randomness;
 use crate::start::shutdown::{Action, Supervisor};
 use crate::telemetry::TelemetryStore;
 use crate::time;
@@ -83,6 +87,44 @@ impl SimulatedBroker {
     /// # Errors
     /// The error that would end the process.
     pub async fn start(config: Config, disk: &SimDisk, shards: u16) -> Result<(SimulatedBroker, Main), Fatal> {
+        SimulatedBroker::launch(config, disk, shards, None).await
+    }
+
+    /// Starts a node of a cluster, whose configuration has `cluster.join`. Its addresses are those of a real one. `boot_id` changes with a
+    /// power cut. Returns when the node is ready, which needs the other nodes; it may be killed before.
+    ///
+    /// # Errors
+    /// The error that would end the process.
+    pub async fn start_node(
+        config: Config,
+        disk: &SimDisk,
+        shards: u16,
+        network: &MemoryNetwork,
+        boot_id: [u8; 16],
+    ) -> Result<(SimulatedBroker, Main), Fatal> {
+        SimulatedBroker::launch(config, disk, shards, Some((network, boot_id))).await
+    }
+
+    async fn launch(
+        config: Config,
+        disk: &SimDisk,
+        shards: u16,
+        cluster: Option<(&MemoryNetwork, [u8; 16])>,
+    ) -> Result<(SimulatedBroker, Main), Fatal> {
+        let mut endpoint = Endpoint { name: LISTENER.into(), host: "broker".into(), port: 9092 };
+        let mut peers = Vec::new();
+        if let Some((network, _)) = cluster {
+            let bound = |port| SocketAddr::from(([127, 0, 0, 1], port));
+            let listener = &config.client_listeners()[0];
+            if let Some(address) = listener.advertised(bound(listener.bind_address().port)) {
+                (endpoint.host, endpoint.port) = (address.host, address.port);
+            }
+            let (address, mut incarnation) = (config.cluster_address(bound(config.cluster_bind_address().port)).to_string(), [0; 16]);
+            random::fill(&mut incarnation).map_err(no_randomness)?;
+            let parts = network.of_shards(&address, shards).into_iter().zip(0..);
+            let identity = Identity::new(Hello::new(address, incarnation, shards));
+            peers.extend(parts.map(|(part, shard)| Peers::new(ShardId(shard), identity.clone(), part)));
+        }
         disk.share_time(Rc::new(Time));
         let data_dir = config.data_dir();
         let created = async {
@@ -96,14 +138,16 @@ impl SimulatedBroker {
         let quota = ConnectionQuota::new(ConnectionLimits::from_settings(&config), quota_window);
         let window = WindowSpec::new(config.quota_window_num, config.quota_window_size_seconds);
         let process = Process {
-            endpoints: vec![Endpoint { name: LISTENER.into(), host: "broker".into(), port: 9092 }],
+            endpoints: vec![endpoint],
+            boot_id: cluster.map_or([0; 16], |(_, boot_id)| boot_id),
             buckets: Arc::new(QuotaRegistry::new(window, window)),
             telemetry: Arc::new(TelemetryStore::default()),
             boot: Arc::default(),
             config: Arc::new(config),
             lifecycle: Arc::clone(&lifecycle),
         };
-        let main = task_queue::spawn(Queue::Background, "main", supervise(received, Arc::clone(&lifecycle), usize::from(shards)));
+        let supervisor = Supervisor::new(usize::from(shards), cluster.is_some());
+        let main = task_queue::spawn(Queue::Background, "main", supervise(received, Arc::clone(&lifecycle), supervisor));
         let pulses = Pulse::for_shards(shards);
         let mut cores: Vec<(Rc<OnceCell<Weak<Shard>>>, Rc<Net>)> = Vec::new();
         for (i, end) in mesh::ends::<ShardRequest, ShardReply>(&pulses).into_iter().enumerate() {
@@ -113,6 +157,7 @@ impl SimulatedBroker {
             let net = Net::new(&process.config, Rc::clone(&metrics), Arc::clone(&quota));
             let shard = Rc::default();
             cores.push((Rc::clone(&shard), Rc::clone(&net)));
+            let peers = peers.get(i).cloned();
             let life = async move {
                 let place = Place {
                     id,
@@ -122,6 +167,7 @@ impl SimulatedBroker {
                     mesh: end.join().await,
                     metrics,
                     connections: net.clone(),
+                    peers,
                     known: shard,
                 };
                 let lifecycle = Arc::clone(&process.lifecycle);
@@ -169,6 +215,11 @@ impl SimulatedBroker {
         Transport::Memory(theirs)
     }
 
+    /// The shards, for a look at their state.
+    pub fn shards(&self) -> Vec<Rc<Shard>> {
+        self.cores.iter().map(|core| Rc::clone(&core.shard)).collect()
+    }
+
     /// Requests a clean stop, as SIGTERM does.
     pub fn stop(&self) {
         self.lifecycle.report(Event::Signal("SIGTERM"));
@@ -177,12 +228,12 @@ impl SimulatedBroker {
 
 /// Runs a core from its start to its end.
 async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>) -> Result<(), Fatal> {
-    let (id, lifecycle, mesh) = (place.id, Arc::clone(&process.lifecycle), place.mesh.clone());
+    let (id, mesh) = (place.id, place.mesh.clone());
     let drained_within = Duration::from_millis(u64::try_from(process.config.shutdown_drain_ms).unwrap_or(0));
     let core = Core::open(&process, place, disk).await?;
-    let serving = core.serve().await;
+    let serving = core.serve().await?;
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
-    lifecycle.reached(Phase::Draining).await;
+    serving.until_stopped().await;
     serving.drain();
     net.drain(drained_within).await;
     sweeping.cancel().await;
@@ -192,8 +243,7 @@ async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>) -> Re
 }
 
 /// Runs the main thread's supervisor.
-async fn supervise(events: Receiver<Event>, lifecycle: Arc<Lifecycle>, shards: usize) -> Result<(), Fatal> {
-    let mut supervisor = Supervisor::new(shards);
+async fn supervise(events: Receiver<Event>, lifecycle: Arc<Lifecycle>, mut supervisor: Supervisor) -> Result<(), Fatal> {
     loop {
         while let Ok(event) = events.try_recv() {
             match supervisor.on(event) {

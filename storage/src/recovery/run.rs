@@ -45,6 +45,8 @@ pub struct RecoveryReport {
     pub forgotten: Vec<TopicPartition>,
     /// What an operator should know: torn ends, files set aside.
     pub notes: Vec<String>,
+    /// A journal has lost its end: any partition may lack acknowledged records.
+    pub lost_journal_end: bool,
     /// The segments on the disk when recovery was done; see `Store::know_segments`.
     pub segments: SegmentListing,
 }
@@ -293,6 +295,7 @@ async fn replay_journal<D: Disk>(
     let replayed = journal::replay(disk, &dir.journal(id), &|generation| coverage.needless(id, generation), &mut visit).await?;
     coverage.check(dir, id, &replayed)?;
     if let Some(why) = replayed.lost_end_text().filter(|_| !coverage.is_drained(id, replayed.generation)) {
+        report.lost_journal_end = true;
         report.notes.push(format!("{}: {why}", dir.journal(id).display()));
     }
     match &replayed.end {

@@ -9,6 +9,7 @@ use coreline_storage::snapshot_file::SnapshotFile;
 use coreline_storage::verify::{Fate, Finding, Severity, damaged_copy};
 use coreline_wire::ids::{TopicId, TopicPartition};
 
+use crate::cluster::node_file::NodeFile;
 use crate::metadata::record::{MetadataRecord, decode_batch};
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{MetadataDelta, MetadataImage};
@@ -71,6 +72,9 @@ impl Found {
 pub(crate) async fn read(dir: &DataDir, found: &mut Found) {
     let (disk, quorum) = (OfflineDisk, dir.quorum());
     let owner = dir.read_meta(&disk).await.ok().flatten().and_then(|meta| u64::try_from(meta.node_id).ok());
+    // In a cluster the log has an id of its own.
+    let in_cluster = !matches!(NodeFile::read(&disk, dir).await, Ok(None));
+    let owner = owner.filter(|_| !in_cluster);
     let snapshot = snapshot(&disk, &quorum, found).await;
     let mark = mark(&disk, &quorum, found).await;
     let mut content = LogContent::default();

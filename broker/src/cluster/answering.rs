@@ -1,0 +1,104 @@
+//! Replies to the calls of other nodes, and to this node's own when it leads the quorum.
+
+use std::io;
+use std::rc::Rc;
+
+use coreline_storage::io::Disk;
+use coreline_wire::error_code::ErrorCode;
+
+use super::calls::{Admission, CONTROL, Call, Reply, Whereabouts};
+use super::sessions::Run;
+use super::{Member, Node, admission};
+use crate::controller::api::NodeRegistration;
+use crate::controller::{ControllerRequest, ControllerResponse};
+use crate::peer::{Link, Purpose};
+use crate::quorum::MetadataLog;
+use crate::time;
+
+impl<D: Disk> Node<D> {
+    /// Replies to the calls on a connection. The end of a connection that has carried heartbeats may be the end of a process.
+    pub(super) fn accept_calls(self: &Rc<Self>, link: Link) {
+        self.met(link.other());
+        self.spawn(async move |node| {
+            let mut beating = None;
+            let _ = node.reply_on(&link, &mut beating).await;
+            drop(link);
+            if let Some(run) = beating {
+                node.fence_if_gone(run).await;
+            }
+        });
+    }
+
+    async fn reply_on(&self, link: &Link, beating: &mut Option<Run>) -> io::Result<()> {
+        loop {
+            let frame = link.receive().await?;
+            let (call, own, other) = (frame.decode::<Call>()?, self.peers.identity().get(), link.other());
+            let is_ours = other.cluster_id == own.cluster_id && other.generation == own.generation;
+            if let Call::Heartbeat { id, epoch } = call {
+                *beating = Some((id, epoch)).filter(|_| is_ours);
+            }
+            let reply = if is_ours || matches!(call, Call::Ask | Call::Register { .. }) { self.reply(call).await } else { Reply::NotLeader };
+            link.send(CONTROL, frame.request, &reply, &[]).await?;
+        }
+    }
+
+    pub(super) async fn reply(&self, call: Call) -> Reply {
+        let member = self.member();
+        if let Call::Heartbeat { id, epoch } = call {
+            self.sessions.borrow_mut().heard((id, epoch), time::now());
+        }
+        match (call, member.clone().filter(|_| self.leads())) {
+            (Call::Ask, leading) => {
+                let leader = member.and_then(|member| self.address_of(member.quorum.leader()?.0));
+                Reply::Whereabouts(Whereabouts { first: self.first.get(), leads: leading.is_some(), leader })
+            }
+            (_, None) => Reply::NotLeader,
+            (Call::Register { registration, old_log }, Some(member)) => Reply::Admission(self.admit(&member, *registration, old_log).await),
+            (Call::Heartbeat { id, .. }, Some(member)) => {
+                let image = member.quorum.image();
+                Reply::Standing { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
+            }
+            (Call::Submit(request), Some(member)) => {
+                let answer = member.controller.client().submit(request).await;
+                Reply::Submitted { answer, index: member.quorum.image().position.index }
+            }
+            (Call::DescribeQuorum, Some(member)) => Reply::Quorum(super::describing::view(&member.quorum.status(), &member.quorum.image())),
+        }
+    }
+
+    async fn admit(&self, leader: &Member<D>, node: NodeRegistration, old_log: Option<u64>) -> Admission {
+        let own = self.peers.identity().get();
+        let later = |why: &str| Admission::Later(why.to_owned());
+        if node.incarnation != own.incarnation {
+            // This also keeps out a registration that has outlived its process.
+            match self.dial(&node.facts.address, Purpose::Control).await {
+                Ok(link) if link.other().incarnation == node.incarnation => {}
+                outcome => {
+                    let why = outcome.map_or_else(|error| error.to_string(), |_| "another node answers there".to_owned());
+                    let (leader, address) = (&own.address, &node.facts.address);
+                    return Admission::Later(format!("{leader} cannot reach this node at {address} ({why}): check cluster.advertise"));
+                }
+            }
+            if !leader.quorum.is_up_to_date().await || !leader.quorum.image().is_cluster() {
+                return later("the leader of the metadata quorum is starting");
+            }
+            let outdated = old_log.and_then(|old| admission::log_is_outdated(&leader.quorum.image(), &node, (old, own.generation)));
+            if let Some(why) = outdated {
+                return Admission::NewLog(why.to_owned());
+            }
+        }
+        match leader.controller.client().submit(ControllerRequest::RegisterNode(node)).await {
+            Ok(ControllerResponse::NodeRegistered(Ok((id, epoch)))) => {
+                let image = leader.quorum.image();
+                let (cluster_id, index) = (image.cluster_id.to_string(), image.position.index);
+                Admission::Registered { id, epoch, cluster_id, generation: own.generation, index }
+            }
+            Ok(ControllerResponse::NodeRegistered(Err(error))) => {
+                let sentence = error.message.unwrap_or_else(|| format!("{:?}", error.code));
+                if error.code == ErrorCode::DuplicateBrokerRegistration { Admission::Later(sentence) } else { Admission::Refused(sentence) }
+            }
+            Ok(_) => later("the controller gave an answer of another kind"),
+            Err(error) => later(&error.to_string()),
+        }
+    }
+}

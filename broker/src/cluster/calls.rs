@@ -1,0 +1,80 @@
+//! The calls on connections of the purpose `Control`, and the exchange of one call for its reply. New variants go at the end.
+
+use std::io;
+use std::time::Duration;
+
+use coreline_wire::ids::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use crate::controller::api::NodeRegistration;
+use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
+use crate::peer::Link;
+use crate::runtime::clock;
+use crate::shard::quorum::QuorumView;
+
+/// Frame kind of calls and their replies.
+pub(super) const CONTROL: u16 = 2;
+/// Frame kind of the quorum's messages and their answers.
+pub(super) const QUORUM: u16 = 3;
+
+/// What one node asks of another. All but `Ask` are for the quorum's leader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Call {
+    /// Asks where the cluster is.
+    Ask,
+    /// `old_log` is the generation of the metadata log that the node wants to go on with; `None` if its member id is new.
+    Register { registration: Box<NodeRegistration>, old_log: Option<u64> },
+    Heartbeat { id: BrokerId, epoch: i64 },
+    Submit(ControllerRequest),
+    DescribeQuorum,
+}
+
+/// The reply to a [`Call`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Reply {
+    /// This node does not lead the quorum, or has no majority. Nothing was done.
+    NotLeader,
+    /// To `Ask`.
+    Whereabouts(Whereabouts),
+    /// To `Register`.
+    Admission(Admission),
+    /// To `Heartbeat`: the broker epoch of the node with that id, if there is one, as of the log's entry `index`.
+    Standing { epoch: Option<i64>, index: u64 },
+    /// To `Submit`: the answer, which holds from the log's entry `index` on.
+    Submitted { answer: Result<ControllerResponse, ControllerError>, index: u64 },
+    /// To `DescribeQuorum`.
+    Quorum(QuorumView),
+}
+
+/// What a node knows of the way to its cluster's leader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Whereabouts {
+    /// The process at the first address of its `--join`, if it has asked and that has answered.
+    pub(super) first: Option<[u8; 16]>,
+    /// It leads the quorum and has a majority.
+    pub(super) leads: bool,
+    /// The address of the leader that it knows.
+    pub(super) leader: Option<String>,
+}
+
+/// The outcome of a registration.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Admission {
+    /// The node is registered and fenced, from the log's entry `index` on.
+    Registered { id: BrokerId, epoch: i64, cluster_id: String, generation: u64, index: u64 },
+    /// The node's metadata log must not take part any more; it has to come back with a new member id.
+    NewLog(String),
+    /// Not now; the sentence says why.
+    Later(String),
+    /// Never; the sentence says why.
+    Refused(String),
+}
+
+/// Sends a call and waits for its reply. After an error the link must be dropped.
+pub(super) async fn exchange(link: &Link, call: &Call, limit: Duration) -> io::Result<Reply> {
+    let exchanging = async {
+        link.send(CONTROL, 0, call, &[]).await?;
+        link.receive().await?.decode()
+    };
+    clock::within(limit, exchanging).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+}

@@ -1,0 +1,64 @@
+//! The state of the quorum for DescribeQuorum and for metrics.
+
+use std::sync::Arc;
+
+use coreline_storage::io::Disk;
+use coreline_wire::ids::BrokerId;
+use futures_util::future::LocalBoxFuture;
+
+use super::calls::{Call, Reply};
+use super::finding::REPLY_WITHIN;
+use super::{Node, TICK};
+use crate::metadata::{BrokerImage, MetadataImage};
+use crate::metrics::{Counter, Gauge, ShardMetrics};
+use crate::quorum::MetadataLog;
+use crate::quorum::member::QuorumStatus;
+use crate::runtime::clock;
+use crate::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
+
+impl<D: Disk> QuorumSource for Node<D> {
+    fn describe(&self) -> LocalBoxFuture<'_, QuorumView> {
+        Box::pin(async {
+            let Some(member) = self.member() else { return QuorumView::default() };
+            let asking = async {
+                loop {
+                    match self.call_leader(&member, &Call::DescribeQuorum).await {
+                        Some(Reply::Quorum(view)) => return view,
+                        _ => clock::sleep(TICK).await,
+                    }
+                }
+            };
+            let own = || QuorumView { leader: None, ..view(&member.quorum.status(), &member.quorum.image()) };
+            clock::within(2 * REPLY_WITHIN, asking).await.unwrap_or_else(own)
+        })
+    }
+
+    fn observe(&self, metrics: &ShardMetrics) {
+        let leaders_entry = self.last_answer.get().map_or(0, |(_, index)| index);
+        metrics.set(Gauge::QuorumHasLeader, self.hears_leader().into());
+        metrics.set(Gauge::QuorumLag, leaders_entry.saturating_sub(self.image().position.index) as i64);
+        metrics.total(Counter::QuorumElections, self.leaders_seen.get());
+    }
+}
+
+/// The node that has a member's log.
+pub(super) fn node_of(image: &MetadataImage, member: u64) -> Option<&Arc<BrokerImage>> {
+    image.brokers().find(|broker| broker.node.as_ref().is_some_and(|node| node.member == member))
+}
+
+pub(super) fn view(status: &QuorumStatus, image: &MetadataImage) -> QuorumView {
+    let describe = |member: &u64| {
+        let (broker, progress) = (node_of(image, *member), status.progress.get(member));
+        QuorumMember {
+            node: broker.map_or(BrokerId::NONE, |broker| broker.id),
+            directory: broker.and_then(|broker| broker.node.as_ref()).map_or([0; 16], |node| node.directory),
+            votes: status.voters.iter().any(|voters| voters.contains(member)),
+            entries: progress.map(|progress| progress.entries),
+            silent_ms: progress.and_then(|progress| progress.silent_for).map(|silence| silence.as_millis() as u64),
+        }
+    };
+    let mut members: Vec<QuorumMember> = status.members.iter().map(describe).collect();
+    members.sort_by_key(|member| member.node);
+    let leader = status.leader.and_then(|leader| node_of(image, leader)).map(|broker| broker.id);
+    QuorumView { leader, epoch: status.term, committed: status.committed, members }
+}

@@ -1,0 +1,123 @@
+//! Finds other nodes: the address of a member, and the leader of the quorum.
+//!
+//! Addresses are no part of the quorum's membership. Each Hello says who is where, so all nodes may change their addresses at once, as long
+//! as `--join` names the new ones.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use coreline_storage::io::Disk;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::calls::{Call, Reply, Whereabouts, exchange};
+use super::{Node, voters};
+use crate::peer::{Hello, Link, PeerError, Purpose};
+
+/// Time for a reply that needs no entry in the log.
+pub(super) const REPLY_WITHIN: Duration = Duration::from_secs(1);
+/// Most remembered addresses. Beyond it they are forgotten and learned again.
+const ADDRESSES_MAX: usize = 4096;
+
+/// The leader of the quorum.
+pub(super) enum Leader {
+    Here,
+    There(Link),
+}
+
+impl<D: Disk> Node<D> {
+    /// Learns from the Hello of another node.
+    pub(super) fn met(&self, other: &Hello) {
+        if other.cluster_id.is_empty() || other.cluster_id != self.peers.identity().get().cluster_id {
+            return;
+        }
+        self.newest_generation.set(self.newest_generation.get().max(other.generation));
+        if let Some(member) = other.member {
+            let mut addresses = self.addresses.borrow_mut();
+            if addresses.len() >= ADDRESSES_MAX {
+                addresses.clear();
+            }
+            addresses.insert(member, other.address.clone());
+        }
+    }
+
+    pub(super) fn address_of(&self, member: u64) -> Option<String> {
+        let heard = self.addresses.borrow().get(&member).cloned();
+        heard.or_else(|| self.image().brokers().find_map(|broker| Some(broker.node.as_ref().filter(|node| node.member == member)?.address.clone())))
+    }
+
+    /// Connects to the metadata shard at an address.
+    pub(super) async fn dial(&self, address: &str, purpose: Purpose) -> Result<Link, PeerError> {
+        let link = self.peers.dial(address, purpose, 0).await?;
+        self.met(link.other());
+        Ok(link)
+    }
+
+    /// Connects to a member, and to no other one that has its address now.
+    pub(super) async fn dial_member(&self, member: u64, purpose: Purpose) -> io::Result<Link> {
+        let address = self.address_of(member).ok_or_else(|| io::Error::other(format!("the address of member {member} is not known")))?;
+        match self.dial(&address, purpose).await {
+            Ok(link) if link.other().member == Some(member) => Ok(link),
+            Ok(_) => Err(io::Error::other(format!("{address} does not have the log of member {member}"))),
+            Err(error) => Err(io::Error::other(format!("{address}: {error}"))),
+        }
+    }
+
+    /// Asks the node at an address where the cluster is. The error is a few words.
+    pub(super) async fn ask(&self, address: &str) -> Result<(Link, Whereabouts), String> {
+        let link = self.dial(address, Purpose::Control).await;
+        let link = link.map_err(|error| if error.nobody_listens() { "not running".to_owned() } else { error.to_string() })?;
+        match exchange(&link, &Call::Ask, REPLY_WITHIN).await {
+            Ok(Reply::Whereabouts(whereabouts)) => Ok((link, whereabouts)),
+            Ok(_) => Err("an unexpected reply".to_owned()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// The addresses of `--join` and of the registered nodes.
+    pub(super) fn known_addresses(&self) -> BTreeSet<String> {
+        let image = self.image();
+        let registered = image.brokers().filter_map(|broker| Some(broker.node.as_ref()?.address.clone()));
+        registered.chain(self.config.join_addresses()).collect()
+    }
+
+    /// True if this node leads the quorum and hears from a majority.
+    pub(super) fn leads(&self) -> bool {
+        self.member().is_some_and(|member| voters::has_majority(&member.quorum.status()))
+    }
+
+    /// Asks at all known addresses for the leader. The error is a sentence.
+    pub(super) async fn find_leader(&self) -> Result<Leader, String> {
+        let own = self.peers.identity().get();
+        let mut addresses = self.known_addresses();
+        addresses.remove(&own.address);
+        let ask = async |address: String| (self.ask(&address).await, address);
+        let mut asking: FuturesUnordered<_> = addresses.iter().cloned().map(ask).collect();
+        let mut silent = Vec::new();
+        while !self.leads() {
+            let Some((answer, address)) = futures_lite::future::or(asking.next(), self.until_it_leads()).await else { break };
+            match answer {
+                Ok((link, found)) if found.leads && link.other().generation >= self.newest_generation.get() => return Ok(Leader::There(link)),
+                Ok((_, found)) => {
+                    let named = found.leader.filter(|leader| addresses.len() < ADDRESSES_MAX && addresses.insert(leader.clone()));
+                    asking.extend(named.map(ask));
+                }
+                Err(why) => silent.push(format!("{address} ({why})")),
+            }
+        }
+        silent.sort_unstable();
+        match (self.leads(), silent.is_empty()) {
+            (true, _) => Ok(Leader::Here),
+            (false, true) => Err("the metadata quorum has no leader".to_owned()),
+            (false, false) => Err(format!("the metadata quorum has no leader, and there is no answer from {}", silent.join(", "))),
+        }
+    }
+
+    async fn until_it_leads<T>(&self) -> Option<T> {
+        while !self.leads() {
+            crate::runtime::clock::sleep(super::TICK).await;
+        }
+        None
+    }
+}

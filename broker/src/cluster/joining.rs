@@ -1,0 +1,389 @@
+//! The start of a node of a cluster, up to its registration.
+//!
+//! ```text
+//!  open:      identity and metadata log of the directory, if it has them; then the port
+//!  (the caller recovers the journals, without asking anybody)
+//!  register:  an empty node founds a cluster or finds one; the leader registers it; an empty node learns its id and formats its directory;
+//!             the broker epoch is saved; the metadata catch up
+//! ```
+//! A node registers before it is a member of the quorum: the leader adds the members that the metadata name. A metadata log that is damaged
+//! or outdated is moved to `quorum.old/` only after a leader has accepted a new one.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use coreline_storage::StorageError;
+use coreline_storage::data_dir::{DataDir, Meta};
+use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::BrokerId;
+use futures_util::future::join_all;
+
+use super::calls::{Admission, Call, Reply, exchange};
+use super::finding::Leader;
+use super::founding::{self, Neighbour, Step};
+use super::lines::Lines;
+use super::node_file::NodeFile;
+use super::{Member, Node, TICK};
+use crate::config::Config;
+use crate::controller::Controller;
+use crate::controller::api::NodeRegistration;
+use crate::error::{Fatal, judge_metadata_log, judge_storage};
+use crate::metadata::{Endpoint, MetadataImage, NodeFacts};
+use crate::peer::{Peers, Purpose};
+use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
+use crate::runtime::clock;
+use crate::runtime::task_queue::{self, Queue};
+use crate::shard::lifecycle::Lifecycle;
+use crate::random;
+use crate::time;
+
+/// Time for the reply to a registration. Then it is sent again, which changes nothing if it was made.
+const REGISTERED_WITHIN: Duration = Duration::from_secs(10);
+/// The directory of a metadata log that was replaced, in the data directory.
+pub const OLD_LOG: &str = "quorum.old";
+
+/// What a node says of itself when it registers, beyond its Hello.
+#[derive(Clone, Debug)]
+pub struct Presence {
+    /// Addresses of the listeners for clients.
+    pub endpoints: Vec<Endpoint>,
+    /// Id of this boot of the machine; zero if it is unknown.
+    pub boot_id: [u8; 16],
+}
+
+/// A node between its start and its registration.
+pub struct Joining<D: Disk> {
+    node: Rc<Node<D>>,
+    disk: D,
+    dir: DataDir,
+    presence: Presence,
+    /// `None` until the directory is formatted.
+    meta: Option<Meta>,
+    /// `None` while the directory belongs to no cluster.
+    file: Option<NodeFile>,
+    /// Number of nodes that have answered this one while it was empty.
+    neighbours: usize,
+}
+
+impl<D: Disk> Joining<D> {
+    /// Opens what the data directory has, and the port.
+    ///
+    /// # Errors
+    /// When the directory or the port cannot be used.
+    pub async fn open(
+        (config, lifecycle): (&Arc<Config>, &Arc<Lifecycle>),
+        peers: Rc<Peers>,
+        (disk, dir): (&D, &DataDir),
+        presence: Presence,
+    ) -> Result<Joining<D>, Fatal> {
+        let node = Node::new(Arc::clone(config), Arc::clone(lifecycle), peers);
+        let (meta, file) = (stored(dir.read_meta(disk).await)?, stored(NodeFile::read(disk, dir).await)?);
+        let mut joining = Joining { node, disk: disk.clone(), dir: dir.clone(), presence, meta: None, file, neighbours: 0 };
+        if let Some(meta) = meta {
+            joining.format(config.chosen_node_id().unwrap_or(BrokerId::new(meta.node_id))).await?;
+            joining.open_directory().await?;
+        } else if joining.file.is_some() {
+            let why = "it belongs to a cluster, but has no identity (meta.a or meta.b). Start the node on an empty directory";
+            return stored(Err(StorageError::corrupt(dir.root(), None, why)));
+        }
+        let node = &joining.node;
+        for (purpose, accept) in [(Purpose::Control, Node::accept_calls as fn(&_, _)), (Purpose::Quorum, Node::accept_line)] {
+            let weak = Rc::downgrade(node);
+            node.peers.on_accept(purpose, Rc::new(move |link| weak.upgrade().map_or((), |node| accept(&node, link))));
+        }
+        let listening = node.peers.listen().map_err(|error| Fatal::new(format!("cluster.listen cannot be used: {error}")))?;
+        node.spawn(async |_| listening.await);
+        node.start_leading();
+        Ok(joining)
+    }
+
+    /// The metadata that this node has, which may be old; `None` if its directory is not formatted.
+    pub fn local_image(&self) -> Option<Arc<MetadataImage>> {
+        self.meta.as_ref().map(|_| self.node.image())
+    }
+
+    async fn open_directory(&mut self) -> Result<(), Fatal> {
+        let (disk, dir) = (&self.disk.clone(), &self.dir.clone());
+        let opened = match log_file::owner(disk, &dir.quorum()).await {
+            Ok(Some(member)) => self.open_log(member, self.file.as_ref().is_none_or(|file| file.cluster_id.is_empty())).await,
+            other => other.map(drop).map_err(QuorumError::from),
+        };
+        match (opened, &self.file) {
+            (Ok(()), _) => {}
+            (Err(QuorumError::Storage(error @ StorageError::Corrupt { .. })), Some(_)) => {
+                tracing::error!(%error, "the metadata log cannot be used; this node will copy it from the others");
+            }
+            (Err(error), _) => return Err(judge_quorum(error)),
+        }
+        let image = self.node.image();
+        // A founder that has lost its log before it had a cluster begins again.
+        self.file.take_if(|file| file.cluster_id.is_empty() && self.node.member().is_none());
+        if self.file.is_none() && self.node.member().is_some() {
+            // It has run alone until now.
+            let epoch = image.broker(self.node.peers.identity().get().node_id).map_or(-1, |broker| broker.epoch);
+            self.file = Some(NodeFile { cluster_id: image.cluster_id.to_string(), generation: 0, epoch, clean: false });
+            self.introduce();
+            if !image.is_cluster() && self.cluster_exists().await {
+                tracing::warn!("the data directory is a copy from before its cluster has grown; this node will copy the metadata from the others");
+                self.node.close_log().await;
+                self.set_log_aside().await?;
+            }
+        } else if self.file.is_none() && !stored(dir.list_partitions(disk).await)?.is_empty() {
+            let why = "there are partitions but no metadata log. Restore quorum/ from a copy, or start on an empty directory";
+            return Err(judge_metadata_log(&StorageError::corrupt(&dir.quorum(), None, why)));
+        }
+        let clean = stored(dir.take_clean_shutdown(disk).await)?.is_some();
+        if let Some(file) = &mut self.file {
+            file.clean |= clean;
+            if file.cluster_id.is_empty() {
+                file.cluster_id = image.cluster_id.to_string();
+            }
+            if !file.clean {
+                tracing::warn!("previous shutdown was not clean: recovering from the journals");
+            }
+            stored(file.write(disk, dir).await)?;
+        }
+        self.introduce();
+        Ok(())
+    }
+
+    /// True if another node belongs to this node's cluster.
+    async fn cluster_exists(&self) -> bool {
+        let (own, addresses) = (self.node.peers.identity().get(), self.node.config.join_addresses());
+        let answers = join_all(addresses.iter().map(|address| self.node.peers.dial(address, Purpose::Control, 0))).await;
+        let mut exists = false;
+        for answer in answers {
+            match answer {
+                // A node that is only waiting to join has no metadata log yet.
+                Ok(link) => exists |= !own.cluster_id.is_empty() && link.other().cluster_id == own.cluster_id && link.other().member.is_some(),
+                Err(crate::peer::PeerError::Refused(why)) => tracing::warn!("{why}"),
+                Err(_) => {}
+            }
+        }
+        exists
+    }
+
+    /// Puts what the directory says into the Hello.
+    fn introduce(&self) {
+        self.node.peers.identity().change(|hello| {
+            if let Some(meta) = &self.meta {
+                (hello.node_id, hello.directory) = (BrokerId::new(meta.node_id), meta.directory_id);
+            }
+            if let Some(file) = &self.file {
+                (hello.cluster_id, hello.generation) = (file.cluster_id.clone(), file.generation);
+            }
+        });
+    }
+
+    /// Formats the directory, or checks that it is this node's.
+    async fn format(&mut self, id: BrokerId) -> Result<(), Fatal> {
+        let wanted = Meta { cluster_id: String::new(), node_id: id.get(), directory_id: self.node.peers.identity().get().directory };
+        self.meta = Some(stored(self.dir.open_or_format(&self.disk, &wanted).await)?);
+        self.introduce();
+        Ok(())
+    }
+
+    async fn open_log(&self, member: u64, founds: bool) -> Result<(), QuorumError> {
+        let node = &self.node;
+        let id = node.peers.identity().get().node_id;
+        let settings = QuorumConfig::new(id, random::number().map_err(|error| QuorumError::Failed(error.to_string()))?);
+        let network = Rc::new(Lines(Rc::downgrade(node)));
+        let quorum = QuorumHandle::open_member(self.disk.clone(), &self.dir.quorum(), (member, founds), settings, network).await?;
+        let controller = Controller::of_config(Rc::new(quorum.clone()), &Arc::new(node.config.with_node_id(id)));
+        let (run, lifecycle) = (controller.clone(), Arc::clone(&node.lifecycle));
+        let running = task_queue::spawn(Queue::Net, "metadata", async move {
+            if let Err(error) = run.run().await {
+                lifecycle.fail(Fatal::new(format!("controller failed: {error}")));
+            }
+        });
+        *node.member.borrow_mut() = Some(Rc::new(Member { quorum, controller, running }));
+        node.peers.identity().change(|hello| hello.member = Some(member));
+        Ok(())
+    }
+
+    async fn set_log_aside(&self) -> Result<(), Fatal> {
+        stored(member::set_aside(&self.disk, &self.dir.quorum(), &self.dir.root().join(OLD_LOG)).await)
+    }
+
+    /// Asks the nodes of `--join` until this one can join a cluster or found one.
+    async fn find_cluster(&mut self) -> Result<(), Fatal> {
+        let (node, mut notice) = (Rc::clone(&self.node), Notice::new());
+        let (own, addresses) = (node.peers.identity().get().incarnation, node.config.join_addresses());
+        let ask = async |address: &String| {
+            let answer = node.ask(address).await.map(|(link, found)| Neighbour {
+                incarnation: link.other().incarnation,
+                cluster_id: link.other().cluster_id.clone(),
+                first: found.first,
+            });
+            (address.clone(), answer)
+        };
+        loop {
+            let answers = join_all(addresses.iter().map(ask)).await;
+            node.first.set(answers.first().and_then(|(_, answer)| Some(answer.as_ref().ok()?.incarnation)));
+            self.neighbours = founding::count(&answers);
+            match founding::decide(own, &answers) {
+                Step::Join(cluster_id) => {
+                    self.file = Some(NodeFile { cluster_id, generation: 0, epoch: -1, clean: false });
+                    self.introduce();
+                    return Ok(());
+                }
+                Step::Found => {
+                    tracing::info!(nodes = self.neighbours, "all nodes of --join are empty: founding a cluster");
+                    let id = self.meta.as_ref().map_or(node.config.broker_id(), |meta| BrokerId::new(meta.node_id));
+                    self.format(id).await?;
+                    self.set_log_aside().await?;
+                    self.open_log(new_member_id()?, true).await.map_err(judge_quorum)?;
+                    let file = self.file.insert(NodeFile { cluster_id: String::new(), generation: 0, epoch: -1, clean: false });
+                    return stored(file.write(&self.disk, &self.dir).await);
+                }
+                Step::Wait(why) => notice.wait(&why).await,
+                Step::GiveUp(why) => return Err(Fatal::new(why)),
+            }
+        }
+    }
+
+    /// Registers this run of the node, and waits until its metadata have the registration. `damaged` are its replicas that may lack
+    /// records; a run may register again to name more. It waits for as long as the cluster cannot be reached.
+    ///
+    /// # Errors
+    /// When the cluster refuses the node for good, or the directory cannot be written.
+    pub async fn register(&mut self, damaged: Vec<TopicPartition>) -> Result<(), Fatal> {
+        if self.file.is_none() {
+            self.find_cluster().await?;
+        }
+        let (node, new_member, mut notice) = (Rc::clone(&self.node), new_member_id()?, Notice::new());
+        let is_first = node.registered_at.replace(u64::MAX) == 0;
+        let (id, file, index) = loop {
+            let mut admission = self.ask_to_register(new_member, &damaged).await;
+            if node.member().is_some() && node.newest_generation.get() > node.peers.identity().get().generation {
+                admission = Admission::NewLog("it is from before `coreline cluster recover`".to_owned());
+            }
+            match admission {
+                Admission::Registered { id, epoch, cluster_id, generation, index } => {
+                    break (id, NodeFile { cluster_id, generation, epoch, clean: false }, index);
+                }
+                Admission::NewLog(why) if is_first => {
+                    tracing::warn!("the metadata log is outdated ({why}); this node will copy it from the others");
+                    node.close_log().await;
+                }
+                Admission::Later(why) => notice.wait(&why).await,
+                Admission::NewLog(why) | Admission::Refused(why) => return Err(Fatal::new(format!("cannot join the cluster: {why}"))),
+            }
+        };
+        if self.meta.is_none() {
+            self.format(id).await?;
+        }
+        if node.member().is_none() {
+            self.set_log_aside().await?;
+        }
+        stored(file.write(&self.disk, &self.dir).await)?;
+        node.peers.identity().change(|hello| hello.broker_epoch = file.epoch);
+        let (epoch, cluster) = (file.epoch, file.cluster_id.clone());
+        self.file = Some(file);
+        self.introduce();
+        if node.member().is_none() {
+            self.open_log(new_member, false).await.map_err(judge_quorum)?;
+        }
+        node.registered_at.set(index);
+        if is_first {
+            node.spawn(async |node| node.send_heartbeats().await);
+        }
+        while clock::within(REGISTERED_WITHIN, self.controller().reached(index)).await.is_none() {
+            tracing::warn!("waiting for the metadata up to entry {index}; this node has {}", node.image().position.index);
+        }
+        tracing::info!(cluster, epoch, "registered as node {id}");
+        Ok(())
+    }
+
+    async fn ask_to_register(&self, new_member: u64, damaged: &[TopicPartition]) -> Admission {
+        let leader = match self.node.find_leader().await {
+            Ok(leader) => leader,
+            Err(why) => return Admission::Later(format!("waiting for the cluster: {why}")),
+        };
+        let own = self.node.peers.identity().get();
+        let member = own.member.unwrap_or(new_member);
+        let registration = NodeRegistration {
+            id: self.meta.as_ref().map(|meta| BrokerId::new(meta.node_id)).or(self.node.config.chosen_node_id()),
+            cluster_id: own.cluster_id,
+            incarnation: own.incarnation,
+            endpoints: self.presence.endpoints.clone(),
+            rack: self.node.config.broker_rack.clone(),
+            facts: NodeFacts { member, directory: own.directory, boot_id: self.presence.boot_id, address: own.address, shards: own.shards },
+            last_epoch: self.file.as_ref().map_or(-1, |file| file.epoch),
+            // A run that registers again has lost nothing since its first registration.
+            clean: own.broker_epoch >= 0 || self.file.as_ref().is_some_and(|file| file.clean),
+            damaged: damaged.to_vec(),
+        };
+        let call = Call::Register { registration: Box::new(registration), old_log: own.member.map(|_| own.generation) };
+        let reply = match leader {
+            Leader::Here => Ok(self.node.reply(call).await),
+            Leader::There(link) => exchange(&link, &call, REGISTERED_WITHIN).await,
+        };
+        match reply {
+            Ok(Reply::Admission(Admission::Later(why))) => Admission::Later(format!("waiting to register: {why}")),
+            Ok(Reply::Admission(admission)) => admission,
+            Ok(_) => Admission::Later("waiting for the cluster: the leader of the metadata quorum is changing".to_owned()),
+            Err(error) => Admission::Later(format!("waiting for the cluster: {error}")),
+        }
+    }
+
+    /// The node.
+    pub fn node(&self) -> &Rc<Node<D>> {
+        &self.node
+    }
+
+    /// The controller over this node's metadata log.
+    ///
+    /// # Panics
+    /// Before the registration, and after the node is closed.
+    pub fn controller(&self) -> Controller {
+        self.node.member().expect("a registered node has a metadata log").controller.clone()
+    }
+
+    /// The number of nodes that were there when this one was empty; 0 if it was not empty.
+    pub fn neighbours(&self) -> usize {
+        self.neighbours
+    }
+}
+
+/// Says why the start waits: after a second, and then every ten.
+struct Notice(Instant);
+
+impl Notice {
+    fn new() -> Notice {
+        Notice(time::now() + Duration::from_secs(1))
+    }
+
+    async fn wait(&mut self, why: &str) {
+        if time::now() >= self.0 {
+            self.0 = time::now() + Duration::from_secs(10);
+            tracing::info!("{why}");
+        }
+        clock::sleep(TICK).await;
+    }
+}
+
+/// A member id that no log has had: the logs of nodes that ran alone have their node id, which is smaller.
+///
+/// # Errors
+/// When the system gives no random numbers.
+pub fn new_member_id() -> Result<u64, Fatal> {
+    Ok(random::number().map_err(no_randomness)? >> 2 | 1 << 62)
+}
+
+fn no_randomness(error: random::Error) -> Fatal {
+    Fatal::new(format!("cannot get random numbers from the operating system: {error}"))
+}
+
+fn stored<T>(outcome: Result<T, StorageError>) -> Result<T, Fatal> {
+    outcome.map_err(|error| judge_storage(&error))
+}
+
+fn judge_quorum(error: QuorumError) -> Fatal {
+    match error {
+        QuorumError::Storage(error) => judge_metadata_log(&error),
+        error => Fatal::new(format!("cannot start the metadata quorum: {error}")),
+    }
+}

@@ -1,0 +1,125 @@
+//! What the leader of the quorum does without being asked: it fences nodes that are gone, changes the members, and lets the controller do
+//! what is due. The loops run on every node and act while it leads.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use coreline_storage::io::Disk;
+
+use super::sessions::{Run, Sessions};
+use super::{Member, Node, RETRY, TICK, voters};
+use crate::controller::ControllerRequest;
+use crate::error::Fatal;
+use crate::metadata::MetadataImage;
+use crate::peer::Purpose;
+use crate::quorum::member::{MemberChange, QuorumStatus};
+use crate::quorum::{MetadataLog, QuorumError};
+use crate::runtime::clock;
+use crate::time;
+
+/// Time between two rounds of the controller's own work.
+const MAINTAINED_EVERY: Duration = Duration::from_secs(1);
+/// For this long a node that may be gone is dialled again. Its port may outlive it for a moment.
+const DIALLED_FOR: Duration = Duration::from_secs(1);
+
+impl<D: Disk> Node<D> {
+    pub(super) fn start_leading(self: &Rc<Self>) {
+        self.spawn(async |node| node.watch().await);
+        self.spawn(async |node| node.change_members().await);
+        self.spawn(async |node| node.maintain().await);
+    }
+
+    /// The log and its state, if this node leads with a majority.
+    fn leading(&self) -> Option<(Rc<Member<D>>, QuorumStatus)> {
+        self.member().map(|member| (member.quorum.status(), member)).filter(|(status, _)| voters::has_majority(status)).map(|(s, m)| (m, s))
+    }
+
+    /// Follows the state of the quorum, and on its leader the sessions.
+    async fn watch(self: &Rc<Self>) {
+        let timeout = Duration::from_millis(self.config.broker_session_timeout_ms.unsigned_abs().into());
+        let (mut seen, mut led) = (None, None);
+        loop {
+            clock::sleep(TICK / 2).await;
+            let Some(member) = self.member() else { continue };
+            match member.quorum.check() {
+                Ok(()) | Err(QuorumError::Stopped) => {}
+                Err(error) => return self.lifecycle.fail(Fatal::new(error.to_string())),
+            }
+            let (status, image) = (member.quorum.status(), member.quorum.image());
+            if let Some(leader) = status.leader.and_then(|leader| super::describing::node_of(&image, leader))
+                && seen.replace(status.term) != Some(status.term)
+            {
+                self.leaders_seen.set(self.leaders_seen.get() + 1);
+                tracing::info!(epoch = status.term, "node {} leads the metadata quorum", leader.id);
+            }
+            let leads = voters::has_majority(&status).then_some(status.term);
+            if std::mem::replace(&mut led, leads) != leads {
+                *self.sessions.borrow_mut() = Sessions::default();
+                live_nodes(&image).filter(|_| leads.is_some()).for_each(|run| self.spawn(async move |node| node.fence_if_gone(run).await));
+            }
+            if leads.is_some() {
+                let expired = self.sessions.borrow_mut().review(live_nodes(&image), time::now(), timeout);
+                for run in expired {
+                    // This also spaces the attempts if the entry cannot be written.
+                    self.sessions.borrow_mut().heard(run, time::now());
+                    self.spawn(async move |node| node.fence(run, "it has sent no heartbeat for broker.session.timeout.ms").await);
+                }
+            }
+        }
+    }
+
+    /// Fences a node at once if its machine says that its process is gone. Silence says nothing: then its session decides.
+    pub(super) async fn fence_if_gone(&self, (id, epoch): Run) {
+        let until = time::now() + DIALLED_FOR;
+        while time::now() < until && self.leads() {
+            let image = self.image();
+            let Some(broker) = image.broker(id).filter(|broker| broker.epoch == epoch && !broker.fenced) else { return };
+            let Some(facts) = &broker.node else { return };
+            match self.dial(&facts.address, Purpose::Control).await {
+                Ok(link) if link.other().incarnation == broker.incarnation => return,
+                Err(error) if !error.nobody_listens() => clock::sleep(RETRY).await,
+                _ => self.fence((id, epoch), "its process has ended").await,
+            }
+        }
+    }
+
+    async fn fence(&self, (id, epoch): Run, why: &str) {
+        let Some(member) = self.member() else { return };
+        let stopped = member.quorum.image().broker(id).is_some_and(|broker| broker.leaving);
+        match member.controller.client().submit(ControllerRequest::FenceBroker { id, epoch }).await {
+            Ok(_) if stopped => tracing::info!("node {id} has stopped"),
+            Ok(_) => tracing::warn!("fenced node {id}: {why}"),
+            Err(_) => clock::sleep(RETRY).await,
+        }
+    }
+
+    async fn change_members(&self) {
+        loop {
+            clock::sleep(TICK / 2).await;
+            let Some((member, status)) = self.leading() else { continue };
+            let image = member.quorum.image();
+            // An image from before this leader's first entry may lack registrations.
+            let is_current = image.position.quorum_epoch == status.term && !self.leaving.get();
+            let Some(change) = voters::next_change(&status, &voters::candidates(&image)).filter(|_| is_current) else { continue };
+            if let (Ok(()), MemberChange::Voters(voters)) = (member.quorum.change(&status, change.clone()).await, change) {
+                let nodes = voters.iter().filter_map(|voter| Some(super::describing::node_of(&image, *voter)?.id.get()));
+                let nodes: std::collections::BTreeSet<i32> = nodes.collect();
+                tracing::info!(?nodes, "the voters of the metadata quorum have changed");
+            }
+        }
+    }
+
+    async fn maintain(&self) {
+        loop {
+            clock::sleep(MAINTAINED_EVERY).await;
+            let Some((member, status)) = self.leading() else { continue };
+            let (steady, voters) = (self.sessions.borrow().steady(time::now()), status.voters.into_iter().flatten().collect());
+            // What is not done now is due in the next round.
+            let _ = member.controller.client().submit(ControllerRequest::Maintain { steady, voters }).await;
+        }
+    }
+}
+
+fn live_nodes(image: &MetadataImage) -> impl Iterator<Item = Run> {
+    image.live_brokers().filter(|broker| broker.node.is_some()).map(|broker| (broker.id, broker.epoch))
+}

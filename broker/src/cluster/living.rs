@@ -1,0 +1,184 @@
+//! A registered node: it sends heartbeats, has itself unfenced whenever it finds itself fenced, and hands its work over before it stops.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use coreline_storage::io::Disk;
+
+use super::calls::{Call, Reply, exchange};
+use super::finding::{Leader, REPLY_WITHIN};
+use super::forwarding::replaced;
+use super::{Node, RETRY, TICK, voters};
+use crate::controller::{ControllerRequest, ControllerResponse, ControllerTransport};
+use crate::error::Fatal;
+use crate::peer::{Link, Purpose};
+use crate::quorum::MetadataLog;
+use crate::runtime::clock;
+use crate::shard::lifecycle::Event;
+use crate::time;
+
+/// A node that stops waits this long for another one to lead the quorum.
+const HANDED_OVER_WITHIN: Duration = Duration::from_secs(1);
+/// It waits this long for the controller to move its partitions, which covers an election.
+const LEFT_WITHIN: Duration = Duration::from_secs(3);
+/// A node of a new cluster waits this long for the others that have answered it.
+const COMPLETE_WITHIN: Duration = Duration::from_secs(10);
+/// Most partitions that a log line names.
+const NAMED_MAX: usize = 10;
+
+impl<D: Disk> Node<D> {
+    /// Sends heartbeats. They do not wait for the shards, so a node that opens many partitions keeps its session.
+    pub(super) async fn send_heartbeats(&self) {
+        let interval = Duration::from_millis(self.config.broker_heartbeat_interval_ms.unsigned_abs().into());
+        let (mut link, mut lost) = (None, false);
+        loop {
+            let own = self.peers.identity().get();
+            if self.newest_generation.get() > own.generation {
+                let why = "another node was recovered with `coreline cluster recover`: start this node again to join it";
+                return self.lifecycle.fail(Fatal::new(why));
+            }
+            match self.heartbeat(&mut link, &Call::Heartbeat { id: own.node_id, epoch: own.broker_epoch }).await {
+                Ok((epoch, index)) => {
+                    self.last_answer.set(Some((time::now(), index)));
+                    if std::mem::take(&mut lost) {
+                        tracing::info!("the controller answers again");
+                    }
+                    // The leader may not have applied the registration yet, and the node may be registering again.
+                    let is_current = index >= self.registered_at.get() && own == self.peers.identity().get();
+                    match epoch {
+                        None if is_current => {
+                            self.leaving.set(true);
+                            return self.lifecycle.report(Event::Signal("this node was taken out of the cluster"));
+                        }
+                        Some(epoch) if is_current && epoch != own.broker_epoch => {
+                            let why = format!("another process has registered as node {}: this one must not go on", own.node_id);
+                            return self.lifecycle.fail(Fatal::new(why));
+                        }
+                        _ => clock::sleep(interval).await,
+                    }
+                }
+                Err(why) => {
+                    if !self.hears_leader() && !self.leaving.get() && !std::mem::replace(&mut lost, true) {
+                        tracing::warn!("cannot reach the controller, so leaders and topics cannot change: {why}");
+                    }
+                    link = None;
+                    clock::sleep(TICK.min(interval)).await;
+                }
+            }
+        }
+    }
+
+    async fn heartbeat(&self, link: &mut Option<Link>, call: &Call) -> Result<(Option<i64>, u64), String> {
+        if link.is_none() {
+            let known = self.member().and_then(|member| Some((member.quorum.leader().filter(|(_, here)| !here)?.0, member)));
+            if let Some((leader, member)) = known.filter(|_| self.hears_leader()) {
+                let dialling = async { self.dial_member(leader, Purpose::Control).await.ok() };
+                *link = futures_lite::future::or(dialling, replaced(&member, leader)).await;
+            }
+        }
+        if link.is_none()
+            && let Leader::There(found) = self.find_leader().await?
+        {
+            *link = Some(found);
+        }
+        let reply = match link {
+            Some(link) => exchange(link, call, REPLY_WITHIN).await.map_err(|error| format!("{}: {error}", link.other().address))?,
+            None => self.reply(call.clone()).await,
+        };
+        match reply {
+            Reply::Standing { epoch, index } => Ok((epoch, index)),
+            _ => Err("the metadata quorum has no leader".to_owned()),
+        }
+    }
+
+    /// True if the leader has answered a heartbeat within a session.
+    pub(super) fn hears_leader(&self) -> bool {
+        let session = Duration::from_millis(self.config.broker_session_timeout_ms.unsigned_abs().into());
+        self.last_answer.get().is_some_and(|(at, _)| time::now() - at < session)
+    }
+
+    /// Has this node unfenced, now and whenever it is fenced while it runs. Returns when its shards know it, and when the cluster has as
+    /// many live nodes as `expected`, so that the first topics of a new cluster get all their replicas.
+    pub async fn go_live(self: &Rc<Self>, expected: usize) {
+        while self.unfence().await {
+            clock::sleep(RETRY).await;
+        }
+        self.spawn(async |node| {
+            while !node.leaving.get() {
+                if node.is_fenced() && node.hears_leader() {
+                    tracing::warn!("this node was fenced while it ran; it returns");
+                    while !node.leaving.get() && node.unfence().await {
+                        clock::sleep(TICK).await;
+                    }
+                }
+                clock::sleep(TICK).await;
+            }
+        });
+        let Some(member) = self.member() else { return };
+        let complete = async {
+            let voters = if expected >= voters::VOTERS { voters::VOTERS } else { 1 };
+            let has_voters = || matches!(&member.quorum.status().voters[..], [set] if set.len() >= voters);
+            while expected > 0 && !(self.image().live_brokers().count() >= expected && has_voters()) {
+                clock::sleep(RETRY).await;
+            }
+        };
+        clock::within(COMPLETE_WITHIN, complete).await;
+        member.controller.reached(member.quorum.image().position.index).await;
+    }
+
+    fn is_fenced(&self) -> bool {
+        let own = self.peers.identity().get();
+        self.image().broker(own.node_id).is_some_and(|broker| broker.epoch == own.broker_epoch && broker.fenced)
+    }
+
+    /// Asks once. Returns whether the node is still fenced.
+    async fn unfence(&self) -> bool {
+        let own = self.peers.identity().get();
+        // The image tells the outcome.
+        let _ = self.submit(ControllerRequest::UnfenceBroker { id: own.node_id, epoch: own.broker_epoch }).await;
+        self.is_fenced()
+    }
+
+    /// The first step of a controlled stop: lets another voter lead the quorum.
+    pub async fn hand_over(&self) {
+        self.leaving.set(true);
+        let Some(member) = self.member() else { return };
+        let status = member.quorum.status();
+        if let Some(successor) = voters::successor(&status, &voters::candidates(&member.quorum.image())).filter(|_| status.leads) {
+            member.quorum.hand_over(successor).await;
+            let taken = async {
+                while member.quorum.image().position.quorum_epoch <= status.term {
+                    clock::sleep(RETRY / 5).await;
+                }
+            };
+            clock::within(HANDED_OVER_WITHIN, taken).await;
+        }
+    }
+
+    /// The last step of a controlled stop: has other nodes lead this one's partitions. Without a controller the node stops all the same.
+    pub async fn leave(&self) {
+        let own = self.peers.identity().get();
+        let leaving = async {
+            while self.hears_leader() && self.image().broker(own.node_id).is_some() {
+                match self.submit(ControllerRequest::LeaveBroker { id: own.node_id, epoch: own.broker_epoch }).await {
+                    Ok(ControllerResponse::BrokerLeft { dark }) => return Some(dark),
+                    _ => clock::sleep(RETRY).await,
+                }
+            }
+            self.image().broker(own.node_id).is_none().then(Vec::new)
+        };
+        let Some(dark) = clock::within(LEFT_WITHIN, leaving).await.flatten() else {
+            return tracing::warn!("stopping without handing over partitions: the controller does not answer");
+        };
+        if !dark.is_empty() {
+            let image = self.image();
+            let names = dark.iter().filter_map(|id| Some(format!("{}-{}", image.topic_name(id.topic)?, id.partition)));
+            let (partitions, first) = (dark.len(), names.take(NAMED_MAX).collect::<Vec<_>>().join(","));
+            tracing::warn!(partitions, first, "partitions without another replica in sync are unavailable until this node returns");
+        }
+        if self.leads() {
+            // The other nodes learn with the next heartbeat of the quorum that the entry is committed.
+            clock::sleep(2 * TICK).await;
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! A node's life in a cluster: it founds or joins, takes part in the quorum, reaches the controller, sends heartbeats, and leaves.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `founding`, `admission`, `sessions`, `voters` | the decisions, pure |
+//! | `joining`, `node_file` | the start: finding the cluster, registering, and what the directory remembers of it |
+//! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
+//! | `answering`, `leading` | replies to other nodes; what the quorum's leader does by itself |
+//! | `forwarding`, `living`, `describing` | requests to the controller; heartbeats and the controlled stop; state of the quorum |
+//!
+//! All of it runs on the metadata shard. Caller: `start/`.
+
+mod admission;
+mod answering;
+mod calls;
+mod describing;
+mod finding;
+mod forwarding;
+mod founding;
+pub mod joining;
+mod leading;
+mod lines;
+mod living;
+pub mod node_file;
+mod sessions;
+mod voters;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use coreline_storage::io::Disk;
+
+use crate::config::Config;
+use crate::controller::Controller;
+use crate::metadata::MetadataImage;
+use crate::peer::{Link, Peers};
+use crate::purgatory::Watermark;
+use crate::quorum::{MetadataLog, QuorumHandle};
+use crate::runtime::task_queue::{self, Queue, Task};
+use crate::shard::lifecycle::Lifecycle;
+use sessions::Sessions;
+
+/// Time between two looks at the state of the quorum.
+const TICK: Duration = Duration::from_millis(100);
+/// The same for somebody who waits for it.
+const RETRY: Duration = Duration::from_millis(10);
+
+/// This process as a node of a cluster.
+pub struct Node<D: Disk> {
+    config: Arc<Config>,
+    lifecycle: Arc<Lifecycle>,
+    peers: Rc<Peers>,
+    member: RefCell<Option<Rc<Member<D>>>>,
+    /// The address that each member has named in its last Hello.
+    addresses: RefCell<BTreeMap<u64, String>>,
+    /// The process at the first address of `--join`, as of the last time that this node asked while it was empty.
+    first: Cell<Option<[u8; 16]>>,
+    /// The newest generation of the metadata log that a node of this cluster has named.
+    newest_generation: Cell<u64>,
+    /// The entry of the metadata log from which on this run is registered.
+    registered_at: Cell<u64>,
+    /// When the leader has last answered a heartbeat, and the entry that it had applied then.
+    last_answer: Cell<Option<(Instant, u64)>>,
+    /// Number of quorum epochs in which this node has seen a leader.
+    leaders_seen: Cell<u64>,
+    /// The controlled stop has begun.
+    leaving: Cell<bool>,
+    /// Only on the leader.
+    sessions: RefCell<Sessions>,
+    /// Connections to the leader that no request uses.
+    idle: RefCell<Vec<Link>>,
+    /// Each request that waits for the leader holds a clone.
+    forwarded: Rc<()>,
+    /// 1 once the node is closed; it ends the node's tasks.
+    closed: Watermark<i64>,
+}
+
+/// The open metadata log, and the controller over it.
+struct Member<D: Disk> {
+    quorum: QuorumHandle<D>,
+    controller: Controller,
+    running: Task<()>,
+}
+
+impl<D: Disk> Node<D> {
+    fn new(config: Arc<Config>, lifecycle: Arc<Lifecycle>, peers: Rc<Peers>) -> Rc<Node<D>> {
+        Rc::new(Node {
+            config,
+            lifecycle,
+            peers,
+            member: RefCell::new(None),
+            addresses: RefCell::default(),
+            first: Cell::new(None),
+            newest_generation: Cell::new(0),
+            registered_at: Cell::new(0),
+            last_answer: Cell::new(None),
+            leaders_seen: Cell::new(0),
+            leaving: Cell::new(false),
+            sessions: RefCell::default(),
+            idle: RefCell::default(),
+            forwarded: Rc::default(),
+            closed: Watermark::new(0),
+        })
+    }
+
+    fn member(&self) -> Option<Rc<Member<D>>> {
+        self.member.borrow().clone()
+    }
+
+    /// The applied image, which the shards may not have yet.
+    fn image(&self) -> Arc<MetadataImage> {
+        self.member().map_or_else(|| Arc::new(MetadataImage::empty()), |member| member.quorum.image())
+    }
+
+    /// Runs a task until it ends or the node is closed.
+    fn spawn(self: &Rc<Self>, task: impl AsyncFnOnce(&Rc<Self>) + 'static) {
+        let node = Rc::clone(self);
+        let closing = async move { futures_lite::future::or(async { drop(node.closed.at_least(1).await) }, task(&node)).await };
+        task_queue::spawn(Queue::Net, "cluster", closing).detach();
+    }
+
+    /// Closes the port, and stops the controller and the quorum. Everything that they acknowledged is on disk.
+    pub async fn close(&self) {
+        self.closed.advance(1);
+        self.idle.borrow_mut().clear();
+        self.close_log().await;
+    }
+
+    async fn close_log(&self) {
+        self.peers.identity().change(|hello| hello.member = None);
+        let Some(member) = self.member.take() else { return };
+        // The quorum goes first, because the controller may wait for a majority that is gone.
+        member.quorum.shutdown().await;
+        member.controller.shutdown().await;
+        if let Some(member) = Rc::into_inner(member) {
+            member.running.cancel().await;
+        }
+    }
+}

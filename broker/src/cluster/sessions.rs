@@ -1,0 +1,83 @@
+//! When the quorum's leader has last heard of each live node, and whose session has ended. Pure; nothing of it is stored.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use coreline_wire::ids::BrokerId;
+
+/// A node that is live for this long gets its preferred partitions back.
+const STEADY_AFTER: Duration = Duration::from_secs(30);
+
+/// One run of a node: its id and its broker epoch.
+pub(super) type Run = (BrokerId, i64);
+
+/// The sessions of the nodes that are not fenced.
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    live: BTreeMap<Run, Session>,
+    reviewed_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Session {
+    since: Instant,
+    heard_at: Instant,
+}
+
+impl Sessions {
+    /// Notes a heartbeat. One with an old broker epoch has no effect.
+    pub(super) fn heard(&mut self, run: Run, now: Instant) {
+        if let Some(session) = self.live.get_mut(&run) {
+            session.heard_at = now;
+        }
+    }
+
+    /// Takes the nodes that are live in the metadata, and returns those that have been silent for `timeout`. A node that is new here gets a
+    /// whole session. So do all if this call is late, because their heartbeats may then be unread.
+    pub(super) fn review(&mut self, live: impl Iterator<Item = Run>, now: Instant, timeout: Duration) -> Vec<Run> {
+        let late = self.reviewed_at.replace(now).is_some_and(|before| now - before > (timeout / 2).max(Duration::from_millis(500)));
+        let known = |run: Run| (run, self.live.get(&run).copied().unwrap_or(Session { since: now, heard_at: now }));
+        self.live = live.map(known).collect();
+        if late {
+            self.live.values_mut().for_each(|session| session.heard_at = now);
+        }
+        self.live.iter().filter(|(_, session)| now - session.heard_at >= timeout).map(|(run, _)| *run).collect()
+    }
+
+    /// The nodes that have been live for a while.
+    pub(super) fn steady(&self, now: Instant) -> Vec<BrokerId> {
+        self.live.iter().filter(|(_, session)| now - session.since >= STEADY_AFTER).map(|((id, _), _)| *id).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::time;
+
+    const TIMEOUT: Duration = Duration::from_secs(3);
+    const A: Run = (BrokerId::new(1), 5);
+    const B: Run = (BrokerId::new(2), 6);
+
+    #[test]
+    fn a_node_that_never_speaks_or_speaks_with_an_old_epoch_expires() {
+        let (mut sessions, start) = (Sessions::default(), time::now());
+        for second in 0..=30 {
+            let now = start + Duration::from_secs(second);
+            sessions.heard(A, now);
+            sessions.heard((B.0, B.1 - 1), now);
+            let live = if second <= 3 { &[A, B][..] } else if second == 4 { &[A] } else { &[A, B] };
+            let expired = sessions.review(live.iter().copied(), now, TIMEOUT);
+            assert_eq!(expired, if second == 3 || second >= 8 { vec![B] } else { vec![] }, "second {second}");
+            assert_eq!(sessions.steady(now), if second == 30 { vec![A.0] } else { vec![] });
+        }
+    }
+
+    #[test]
+    fn a_leader_that_was_stalled_fences_nobody() {
+        let (mut sessions, start) = (Sessions::default(), time::now());
+        for (second, expired) in [(0, 0), (10, 0), (11, 0), (12, 0), (13, 1)] {
+            assert_eq!(sessions.review([A].into_iter(), start + Duration::from_secs(second), TIMEOUT).len(), expired, "second {second}");
+        }
+    }
+}

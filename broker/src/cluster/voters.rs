@@ -1,0 +1,168 @@
+//! Decides the next change of the quorum's members from the registered nodes. Pure.
+//!
+//! Every registered log is a member. One of them votes in a cluster of one or two nodes, three from three nodes on. A voter stays until its
+//! log is replaced or its node is decommissioned; only a node that is live and has caught up gets a vote.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::metadata::MetadataImage;
+use crate::quorum::member::{MemberChange, QuorumStatus};
+
+/// Voters of a cluster with at least as many nodes.
+pub(super) const VOTERS: usize = 3;
+/// A member that lacks more entries has not caught up.
+const LAG_MAX: u64 = 16;
+/// A member that has not answered the leader for this long does not count as present.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// A registered node.
+#[derive(Clone, Debug)]
+pub(super) struct Candidate {
+    member: u64,
+    rack: Option<Arc<str>>,
+    /// It is neither fenced nor stopping.
+    active: bool,
+    /// It is not being decommissioned.
+    stays: bool,
+}
+
+/// The registered nodes, by node id.
+pub(super) fn candidates(image: &MetadataImage) -> Vec<Candidate> {
+    let nodes = image.brokers().filter_map(|broker| {
+        let (member, rack) = (broker.node.as_ref()?.member, broker.rack.clone());
+        Some(Candidate { member, rack, active: broker.is_active(), stays: !image.is_decommissioning(broker.id) })
+    });
+    nodes.collect()
+}
+
+/// The next change, if one is due and possible. `status` is the leader's.
+pub(super) fn next_change(status: &QuorumStatus, nodes: &[Candidate]) -> Option<MemberChange> {
+    let voters = status.voters.last().filter(|_| !nodes.is_empty())?;
+    if status.voters.len() > 1 {
+        // An earlier leader has made half of a change.
+        return Some(MemberChange::Voters(voters.clone()));
+    }
+    let registered: BTreeSet<u64> = nodes.iter().map(|node| node.member).collect();
+    let (new, gone) = (&registered - &status.members, &(&status.members - &registered) - voters);
+    if !new.is_empty() {
+        return Some(MemberChange::Add(new));
+    }
+    if !gone.is_empty() {
+        return Some(MemberChange::Remove(gone));
+    }
+    let chosen = choose(status, voters, nodes)?;
+    (chosen != *voters && is_majority(status, &chosen)).then_some(MemberChange::Voters(chosen))
+}
+
+fn choose(status: &QuorumStatus, voters: &BTreeSet<u64>, nodes: &[Candidate]) -> Option<BTreeSet<u64>> {
+    let staying = || nodes.iter().filter(|node| node.stays);
+    let wanted = if staying().count() >= VOTERS { VOTERS } else { 1 };
+    let mut chosen: Vec<&Candidate> = staying().filter(|node| voters.contains(&node.member)).collect();
+    chosen.sort_by_key(|node| (Some(node.member) != status.leader, !is_caught_up(status, node.member)));
+    chosen.truncate(wanted);
+    while chosen.len() < wanted {
+        let is_free = |node: &&Candidate| chosen.iter().all(|voter| voter.member != node.member);
+        let ready = staying().filter(is_free).filter(|node| node.active && is_caught_up(status, node.member));
+        let best = ready.min_by_key(|node| chosen.iter().filter(|voter| voter.rack == node.rack).count())?;
+        chosen.push(best);
+    }
+    Some(chosen.iter().map(|node| node.member).collect())
+}
+
+/// True if the leader hears from a majority of the voters.
+pub(super) fn has_majority(status: &QuorumStatus) -> bool {
+    status.leads && status.voters.iter().all(|voters| is_majority(status, voters))
+}
+
+/// The voter that a leader that stops hands over to.
+pub(super) fn successor(status: &QuorumStatus, nodes: &[Candidate]) -> Option<u64> {
+    let votes = |member: u64| Some(member) != status.leader && status.voters.last().is_some_and(|voters| voters.contains(&member));
+    let able = nodes.iter().filter(|node| votes(node.member) && is_caught_up(status, node.member));
+    able.max_by_key(|node| (node.active, status.progress.get(&node.member).map(|progress| progress.entries))).map(|node| node.member)
+}
+
+fn is_majority(status: &QuorumStatus, voters: &BTreeSet<u64>) -> bool {
+    2 * voters.iter().filter(|member| is_present(status, **member)).count() > voters.len()
+}
+
+fn is_present(status: &QuorumStatus, member: u64) -> bool {
+    status.progress.get(&member).and_then(|progress| progress.silent_for).is_some_and(|silence| silence < SILENCE_MAX)
+}
+
+fn is_caught_up(status: &QuorumStatus, member: u64) -> bool {
+    let lacks_little = |entries: u64| entries > 0 && entries + LAG_MAX >= status.committed;
+    is_present(status, member) && status.progress.get(&member).is_some_and(|progress| lacks_little(progress.entries))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quorum::member::Progress;
+
+    /// Member 1 leads, and all have caught up.
+    fn status(voters: &[u64], members: &[u64]) -> QuorumStatus {
+        QuorumStatus {
+            leader: Some(1),
+            leads: true,
+            voters: vec![voters.iter().copied().collect()],
+            members: members.iter().copied().collect(),
+            committed: 100,
+            progress: members.iter().map(|member| (*member, Progress { entries: 100, silent_for: Some(Duration::ZERO) })).collect(),
+            ..QuorumStatus::default()
+        }
+    }
+
+    fn nodes(members: &[u64]) -> Vec<Candidate> {
+        members.iter().map(|member| Candidate { member: *member, rack: None, active: true, stays: true }).collect()
+    }
+
+    fn voters<const N: usize>(members: [u64; N]) -> Option<MemberChange> {
+        Some(MemberChange::Voters(members.into()))
+    }
+
+    #[test]
+    fn one_votes_until_three_have_caught_up() {
+        assert_eq!(next_change(&status(&[1], &[1]), &nodes(&[1, 2])), Some(MemberChange::Add([2].into())));
+        assert_eq!(next_change(&status(&[1], &[1, 2]), &nodes(&[1, 2])), None);
+        let mut three = status(&[1], &[1, 2, 3]);
+        assert_eq!(next_change(&three, &nodes(&[1, 2, 3])), voters([1, 2, 3]));
+        three.progress.insert(3, Progress { entries: 10, silent_for: Some(Duration::ZERO) });
+        assert_eq!(next_change(&three, &nodes(&[1, 2, 3])), None);
+        assert_eq!(next_change(&status(&[1, 2, 3], &[1, 2, 3, 4]), &nodes(&[1, 2, 3, 4])), None);
+    }
+
+    #[test]
+    fn new_voters_come_from_other_racks() {
+        let mut nodes = nodes(&[1, 2, 3, 4]);
+        nodes.iter_mut().zip(["a", "a", "b", "c"]).for_each(|(node, rack)| node.rack = Some(rack.into()));
+        assert_eq!(next_change(&status(&[1], &[1, 2, 3, 4]), &nodes), voters([1, 3, 4]));
+    }
+
+    #[test]
+    fn a_replaced_log_loses_its_vote_and_is_forgotten() {
+        assert_eq!(next_change(&status(&[1, 2, 3], &[1, 2, 3, 9]), &nodes(&[1, 2, 9])), voters([1, 2, 9]));
+        assert_eq!(next_change(&status(&[1, 2, 9], &[1, 2, 3, 9]), &nodes(&[1, 2, 9])), Some(MemberChange::Remove([3].into())));
+    }
+
+    #[test]
+    fn a_decommissioned_node_gives_up_its_vote() {
+        for (members, expected) in [(&[1, 2, 3, 4][..], voters([2, 3, 4])), (&[1, 2, 3], voters([2]))] {
+            let mut nodes = nodes(members);
+            nodes[0].stays = false;
+            assert_eq!(next_change(&status(&[1, 2, 3], members), &nodes), expected);
+        }
+    }
+
+    #[test]
+    fn half_a_change_is_completed_and_silent_voters_are_no_majority() {
+        let mut joint = status(&[1], &[1, 2, 3]);
+        joint.voters.push([1, 2, 3].into());
+        assert_eq!(next_change(&joint, &nodes(&[1, 2, 3])), voters([1, 2, 3]));
+        joint.progress.remove(&3);
+        assert_eq!((has_majority(&joint), successor(&joint, &nodes(&[1, 2, 3]))), (true, Some(2)));
+        joint.progress.insert(2, Progress { entries: 100, silent_for: Some(SILENCE_MAX) });
+        assert_eq!((has_majority(&joint), successor(&joint, &nodes(&[1, 2, 3]))), (false, None));
+    }
+}

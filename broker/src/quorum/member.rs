@@ -1,0 +1,301 @@
+//! The quorum on a node of a cluster: opens the log as a member, answers other members, and changes who votes.
+//!
+//! A member id names one log, never a node: a voter that has forgotten its vote could vote twice. A node whose log is lost returns under a
+//! new id, and the old one leaves the voters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coreline_storage::error::{StorageError, StorageResult};
+use coreline_storage::io::Disk;
+use openraft::impls::leader_id_std::CommittedLeaderId;
+use openraft::impls::{BasicNode, ProgressResponder};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use openraft::storage::Snapshot;
+use openraft::{ChangeMembers, Precondition, Raft, ReadPolicy};
+use openraft_rt::{Instant, WatchReceiver};
+
+use super::driver::{QuorumConfig, QuorumError, QuorumHandle, check_together, fatal, library_config};
+use super::mark::{Mark, shorter_than_mark};
+use super::network::{Answer, Members, Message, QuorumNetwork};
+use super::snapshot::CONTENT_BYTES_MAX;
+use super::state_machine::{self, StateMachine};
+use super::store::LogStore;
+use super::stored::StoredEntry;
+use super::types::{LogId, RecordBatch, Vote};
+use crate::runtime::blocking::compute;
+use crate::runtime::clock;
+
+/// Longest wait of a leader for its earlier entries. Requests that wait longer are sent to the leader again.
+const READY_WITHIN: Duration = Duration::from_secs(1);
+/// Time between two checks whether a leader that waits for its entry still leads.
+const LEAD_CHECKED_EVERY: Duration = Duration::from_millis(200);
+
+/// The quorum as one member sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QuorumStatus {
+    /// The quorum epoch.
+    pub term: u64,
+    /// The member that leads, if one is known. It may be gone.
+    pub leader: Option<u64>,
+    /// Whether this member leads, as far as it knows.
+    pub leads: bool,
+    /// The voters: one set, or the old and the new one during a change.
+    pub voters: Vec<BTreeSet<u64>>,
+    /// Voters and observers.
+    pub members: BTreeSet<u64>,
+    /// The entry that set the members.
+    pub members_since: Option<LogId>,
+    /// Number of entries that this member knows as committed.
+    pub committed: u64,
+    /// On the leader: how far the members are.
+    pub progress: BTreeMap<u64, Progress>,
+}
+
+/// How far a member has followed the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// Number of entries that it has.
+    pub entries: u64,
+    /// Time since its last answer; `None` if it has not answered this leader.
+    pub silent_for: Option<Duration>,
+}
+
+/// A change of the quorum's members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// Sends the log to these members too.
+    Add(BTreeSet<u64>),
+    /// Makes these members the voters, and all others observers.
+    Voters(BTreeSet<u64>),
+    /// Forgets these observers.
+    Remove(BTreeSet<u64>),
+}
+
+impl<D: Disk> QuorumHandle<D> {
+    /// Opens the log of `member` in `dir`, which may be empty. The image then has the entries that are known as committed, which may not be
+    /// all. With `founds`, an empty log begins a quorum with this member as its voter.
+    ///
+    /// # Errors
+    /// `Storage` for damage, another member's files, a newer format or a disk error.
+    pub async fn open_member(
+        disk: D,
+        dir: &Path,
+        (member, founds): (u64, bool),
+        config: QuorumConfig,
+        network: Rc<dyn QuorumNetwork>,
+    ) -> Result<QuorumHandle<D>, QuorumError> {
+        let mut store = LogStore::open(disk.clone(), dir, member, config.salt, config.log).await?;
+        let machine = StateMachine::open(disk.clone(), dir).await?;
+        let (log, state, retry, bytes_written) = (store.reader(), machine.state(), machine.disk_full_retry(), store.bytes_written());
+        store.set_disk_full_retry(retry.clone());
+        let members = super::driver::newest_membership(&log, &machine);
+        let alone = members.as_ref().is_some_and(|members| members.nodes().map(|(id, _)| *id).eq([member]));
+        check_together(dir, &log, &machine, alone)?;
+        store.set_sole_voter(alone);
+        let (mark, durable) = Mark::open(disk, dir).await?;
+        if log.last().max(machine.snapshot_last()).map_or(0, |last| last.index) < durable {
+            return Err(StorageError::corrupt(dir, None, shorter_than_mark(log.last(), durable)).into());
+        }
+        state.name_controller_by(log.clone());
+        let settings = Arc::new(library_config(&config, true)?);
+        let raft = Raft::new(member, settings, Members(Some(network)), store, machine).await.map_err(fatal)?;
+        if founds && members.is_none() {
+            let members = BTreeMap::from([(member, BasicNode::default())]);
+            raft.initialize(members).await.map_err(|error| QuorumError::Failed(error.to_string()))?;
+        } else if members.is_some_and(|members| members.voter_ids().eq([member])) {
+            raft.trigger().elect(false).await.map_err(fatal)?;
+        }
+        let (bytes_at_snapshot, deciding_in) = (Rc::default(), Some(Rc::default()));
+        Ok(QuorumHandle { raft, state, log, bytes_written, bytes_at_snapshot, snapshot_bytes: config.snapshot_bytes, mark, retry, deciding_in })
+    }
+
+    /// The id of this member.
+    pub fn member(&self) -> u64 {
+        *self.raft.node_id()
+    }
+
+    /// The member that leads, if one is known, and whether that is this one.
+    pub fn leader(&self) -> Option<(u64, bool)> {
+        let receiver = self.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        let leads = metrics.state.is_leader();
+        metrics.current_leader.filter(|leader| leads || *leader != metrics.id).map(|leader| (leader, leads))
+    }
+
+    /// The quorum as this member sees it.
+    pub fn status(&self) -> QuorumStatus {
+        let receiver = self.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        let members = metrics.membership_config.membership();
+        let count = |last: &Option<LogId>| last.map_or(0, |last| last.index + 1);
+        let progress = metrics.replication.iter().flatten().map(|(id, last)| {
+            let answered = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
+            let silent_for = if *id == metrics.id { Some(Duration::ZERO) } else { answered.map(|at| at.into_inner().elapsed()) };
+            (*id, Progress { entries: count(last), silent_for })
+        });
+        QuorumStatus {
+            term: metrics.current_term,
+            leader: self.leader().map(|(leader, _)| leader),
+            leads: metrics.state.is_leader(),
+            voters: members.get_joint_config().clone(),
+            members: members.nodes().map(|(id, _)| *id).collect(),
+            members_since: *metrics.membership_config.log_id(),
+            committed: count(&metrics.local_committed),
+            progress: progress.collect(),
+        }
+    }
+
+    /// Moves the mark of the log. Call regularly.
+    ///
+    /// # Errors
+    /// When the quorum has failed, as after a disk error: the process must end.
+    pub fn check(&self) -> Result<(), QuorumError> {
+        self.mark.reached(self.state.last_applied());
+        let running = self.raft.metrics().borrow_watched().running_state.clone();
+        running.map_err(fatal)
+    }
+
+    /// Changes the members, if they still are those of `status`.
+    ///
+    /// # Errors
+    /// `Unknown` when the change may be incomplete; the next status tells.
+    pub async fn change(&self, status: &QuorumStatus, change: MemberChange) -> Result<(), QuorumError> {
+        let change = match change {
+            MemberChange::Add(members) => ChangeMembers::AddNodes(members.into_iter().map(|id| (id, BasicNode::default())).collect()),
+            MemberChange::Voters(members) => ChangeMembers::ReplaceAllVoters(members),
+            MemberChange::Remove(members) => ChangeMembers::RemoveNodes(members),
+        };
+        let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id: status.members_since }];
+        let changing = async { self.raft.change_membership_if(change, true, unchanged).await.map(drop).map_err(|_| QuorumError::Unknown) };
+        futures_lite::future::or(changing, self.lead_lost(status.term)).await
+    }
+
+    /// Asks a voter to take the lead. Returns at once.
+    pub async fn hand_over(&self, to: u64) {
+        // A failure of the quorum is reported by `check`.
+        let _ = self.raft.trigger().transfer_leader(to).await;
+    }
+
+    /// Answers a message of another member. `pieces` collects a snapshot and belongs to the connection.
+    ///
+    /// # Errors
+    /// A sentence, when the message cannot be used or the quorum has stopped.
+    pub async fn answer(&self, message: Message, pieces: &mut Vec<u8>) -> Result<Answer, String> {
+        let text = |error: &dyn std::fmt::Display| error.to_string();
+        Ok(match message {
+            Message::Append { vote, previous, entries, committed } => {
+                let entries = entries.iter().map(StoredEntry::to_entry).collect::<Result<_, _>>()?;
+                let (prev_log_id, leader_commit) = (previous.map(Into::into), committed.map(Into::into));
+                let rpc = AppendEntriesRequest { vote: vote.into(), prev_log_id, entries, leader_commit };
+                match self.raft.append_entries(rpc).await.map_err(|error| text(&error))? {
+                    AppendEntriesResponse::Success => Answer::Done,
+                    AppendEntriesResponse::PartialSuccess(last) => Answer::AppendedUpTo(last.map(Into::into)),
+                    AppendEntriesResponse::Conflict => Answer::Conflict,
+                    AppendEntriesResponse::HigherVote(vote) => Answer::Vote((&vote).into()),
+                }
+            }
+            Message::Vote { vote, last, trial, handed_over } => {
+                let rpc = VoteRequest { vote: vote.into(), last_log_id: last.map(Into::into), leadership_transfer: handed_over };
+                let voted = if trial { self.raft.pre_vote(rpc).await } else { self.raft.vote(rpc).await }.map_err(|error| text(&error))?;
+                Answer::Voted { vote: (&voted.vote).into(), granted: voted.vote_granted, last: voted.last_log_id.map(Into::into) }
+            }
+            Message::HandOver { vote, to, last } => {
+                let rpc = TransferLeaderRequest::new(Vote::from(vote), to, last.map(Into::into));
+                self.raft.handle_transfer_leader(rpc).await.map_err(|error| text(&error))?.map_err(|error| text(&error))?;
+                Answer::Done
+            }
+            Message::Piece { position, bytes } => {
+                if position == 0 {
+                    pieces.clear();
+                }
+                if position != pieces.len() as u64 || pieces.len() + bytes.0.len() > CONTENT_BYTES_MAX {
+                    return Err(format!("a piece of a snapshot begins at byte {position}, but {} bytes have arrived", pieces.len()));
+                }
+                pieces.extend_from_slice(&bytes.0);
+                Answer::Done
+            }
+            Message::Install { vote } => {
+                let pieces = std::mem::take(pieces);
+                let (meta, snapshot) = compute(move || check_snapshot(&pieces)).await?;
+                let installed = self.raft.install_full_snapshot(vote.into(), Snapshot { meta, snapshot }).await;
+                Answer::Vote((&installed.map_err(|error| text(&error))?.vote).into())
+            }
+        })
+    }
+
+    /// True if this member leads and its image has every committed entry. It may wait a moment for that.
+    pub async fn is_up_to_date(&self) -> bool {
+        self.ready_to_decide().await.is_ok()
+    }
+
+    /// Waits until this member leads with a majority behind it and has applied its whole log. Returns the quorum epoch.
+    pub(super) async fn ready_to_decide(&self) -> Result<u64, QuorumError> {
+        let ready = async {
+            self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await.ok()?;
+            self.state.applied().at_least(self.log.last()?.index as i64).await;
+            self.state.last_applied().map(|last| *last.leader_id)
+        };
+        clock::within(READY_WITHIN, ready).await.flatten().ok_or(QuorumError::NotLeader)
+    }
+
+    /// Commits a batch that was decided in `term`. In a later term the image may have changed, even if this member leads again.
+    pub(super) async fn write_in(&self, term: u64, batch: RecordBatch) -> Result<(), QuorumError> {
+        let written_before = self.bytes_written.get();
+        let (responder, outcome) = ProgressResponder::complete_only();
+        self.raft.write(batch).with_leader(CommittedLeaderId::new(term)).responder(responder).await.map_err(fatal)?;
+        let writing = async {
+            match outcome.await {
+                Ok(Ok(_)) => Ok(()),
+                // The library refuses in the same way before and after it has appended the entry.
+                Ok(Err(_)) if self.bytes_written.get() == written_before => Err(QuorumError::NotLeader),
+                Ok(Err(_)) | Err(_) => Err(QuorumError::Unknown),
+            }
+        };
+        futures_lite::future::or(writing, self.lead_lost(term)).await
+    }
+
+    async fn lead_lost(&self, term: u64) -> Result<(), QuorumError> {
+        loop {
+            clock::sleep(LEAD_CHECKED_EVERY).await;
+            let status = self.status();
+            if !status.leads || status.term != term {
+                return Err(QuorumError::Unknown);
+            }
+        }
+    }
+}
+
+/// Reads a received snapshot completely, because the library takes an unusable one as a failure of the quorum.
+fn check_snapshot(bytes: &[u8]) -> Result<(super::types::SnapshotMeta, Bytes), String> {
+    let mut aligned = rkyv::util::AlignedVec::<16>::with_capacity(bytes.len());
+    aligned.extend_from_slice(bytes);
+    let (meta, _) = state_machine::load(&aligned)?;
+    Ok((meta, Bytes::from_owner(aligned)))
+}
+
+/// Moves the files in `dir` to `aside`, in place of those that are there. The oldest log file goes first, so that an interruption never
+/// leaves a log without its last vote.
+///
+/// # Errors
+/// A disk error.
+pub async fn set_aside<D: Disk>(disk: &D, dir: &Path, aside: &Path) -> StorageResult<()> {
+    disk.create_dir(dir).await?;
+    let mut files: Vec<String> = disk.list_dir(dir).await?.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect();
+    if files.is_empty() {
+        return Ok(());
+    }
+    files.sort_unstable();
+    disk.remove_dir_all(aside).await?;
+    disk.create_dir(aside).await?;
+    for name in files {
+        disk.rename(&dir.join(&name), &aside.join(&name)).await?;
+        disk.sync_dir(aside).await?;
+        disk.sync_dir(dir).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,43 @@
+//! What a shard may ask about the metadata quorum of a cluster. `cluster/` answers on the metadata shard.
+
+use coreline_wire::ids::BrokerId;
+use futures_util::future::LocalBoxFuture;
+use serde::{Deserialize, Serialize};
+
+use crate::metrics::ShardMetrics;
+
+/// The source of the quorum's state.
+pub trait QuorumSource {
+    /// Asks the leader. If none answers within two seconds, the result has no leader, and the members that this node knows.
+    fn describe(&self) -> LocalBoxFuture<'_, QuorumView>;
+    /// Updates the metrics of the quorum before they are read.
+    fn observe(&self, metrics: &ShardMetrics);
+}
+
+/// The state of the quorum.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumView {
+    /// The node that leads with a majority.
+    pub leader: Option<BrokerId>,
+    /// The quorum epoch.
+    pub epoch: u64,
+    /// Number of committed entries.
+    pub committed: u64,
+    /// Voters and observers, by node id.
+    pub members: Vec<QuorumMember>,
+}
+
+/// A voter or an observer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumMember {
+    /// Its node; `NONE` for a log that was replaced and is still a member.
+    pub node: BrokerId,
+    /// The id of its node's data directory.
+    pub directory: [u8; 16],
+    /// Whether it is a voter.
+    pub votes: bool,
+    /// Number of entries that it has, if that is known.
+    pub entries: Option<u64>,
+    /// Milliseconds since it has answered the leader, if it has.
+    pub silent_ms: Option<u64>,
+}

@@ -1,0 +1,108 @@
+//! The start-up steps of the metadata shard on a node of a cluster: the journals are recovered first, then the node registers.
+//!
+//! Nodes therefore come back from a common power cut side by side. The local metadata may be old at that time, so recovery keeps the records
+//! of every topic that is not known as deleted; the metadata decide what stays when they have caught up.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::BrokerId;
+
+use super::core::Process;
+use super::metadata::{Boot, log_recovery};
+use crate::cluster::joining::{Joining, Presence};
+use crate::config::effective;
+use crate::error::{Fatal, judge_recovery, judge_storage};
+use crate::metadata::MetadataImage;
+use crate::peer::Peers;
+use crate::time;
+
+/// Recovers the store of the whole process and registers the node.
+pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disk: &D, dir: &DataDir) -> Result<(Boot, Joining<D>), Fatal> {
+    let presence = Presence { endpoints: process.endpoints.clone(), boot_id: process.boot_id };
+    let mut joining = Joining::open((&process.config, &process.lifecycle), Rc::clone(peers), (disk, dir), presence).await?;
+    let not_recovered = |error| judge_recovery(&error, &dir.topics());
+    let recovered = match joining.local_image() {
+        Some(old) => Some(coreline_storage::recover(disk, dir, &|id| !old.was_removed(id.topic), time::now_ms()).await.map_err(not_recovered)?),
+        None => None,
+    };
+    recovered.iter().for_each(log_recovery);
+    let mut present = BTreeSet::from_iter(dir.list_partitions(disk).await.map_err(|error| judge_storage(&error))?);
+    present.extend(recovered.iter().flat_map(|report| &report.unknown));
+    let is_incomplete = recovered.as_ref().is_some_and(|report| report.lost_journal_end);
+    let generation_before = peers.identity().get().generation;
+
+    joining.register(if is_incomplete { present.iter().copied().collect() } else { Vec::new() }).await?;
+    let report = match recovered {
+        Some(report) => report,
+        None => coreline_storage::begin_empty(disk, dir).await.map_err(not_recovered)?,
+    };
+    let (own, controller) = (peers.identity().get(), joining.controller());
+    controller.wait_for_room();
+    let (image, config) = (controller.first_image(), Arc::new(process.config.with_node_id(own.node_id)));
+    for note in effective::stored_notes(&config, &image) {
+        tracing::warn!("{note}");
+    }
+    let mut removed = Vec::new();
+    for partition in present {
+        match fate(&image, own.node_id, partition, (generation_before, own.generation)) {
+            Fate::Open => {}
+            Fate::Remove => removed.push(partition),
+            Fate::Keep => {
+                let path = dir.partition(partition);
+                tracing::warn!(%partition, path = %path.display(), "kept the files of a partition that the recovered metadata do not place here");
+            }
+        }
+    }
+    if !removed.is_empty() {
+        tracing::info!(partitions = removed.len(), "removing partitions that were deleted or moved away");
+    }
+    Ok((Boot::new(config, image, report, removed, own.directory, own.shards)?, joining))
+}
+
+/// What happens to the files of a partition.
+#[derive(Debug, PartialEq, Eq)]
+enum Fate {
+    Open,
+    Remove,
+    /// They may be what `coreline cluster recover` has lost track of.
+    Keep,
+}
+
+/// `image` has this run's registration, so it is newer than any that this node has acted on.
+fn fate(image: &MetadataImage, node: BrokerId, partition: TopicPartition, (generation_before, generation): (u64, u64)) -> Fate {
+    match image.partition(partition) {
+        Some(known) if known.replicas.contains(&node) => Fate::Open,
+        Some(_) if generation_before == generation => Fate::Remove,
+        None if generation == 0 || image.was_removed(partition.topic) => Fate::Remove,
+        _ => Fate::Keep,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::TopicId;
+
+    use super::*;
+    use crate::controller::testing::World;
+
+    #[test]
+    fn files_go_only_if_metadata_that_know_everything_say_so() {
+        let image = World::with_topics(&["t"]).image;
+        let known = TopicPartition { topic: image.topic_id("t").expect("created"), partition: 0 };
+        let unknown = TopicPartition { topic: TopicId([9; 16]), partition: 0 };
+        for (node, partition, generations, expected) in [
+            (1, known, (0, 5), Fate::Open),
+            (2, known, (5, 5), Fate::Remove),
+            (2, known, (0, 5), Fate::Keep),
+            (1, unknown, (0, 0), Fate::Remove),
+            (1, unknown, (5, 5), Fate::Keep),
+        ] {
+            assert_eq!(fate(&image, BrokerId::new(node), partition, generations), expected, "{node} {partition} {generations:?}");
+        }
+    }
+}
