@@ -10,7 +10,8 @@ use crate::api::ApiKey;
 macro_rules! error_codes {
     ($(($variant:ident, $code:literal, $name:literal, $retriable:literal),)*) => {
         /// An error code of the Kafka protocol.
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+        #[serde(from = "i16", into = "i16")]
         #[repr(i16)]
         pub enum ErrorCode {
             $(
@@ -82,6 +83,18 @@ impl ErrorCode {
 impl Default for ErrorCode {
     fn default() -> Self {
         ErrorCode::None
+    }
+}
+
+impl From<ErrorCode> for i16 {
+    fn from(code: ErrorCode) -> i16 {
+        code.code()
+    }
+}
+
+impl From<i16> for ErrorCode {
+    fn from(code: i16) -> ErrorCode {
+        ErrorCode::from_code(code)
     }
 }
 

@@ -6,6 +6,8 @@
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 
+use serde::{Deserialize, Serialize};
+
 /// Number of a partition within its topic, from 0.
 pub type PartitionIndex = i32;
 
@@ -13,8 +15,9 @@ pub type PartitionIndex = i32;
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($int:ty)) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
         #[repr(transparent)]
+        #[serde(transparent)]
         pub struct $name($int);
 
         impl $name {
@@ -177,7 +180,7 @@ impl ProducerEpoch {
 }
 
 /// The 128-bit id of a topic (KIP-516). Shown as Kafka shows it: url-safe base64 without padding, 22 characters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct TopicId(pub [u8; 16]);
 
 impl TopicId {
@@ -213,7 +216,7 @@ impl fmt::Debug for TopicId {
 }
 
 /// One partition of one topic, by topic id.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct TopicPartition {
     /// The topic.
     pub topic: TopicId,

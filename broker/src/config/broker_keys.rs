@@ -45,7 +45,8 @@ settings! {
 
         /// Partitions of a new topic if the request does not say how many, or if the topic is created automatically.
         num_partitions: i32 = "num.partitions" => Spec::new("1").at_least(1);
-        /// Replicas of a new topic if the request does not say how many.
+        /// Replicas of a new topic if the request does not say how many. Diverges: if it is not set, a cluster uses 3, or its number of
+        /// nodes if that is smaller.
         default_replication_factor: i32 = "default.replication.factor" => Spec::new("1").at_least(1);
         /// Create a missing topic when a client asks for its metadata and allows its creation.
         auto_create_topics_enable: bool = "auto.create.topics.enable" => Spec::new("true");
@@ -183,10 +184,13 @@ settings! {
         log_flush_interval_messages: i64 = "log.flush.interval.messages" => Spec::new("9223372036854775807").at_least(1).dynamic();
         /// Flush after this time; no limit if not set, 0 makes topics `durable`. See the topic's `flush.ms`.
         log_flush_interval_ms: Option<i64> = "log.flush.interval.ms" => Spec::unset().at_least(0).unit(Unit::Ms).dynamic();
-        /// In-sync replicas that a produce request with acks=all needs.
+        /// In-sync replicas that a produce request with acks=all needs. Diverges: if it is not set, partitions with three or more replicas
+        /// need 2. A cluster has one value for all nodes: that of the founding node, until it is changed for all brokers.
         min_insync_replicas: i32 = "min.insync.replicas" => Spec::new("1").at_least(1).dynamic();
-        /// Let a replica that is not in sync lead if no other is left. Accepted, has no effect: partitions have one replica.
+        /// Let a replica that is not in sync lead if no other is left, which loses acknowledged records. One value for all nodes.
         unclean_leader_election_enable: bool = "unclean.leader.election.enable" => Spec::new("false").dynamic();
+        /// Give the lead of a partition back to its first replica when that is in sync and its node has been live for 30 s.
+        auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable" => Spec::new("true");
         /// Bytes per second that leaders send to throttled replicas, see the topic's `leader.replication.throttled.replicas`. Reassignment
         /// tools set and remove it; it is listed only while it is set. Accepted, has no effect: there is no replication.
         leader_replication_throttled_rate: Option<i64> =
@@ -240,8 +244,8 @@ settings! {
             "group.consumer.migration.policy" => Spec::new("bidirectional").one_of_any_case(MIGRATION_POLICIES);
         /// Partitions of `__consumer_offsets`. Used when that topic is created.
         offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions" => Spec::new("50").range(1, 10_000);
-        /// Replicas of `__consumer_offsets`. Used when that topic is created. Diverges: Kafka's default is 3, which one node cannot
-        /// provide.
+        /// Replicas of `__consumer_offsets`. Diverges: if it is not set, the topic grows with the cluster up to 3 replicas; Kafka's
+        /// default is 3, which one node cannot provide.
         offsets_topic_replication_factor: i16 = "offsets.topic.replication.factor" => Spec::new("1").at_least(1);
         /// `segment.bytes` of `__consumer_offsets`. Used when that topic is created.
         offsets_topic_segment_bytes: i32 =

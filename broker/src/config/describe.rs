@@ -3,8 +3,9 @@
 
 use super::kafka_absent::NO_EFFECT_KEYS;
 use super::key::{Applies, Key};
+use super::node_keys::NODE_KEYS;
 use super::topic::{ConfigMap, ConfigSource, Overrides, Resolved, Synonym};
-use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, TOPIC_KEYS, durability};
+use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, TOPIC_KEYS, durability, registry};
 
 /// One setting in DescribeConfigs.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,9 +58,19 @@ pub fn topic(config: &Config, name: &str, overrides: &Overrides<'_>, filter: Fil
 
 /// Every setting of this broker.
 pub fn broker(config: &Config, overrides: &Overrides<'_>, filter: Filter<'_>) -> Vec<DescribedConfig> {
-    let keys = BROKER_KEYS.iter().chain(NO_EFFECT_KEYS).filter(|key| wanted(filter, key));
+    let keys = BROKER_KEYS.iter().chain(NODE_KEYS).chain(NO_EFFECT_KEYS).filter(|key| wanted(filter, key));
     let described = keys.map(|key| DescribedConfig::new(config.resolve_broker_key(key, overrides)));
     described.filter(|config| config.source != ConfigSource::Default || !config.key.is_listed_only_when_set()).collect()
+}
+
+/// Only the dynamic settings of another node of the cluster, since its file is not known here.
+pub fn other_broker(own: Option<&ConfigMap>, filter: Filter<'_>) -> Vec<DescribedConfig> {
+    let set = own.into_iter().flatten().filter_map(|(name, text)| {
+        let key = registry::altered_broker_key(name).filter(|key| wanted(filter, key))?;
+        let (value, source) = (key.parse(text).ok()?, ConfigSource::DynamicBroker);
+        Some(Resolved { key, value: value.clone(), source, synonyms: vec![Synonym { name: key.name, value, source }] })
+    });
+    set.map(DescribedConfig::new).collect()
 }
 
 /// Every setting of a group; `own` has the settings of the group itself.
@@ -101,7 +112,7 @@ mod tests {
         use ConfigSource::*;
         let config = Config::with(&["log.retention.bytes=1000"]).expect("valid");
         let (t, b, c) = (map(&[("retention.bytes", "5")]), map(&[("log.retention.bytes", "7")]), map(&[("log.retention.bytes", "8")]));
-        let all = topic(&config, "t", &Overrides { topic: Some(&t), broker: Some(&b), cluster: Some(&c) }, None);
+        let all = topic(&config, "t", &Overrides { topic: Some(&t), broker: Some(&b), cluster: Some(&c), ..Overrides::default() }, None);
         let static_levels = [("log.retention.bytes", "1000".to_string(), StaticBroker), ("log.retention.bytes", "-1".into(), Default)];
         let mut expected = vec![
             ("retention.bytes", "5".to_string(), Topic),
@@ -110,7 +121,7 @@ mod tests {
         ];
         expected.extend(static_levels.clone());
         assert_eq!(levels(&all, "retention.bytes"), (Some("5".into()), Topic, expected.clone()));
-        let without_topic = topic(&config, "t", &Overrides { topic: None, broker: Some(&b), cluster: Some(&c) }, None);
+        let without_topic = topic(&config, "t", &Overrides { broker: Some(&b), cluster: Some(&c), ..Overrides::default() }, None);
         assert_eq!(levels(&without_topic, "retention.bytes"), (Some("7".into()), DynamicBroker, expected[1..].to_vec()));
         let static_only = topic(&config, "t", &Overrides::default(), None);
         assert_eq!(levels(&static_only, "retention.bytes"), (Some("1000".into()), StaticBroker, static_levels.to_vec()));

@@ -19,10 +19,15 @@ pub const KEY: &str = "durability.class";
 
 /// The class of a topic with these settings.
 pub fn in_force(topic: &str, settings: &TopicSettings) -> DurabilityClass {
-    if is_internal_topic(topic) || settings.flush_messages == 1 || settings.flush_ms == 0 {
+    of(topic, &settings.durability_class, settings.flush_messages == 1 || settings.flush_ms == 0)
+}
+
+/// The class of a topic with this value of `durability.class`, whose flush settings may ask for a flush of every append.
+pub(super) fn of(topic: &str, class: &str, flushes_each: bool) -> DurabilityClass {
+    if is_internal_topic(topic) || flushes_each {
         return DurabilityClass::Durable;
     }
-    match settings.durability_class.as_str() {
+    match class {
         "replicated" => DurabilityClass::Replicated,
         "memory" => DurabilityClass::Memory,
         _ => DurabilityClass::Durable,

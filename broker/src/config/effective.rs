@@ -8,6 +8,7 @@ use coreline_storage::journal::SyncMode;
 use coreline_storage::limits::{ALIGNMENT_MAX, SHARED_MEMORY_BYTES_MIN};
 
 use super::broker_keys::Settings;
+use super::promise::{CLUSTER_WIDE_KEYS, Promise};
 use super::topic::{ConfigSource, Overrides};
 use super::{BROKER_KEYS, Config, Key, Source, TopicSettings, Value, durability, registry};
 use crate::metadata::{ConfigResource, MetadataImage};
@@ -20,12 +21,21 @@ pub fn with_topic_overrides<T>(config: &Config, image: &MetadataImage, topic: &s
         topic: image.topic_config(topic).map(AsRef::as_ref),
         broker: broker.map(AsRef::as_ref),
         cluster: cluster.map(AsRef::as_ref),
+        replicas_in_cluster: image.is_cluster().then(|| {
+            let first = image.topic_by_name(topic).and_then(|topic| topic.partition(0));
+            first.map_or_else(|| image.brokers().count(), |partition| partition.origin().len())
+        }),
     })
 }
 
-/// The effective settings of a topic; the defaults if it does not exist.
+/// The effective settings of a topic; the defaults if it does not exist. In a cluster, `min_insync_replicas` is only an argument for
+/// `PartitionImage::min_isr`, because its default depends on the partition.
 pub fn topic_settings(config: &Config, image: &MetadataImage, topic: &str) -> TopicSettings {
-    with_topic_overrides(config, image, topic, |overrides| config.topic_settings(overrides))
+    let mut settings = with_topic_overrides(config, image, topic, |overrides| config.topic_settings(overrides));
+    if image.is_cluster() {
+        settings.min_insync_replicas = Promise::of(image, topic).min_insync_replicas;
+    }
+    settings
 }
 
 /// The effective settings of this broker, including dynamic ones.
@@ -45,10 +55,16 @@ pub fn stored_notes(config: &Config, image: &MetadataImage) -> Vec<String> {
     let of_all = image.config(&ConfigResource::broker_default()).map(AsRef::as_ref);
     let given = config.entries().filter(|(_, entry)| entry.source != Source::Default);
     let overriding = given.filter_map(|(key, entry)| {
-        let resolved = config.resolve_broker_key(key, &Overrides { topic: None, broker: of_broker, cluster: of_all });
+        let resolved = with_topic_overrides(config, image, "", |overrides| config.resolve_broker_key(key, overrides));
         let whose = match resolved.source {
             ConfigSource::DynamicBroker => config.node_id.to_string(),
             ConfigSource::DynamicDefaultBroker => "all".to_owned(),
+            ConfigSource::Default if CLUSTER_WIDE_KEYS.contains(&key.name) && entry.value != Value::Unset => {
+                let (name, value, source) = (key.name, &entry.value, &entry.source);
+                return Some(format!(
+                    "ignored {name}={value} from {source}, because all nodes must agree on it: use `coreline config set broker all {name}={value}`"
+                ));
+            }
             _ => return None,
         };
         (resolved.value != entry.value).then(|| {
@@ -82,9 +98,7 @@ pub fn producer_id_expiration_ms(config: &Config, image: &MetadataImage) -> i64 
 }
 
 fn broker_value(config: &Config, image: &MetadataImage, key: &'static Key) -> Value {
-    let broker = image.config(&ConfigResource::broker(config.broker_id())).map(AsRef::as_ref);
-    let cluster = image.config(&ConfigResource::broker_default()).map(AsRef::as_ref);
-    config.resolve_broker_key(key, &Overrides { topic: None, broker, cluster }).value
+    with_topic_overrides(config, image, "", |overrides| config.resolve_broker_key(key, overrides).value)
 }
 
 /// The log configuration for the partitions of a topic.

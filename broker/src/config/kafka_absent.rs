@@ -70,7 +70,6 @@ pub static ABSENT: &[Absent] = &[
             "broker.session.timeout.ms",
             "initial.broker.registration.timeout.ms",
             "early.start.listeners",
-            "auto.leader.rebalance.enable",
             "leader.imbalance.*",
         ],
         "the metadata quorum has one node and its own implementation",

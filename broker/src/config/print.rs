@@ -4,6 +4,7 @@
 use std::fmt::Write;
 
 use super::key::{Applies, Key};
+use super::node_keys::NODE_KEYS;
 use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, TOPIC_KEYS, registry};
 
 /// TOML, one key per line with the source of its value; unset keys as comments.
@@ -46,6 +47,8 @@ pub fn json(config: &Config) -> String {
 pub fn docs() -> String {
     let mut out = String::new();
     table(&mut out, "Broker settings", BROKER_KEYS);
+    out.push('\n');
+    table(&mut out, "Settings of one node of a cluster", NODE_KEYS);
     out.push('\n');
     table(&mut out, "Topic settings", TOPIC_KEYS);
     out.push('\n');

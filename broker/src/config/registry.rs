@@ -4,6 +4,7 @@ use coreline_cli::nearest::nearest;
 
 use super::kafka_absent::NO_EFFECT_KEYS;
 use super::key::Key;
+use super::node_keys::NODE_KEYS;
 use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS};
 
 /// Index of a broker key in its table.
@@ -16,9 +17,9 @@ pub fn broker_key(name: &str) -> Option<&'static Key> {
     BROKER_KEYS.iter().find(|key| key.name == name)
 }
 
-/// A broker key by name, including dynamic Kafka settings without effect here.
+/// A broker key by name, including the settings of cluster nodes and dynamic Kafka settings without effect here.
 pub fn altered_broker_key(name: &str) -> Option<&'static Key> {
-    broker_key(name).or_else(|| NO_EFFECT_KEYS.iter().find(|key| key.name == name))
+    broker_key(name).or_else(|| NODE_KEYS.iter().chain(NO_EFFECT_KEYS).find(|key| key.name == name))
 }
 
 /// Maps an alternative Kafka name to the name of the key.

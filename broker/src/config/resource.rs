@@ -1,9 +1,10 @@
-//! Resolves the resource in a request of the config APIs: a topic, this broker, all brokers, a group or a client metrics subscription.
+//! Resolves the resource in a request of the config APIs: a topic, a broker, all brokers, a group or a client metrics subscription.
 //! Errors match Kafka 4.3.1.
 //!
 //! Callers: the handlers of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
 
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::BrokerId;
 
 use super::Config;
 use super::alter::{AlterError, Scope};
@@ -21,6 +22,8 @@ pub enum Target<'a> {
     Topic(&'a str),
     /// This broker.
     ThisBroker,
+    /// Another node of the cluster. Diverges: Kafka refuses it, but a node that is down cannot be asked itself.
+    OtherBroker(BrokerId),
     /// The default of all brokers.
     AllBrokers,
     /// A group, which need not exist.
@@ -35,6 +38,7 @@ impl Target<'_> {
         match self {
             Target::Topic(name) => ConfigResource::topic(name),
             Target::ThisBroker => ConfigResource::broker(config.broker_id()),
+            Target::OtherBroker(id) => ConfigResource::broker(*id),
             Target::AllBrokers => ConfigResource::broker_default(),
             Target::Group(name) => ConfigResource { kind: ConfigResourceKind::Group, name: (*name).into() },
             Target::ClientMetrics(name) => ConfigResource { kind: ConfigResourceKind::ClientMetrics, name: (*name).into() },
@@ -45,7 +49,7 @@ impl Target<'_> {
     pub fn scope(&self) -> Scope {
         match self {
             Target::Topic(_) => Scope::Topic,
-            Target::ThisBroker => Scope::Broker,
+            Target::ThisBroker | Target::OtherBroker(_) => Scope::Broker,
             Target::AllBrokers => Scope::Brokers,
             Target::Group(_) => Scope::Group,
             Target::ClientMetrics(_) => Scope::ClientMetrics,
@@ -64,6 +68,7 @@ pub fn to_describe<'a>(config: &Config, image: &MetadataImage, kind: i8, name: &
         }
         BROKER if name.is_empty() => Ok(Target::AllBrokers),
         BROKER if broker_id(name)? == id => Ok(Target::ThisBroker),
+        BROKER if image.is_cluster() => other_broker(image, broker_id(name)?),
         BROKER => refuse(format!("Unexpected broker id, expected {id} or empty string, but received {name}")),
         CLIENT_METRICS if name.is_empty() => refuse("Client metrics subscription name must not be empty".into()),
         CLIENT_METRICS => Ok(Target::ClientMetrics(name)),
@@ -75,7 +80,7 @@ pub fn to_describe<'a>(config: &Config, image: &MetadataImage, kind: i8, name: &
 
 /// The resource of an AlterConfigs or IncrementalAlterConfigs entry. Like Kafka, check the settings first and then, with [`check_exists`],
 /// whether the topic exists.
-pub fn to_alter<'a>(config: &Config, kind: i8, name: &'a str) -> Result<Target<'a>, AlterError> {
+pub fn to_alter<'a>(config: &Config, image: &MetadataImage, kind: i8, name: &'a str) -> Result<Target<'a>, AlterError> {
     let id = config.node_id;
     match kind {
         TOPIC if name.is_empty() => refuse("Default topic resources are not allowed.".into()),
@@ -86,6 +91,7 @@ pub fn to_alter<'a>(config: &Config, kind: i8, name: &'a str) -> Result<Target<'
         BROKER if name.is_empty() => Ok(Target::AllBrokers),
         BROKER => match name.parse::<i32>() {
             Ok(asked) if asked == id => Ok(Target::ThisBroker),
+            Ok(asked) if image.is_cluster() => other_broker(image, asked),
             Ok(_) => refuse(format!("Unexpected broker id, expected {id}, but received {name}")),
             Err(_) => refuse(format!("Node id must be an integer, but it is: {name}")),
         },
@@ -114,6 +120,13 @@ pub fn is_kind(kind: i8) -> bool {
 
 fn existing<'a>(image: &MetadataImage, name: &'a str) -> Option<Target<'a>> {
     image.topic_id(name).map(|_| Target::Topic(name))
+}
+
+fn other_broker<'a>(image: &MetadataImage, id: i32) -> Result<Target<'a>, AlterError> {
+    match image.broker(BrokerId::new(id)) {
+        Some(broker) => Ok(Target::OtherBroker(broker.id)),
+        None => refuse(format!("Node {id} is not part of the cluster.")),
+    }
 }
 
 fn broker_id(name: &str) -> Result<i32, AlterError> {

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use super::key::Key;
 use super::value::Value;
-use super::{Config, Source, TOPIC_KEYS, TopicSettings, registry};
+use super::{Config, Source, TOPIC_KEYS, TopicSettings, promise, registry};
+use crate::metadata::partition::{MIN_ISR_BY_REPLICAS, min_isr};
 
 /// Dynamic settings of one topic, one broker or all brokers, as the metadata image keeps them.
 pub type ConfigMap = BTreeMap<Arc<str>, Arc<str>>;
@@ -50,6 +51,8 @@ pub struct Overrides<'a> {
     pub broker: Option<&'a ConfigMap>,
     /// Of all brokers (resource name empty).
     pub cluster: Option<&'a ConfigMap>,
+    /// In a cluster: the topic's replication factor, or the number of nodes without a topic. See `promise.rs` for what differs there.
+    pub replicas_in_cluster: Option<usize>,
 }
 
 /// One of the levels at which a setting has a value, in order of precedence.
@@ -97,7 +100,7 @@ impl Config {
                 Resolved { key, value: first.value.clone(), source: first.source, synonyms }
             }
             _ => {
-                let (value, source) = self.other_unit(key).unwrap_or((key.default_value(), ConfigSource::Default));
+                let (value, source) = self.other_unit(key).unwrap_or((default_value(key, overrides), ConfigSource::Default));
                 Resolved { key, value, source, synonyms }
             }
         }
@@ -139,15 +142,17 @@ impl Config {
     }
 
     fn push_broker_levels(&self, synonyms: &mut Vec<Synonym>, key: &'static Key, overrides: &Overrides<'_>) {
-        push_dynamic(synonyms, key, overrides.broker, ConfigSource::DynamicBroker);
+        let own_counts = overrides.replicas_in_cluster.is_none() || !promise::CLUSTER_WIDE_KEYS.contains(&key.name);
+        push_dynamic(synonyms, key, overrides.broker.filter(|_| own_counts), ConfigSource::DynamicBroker);
         push_dynamic(synonyms, key, overrides.cluster, ConfigSource::DynamicDefaultBroker);
-        if let Some((_, entry)) = self.entry(key.name)
+        if let Some((_, entry)) = self.entry(key.name).filter(|_| own_counts)
             && entry.source != Source::Default
             && entry.value != Value::Unset
         {
             synonyms.push(Synonym { name: key.name, value: entry.value.clone(), source: ConfigSource::StaticBroker });
         }
-        if let value @ (Value::Bool(_) | Value::Int(_) | Value::Double(_) | Value::Text(_) | Value::List(_)) = key.default_value() {
+        if let value @ (Value::Bool(_) | Value::Int(_) | Value::Double(_) | Value::Text(_) | Value::List(_)) = default_value(key, overrides)
+        {
             synonyms.push(Synonym { name: key.name, value, source: ConfigSource::Default });
         }
     }
@@ -162,6 +167,13 @@ impl Config {
         };
         let is_set = names.iter().any(|name| self.entry(name).is_some_and(|(_, e)| e.source != Source::Default));
         Some((Value::Int(value), if is_set { ConfigSource::StaticBroker } else { ConfigSource::Default }))
+    }
+}
+
+fn default_value(key: &Key, overrides: &Overrides<'_>) -> Value {
+    match overrides.replicas_in_cluster {
+        Some(replicas) if key.name == promise::MIN_ISR_KEY => Value::Int(min_isr(MIN_ISR_BY_REPLICAS, replicas) as i64),
+        _ => key.default_value(),
     }
 }
 

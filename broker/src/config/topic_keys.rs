@@ -108,7 +108,8 @@ settings! {
         /// Records younger than this are not compacted.
         min_compaction_lag_ms: i64 = "min.compaction.lag.ms" =>
             Spec::new("0").at_least(0).unit(Unit::Ms).dynamic().synonym("log.cleaner.min.compaction.lag.ms");
-        /// In-sync replicas that a produce request with acks=all needs.
+        /// In-sync replicas that a produce request with acks=all needs, at most all replicas. Consumers see new records only while so many
+        /// are in sync. Diverges: if it is not set, partitions with three or more replicas need 2.
         min_insync_replicas: i32 = "min.insync.replicas" =>
             Spec::new("1").at_least(1).dynamic().synonym("min.insync.replicas");
         /// Preallocate segment files. Accepted, has no effect: the storage layer decides.
@@ -140,7 +141,7 @@ settings! {
         /// Age, by the timestamps of records, at which a new segment starts.
         segment_ms: i64 = "segment.ms" =>
             Spec::new("604800000").at_least(1).unit(Unit::Ms).dynamic().synonym("log.roll.ms");
-        /// Let a replica that is not in sync lead if no other is left. Accepted, has no effect: partitions have one replica.
+        /// Let a replica that is not in sync lead if no other is left, which loses acknowledged records.
         unclean_leader_election_enable: bool = "unclean.leader.election.enable" =>
             Spec::new("false").dynamic().synonym("unclean.leader.election.enable");
     }

@@ -1,14 +1,16 @@
-//! Requests to the controller and its answers. All types are owned and `Send`, because requests cross shards.
+//! Requests to the controller and its answers. All types are owned and `Send`, because requests cross shards, and
+//! serializable, because they cross nodes. Variants are only added at the end.
 //!
 //! Answers keep the order of the request's elements. Callers: handlers, the coordinator, start-up.
 
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, PartitionIndex, ProducerId, TopicId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
+use serde::{Deserialize, Serialize};
 
-use crate::metadata::{ConfigResource, Endpoint};
+use crate::metadata::{ConfigResource, Endpoint, NodeFacts};
 
 /// A request to the controller.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ControllerRequest {
     /// Create topics.
     CreateTopics {
@@ -48,9 +50,9 @@ pub enum ControllerRequest {
         /// The broker that will hand them out.
         broker: BrokerId,
     },
-    /// Register a broker that has started.
+    /// Register and unfence a broker that runs alone.
     RegisterBroker(BrokerRegistration),
-    /// Fence a broker that shuts down cleanly.
+    /// Fence a broker that has stopped or does not answer.
     FenceBroker {
         /// Its node id.
         id: BrokerId,
@@ -85,10 +87,43 @@ pub enum ControllerRequest {
         /// Its node id.
         id: BrokerId,
     },
+    /// Register a node of a cluster that has started. It stays fenced. A repeated request changes nothing, unless it names
+    /// damaged replicas.
+    RegisterNode(NodeRegistration),
+    /// Let a registered node serve clients, and elect it where a partition waits for it.
+    UnfenceBroker {
+        /// Its node id.
+        id: BrokerId,
+        /// The broker epoch from its registration. A request with another epoch changes nothing.
+        epoch: i64,
+    },
+    /// Begin the controlled stop of a node: move its leaders and take it out of the ISRs. May be repeated.
+    LeaveBroker {
+        /// Its node id.
+        id: BrokerId,
+        /// The broker epoch from its registration. A request with another epoch changes nothing.
+        epoch: i64,
+    },
+    /// Change the ISR of partitions, on behalf of their leader.
+    AlterPartitions {
+        /// The leader.
+        broker: BrokerId,
+        /// Its broker epoch.
+        broker_epoch: i64,
+        /// The changes.
+        changes: Vec<IsrChange>,
+    },
+    /// Do a bounded amount of the work that is due: leaders, moves, decommissions. Submitted about once a second.
+    Maintain {
+        /// The nodes that have been live for 30 s or more.
+        steady: Vec<BrokerId>,
+        /// The members of the quorum that vote.
+        voters: Vec<u64>,
+    },
 }
 
 /// The answer to a [`ControllerRequest`].
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ControllerResponse {
     /// To `CreateTopics`.
     CreateTopics(Vec<Result<CreatedTopic, ApiError>>),
@@ -122,10 +157,23 @@ pub enum ControllerResponse {
     UpdateFeatures(Result<(), ApiError>),
     /// To `UnregisterBroker`.
     UnregisterBroker(Result<(), ApiError>),
+    /// To `RegisterNode`: node id and broker epoch. After DUPLICATE_BROKER_REGISTRATION the node tries again; other errors are final.
+    NodeRegistered(Result<(BrokerId, i64), ApiError>),
+    /// To `UnfenceBroker`.
+    BrokerUnfenced,
+    /// To `LeaveBroker`.
+    BrokerLeft {
+        /// The partitions that the node still leads, because no other replica is in sync.
+        dark: Vec<TopicPartition>,
+    },
+    /// To `AlterPartitions`: one result per change.
+    AlterPartitions(Vec<Result<(), ApiError>>),
+    /// To `Maintain`.
+    Maintained,
 }
 
 /// A topic to create.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NewTopic {
     /// Its name, not yet validated.
     pub name: String,
@@ -147,7 +195,7 @@ impl NewTopic {
 }
 
 /// A created topic. With `validate_only`, the topic that would be created.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedTopic {
     /// Its name.
     pub name: String,
@@ -162,7 +210,7 @@ pub struct CreatedTopic {
 }
 
 /// A topic to delete.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TopicSelector {
     /// By name.
     Name(String),
@@ -171,7 +219,7 @@ pub enum TopicSelector {
 }
 
 /// The result of deleting one topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedTopic {
     /// Its name; `None` when the request has an id that does not exist.
     pub name: Option<String>,
@@ -182,7 +230,7 @@ pub struct DeletedTopic {
 }
 
 /// A topic that gets more partitions.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewPartitions {
     /// The topic's name.
     pub name: String,
@@ -193,7 +241,7 @@ pub struct NewPartitions {
 }
 
 /// The change of one resource's overrides.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigAlteration {
     /// The resource.
     pub resource: ConfigResource,
@@ -204,7 +252,7 @@ pub struct ConfigAlteration {
 }
 
 /// The change of one entity's quotas.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct QuotaAlteration {
     /// Type and name of each part as on the wire, not yet validated. `None` is the default entity.
     pub entity: Vec<(String, Option<String>)>,
@@ -216,7 +264,7 @@ pub struct QuotaAlteration {
 pub type AlteredQuotas = (Vec<(String, Option<String>)>, Result<(), ApiError>);
 
 /// The registration that a broker sends when it starts.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {
     /// Its node id.
     pub id: BrokerId,
@@ -228,8 +276,44 @@ pub struct BrokerRegistration {
     pub rack: Option<String>,
 }
 
+/// The registration that a node of a cluster sends when it starts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeRegistration {
+    /// Its node id; `None` lets the cluster choose.
+    pub id: Option<BrokerId>,
+    /// The cluster that its directory belongs to; empty if it does not know one.
+    pub cluster_id: String,
+    /// Random id of this run of the node.
+    pub incarnation: [u8; 16],
+    /// Its advertised listeners; at least one.
+    pub endpoints: Vec<Endpoint>,
+    /// Its rack, if set.
+    pub rack: Option<String>,
+    /// Its directory, machine and address.
+    pub facts: NodeFacts,
+    /// The last broker epoch that its directory has saved; -1 if there is none.
+    pub last_epoch: i64,
+    /// Its last run ended with everything flushed.
+    pub clean: bool,
+    /// Its replicas that may have lost records, whatever their durability class.
+    pub damaged: Vec<TopicPartition>,
+}
+
+/// The ISR that a leader asks for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IsrChange {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The leader epoch in which the leader decided.
+    pub leader_epoch: LeaderEpoch,
+    /// The partition epoch of the state that it started from.
+    pub partition_epoch: i32,
+    /// The whole new ISR. For a replica that enters it, the broker epoch is that of the run which has caught up (KIP-903).
+    pub isr: Vec<(BrokerId, i64)>,
+}
+
 /// A Kafka error for one element of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiError {
     /// The code.
     pub code: ErrorCode,
@@ -245,7 +329,7 @@ impl ApiError {
 }
 
 /// The reason why the controller did not answer. Unless the variant rules it out, the request may still take effect.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ControllerError {
     /// Too many requests wait for the controller; nothing was done.
     #[error("the controller has too many requests waiting")]
@@ -282,11 +366,11 @@ impl From<&ControllerError> for ApiError {
 }
 
 /// The replica that an election chooses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ElectionType {
     /// The first replica, if it is in sync.
     Preferred,
-    /// For a partition without a leader: a live in-sync replica, or else any live replica.
+    /// For a partition without a leader: any live replica, even if it lacks acknowledged records.
     Unclean,
 }
 
@@ -307,7 +391,7 @@ pub type TopicPartitions = (String, Vec<PartitionIndex>);
 pub type Elections = (String, Vec<(PartitionIndex, Result<(), ApiError>)>);
 
 /// A requested feature level.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureUpdate {
     /// The feature.
     pub name: String,
@@ -318,7 +402,7 @@ pub struct FeatureUpdate {
 }
 
 /// The expected direction of a level change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpgradeType {
     /// To a higher level.
     Upgrade,
@@ -343,7 +427,7 @@ impl UpgradeType {
 }
 
 /// The requested replicas of one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassignment {
     /// Name of the topic.
     pub topic: String,

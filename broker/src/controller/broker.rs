@@ -1,4 +1,4 @@
-//! Decides the registration, fencing and removal of brokers.
+//! Decides the registration and fencing of a broker that runs alone, and the removal of any broker.
 //!
 //! A broker that starts gets a new broker epoch and leads its partitions again. Each start raises the leader epoch of these partitions
 //! (KIP-320): after a crash, offsets of records that were not durable are assigned again, and clients can detect this only by the epoch.
@@ -11,7 +11,7 @@ use super::features::{self, METADATA_VERSION, METADATA_VERSION_FEATURE};
 use crate::controller::api::{ApiError, BrokerRegistration, ControllerResponse};
 use crate::metadata::image::PartitionImage;
 use crate::metadata::record::MetadataRecord;
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
 
 /// Registers a broker. The first registration also sets the cluster id and the feature levels.
 pub fn register(image: &MetadataImage, registration: &BrokerRegistration, random: &mut dyn Randomness) -> Decision<ControllerResponse> {
@@ -50,7 +50,7 @@ pub fn fence(image: &MetadataImage, id: BrokerId, epoch: i64) -> Decision<Contro
     Decision { records, answer: ControllerResponse::BrokerFenced }
 }
 
-/// Removes the registration of a fenced broker. Its replicas stay assigned to it, as in Kafka.
+/// Removes the registration of a fenced broker.
 pub fn unregister(image: &MetadataImage, id: BrokerId) -> Decision<Result<(), ApiError>> {
     let refuse = |code, message: String| Decision { records: Vec::new(), answer: Err(ApiError::new(code, message)) };
     match image.broker(id) {
@@ -59,11 +59,38 @@ pub fn unregister(image: &MetadataImage, id: BrokerId) -> Decision<Result<(), Ap
         Some(broker) if !broker.fenced => {
             refuse(ErrorCode::InvalidRequest, format!("Broker {id} is running; stop it before you unregister it"))
         }
+        // Diverges: Kafka leaves the replicas assigned to a broker that no longer exists.
+        Some(_) if image.is_cluster() => match forget(image, id) {
+            Ok(records) => Decision { records, answer: Ok(()) },
+            Err(held) => refuse(
+                ErrorCode::InvalidRequest,
+                format!(
+                    "Broker {id} still has replicas of {held} partition(s); `coreline cluster decommission {id}` moves them and removes it"
+                ),
+            ),
+        },
         Some(broker) => Decision { records: vec![MetadataRecord::UnregisterBroker { id, epoch: broker.epoch }], answer: Ok(()) },
     }
 }
 
-fn found_cluster(image: &MetadataImage, random: &mut dyn Randomness) -> Vec<MetadataRecord> {
+/// The records that remove a node of a cluster with its settings. The error is the number of partitions that still need it.
+pub(super) fn forget(image: &MetadataImage, id: BrokerId) -> Result<Vec<MetadataRecord>, usize> {
+    let held = image.partitions().filter(|(_, partition)| partition.replicas.contains(&id) || partition.planned.contains(&id)).count();
+    if held > 0 {
+        return Err(held);
+    }
+    let keys = image.config(&ConfigResource::broker(id)).into_iter().flat_map(|settings| settings.keys());
+    let unset = keys.map(|key| MetadataRecord::Config {
+        kind: ConfigResourceKind::Broker,
+        resource: id.to_string(),
+        key: key.to_string(),
+        value: None,
+    });
+    Ok(image.broker(id).map(|broker| MetadataRecord::UnregisterBroker { id, epoch: broker.epoch }).into_iter().chain(unset).collect())
+}
+
+/// The records that give a new cluster its id and feature levels.
+pub(super) fn found_cluster(image: &MetadataImage, random: &mut dyn Randomness) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     if image.cluster_id.is_empty() {
         // Kafka's cluster ids are UUIDs in the same form as topic ids.

@@ -1,20 +1,107 @@
 //! Decides changes of configuration overrides. The handlers have validated keys and values against the registry.
+//!
+//! In a cluster, a change of what a topic promises takes effect on its partitions in the same entry: an ELR that a lower min ISR would let
+//! fall behind is dropped, and a weaker durability class is remembered for the nodes that ran under it.
 
+use coreline_storage::config::DurabilityClass;
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{BrokerId, TopicPartition};
 
+use super::changes::Changes;
 use super::decision::Decision;
+use super::registration::highest_epoch;
+use super::replica_state::Nodes;
+use crate::config::promise::{CLUSTER_WIDE_KEYS, Promise};
 use crate::controller::api::{ApiError, ConfigAlteration};
+use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability};
 use crate::metadata::record::MetadataRecord;
-use crate::metadata::{ConfigResourceKind, MetadataImage};
+use crate::metadata::replay::replay_batch;
+use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage};
 
 /// Returns one result per resource. A refused resource does not affect the others.
 pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], validate_only: bool) -> Decision<Vec<Result<(), ApiError>>> {
-    let mut records = Vec::new();
-    let answer = resources.iter().map(|alteration| alter_resource(image, alteration, &mut records)).collect();
+    let (mut records, mut after, mut delta) = (Vec::new(), image.is_cluster().then(|| image.clone()), MetadataDelta::default());
+    let one = |alteration: &ConfigAlteration| {
+        let (now, start) = (after.as_ref().unwrap_or(image), records.len());
+        check_node(now, alteration)?;
+        alter_resource(now, alteration, &mut records)?;
+        if let Some(after) = &mut after {
+            replay_batch(after, &mut delta, &records[start..]);
+        }
+        Ok(())
+    };
+    let answer = resources.iter().map(one).collect();
     if validate_only {
         records.clear();
+    } else if let Some(after) = &after {
+        records.extend(follow_promises(image, after, &delta));
     }
     Decision { records, answer }
+}
+
+/// Checks the settings of a single node against the cluster.
+fn check_node(image: &MetadataImage, alteration: &ConfigAlteration) -> Result<(), ApiError> {
+    let resource = &alteration.resource;
+    let Some(id) = resource.name.parse().ok().filter(|_| resource.kind == ConfigResourceKind::Broker).map(BrokerId::new) else {
+        return Ok(());
+    };
+    let refuse = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    for (key, value) in alteration.entries.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))) {
+        match key {
+            DRAINED_KEY | DECOMMISSION_KEY if value == "true" && !image.is_cluster() => {
+                return refuse(format!("Node {id} runs alone: there is no other node to take over its partitions."));
+            }
+            _ if image.is_cluster() && image.broker(id).is_none() => return refuse(format!("Node {id} is not part of the cluster.")),
+            _ if image.is_cluster() && CLUSTER_WIDE_KEYS.contains(&key) => {
+                return refuse(format!("{key} must be the same on all nodes: set it for all brokers, or for single topics."));
+            }
+            DECOMMISSION_KEY if value == "true" => check_decommission(image, id).or_else(refuse)?,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the other nodes are enough for all replicas. Internal topics shrink with the cluster.
+fn check_decommission(image: &MetadataImage, id: BrokerId) -> Result<(), String> {
+    let others = image.brokers().filter(|broker| broker.id != id && !image.is_decommissioning(broker.id)).count();
+    let too_wide = |topic: &TopicImage| topic.partitions.iter().map(|partition| partition.target().len()).find(|factor| *factor > others);
+    match image.topics().filter(|topic| !topic.is_internal()).find_map(|topic| Some((&topic.name, too_wide(topic)?))) {
+        _ if others == 0 => Err(format!("Node {id} is the last node of the cluster.")),
+        Some((name, factor)) => Err(format!(
+            "Topic {name} has {factor} replicas, but only {others} node(s) would remain. Add a node first, or keep fewer copies with \
+             `coreline topic replicas {name} {others}`."
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The changes of partitions that follow from changed promises.
+fn follow_promises(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) -> Vec<MetadataRecord> {
+    let topics: Vec<_> = if delta.configs_changed.contains(&ConfigResource::broker_default()) {
+        after.topics().collect()
+    } else {
+        let of_topics = delta.configs_changed.iter().filter(|resource| resource.kind == ConfigResourceKind::Topic);
+        of_topics.filter_map(|resource| after.topic_by_name(&resource.name)).collect()
+    };
+    let nodes = Nodes::of(after);
+    let (mut changes, mut records) = (Changes::new(after, &nodes), Vec::new());
+    for topic in topics {
+        let (was, is) = (Promise::of(before, &topic.name), Promise::of(after, &topic.name));
+        // Classes are ordered from the strongest to the weakest.
+        if was.class > is.class {
+            let counts = |former: &&FormerDurability| after.brokers().any(|broker| broker.epoch <= former.until_epoch);
+            let earlier = after.former_durability.get(&topic.id).filter(counts).is_some_and(|former| former.was_memory);
+            let former =
+                FormerDurability { was_memory: earlier || was.class == DurabilityClass::Memory, until_epoch: highest_epoch(after) };
+            records.push(MetadataRecord::FormerDurability { topic: topic.id, former });
+        }
+        for partition in (0..topic.partitions.len() as i32).filter(|_| was != is) {
+            changes.edit(TopicPartition { topic: topic.id, partition }, |_| ());
+        }
+    }
+    records.extend(changes.into_records());
+    records
 }
 
 fn alter_resource(image: &MetadataImage, alteration: &ConfigAlteration, records: &mut Vec<MetadataRecord>) -> Result<(), ApiError> {
@@ -49,7 +136,6 @@ fn alter_resource(image: &MetadataImage, alteration: &ConfigAlteration, records:
 mod tests {
     use super::*;
     use crate::controller::testing::World;
-    use crate::metadata::ConfigResource;
 
     fn alteration(replace_all: bool, entries: &[(&str, Option<&str>)]) -> ConfigAlteration {
         let entries = entries.iter().map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned))).collect();

@@ -4,7 +4,9 @@
 //! includes all earlier decisions, committed or not.
 
 use super::decision::{Decision, Env};
-use super::{broker, client_quota, config, election, features, partitions, producer_id, reassign, topic};
+use super::{
+    broker, client_quota, config, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration, topic,
+};
 use crate::controller::api::{ControllerRequest, ControllerResponse};
 use crate::metadata::MetadataImage;
 
@@ -26,7 +28,15 @@ pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<
         }
         ControllerRequest::AllocateProducerIds { broker } => producer_id::allocate_block(image, *broker),
         ControllerRequest::RegisterBroker(registration) => broker::register(image, registration, env.random),
+        ControllerRequest::RegisterNode(node) => registration::register(image, node, env).map(ControllerResponse::NodeRegistered),
+        ControllerRequest::UnfenceBroker { id, epoch } => liveness::unfence(image, *id, *epoch),
+        ControllerRequest::FenceBroker { id, epoch } if image.is_cluster() => liveness::fence(image, *id, *epoch),
         ControllerRequest::FenceBroker { id, epoch } => broker::fence(image, *id, *epoch),
+        ControllerRequest::LeaveBroker { id, epoch } => liveness::leave(image, *id, *epoch),
+        ControllerRequest::AlterPartitions { broker, broker_epoch, changes } => {
+            isr::alter_partitions(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
+        }
+        ControllerRequest::Maintain { steady, voters } => maintain::maintain(image, steady, voters, env.limits),
         ControllerRequest::ElectLeaders { kind, topics } => {
             election::elect_leaders(image, *kind, topics.as_deref()).map(ControllerResponse::ElectLeaders)
         }

@@ -29,8 +29,14 @@ impl<T> Decision<T> {
 pub struct ControllerLimits {
     /// `num.partitions`: for new topics without a number of partitions.
     pub partitions_default: i32,
-    /// `default.replication.factor`: for new topics without a replication factor.
-    pub replication_factor_default: i16,
+    /// `default.replication.factor`: for new topics without a replication factor; `None` if it is not set.
+    pub replication_factor_default: Option<usize>,
+    /// `offsets.topic.replication.factor`; `None` if it is not set.
+    pub offsets_replication_factor: Option<usize>,
+    /// `auto.leader.rebalance.enable`: preferred leaders return by themselves.
+    pub leaders_return: bool,
+    /// This node's static values of the cluster-wide settings. They become the cluster's if this node founds one.
+    pub cluster_wide: Vec<(&'static str, String)>,
     /// Maximum number of partitions that one request may create. Larger requests get POLICY_VIOLATION, as in Kafka.
     pub partitions_per_request_max: usize,
     /// Maximum number of partitions in the cluster. Requests that would exceed it get POLICY_VIOLATION.
@@ -41,10 +47,28 @@ impl Default for ControllerLimits {
     fn default() -> Self {
         ControllerLimits {
             partitions_default: 1,
-            replication_factor_default: 1,
+            replication_factor_default: None,
+            offsets_replication_factor: None,
+            leaders_return: true,
+            cluster_wide: Vec::new(),
             partitions_per_request_max: 10_000,
             partitions_max: 1_000_000,
         }
+    }
+}
+
+/// The replication factor where none is set, if the cluster has enough nodes.
+const REPLICATION_FACTOR: usize = 3;
+
+impl ControllerLimits {
+    /// The default replication factor in a cluster of this many nodes.
+    pub fn factor(&self, nodes: usize) -> usize {
+        self.replication_factor_default.unwrap_or(nodes.clamp(1, REPLICATION_FACTOR))
+    }
+
+    /// The replication factor of `__consumer_offsets` in a cluster of this many nodes.
+    pub fn offsets_factor(&self, nodes: usize) -> usize {
+        self.offsets_replication_factor.unwrap_or(nodes.clamp(1, REPLICATION_FACTOR))
     }
 }
 

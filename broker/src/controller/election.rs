@@ -3,89 +3,64 @@
 //! Error codes and messages are those of Apache Kafka 4.3.1.
 
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, PartitionIndex};
+use coreline_wire::ids::{BrokerId, PartitionIndex, TopicPartition};
 
+use super::changes::Changes;
 use super::decision::Decision;
+use super::replica_state::Nodes;
 use crate::controller::api::{ApiError, ElectionType, Elections, TopicPartitions};
-use crate::metadata::image::PartitionImage;
-use crate::metadata::record::MetadataRecord;
 use crate::metadata::{MetadataImage, TopicImage};
 
 /// Elects leaders of the named partitions. Without a list, it elects leaders of all partitions that need one.
 pub fn elect_leaders(image: &MetadataImage, kind: ElectionType, topics: Option<&[TopicPartitions]>) -> Decision<Vec<Elections>> {
-    let mut records = Vec::new();
+    let nodes = Nodes::of(image);
+    let mut changes = Changes::new(image, &nodes);
     let answer = match topics {
         Some(topics) => topics
             .iter()
             .map(|(name, partitions)| {
-                let results = partitions.iter().map(|index| (*index, elect_by_name(image, kind, name, *index, &mut records)));
+                let results = partitions.iter().map(|index| (*index, elect(&mut changes, kind, name, *index)));
                 (name.clone(), results.collect())
             })
             .collect(),
-        None => image.topics_sorted().into_iter().map(|topic| elect_in_topic(image, kind, topic, &mut records)).collect(),
+        None => image.topics_sorted().into_iter().map(|topic| elect_in_topic(&mut changes, kind, topic)).collect(),
     };
-    Decision { records, answer }
+    Decision { records: changes.into_records(), answer }
 }
 
 /// Elects leaders in one topic. Partitions that need no election are not in the answer.
-fn elect_in_topic(image: &MetadataImage, kind: ElectionType, topic: &TopicImage, records: &mut Vec<MetadataRecord>) -> Elections {
-    let results = topic.partitions.iter().enumerate().filter_map(|(index, partition)| {
-        let index = index as PartitionIndex;
-        match elect(image, kind, topic, index, partition, records) {
-            Err(error) if error.code == ErrorCode::ElectionNotNeeded => None,
-            result => Some((index, result)),
-        }
+fn elect_in_topic(changes: &mut Changes<'_>, kind: ElectionType, topic: &TopicImage) -> Elections {
+    let results = (0..topic.partitions.len() as PartitionIndex).filter_map(|index| match elect(changes, kind, &topic.name, index) {
+        Err(error) if error.code == ErrorCode::ElectionNotNeeded => None,
+        result => Some((index, result)),
     });
     (topic.name.to_string(), results.collect())
 }
 
-fn elect_by_name(
-    image: &MetadataImage,
-    kind: ElectionType,
-    name: &str,
-    index: PartitionIndex,
-    records: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
+fn elect(changes: &mut Changes<'_>, kind: ElectionType, name: &str, index: PartitionIndex) -> Result<(), ApiError> {
     let unknown = |what: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, what);
-    let topic = image.topic_by_name(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
-    let partition = topic.partition(index).ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
-    elect(image, kind, topic, index, partition, records)
-}
-
-fn elect(
-    image: &MetadataImage,
-    kind: ElectionType,
-    topic: &TopicImage,
-    index: PartitionIndex,
-    partition: &PartitionImage,
-    records: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    let live = |id: BrokerId| image.broker(id).is_some_and(|broker| !broker.fenced);
+    let topic = changes.image.topic_id(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
+    let tp = TopicPartition { topic, partition: index };
+    let partition = changes.get(tp).ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
+    let nodes = changes.nodes;
     let preferred = partition.replicas.first().copied().unwrap_or(BrokerId::NONE);
-    let (has_it, wanted) = match kind {
+    match kind {
+        _ if partition.leader != BrokerId::NONE && (partition.leader == preferred || kind == ElectionType::Unclean) => {
+            return Err(ApiError::new(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition."));
+        }
+        ElectionType::Preferred if partition.isr.contains(&preferred) && nodes.is_active(preferred) && !nodes.is_drained(preferred) => {
+            changes.edit(tp, |state| state.lead(preferred));
+        }
+        ElectionType::Unclean if partition.replicas.iter().any(|id| nodes.is_active(*id)) => {
+            changes.edit(tp, |state| state.elect(true));
+        }
         ElectionType::Preferred => {
-            let ready = live(preferred) && partition.isr.contains(&preferred);
-            (partition.leader == preferred && preferred != BrokerId::NONE, ready.then_some(preferred))
+            return Err(ApiError::new(ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available."));
         }
         ElectionType::Unclean => {
-            let in_sync = partition.isr.iter().copied().find(|id| live(*id));
-            (partition.leader != BrokerId::NONE, in_sync.or_else(|| partition.replicas.iter().copied().find(|id| live(*id))))
+            return Err(ApiError::new(ErrorCode::EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available."));
         }
-    };
-    if has_it {
-        return Err(ApiError::new(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition."));
     }
-    let Some(leader) = wanted else {
-        return Err(match kind {
-            ElectionType::Preferred => ApiError::new(ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available."),
-            ElectionType::Unclean => {
-                ApiError::new(ErrorCode::EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
-            }
-        });
-    };
-    // A leader from outside the ISR becomes the only in-sync replica.
-    let isr = (!partition.isr.contains(&leader)).then(|| vec![leader]);
-    records.push(MetadataRecord::PartitionChange { topic: topic.id.0, partition: index, leader: Some(leader), isr, replicas: None });
     Ok(())
 }
 

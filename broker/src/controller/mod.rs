@@ -2,9 +2,13 @@
 //!
 //! `api` has the requests and answers. `decide` and the files it calls are pure functions of image, request, limits and randomness.
 //! `driver` runs them on the metadata shard, and every shard sends its requests through `client`.
+//!
+//! In a cluster, `registration`, `liveness`, `isr`, `election`, `reassign` and `maintain` change partitions. They all do so through
+//! `changes`, by the rules of `replica_state`.
 
 pub mod api;
 pub mod broker;
+mod changes;
 pub mod client;
 pub mod client_quota;
 pub mod config;
@@ -15,19 +19,29 @@ pub mod decision;
 pub mod driver;
 pub mod election;
 pub mod features;
+#[cfg(test)]
+mod history_tests;
+mod isr;
+mod liveness;
+mod maintain;
+#[cfg(test)]
+mod node_tests;
 pub mod partitions;
 pub mod placement;
 pub mod producer_id;
 mod publishing;
 pub mod reassign;
+mod registration;
+mod replica_state;
 pub mod rules;
+mod spread;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod topic;
 
 pub use api::{
     ApiError, BrokerRegistration, ConfigAlteration, ControllerError, ControllerRequest, ControllerResponse, CreatedTopic, DeletedTopic,
-    NewPartitions, NewTopic, QuotaAlteration, TopicSelector,
+    IsrChange, NewPartitions, NewTopic, NodeRegistration, QuotaAlteration, TopicSelector,
 };
 pub use client::{ControllerClient, ControllerTransport};
 pub use decision::{ConfigValidator, ControllerLimits, Randomness};

@@ -5,6 +5,7 @@ use coreline_wire::ids::BrokerId;
 
 use super::decision::{ControllerLimits, Decision};
 use super::placement::{self, Replicas};
+use super::spread::Spread;
 use super::topic::{duplicate_name, duplicates, too_many_partitions};
 use crate::controller::api::{ApiError, NewPartitions};
 use crate::metadata::image::GROUP_OFFSETS_TOPIC;
@@ -21,11 +22,12 @@ pub fn create_partitions(
     let duplicates = duplicates(topics.iter().map(|topic| topic.name.as_str()));
     let mut records: Vec<MetadataRecord> = Vec::new();
     let mut answer = Vec::with_capacity(topics.len());
+    let mut nodes = Spread::of(image);
     for request in topics {
         let result = if duplicates.contains(request.name.as_str()) {
             Err(duplicate_name())
         } else {
-            grow(image, request, records.len(), limits).map(|added| records.extend(added))
+            grow(image, request, records.len(), &mut nodes, limits).map(|added| records.extend(added))
         };
         answer.push(result);
     }
@@ -39,6 +41,7 @@ fn grow(
     image: &MetadataImage,
     request: &NewPartitions,
     in_request: usize,
+    nodes: &mut Spread,
     limits: &ControllerLimits,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
     let Some(topic) = image.topic_by_name(&request.name) else {
@@ -68,7 +71,7 @@ fn grow(
     }
     let placed = match &request.assignments {
         Some(assignments) => assigned(image, topic, added, assignments)?,
-        None => placement::spread(image, has, added, replication_factor(topic))?,
+        None => placement::spread(image, nodes, topic.id, added, replication_factor(topic))?,
     };
     Ok(placed.into_iter().enumerate().map(|(index, replicas)| replicas.into_record(topic.id, (has + index) as i32)).collect())
 }
@@ -87,5 +90,5 @@ fn assigned(image: &MetadataImage, topic: &TopicImage, added: usize, assignments
 }
 
 fn replication_factor(topic: &TopicImage) -> usize {
-    topic.partitions.first().map_or(1, |partition| partition.replicas.len())
+    topic.partitions.first().map_or(1, |partition| partition.target().len())
 }

@@ -1,12 +1,13 @@
 //! Chooses the brokers for the replicas of new partitions, or checks the client's own assignment.
 //!
-//! Pure and without randomness: the replicas of partition n start at the n-th live broker. Callers: `topic`, `partitions`.
+//! `spread.rs` has the order in which nodes are chosen. Callers: `topic`, `partitions`.
 
 use std::collections::BTreeMap;
 
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 
+use super::spread::Spread;
 use crate::controller::api::{ApiError, NewTopic};
 use crate::metadata::MetadataImage;
 use crate::metadata::record::MetadataRecord;
@@ -16,12 +17,18 @@ use crate::metadata::record::MetadataRecord;
 pub struct Replicas {
     /// All replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// The live replicas. They are in sync because the log is empty.
+    /// The active replicas, drained ones last. They are in sync because the log is empty.
     pub isr: Vec<BrokerId>,
 }
 
 impl Replicas {
-    /// The record that creates the partition. Its first live replica is the leader.
+    fn of(image: &MetadataImage, replicas: Vec<BrokerId>) -> Replicas {
+        let mut isr: Vec<BrokerId> = replicas.iter().copied().filter(|id| image.is_active(*id)).collect();
+        isr.sort_by_cached_key(|id| image.is_drained(*id));
+        Replicas { replicas, isr }
+    }
+
+    /// The record that creates the partition. Its first in-sync replica is the leader.
     pub fn into_record(self, topic: TopicId, partition: PartitionIndex) -> MetadataRecord {
         let leader = self.isr.first().copied().unwrap_or(BrokerId::NONE);
         MetadataRecord::Partition {
@@ -35,30 +42,27 @@ impl Replicas {
     }
 }
 
-/// Assigns `factor` replicas to each of `count` partitions, which are numbered from `first`.
-pub fn spread(image: &MetadataImage, first: usize, count: usize, factor: usize) -> Result<Vec<Replicas>, ApiError> {
-    let registered = image.brokers().count();
-    let refuse = |why: String| {
-        let message = format!("Unable to replicate the partition {factor} time(s): {why}");
-        Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message))
+/// Assigns `factor` replicas to each of `count` new partitions of a topic.
+pub(super) fn spread(
+    image: &MetadataImage,
+    nodes: &mut Spread,
+    topic: TopicId,
+    count: usize,
+    factor: usize,
+) -> Result<Vec<Replicas>, ApiError> {
+    let registered = nodes.len();
+    let refuse = |why: &str| {
+        ApiError::new(ErrorCode::InvalidReplicationFactor, format!("Unable to replicate the partition {factor} time(s): {why}"))
     };
     if factor > registered {
-        return refuse(format!(
-            "The target replication factor of {factor} cannot be reached because only {registered} broker(s) are registered."
-        ));
+        let staying = if registered < image.brokers().count() { " and not being decommissioned" } else { "" };
+        return Err(refuse(&format!(
+            "The target replication factor of {factor} cannot be reached because only {registered} broker(s) are registered{staying}."
+        )));
     }
-    let live: Vec<BrokerId> = image.live_brokers().map(|broker| broker.id).collect();
-    if live.is_empty() {
-        return refuse("All brokers are currently fenced.".to_owned());
-    }
-    let fenced: Vec<BrokerId> = image.brokers().filter(|broker| broker.fenced).map(|broker| broker.id).collect();
-    let partition = |index: usize| {
-        let rotated = live.iter().cycle().skip(index % live.len()).take(live.len());
-        let replicas: Vec<BrokerId> = rotated.chain(&fenced).take(factor).copied().collect();
-        let isr = replicas.iter().take(live.len()).copied().collect();
-        Replicas { replicas, isr }
-    };
-    Ok((first..first + count).map(partition).collect())
+    nodes.begin(image, topic);
+    let partitions: Option<Vec<Replicas>> = (0..count).map(|_| Some(Replicas::of(image, nodes.partition(factor)?))).collect();
+    partitions.ok_or_else(|| refuse("All brokers are currently fenced."))
 }
 
 /// Checks the client's replica assignment for a new topic.
@@ -96,17 +100,7 @@ pub fn check_assignment(
     factor: Option<usize>,
 ) -> Result<Replicas, ApiError> {
     let wrong = |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
-    if replicas.is_empty() {
-        return wrong("The manual partition assignment includes an empty replica list.".to_owned());
-    }
-    for (position, id) in replicas.iter().enumerate() {
-        if image.broker(*id).is_none() {
-            return wrong(format!("The manual partition assignment includes broker {id}, but no such broker is registered."));
-        }
-        if replicas[..position].contains(id) {
-            return wrong(format!("The manual partition assignment includes the broker {id} more than once."));
-        }
-    }
+    check_brokers(image, replicas, &[])?;
     if let Some(factor) = factor.filter(|factor| *factor != replicas.len()) {
         return wrong(format!(
             "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with previous \
@@ -114,12 +108,32 @@ pub fn check_assignment(
             replicas.len()
         ));
     }
-    let is_live = |id: &BrokerId| image.broker(*id).is_some_and(|broker| !broker.fenced);
-    let isr: Vec<BrokerId> = replicas.iter().copied().filter(is_live).collect();
-    if isr.is_empty() {
+    let checked = Replicas::of(image, replicas.to_vec());
+    if checked.isr.is_empty() {
         return wrong(format!(
             "All brokers specified in the manual partition assignment for partition {index} are fenced or in controlled shutdown."
         ));
     }
-    Ok(Replicas { replicas: replicas.to_vec(), isr })
+    Ok(checked)
+}
+
+/// Checks that a list names distinct brokers that may hold a partition whose replicas are `present`.
+pub(super) fn check_brokers(image: &MetadataImage, replicas: &[BrokerId], present: &[BrokerId]) -> Result<(), ApiError> {
+    let wrong =
+        |what: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, format!("The manual partition assignment includes {what}.")));
+    if replicas.is_empty() {
+        return wrong("an empty replica list".to_owned());
+    }
+    for (position, id) in replicas.iter().enumerate() {
+        if image.broker(*id).is_none() {
+            return wrong(format!("broker {id}, but no such broker is registered"));
+        }
+        if replicas[..position].contains(id) {
+            return wrong(format!("the broker {id} more than once"));
+        }
+        if !present.contains(id) && image.is_decommissioning(*id) {
+            return wrong(format!("broker {id}, which is being decommissioned"));
+        }
+    }
+    Ok(())
 }

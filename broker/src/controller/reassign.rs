@@ -1,50 +1,85 @@
-//! Decides reassignments of replicas (KIP-455). A reassignment can only change the order of a partition's replicas.
+//! Decides the start and the cancellation of reassignments (KIP-455). `replica_state.rs` completes them when the ISR allows it.
 //!
-//! Replicas do not move between brokers yet, so no reassignment is ever in progress. Error codes and messages are those of Apache Kafka
-//! 4.3.1.
+//! A node copies a bounded number of partitions at a time. Further reassignments wait in the image until `maintain.rs` starts them. Error
+//! codes and messages are those of Apache Kafka 4.3.1.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{BrokerId, TopicPartition};
 
+use super::changes::Changes;
 use super::decision::Decision;
 use super::placement;
+use super::replica_state::Nodes;
 use crate::controller::api::{ApiError, Reassignment};
-use crate::metadata::MetadataImage;
-use crate::metadata::record::MetadataRecord;
+use crate::metadata::{MetadataImage, PartitionImage};
+
+/// Most reassignments that add a replica to one node at a time.
+pub(super) const MOVES_PER_NODE_MAX: usize = 64;
+
+/// The number of replicas that each node is copying for reassignments. Partitions without a leader do not count, because nothing is
+/// copied.
+pub(super) struct Moves(BTreeMap<BrokerId, usize>);
+
+impl Moves {
+    pub(super) fn of(image: &MetadataImage) -> Moves {
+        let mut moves = Moves(BTreeMap::new());
+        for (_, partition) in image.partitions().filter(|(_, partition)| partition.leader != BrokerId::NONE) {
+            partition.adding.iter().filter(|id| !partition.isr.contains(id)).for_each(|id| *moves.0.entry(*id).or_default() += 1);
+        }
+        moves
+    }
+
+    pub(super) fn has_room(&self, id: BrokerId) -> bool {
+        self.0.get(&id).is_none_or(|count| *count < MOVES_PER_NODE_MAX)
+    }
+
+    /// Counts a reassignment if it may start now. One that replaces a running one always may.
+    pub(super) fn admit(&mut self, partition: &PartitionImage, target: &[BrokerId]) -> bool {
+        let added = || target.iter().filter(|id| !partition.replicas.contains(id) && partition.leader != BrokerId::NONE);
+        let admitted = partition.is_moving() || added().all(|id| self.has_room(*id));
+        added().filter(|_| admitted).for_each(|id| *self.0.entry(*id).or_default() += 1);
+        admitted
+    }
+}
 
 /// Returns one result per partition, in order. A refused partition does not affect the others.
 pub fn reassign(image: &MetadataImage, partitions: &[Reassignment], factor_may_change: bool) -> Decision<Vec<Result<(), ApiError>>> {
-    let mut records = Vec::new();
-    let answer = partitions.iter().map(|asked| one(image, asked, factor_may_change).map(|record| records.extend(record))).collect();
-    Decision { records, answer }
+    let nodes = Nodes::of(image);
+    let (mut changes, mut moves) = (Changes::new(image, &nodes), Moves::of(image));
+    let answer = partitions.iter().map(|asked| one(&mut changes, &mut moves, asked, factor_may_change)).collect();
+    Decision { records: changes.into_records(), answer }
 }
 
-fn one(image: &MetadataImage, asked: &Reassignment, factor_may_change: bool) -> Result<Option<MetadataRecord>, ApiError> {
+fn one(changes: &mut Changes<'_>, moves: &mut Moves, asked: &Reassignment, factor_may_change: bool) -> Result<(), ApiError> {
     let unknown = |what: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, what);
-    let (name, index) = (&asked.topic, asked.partition);
-    let topic = image.topic_by_name(name).ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
-    let partition = topic.partition(index).ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-    let Some(target) = &asked.replicas else {
-        return Err(ApiError { code: ErrorCode::NoReassignmentInProgress, message: None });
+    let (image, name, index) = (changes.image, &asked.topic, asked.partition);
+    let topic = image.topic_id(name).ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
+    let tp = TopicPartition { topic, partition: index };
+    let partition = changes.get(tp).ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
+    let target = match &asked.replicas {
+        None if partition.is_moving() || !partition.planned.is_empty() => partition.origin(),
+        None => return Err(ApiError { code: ErrorCode::NoReassignmentInProgress, message: None }),
+        Some(target) => {
+            placement::check_brokers(image, target, &partition.replicas)?;
+            let (has, wanted) = (partition.target().len(), target.len());
+            if has != wanted && !factor_may_change {
+                let message = format!("The replication factor is changed from {has} to {wanted}");
+                return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
+            }
+            target.clone()
+        }
     };
-    placement::check_assignment(image, index, target, None)?;
-    let (has, wanted) = (partition.replicas.len(), target.len());
-    if has != wanted && !factor_may_change {
-        let message = format!("The replication factor is changed from {has} to {wanted}");
-        return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
-    }
-    let same_brokers = has == wanted && target.iter().all(|id| partition.replicas.contains(id));
-    if !same_brokers {
-        // Diverges: Kafka would start to copy the replicas.
-        let message = "Replicas cannot move between brokers yet: the assignment must name the brokers that already hold the partition.";
+    if !moves.admit(partition, &target) {
+        changes.edit(tp, |state| state.now.planned = Arc::from(target));
+    } else if changes.edit(tp, |state| state.move_to(&target)) != Some(true) {
+        let message =
+            format!("Unable to revert partition assignment for {name}:{index} because it would require an unclean leader election.");
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     }
-    Ok((**target != *partition.replicas).then(|| MetadataRecord::PartitionChange {
-        topic: topic.id.0,
-        partition: index,
-        leader: None,
-        isr: None,
-        replicas: Some(target.clone()),
-    }))
+    Ok(())
 }
 
 #[cfg(test)]
@@ -97,8 +132,6 @@ mod tests {
         world.create_with_assignment("two", vec![vec![1, 2]]);
         let factor = reassign(&world.image, &[ask("two", 0, Some(&[1]))], false).answer.remove(0).expect_err("refused");
         assert_eq!(factor.code, ErrorCode::InvalidReplicationFactor);
-        let fewer = reassign(&world.image, &[ask("two", 0, Some(&[1]))], true).answer.remove(0).expect_err("refused");
-        assert_eq!(fewer.code, ErrorCode::InvalidReplicaAssignment);
         let decision = reassign(&world.image, &[ask("two", 0, Some(&[2, 1]))], true);
         assert_eq!(decision.answer, [Ok(())]);
         world.apply(&decision.records);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::decision::{ConfigValidator, ControllerLimits};
-use crate::config::{Config, alter};
+use crate::config::{Config, Source, alter, promise};
 use crate::metadata::MetadataImage;
 
 /// The topic configurations of the registry. Where a topic has no override, this broker's configuration applies.
@@ -27,9 +27,15 @@ impl ConfigValidator for RegisteredConfigs {
 impl ControllerLimits {
     /// The limits, with the defaults of new topics from the configuration.
     pub fn from_config(config: &Config) -> ControllerLimits {
+        let if_set = |key: &str, factor: i32| {
+            config.entry(key).filter(|(_, entry)| entry.source != Source::Default).and_then(|_| usize::try_from(factor).ok())
+        };
         ControllerLimits {
             partitions_default: config.num_partitions,
-            replication_factor_default: i16::try_from(config.default_replication_factor).unwrap_or(i16::MAX),
+            replication_factor_default: if_set("default.replication.factor", config.default_replication_factor),
+            offsets_replication_factor: if_set("offsets.topic.replication.factor", config.offsets_topic_replication_factor.into()),
+            leaders_return: config.auto_leader_rebalance_enable,
+            cluster_wide: promise::given(config),
             ..ControllerLimits::default()
         }
     }
@@ -59,7 +65,7 @@ mod tests {
     fn new_topics_get_the_configured_defaults() {
         let config = Config::with(&["num.partitions=7", "default.replication.factor=3"]).expect("valid");
         let limits = ControllerLimits::from_config(&config);
-        assert_eq!((limits.partitions_default, limits.replication_factor_default), (7, 3));
+        assert_eq!((limits.partitions_default, limits.replication_factor_default), (7, Some(3)));
         assert_eq!(ControllerLimits::from_config(&Config::default()), ControllerLimits::default());
     }
 }

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use coreline_wire::ids::BrokerId;
+use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::decide::decide;
 use super::decision::{ConfigValidator, ControllerLimits, Decision, Env, Randomness};
 use crate::controller::api::{
-    ApiError, BrokerRegistration, ConfigAlteration, ControllerRequest, ControllerResponse, CreatedTopic, NewTopic,
+    ApiError, BrokerRegistration, ConfigAlteration, ControllerRequest, ControllerResponse, CreatedTopic, IsrChange, NewTopic,
+    NodeRegistration,
 };
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
-use crate::metadata::{Endpoint, MetadataDelta, MetadataImage};
+use crate::metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, NodeFacts, PartitionImage};
 
 /// SplitMix64, a small random number generator.
 pub(crate) struct Seeded(pub(crate) u64);
@@ -136,5 +137,76 @@ impl World {
     pub(crate) fn topic_config(&self, name: &str) -> Vec<(String, String)> {
         let overrides = self.image.topic_config(name);
         overrides.map(|map| map.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()).unwrap_or_default()
+    }
+}
+
+/// The nodes of a cluster. Partitions are named by their topic and are its first one.
+impl World {
+    /// A cluster of the live nodes 1 to `nodes`.
+    pub(crate) fn cluster(nodes: i32) -> World {
+        let mut world = World { image: MetadataImage::empty(), history: Vec::new(), ..World::new() };
+        (1..=nodes).for_each(|id| world.join(id));
+        world
+    }
+
+    /// What a node registers with after a clean stop, or at its first start.
+    pub(crate) fn registration(&mut self, id: i32) -> NodeRegistration {
+        let known = self.image.broker(BrokerId::new(id)).cloned();
+        let (directory, address) = (self.random.bytes16(), format!("n{id}:9093"));
+        let new = NodeFacts { member: 100 + id as u64, directory, boot_id: [1; 16], address, shards: 1 };
+        NodeRegistration {
+            id: Some(BrokerId::new(id)),
+            cluster_id: String::new(),
+            incarnation: self.random.bytes16(),
+            endpoints: vec![Endpoint { name: "PLAINTEXT".to_owned(), host: format!("n{id}"), port: 9092 }],
+            rack: known.as_ref().and_then(|known| known.rack.as_deref()).map(str::to_owned),
+            facts: known.as_ref().and_then(|known| known.node.clone()).unwrap_or(new),
+            last_epoch: known.map_or(-1, |known| known.epoch),
+            clean: true,
+            damaged: Vec::new(),
+        }
+    }
+
+    /// Registers a node and unfences it.
+    pub(crate) fn start(&mut self, registration: NodeRegistration) -> Result<i32, ApiError> {
+        let ControllerResponse::NodeRegistered(result) = self.submit(&ControllerRequest::RegisterNode(registration)) else {
+            panic!("another answer")
+        };
+        let (id, epoch) = result?;
+        self.submit(&ControllerRequest::UnfenceBroker { id, epoch });
+        Ok(id.get())
+    }
+
+    pub(crate) fn join(&mut self, id: i32) {
+        let registration = self.registration(id);
+        assert_eq!(self.start(registration), Ok(id));
+    }
+
+    pub(crate) fn epoch(&self, id: i32) -> i64 {
+        self.image.broker(BrokerId::new(id)).map_or(-1, |broker| broker.epoch)
+    }
+
+    pub(crate) fn fence(&mut self, id: i32) {
+        self.submit(&ControllerRequest::FenceBroker { id: BrokerId::new(id), epoch: self.epoch(id) });
+    }
+
+    pub(crate) fn first_of(&self, topic: &str) -> TopicPartition {
+        TopicPartition { topic: self.image.topic_id(topic).expect("the topic exists"), partition: 0 }
+    }
+
+    pub(crate) fn partition(&self, topic: &str) -> &PartitionImage {
+        self.image.partition(self.first_of(topic)).expect("the partition exists")
+    }
+
+    /// The request of a partition's leader for this ISR.
+    pub(crate) fn isr_request(&self, tp: TopicPartition, isr: &[BrokerId]) -> ControllerRequest {
+        let now = self.image.partition(tp).expect("the partition exists");
+        let isr = isr.iter().map(|id| (*id, self.epoch(id.get()))).collect();
+        let change = IsrChange { partition: tp, leader_epoch: now.leader_epoch, partition_epoch: now.partition_epoch, isr };
+        ControllerRequest::AlterPartitions { broker: now.leader, broker_epoch: self.epoch(now.leader.get()), changes: vec![change] }
+    }
+
+    pub(crate) fn set(&mut self, resource: ConfigResource, key: &str, value: Option<&str>) -> Result<(), ApiError> {
+        self.alter(ConfigAlteration { resource, replace_all: false, entries: vec![(key.to_owned(), value.map(str::to_owned))] })
     }
 }

@@ -11,6 +11,7 @@ use coreline_wire::ids::TopicId;
 
 use super::decision::{Decision, Env};
 use super::placement::{self, Replicas};
+use super::spread::Spread;
 use crate::controller::api::{ApiError, CreatedTopic, DeletedTopic, NewTopic, TopicSelector};
 use crate::metadata::image::GROUP_OFFSETS_TOPIC;
 use crate::metadata::record::MetadataRecord;
@@ -23,6 +24,8 @@ struct Taken {
     names: BTreeSet<String>,
     forms: BTreeMap<String, String>,
     partitions: usize,
+    /// The load of the nodes, once a topic has needed it.
+    nodes: Option<Spread>,
 }
 
 /// One result per topic, in the request's order.
@@ -74,7 +77,8 @@ fn create_topic(
 ) -> Result<(CreatedTopic, Vec<MetadataRecord>), ApiError> {
     check_name(image, &topic.name, taken)?;
     let configs = check_configs(image, topic, env)?;
-    let partitions = place(image, topic, taken, env)?;
+    let id = env.random.topic_id();
+    let partitions = place(image, topic, id, taken, env)?;
     let count = partitions.len() as i32;
     let replication_factor = partitions.first().map_or(0, |replicas| replicas.replicas.len()) as i16;
 
@@ -84,7 +88,6 @@ fn create_topic(
         taken.forms.insert(topic_name::collision_form(&topic.name), topic.name.clone());
     }
 
-    let id = env.random.topic_id();
     let mut records = vec![MetadataRecord::Topic { id: id.0, name: topic.name.clone() }];
     records.extend(configs.iter().map(|(key, value)| MetadataRecord::Config {
         kind: ConfigResourceKind::Topic,
@@ -130,7 +133,7 @@ fn check_configs(image: &MetadataImage, topic: &NewTopic, env: &Env<'_>) -> Resu
 }
 
 /// Chooses the replicas of every partition of a new topic.
-fn place(image: &MetadataImage, topic: &NewTopic, taken: &Taken, env: &Env<'_>) -> Result<Vec<Replicas>, ApiError> {
+fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken, env: &Env<'_>) -> Result<Vec<Replicas>, ApiError> {
     let limits = env.limits;
     let room = |count: usize| {
         // Diverges: Kafka does not limit the number of partitions in the cluster.
@@ -148,11 +151,12 @@ fn place(image: &MetadataImage, topic: &NewTopic, taken: &Taken, env: &Env<'_>) 
     if topic.partitions < -1 || topic.partitions == 0 {
         return refuse(ErrorCode::InvalidPartitions, "Number of partitions was set to an invalid non-positive value.");
     }
-    let or_default = |value: i32, default: i32| if value == -1 { default } else { value };
-    let count = or_default(topic.partitions, limits.partitions_default) as usize;
-    let factor = or_default(topic.replication_factor.into(), limits.replication_factor_default.into()) as usize;
+    let count = usize::try_from(topic.partitions).unwrap_or(limits.partitions_default as usize);
     room(count)?;
-    placement::spread(image, 0, count, factor)
+    let nodes = taken.nodes.get_or_insert_with(|| Spread::of(image));
+    let staying = if image.is_cluster() { nodes.len() } else { 1 };
+    let default = if topic.name == GROUP_OFFSETS_TOPIC { limits.offsets_factor(staying) } else { limits.factor(staying) };
+    placement::spread(image, nodes, id, count, usize::try_from(topic.replication_factor).unwrap_or(default))
 }
 
 /// Diverges: Kafka deletes the topic with the offsets of all groups, and creates it again.

@@ -59,12 +59,8 @@ mod tests {
         let mut image = MetadataImage::empty();
         for (name, id) in [("other", TopicId([1; 16])), ("topic", TopicId([2; 16])), ("third", TopicId([3; 16]))] {
             let both: Arc<[BrokerId]> = Arc::from([1, 2].map(BrokerId::new));
-            let partition = |(leader, leader_epoch): &(i32, i32)| PartitionImage {
-                replicas: Arc::clone(&both),
-                isr: Arc::clone(&both),
-                leader: BrokerId::new(*leader),
-                leader_epoch: LeaderEpoch::new(*leader_epoch),
-                partition_epoch: 0,
+            let partition = |(leader, leader_epoch): &(i32, i32)| {
+                PartitionImage::new(&both, &both, BrokerId::new(*leader), LeaderEpoch::new(*leader_epoch))
             };
             image
                 .topics

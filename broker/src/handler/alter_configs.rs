@@ -49,7 +49,7 @@ pub async fn plan(config: &Config, image: &MetadataImage, resources: &[AlterConf
         if doubled {
             return Err(twice());
         }
-        let target = resource::to_alter(config, asked.resource_type, asked.resource_name.as_str())?;
+        let target = resource::to_alter(config, image, asked.resource_type, asked.resource_name.as_str())?;
         let entries = asked.configs.iter().map(|c| (c.name.as_str(), c.value.as_deref()));
         let (scope, resource) = (target.scope(), target.resource(config));
         let set = alter::replace(scope, entries)?;

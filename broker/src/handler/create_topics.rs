@@ -119,7 +119,9 @@ fn settings(config: &Config, image: &MetadataImage, name: &TopicName, created: &
     let own: ConfigMap = created.configs.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect();
     let broker = image.config(&ConfigResource::broker(config.broker_id()));
     let cluster = image.config(&ConfigResource::broker_default());
-    let overrides = Overrides { topic: Some(&own), broker: broker.map(AsRef::as_ref), cluster: cluster.map(AsRef::as_ref) };
+    let replicas_in_cluster = usize::try_from(created.replication_factor).ok().filter(|_| image.is_cluster());
+    let overrides =
+        Overrides { topic: Some(&own), broker: broker.map(AsRef::as_ref), cluster: cluster.map(AsRef::as_ref), replicas_in_cluster };
     let configs = describe::topic(config, name, &overrides, None).into_iter().map(|described| {
         CreatableTopicConfigs::default()
             .with_name(described.key.name.into())

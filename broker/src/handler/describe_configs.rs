@@ -1,4 +1,4 @@
-//! DescribeConfigs (key 32, v1-4): the settings of topics, this broker, all brokers, groups and client metrics subscriptions.
+//! DescribeConfigs (key 32, v1-4): the settings of topics, brokers, all brokers, groups and client metrics subscriptions.
 //!
 //! - v1: source and synonyms (KIP-226)
 //! - v3: type and documentation (KIP-569)
@@ -87,6 +87,7 @@ fn describe_resource(config: &Config, image: &MetadataImage, asked: &DescribeCon
     Ok(with_topic_overrides(config, image, topic, |overrides| match target {
         Target::Topic(name) => describe::topic(config, name, overrides, filter),
         Target::ThisBroker => describe::broker(config, overrides, filter),
+        Target::OtherBroker(_) => describe::other_broker(own, filter),
         Target::AllBrokers => describe::cluster_default(config, overrides, filter),
         Target::Group(_) => describe::group(config, own, overrides, filter),
         Target::ClientMetrics(_) => describe::client_metrics(config, own, filter),

@@ -1,7 +1,8 @@
 //! DescribeTopicPartitions (key 75, v0): the partitions of topics in pages, sorted by topic name (KIP-966).
 //!
 //! The cursor is the first partition of the next page. A page has at most `response_partition_limit` partitions, limited to between 1 and
-//! `max.request.partition.size.limit`. An empty list of topics selects all. Eligible leader replicas are not supported.
+//! `max.request.partition.size.limit`. An empty list of topics selects all. The last known ELR is the last leader of a
+//! partition that has none.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -101,8 +102,8 @@ fn describe(image: &MetadataImage, topic: &TopicImage, page: Range<usize>, liste
             .with_leader_epoch(partition.leader_epoch.get())
             .with_replica_nodes(protocol_ids(&partition.replicas))
             .with_isr_nodes(protocol_ids(&partition.isr))
-            .with_eligible_leader_replicas(Some(Vec::new()))
-            .with_last_known_elr(Some(Vec::new()))
+            .with_eligible_leader_replicas(Some(protocol_ids(&partition.elr)))
+            .with_last_known_elr(Some(Some(BrokerId(partition.last_leader.get())).into_iter().filter(|id| id.0 >= 0).collect()))
             .with_offline_replicas(offline(image, partition, listener))
     });
     DescribeTopicPartitionsResponseTopic::default()
@@ -173,6 +174,18 @@ mod tests {
         assert_eq!(listed(&image, &["d1"], 0, None), (vec![topic("d1", &[0])], Some(("d1".into(), 1))));
         assert_eq!(listed(&image, &["d1"], -1, None), (vec![topic("d1", &[0])], Some(("d1".into(), 1))));
         assert_eq!(listed(&image, &["d1"], 100, Some(("d1", 9))), (vec![topic("d1", &[])], None));
+    }
+
+    #[test]
+    fn a_partition_without_a_leader_shows_whom_it_waits_for() {
+        let mut world = World::cluster(3);
+        world.create_with_assignment("t", vec![vec![1, 2, 3]]);
+        (1..=3).for_each(|id| world.fence(id));
+        let response = answer(&world.image, &DescribeTopicPartitionsRequest::default(), 10, "PLAINTEXT");
+        let shown = &response.topics[0].partitions[0];
+        assert_eq!((shown.leader_id.0, shown.isr_nodes.len(), shown.offline_replicas.len()), (-1, 0, 3));
+        assert_eq!(shown.eligible_leader_replicas, Some(vec![BrokerId(2), BrokerId(3)]));
+        assert_eq!(shown.last_known_elr, Some(vec![BrokerId(3)]));
     }
 
     #[test]

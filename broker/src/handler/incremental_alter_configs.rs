@@ -62,7 +62,7 @@ fn plan_one(config: &Config, image: &MetadataImage, asked: &AlterConfigsResource
         // Log levels are not stored, so there is no record.
         return broker_logger::changes(config, asked).map(|_| None);
     }
-    let target = resource::to_alter(config, asked.resource_type, asked.resource_name.as_str())?;
+    let target = resource::to_alter(config, image, asked.resource_type, asked.resource_name.as_str())?;
     let entries = asked.configs.iter().map(|c| match AlterOp::from_code(c.config_operation) {
         Some(op) => Ok(AlterEntry { name: c.name.to_string(), op, value: c.value.as_ref().map(|v| v.to_string()) }),
         None => Err(AlterError::new(ErrorCode::InvalidRequest, format!("Unknown config operation {}", c.config_operation))),
@@ -160,6 +160,18 @@ mod tests {
             assert_eq!(run(&mut world, asked(kind, name, &[(key, 1, None), ("no.such", 1, None)])), Ok(()));
             assert_eq!(world.image.configs().count(), 0);
         }
+    }
+
+    #[test]
+    fn any_node_of_a_cluster_takes_the_settings_of_another() {
+        let drain = |name| asked(4, name, &[("broker.drained", 0, Some("TRUE"))]);
+        let mut world = World::cluster(2);
+        world.fence(2);
+        assert_eq!(run(&mut world, drain("2")), Ok(()));
+        assert!(world.image.is_drained(2.into()) && !world.image.is_drained(1.into()));
+        assert_eq!(run(&mut world, drain("3")), Err((42, "Node 3 is not part of the cluster.".to_owned())));
+        assert!(run(&mut world, drain("")).is_err_and(|(_, why)| why.contains("broker id must be specified")));
+        assert!(run(&mut World::new(), drain("1")).is_err_and(|(_, why)| why.contains("runs alone")));
     }
 
     #[test]

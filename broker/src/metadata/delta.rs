@@ -22,7 +22,7 @@ pub struct MetadataDelta {
     pub partitions_changed: BTreeSet<TopicPartition>,
     /// Resources with changed settings, including deleted topics.
     pub configs_changed: BTreeSet<ConfigResource>,
-    /// Brokers registered, fenced or unfenced.
+    /// Brokers that were registered, fenced, unfenced or removed, or have begun a controlled stop.
     pub brokers_changed: BTreeSet<BrokerId>,
     /// A feature level changed.
     pub features_changed: bool,
@@ -64,6 +64,9 @@ impl MetadataDelta {
         }
         let resources = before.configs().chain(after.configs()).map(|(resource, _)| resource);
         delta.configs_changed = resources.filter(|resource| before.config(resource) != after.config(resource)).cloned().collect();
+        if before.is_cluster() != after.is_cluster() {
+            delta.configs_changed.insert(ConfigResource::broker_default());
+        }
         let brokers = before.brokers().chain(after.brokers()).map(|broker| broker.id);
         delta.brokers_changed = brokers.filter(|id| before.broker(*id) != after.broker(*id)).collect();
         delta.features_changed = before.features != after.features;

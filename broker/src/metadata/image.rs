@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
+use coreline_wire::ids::{BrokerId, PartitionIndex, ProducerId, TopicId, TopicPartition};
 
 use super::client_quota::ClientQuotas;
+use super::node::{DirectoryEpochs, FormerDurability, NodeFacts};
+pub use super::partition::PartitionImage;
 use super::shared_map::{BucketKey, SharedMap, fnv1a};
 use super::topic_name;
 
@@ -43,6 +45,9 @@ pub struct MetadataImage {
     pub(crate) configs: SharedMap<ConfigResource, Arc<ConfigMap>>,
     pub(crate) features: Arc<BTreeMap<Arc<str>, i16>>,
     pub(crate) client_quotas: Arc<ClientQuotas>,
+    /// Highest id that a node of the cluster has had, so that none is given twice; `None` while the node runs alone.
+    pub(crate) highest_node_id: Option<BrokerId>,
+    pub(crate) former_durability: Arc<BTreeMap<TopicId, FormerDurability>>,
     pub(crate) partition_count: usize,
     pub(crate) removed_topics: RemovedTopics,
 }
@@ -94,6 +99,12 @@ pub struct BrokerImage {
     pub rack: Option<Arc<str>>,
     /// A fenced broker is registered, but leads no partitions and is not visible to clients.
     pub fenced: bool,
+    /// A controlled stop has begun: the node gets no leader and enters no ISR until it registers again.
+    pub leaving: bool,
+    /// `None` for a node that runs alone.
+    pub node: Option<NodeFacts>,
+    /// The history of its data directory in the cluster.
+    pub directory_epochs: DirectoryEpochs,
 }
 
 /// An advertised listener.
@@ -116,21 +127,6 @@ pub struct TopicImage {
     pub name: Arc<str>,
     /// Partitions by number, from 0 without gaps.
     pub partitions: Vec<PartitionImage>,
-}
-
-/// One partition's replicas and leadership.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionImage {
-    /// Brokers that hold a copy; the first one is the preferred leader.
-    pub replicas: Arc<[BrokerId]>,
-    /// In-sync replicas.
-    pub isr: Arc<[BrokerId]>,
-    /// The leader, -1 for none.
-    pub leader: BrokerId,
-    /// Increases with each leader election, also if the same broker becomes leader again after a restart (KIP-320).
-    pub leader_epoch: LeaderEpoch,
-    /// Increases with each change of the partition.
-    pub partition_epoch: i32,
 }
 
 /// Type of a configuration resource, with Kafka's codes.
@@ -160,11 +156,12 @@ impl ConfigResourceKind {
 }
 
 /// A configuration resource.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct ConfigResource {
     /// Its kind.
     pub kind: ConfigResourceKind,
     /// Its name within the kind.
+    #[serde(with = "super::stored_arc")]
     pub name: Arc<str>,
 }
 
@@ -342,6 +339,11 @@ impl TopicImage {
 }
 
 impl BrokerImage {
+    /// True if the broker may enter an ISR and be elected: it is neither fenced nor stopping.
+    pub fn is_active(&self) -> bool {
+        !self.fenced && !self.leaving
+    }
+
     /// The endpoint of a listener, if the broker advertises one of that name.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.name == listener)

@@ -2,16 +2,21 @@
 //!
 //! `record` has the records of the metadata log, `replay` applies them. `image` is the state, `delta` the changes between two images, and
 //! `publish` sends both to the shards. `topic_name` validates names, and `shared_map` lets consecutive images share unchanged parts.
+//! `partition` is the state of one partition, `node` what only the nodes of a cluster have.
 
 pub mod client_quota;
 pub mod delta;
 pub mod image;
+pub mod node;
+pub mod partition;
 pub mod publish;
 pub mod record;
 pub mod replay;
 pub mod shared_map;
+mod stored_arc;
 pub mod topic_name;
 
 pub use delta::MetadataDelta;
 pub use image::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, PartitionImage, TopicImage};
+pub use node::NodeFacts;
 pub use publish::{Publication, Publisher};

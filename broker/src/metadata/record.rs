@@ -2,13 +2,14 @@
 //!
 //! A batch of records is one log entry and takes effect as a whole. It is encoded as one byte of format version followed by postcard. To
 //! keep logs readable, variants are only added at the end, and a record whose fields change becomes a new variant. A reader rejects a log
-//! with an unknown version or variant.
+//! with an unknown version or variant. A node that runs alone writes no variant from `RegisterNode` on.
 
-use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::client_quota::QuotaEntityType;
-use crate::metadata::{ConfigResourceKind, Endpoint};
+use crate::metadata::node::FormerDurability;
+use crate::metadata::{ConfigResourceKind, Endpoint, NodeFacts, PartitionImage};
 
 /// Version byte of the batch encoding written by this build.
 pub const FORMAT_VERSION: u8 = 1;
@@ -31,7 +32,6 @@ pub enum MetadataRecord {
     /// Registration of a broker; replaces an earlier one. The broker is fenced until an `UnfenceBroker` record.
     RegisterBroker {
         /// Node id.
-        #[serde(with = "plain")]
         id: BrokerId,
         /// Random id of this run of the broker.
         incarnation: [u8; 16],
@@ -45,7 +45,6 @@ pub enum MetadataRecord {
     /// The broker may lead partitions and is visible to clients.
     UnfenceBroker {
         /// Node id.
-        #[serde(with = "plain")]
         id: BrokerId,
         /// Broker epoch of the registration; the record is ignored if it is not the current one.
         epoch: i64,
@@ -53,7 +52,6 @@ pub enum MetadataRecord {
     /// The broker leads no partitions and is not visible to clients.
     FenceBroker {
         /// Node id.
-        #[serde(with = "plain")]
         id: BrokerId,
         /// Broker epoch of the registration; the record is ignored if it is not the current one.
         epoch: i64,
@@ -72,16 +70,12 @@ pub enum MetadataRecord {
         /// Its number: the number of partitions before.
         partition: PartitionIndex,
         /// Replicas, the preferred leader first.
-        #[serde(with = "plain")]
         replicas: Vec<BrokerId>,
         /// In-sync replicas.
-        #[serde(with = "plain")]
         isr: Vec<BrokerId>,
         /// Leader, -1 for none.
-        #[serde(with = "plain")]
         leader: BrokerId,
         /// Leader epoch.
-        #[serde(with = "plain")]
         leader_epoch: LeaderEpoch,
     },
     /// Change of a partition. Increases the partition epoch, and with `leader` also the leader epoch.
@@ -91,13 +85,10 @@ pub enum MetadataRecord {
         /// Number.
         partition: PartitionIndex,
         /// The new leader, possibly the previous one; -1 for none.
-        #[serde(with = "plain")]
         leader: Option<BrokerId>,
         /// The new in-sync replicas.
-        #[serde(with = "plain")]
         isr: Option<Vec<BrokerId>>,
         /// The new replicas.
-        #[serde(with = "plain")]
         replicas: Option<Vec<BrokerId>>,
     },
     /// Removal of a topic with its partitions and settings.
@@ -119,10 +110,8 @@ pub enum MetadataRecord {
     /// Allocation of a block of producer ids.
     ProducerIdBlock {
         /// Broker that received the block.
-        #[serde(with = "plain")]
         broker: BrokerId,
         /// First id that is still free.
-        #[serde(with = "plain")]
         next_producer_id: ProducerId,
     },
     /// A quota of an entity.
@@ -137,69 +126,46 @@ pub enum MetadataRecord {
     /// Removal of a broker's registration.
     UnregisterBroker {
         /// Node id.
-        #[serde(with = "plain")]
         id: BrokerId,
         /// Broker epoch of the registration; the record is ignored if it is not the current one.
         epoch: i64,
     },
-}
-
-/// Encodes ids and epochs as plain integers.
-mod plain {
-    use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId};
-    use serde::de::DeserializeOwned;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    /// A value that is stored as another one.
-    pub(super) trait Plain: Sized {
-        type Stored: Serialize + DeserializeOwned;
-        fn store(&self) -> Self::Stored;
-        fn load(stored: Self::Stored) -> Self;
-    }
-
-    macro_rules! plain_numbers {
-        ($($number:ty = $int:ty),*) => {
-            $(impl Plain for $number {
-                type Stored = $int;
-                fn store(&self) -> $int {
-                    self.get()
-                }
-                fn load(stored: $int) -> Self {
-                    Self::new(stored)
-                }
-            })*
-        };
-    }
-
-    plain_numbers!(BrokerId = i32, LeaderEpoch = i32, ProducerId = i64);
-
-    impl<T: Plain> Plain for Option<T> {
-        type Stored = Option<T::Stored>;
-        fn store(&self) -> Self::Stored {
-            self.as_ref().map(T::store)
-        }
-        fn load(stored: Self::Stored) -> Self {
-            stored.map(T::load)
-        }
-    }
-
-    impl<T: Plain> Plain for Vec<T> {
-        type Stored = Vec<T::Stored>;
-        fn store(&self) -> Self::Stored {
-            self.iter().map(T::store).collect()
-        }
-        fn load(stored: Self::Stored) -> Self {
-            stored.into_iter().map(T::load).collect()
-        }
-    }
-
-    pub(super) fn serialize<T: Plain, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
-        value.store().serialize(serializer)
-    }
-
-    pub(super) fn deserialize<'de, T: Plain, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
-        T::Stored::deserialize(deserializer).map(T::load)
-    }
+    /// Registration of a node of a cluster; replaces an earlier one. The node is fenced until an `UnfenceBroker` record.
+    RegisterNode {
+        /// Node id.
+        id: BrokerId,
+        /// Random id of this run of the node.
+        incarnation: [u8; 16],
+        /// Broker epoch.
+        epoch: i64,
+        /// Advertised listeners.
+        endpoints: Vec<Endpoint>,
+        /// Rack.
+        rack: Option<String>,
+        /// Its directory, machine and address.
+        facts: Box<NodeFacts>,
+    },
+    /// The node has begun a controlled stop. This holds until it registers again.
+    LeaveBroker {
+        /// Node id.
+        id: BrokerId,
+        /// Broker epoch of the registration; the record is ignored if it is not the current one.
+        epoch: i64,
+    },
+    /// The whole new state of a partition, for changes that `PartitionChange` cannot express.
+    PartitionState {
+        /// The partition.
+        partition: TopicPartition,
+        /// Its state, with the new epochs.
+        state: Box<PartitionImage>,
+    },
+    /// A topic got a stronger durability class.
+    FormerDurability {
+        /// Topic id.
+        topic: TopicId,
+        /// The class that still counts for nodes that ran at the time.
+        former: FormerDurability,
+    },
 }
 
 /// Why a batch of records cannot be read.

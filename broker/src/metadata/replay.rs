@@ -8,8 +8,9 @@ use std::sync::Arc;
 use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
 use crate::metadata::image::{ConfigMap, PartitionImage, TopicImage};
+use crate::metadata::node::DirectoryEpochs;
 use crate::metadata::record::MetadataRecord;
-use crate::metadata::{BrokerImage, ConfigResource, MetadataDelta, MetadataImage, client_quota, topic_name};
+use crate::metadata::{BrokerImage, ConfigResource, Endpoint, MetadataDelta, MetadataImage, NodeFacts, client_quota, topic_name};
 
 /// Applies a batch in order.
 pub fn replay_batch(image: &mut MetadataImage, delta: &mut MetadataDelta, records: &[MetadataRecord]) {
@@ -24,19 +25,27 @@ pub fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Met
         MetadataRecord::ClusterId { id } => image.cluster_id = Arc::from(id.as_str()),
         MetadataRecord::FeatureLevel { name, level } => feature_level(image, delta, name, *level),
         MetadataRecord::RegisterBroker { id, incarnation, epoch, endpoints, rack } => {
-            let broker = BrokerImage {
-                id: *id,
-                incarnation: *incarnation,
-                epoch: *epoch,
-                endpoints: endpoints.clone(),
-                rack: rack.as_deref().map(Arc::from),
-                fenced: true,
-            };
-            Arc::make_mut(&mut image.brokers).insert(*id, Arc::new(broker));
-            delta.brokers_changed.insert(*id);
+            register(image, delta, registered(*id, *incarnation, *epoch, endpoints, rack.as_deref()));
         }
-        MetadataRecord::UnfenceBroker { id, epoch } => set_fenced(image, delta, *id, *epoch, false),
-        MetadataRecord::FenceBroker { id, epoch } => set_fenced(image, delta, *id, *epoch, true),
+        MetadataRecord::RegisterNode { id, incarnation, epoch, endpoints, rack, facts } => {
+            register_node(image, delta, registered(*id, *incarnation, *epoch, endpoints, rack.as_deref()), facts);
+        }
+        MetadataRecord::UnfenceBroker { id, epoch } => change_broker(image, delta, *id, *epoch, |broker| {
+            broker.fenced = false;
+            if broker.node.is_some() {
+                broker.directory_epochs.served = broker.epoch;
+            }
+        }),
+        MetadataRecord::FenceBroker { id, epoch } => change_broker(image, delta, *id, *epoch, |broker| broker.fenced = true),
+        MetadataRecord::LeaveBroker { id, epoch } => change_broker(image, delta, *id, *epoch, |broker| broker.leaving = true),
+        MetadataRecord::PartitionState { partition, state } => {
+            change_partition(image, delta, *partition, |known| *known = PartitionImage::clone(state));
+        }
+        MetadataRecord::FormerDurability { topic, former } => {
+            if image.topic(*topic).is_some() {
+                Arc::make_mut(&mut image.former_durability).insert(*topic, *former);
+            }
+        }
         MetadataRecord::Topic { id, name } => topic(image, delta, TopicId(*id), name),
         MetadataRecord::Partition { .. } => partition(image, delta, record),
         MetadataRecord::PartitionChange { .. } => partition_change(image, delta, record),
@@ -75,12 +84,42 @@ fn feature_level(image: &mut MetadataImage, delta: &mut MetadataDelta, name: &st
     delta.features_changed = true;
 }
 
-fn set_fenced(image: &mut MetadataImage, delta: &mut MetadataDelta, id: BrokerId, epoch: i64, fenced: bool) {
+fn registered(id: BrokerId, incarnation: [u8; 16], epoch: i64, endpoints: &[Endpoint], rack: Option<&str>) -> BrokerImage {
+    BrokerImage {
+        id,
+        incarnation,
+        epoch,
+        endpoints: endpoints.to_vec(),
+        rack: rack.map(Arc::from),
+        fenced: true,
+        leaving: false,
+        node: None,
+        directory_epochs: DirectoryEpochs::NONE,
+    }
+}
+
+fn register(image: &mut MetadataImage, delta: &mut MetadataDelta, broker: BrokerImage) {
+    delta.brokers_changed.insert(broker.id);
+    Arc::make_mut(&mut image.brokers).insert(broker.id, Arc::new(broker));
+}
+
+fn register_node(image: &mut MetadataImage, delta: &mut MetadataDelta, broker: BrokerImage, facts: &NodeFacts) {
+    if !image.is_cluster() {
+        // Some settings have other defaults in a cluster.
+        delta.configs_changed.insert(ConfigResource::broker_default());
+    }
+    image.highest_node_id = image.highest_node_id.max(Some(broker.id));
+    let known = image.broker(broker.id).filter(|known| known.node.as_ref().is_some_and(|node| node.directory == facts.directory));
+    let directory_epochs = known.map_or(DirectoryEpochs { first: broker.epoch, ..DirectoryEpochs::NONE }, |known| known.directory_epochs);
+    register(image, delta, BrokerImage { node: Some(facts.clone()), directory_epochs, ..broker });
+}
+
+fn change_broker(image: &mut MetadataImage, delta: &mut MetadataDelta, id: BrokerId, epoch: i64, change: impl FnOnce(&mut BrokerImage)) {
     let Some(broker) = Arc::make_mut(&mut image.brokers).get_mut(&id).filter(|broker| broker.epoch == epoch) else {
-        tracing::error!(broker = id.get(), epoch, "ignored FenceBroker or UnfenceBroker record: stale broker epoch");
+        tracing::error!(broker = id.get(), epoch, "ignored a record that changes the state of a broker: stale broker epoch");
         return;
     };
-    Arc::make_mut(broker).fenced = fenced;
+    change(Arc::make_mut(broker));
     delta.brokers_changed.insert(id);
 }
 
@@ -113,7 +152,7 @@ fn partition(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Meta
         _ => Arc::from(replicas.as_slice()),
     };
     let isr = if *replicas == **isr { Arc::clone(&replicas) } else { Arc::from(isr.as_slice()) };
-    topic.partitions.push(PartitionImage { replicas, isr, leader: *leader, leader_epoch: *leader_epoch, partition_epoch: 0 });
+    topic.partitions.push(PartitionImage::of(replicas, isr, *leader, *leader_epoch));
     image.partition_count += 1;
     delta.partition_created(TopicPartition { topic: id, partition: *partition });
 }
@@ -121,23 +160,29 @@ fn partition(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Meta
 fn partition_change(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &MetadataRecord) {
     let MetadataRecord::PartitionChange { topic, partition, leader, isr, replicas } = record else { return };
     let tp = TopicPartition { topic: TopicId(*topic), partition: *partition };
+    change_partition(image, delta, tp, |state| {
+        if let Some(replicas) = replicas {
+            state.replicas = Arc::from(replicas.as_slice());
+        }
+        if let Some(isr) = isr {
+            state.isr = if *state.replicas == **isr { Arc::clone(&state.replicas) } else { Arc::from(isr.as_slice()) };
+        }
+        if let Some(leader) = leader {
+            state.leader = *leader;
+            state.leader_epoch = state.leader_epoch.next();
+        }
+        state.partition_epoch += 1;
+    });
+}
+
+fn change_partition(image: &mut MetadataImage, delta: &mut MetadataDelta, tp: TopicPartition, change: impl FnOnce(&mut PartitionImage)) {
     if !image.contains(tp) {
-        tracing::error!(partition = %tp, "ignored PartitionChange record: the partition does not exist");
+        tracing::error!(partition = %tp, "ignored a record that changes a partition: the partition does not exist");
         return;
     }
     let Some(topic) = image.topics.get_mut(&tp.topic) else { return };
     let Some(state) = Arc::make_mut(topic).partitions.get_mut(tp.partition as usize) else { return };
-    if let Some(replicas) = replicas {
-        state.replicas = Arc::from(replicas.as_slice());
-    }
-    if let Some(isr) = isr {
-        state.isr = if *state.replicas == **isr { Arc::clone(&state.replicas) } else { Arc::from(isr.as_slice()) };
-    }
-    if let Some(leader) = leader {
-        state.leader = *leader;
-        state.leader_epoch = state.leader_epoch.next();
-    }
-    state.partition_epoch += 1;
+    change(state);
     delta.partition_changed(tp);
 }
 
@@ -147,6 +192,9 @@ fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicI
         return;
     };
     image.removed_topics.note(id);
+    if image.former_durability.contains_key(&id) {
+        Arc::make_mut(&mut image.former_durability).remove(&id);
+    }
     image.topic_ids.remove(&*topic.name);
     if topic_name::may_collide(&topic.name) {
         image.topic_forms.remove(topic_name::collision_form(&topic.name).as_str());

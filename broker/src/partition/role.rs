@@ -62,8 +62,7 @@ mod tests {
     #[test]
     fn only_the_node_that_the_metadata_name_leads() {
         let both: Arc<[BrokerId]> = Arc::from([ONE, TWO]);
-        let image =
-            PartitionImage { replicas: Arc::clone(&both), isr: both, leader: ONE, leader_epoch: LeaderEpoch::new(7), partition_epoch: 0 };
+        let image = PartitionImage::new(&both, &both, ONE, LeaderEpoch::new(7));
         let (mut leader, mut follower) = (Role::of(ONE, &image, Offset::new(5)), Role::of(TWO, &image, Offset::new(5)));
         assert_eq!((leader.epoch().get(), follower.epoch().get()), (7, 7));
         assert_eq!((leader.leader().map(LeaderState::in_sync_count), follower.leader()), (Some(2), None));

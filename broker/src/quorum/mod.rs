@@ -15,6 +15,7 @@ pub mod network;
 pub mod offline;
 pub mod runtime;
 pub mod snapshot;
+mod snapshot_cluster;
 pub mod state_machine;
 pub mod store;
 pub mod stored;

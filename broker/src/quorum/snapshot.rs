@@ -2,6 +2,9 @@
 //!
 //! Topics, brokers, configurations and features are stored in sorted order, so equal images give equal bytes.
 //! `coreline_storage::snapshot_file` adds the checksum and keeps two generations. Caller: `state_machine`.
+//!
+//! A node that runs alone writes version 1. Version 2 is for clusters: the bytes of version 1, then `snapshot_cluster.rs` in postcard, its
+//! length as a u64, and a magic. The bytes name their version themselves, because they also travel between nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +13,24 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId};
 use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
+use super::snapshot_cluster::ClusterContent;
 use super::stored::{StoredLogId, StoredMembershipConfig};
 use crate::metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaValues};
 use crate::metadata::image::{ConfigMap, PartitionImage};
+use crate::metadata::node::DirectoryEpochs;
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage, topic_name};
 
-/// Version of the content written by this build.
-pub const CONTENT_VERSION: u32 = 1;
+/// Newest version of the content that this build reads and writes.
+pub const CONTENT_VERSION: u32 = 2;
+/// The end of version 2. Version 1 ends with the length of a short list, so never with this.
+const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
 /// Maximum size of a snapshot in bytes, enough for about ten million partitions.
 pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
+
+/// The version of encoded content.
+pub fn version_of(bytes: &[u8]) -> u32 {
+    if bytes.ends_with(CLUSTER_MAGIC) { 2 } else { 1 }
+}
 
 /// A snapshot's content.
 #[derive(Clone, Debug, PartialEq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -37,6 +49,8 @@ pub struct SnapshotContent {
     topics: Vec<StoredTopic>,
     configs: Vec<StoredConfig>,
     features: Vec<(String, i16)>,
+    #[rkyv(with = rkyv::with::Skip)]
+    cluster: Option<ClusterContent>,
 }
 
 #[derive(Clone, Debug, PartialEq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -102,19 +116,35 @@ impl SnapshotContent {
                 .chain(image.client_quotas().iter().map(|(entity, values)| store_quotas(entity, values)))
                 .collect(),
             features: image.features().map(|(name, level)| (name.to_string(), level)).collect(),
+            cluster: ClusterContent::of(image),
         }
     }
 
     /// Encodes the content. This takes about 300 ns per partition.
     pub fn to_bytes(&self) -> AlignedVec {
-        rkyv::to_bytes::<rancor::Error>(self).expect("the content is plain data")
+        let mut bytes = rkyv::to_bytes::<rancor::Error>(self).expect("the content is plain data");
+        if let Some(cluster) = &self.cluster {
+            let cluster = postcard::to_stdvec(cluster).expect("the content is plain data");
+            [&cluster[..], &(cluster.len() as u64).to_le_bytes(), CLUSTER_MAGIC].iter().for_each(|part| bytes.extend_from_slice(part));
+        }
+        bytes
     }
 
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
+        let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
+        let (bytes, cluster) = match bytes.strip_suffix(CLUSTER_MAGIC).and_then(<[u8]>::split_last_chunk) {
+            None => (bytes, None),
+            Some((rest, len)) => {
+                let start = usize::try_from(u64::from_le_bytes(*len)).ok().and_then(|len| rest.len().checked_sub(len));
+                let (first, cluster) = rest.split_at(start.ok_or_else(|| invalid(&"the part for the cluster is longer than the whole"))?);
+                (first, Some(postcard::from_bytes(cluster).map_err(|error| invalid(&error))?))
+            }
+        };
         let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
         aligned.extend_from_slice(bytes);
-        rkyv::from_bytes::<SnapshotContent, rancor::Error>(&aligned).map_err(|error| format!("the metadata snapshot is invalid: {error}"))
+        let content = rkyv::from_bytes::<SnapshotContent, rancor::Error>(&aligned).map_err(|error| invalid(&error))?;
+        Ok(SnapshotContent { cluster, ..content })
     }
 
     /// Builds the image. The error message describes a contradiction in the content.
@@ -153,6 +183,9 @@ impl SnapshotContent {
         }
         image.forget_removed();
         image.features = Arc::new(self.features.iter().map(|(name, level)| (Arc::from(name.as_str()), *level)).collect());
+        if let Some(cluster) = &self.cluster {
+            cluster.add_to(&mut image)?;
+        }
         Ok(image)
     }
 }
@@ -177,18 +210,20 @@ fn load_broker(stored: &StoredBroker) -> BrokerImage {
         endpoints: stored.endpoints.iter().map(endpoint).collect(),
         rack: stored.rack.as_deref().map(Arc::from),
         fenced: stored.fenced,
+        leaving: false,
+        node: None,
+        directory_epochs: DirectoryEpochs::NONE,
     }
 }
 
 fn store_topic(topic: &TopicImage) -> StoredTopic {
     let mut replicas: Vec<Vec<BrokerId>> = Vec::new();
-    let mut place = |list: &[BrokerId]| {
-        // A topic has few distinct lists, and the last one added is the most likely match.
-        let found = replicas.iter().rposition(|known| known == list).unwrap_or_else(|| {
+    let mut places: BTreeMap<Arc<[BrokerId]>, u32> = BTreeMap::new();
+    let mut place = |list: &Arc<[BrokerId]>| {
+        *places.entry(Arc::clone(list)).or_insert_with(|| {
             replicas.push(list.to_vec());
-            replicas.len() - 1
-        });
-        found as u32
+            replicas.len() as u32 - 1
+        })
     };
     let partitions = topic
         .partitions
@@ -212,13 +247,9 @@ fn load_topic(stored: &StoredTopic) -> Result<TopicImage, String> {
     };
     let mut partitions = Vec::with_capacity(stored.partitions.len());
     for partition in &stored.partitions {
-        partitions.push(PartitionImage {
-            replicas: list(partition.replicas)?,
-            isr: list(partition.isr)?,
-            leader: BrokerId::new(partition.leader),
-            leader_epoch: LeaderEpoch::new(partition.leader_epoch),
-            partition_epoch: partition.partition_epoch,
-        });
+        let (leader, leader_epoch) = (BrokerId::new(partition.leader), LeaderEpoch::new(partition.leader_epoch));
+        let new = PartitionImage::of(list(partition.replicas)?, list(partition.isr)?, leader, leader_epoch);
+        partitions.push(PartitionImage { partition_epoch: partition.partition_epoch, ..new });
     }
     Ok(TopicImage { id: TopicId(stored.id), name: Arc::from(stored.name.as_str()), partitions })
 }
@@ -310,11 +341,21 @@ mod tests {
 
     #[test]
     fn damaged_bytes_are_an_error_and_never_a_panic() {
-        let bytes = content(&sample()).to_bytes();
+        let mut cluster = World::cluster(2);
+        cluster.create_with_assignment("t", vec![vec![2]]);
+        cluster.fence(2);
+        for (image, version) in [(sample(), 1), (cluster.image, 2)] {
+            let bytes = content(&image).to_bytes();
+            assert_eq!(version_of(&bytes), version);
+            damage(&bytes);
+        }
+    }
+
+    fn damage(bytes: &[u8]) {
         for cut in (0..bytes.len()).step_by(37) {
             let _ = SnapshotContent::from_bytes(&bytes[..cut]).map(|content| content.to_image());
         }
-        for at in (0..bytes.len()).step_by(13) {
+        for at in (0..bytes.len()).filter(|at| at % 13 == 0 || bytes.len() - at < 200) {
             let mut damaged = bytes.to_vec();
             damaged[at] ^= 0xff;
             let _ = SnapshotContent::from_bytes(&damaged).map(|content| content.to_image());

@@ -21,7 +21,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use openraft::{EntryPayload, OptionalSend};
 
 use super::disk_full_retry::DiskFullRetry;
-use super::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent};
+use super::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent, version_of};
 use super::types::{LogId, MetadataSnapshot, Payload, QuorumTypes, SnapshotMeta, StoredMembership};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
@@ -202,7 +202,7 @@ impl<D: Disk> StateMachine<D> {
 impl<D: Disk> Snapshots<D> {
     async fn write(&self, meta: SnapshotMeta, bytes: Bytes) -> io::Result<()> {
         let mut file = self.file.lock().await;
-        let written = self.retry.write(&self.disk, async || file.write(&self.disk, CONTENT_VERSION, &bytes).await).await;
+        let written = self.retry.write(&self.disk, async || file.write(&self.disk, version_of(&bytes), &bytes).await).await;
         written.map_err(|error| io::Error::other(error.to_string()))?;
         *self.current.borrow_mut() = Some((meta, bytes));
         Ok(())

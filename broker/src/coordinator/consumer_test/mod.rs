@@ -21,13 +21,7 @@ pub(super) fn cluster(topics: &[(&str, u8, usize)], position: u64) -> Cluster {
     image.position.index = position;
     for (name, number, partitions) in topics {
         let id = TopicId([*number; 16]);
-        let partition = PartitionImage {
-            replicas: Arc::from([BrokerId::new(1)]),
-            isr: Arc::from([BrokerId::new(1)]),
-            leader: BrokerId::new(1),
-            leader_epoch: LeaderEpoch::ZERO,
-            partition_epoch: 0,
-        };
+        let partition = PartitionImage::new(&[BrokerId::new(1)], &[BrokerId::new(1)], BrokerId::new(1), LeaderEpoch::ZERO);
         let topic = TopicImage { id, name: Arc::from(*name), partitions: vec![partition; *partitions] };
         image.topics.insert(id, Arc::new(topic));
         image.topic_ids.insert(Arc::from(*name), id);

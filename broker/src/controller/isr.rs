@@ -1,0 +1,61 @@
+//! Decides the ISR changes that leaders ask for (KIP-497, KIP-903).
+//!
+//! A change that names the current partition epoch moves that epoch, even if it is refused. The leader then sees in the image that its
+//! request is settled, and a delayed copy of the request cannot take effect later.
+
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::BrokerId;
+
+use super::changes::Changes;
+use super::decision::Decision;
+use super::replica_state::Nodes;
+use crate::controller::api::{ApiError, IsrChange};
+use crate::metadata::{MetadataImage, PartitionImage};
+
+/// Returns one result per change, in order.
+pub(super) fn alter_partitions(
+    image: &MetadataImage,
+    broker: BrokerId,
+    broker_epoch: i64,
+    asked: &[IsrChange],
+) -> Decision<Vec<Result<(), ApiError>>> {
+    let nodes = Nodes::of(image);
+    let mut changes = Changes::new(image, &nodes);
+    let one = |change: &IsrChange| {
+        let result = changes.edit(change.partition, |state| {
+            let checked = check(image, &state.now, (broker, broker_epoch), change);
+            if change.partition_epoch == state.now.partition_epoch {
+                state.now.partition_epoch += 1;
+            }
+            checked.map(|isr| state.set_isr(&isr))
+        });
+        result.unwrap_or_else(|| Err(ApiError::new(ErrorCode::UnknownTopicId, format!("Partition {} does not exist.", change.partition))))
+    };
+    let answer = asked.iter().map(one).collect();
+    Decision { records: changes.into_records(), answer }
+}
+
+/// Returns the new ISR.
+fn check(image: &MetadataImage, now: &PartitionImage, sender: (BrokerId, i64), change: &IsrChange) -> Result<Vec<BrokerId>, ApiError> {
+    let refuse = |code, message: String| Err(ApiError::new(code, message));
+    let is_current = |(id, epoch): (BrokerId, i64)| image.broker(id).is_some_and(|broker| broker.epoch == epoch);
+    if !is_current(sender) {
+        return refuse(ErrorCode::StaleBrokerEpoch, format!("Broker epoch {} of node {} is not the current one.", sender.1, sender.0));
+    }
+    if (now.leader, now.leader_epoch) != (sender.0, change.leader_epoch) {
+        return refuse(ErrorCode::FencedLeaderEpoch, format!("The leader is {} in epoch {}.", now.leader, now.leader_epoch));
+    }
+    if now.partition_epoch != change.partition_epoch {
+        return refuse(ErrorCode::InvalidUpdateVersion, format!("The partition epoch is {}.", now.partition_epoch));
+    }
+    let isr: Vec<BrokerId> = now.replicas.iter().copied().filter(|id| change.isr.iter().any(|(member, _)| member == id)).collect();
+    if isr.len() != change.isr.len() || !isr.contains(&now.leader) {
+        return refuse(ErrorCode::InvalidRequest, format!("The ISR must have the leader and distinct replicas of {:?}.", now.replicas));
+    }
+    // A member that stays needs no check: fencing or a new registration would have moved the partition epoch.
+    let is_ineligible = |member: &&(BrokerId, i64)| !(now.isr.contains(&member.0) || image.is_active(member.0) && is_current(**member));
+    match change.isr.iter().find(is_ineligible) {
+        Some((id, _)) => refuse(ErrorCode::IneligibleReplica, format!("Node {id} is fenced, is stopping or has restarted.")),
+        None => Ok(isr),
+    }
+}

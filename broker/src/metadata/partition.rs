@@ -1,0 +1,103 @@
+//! `PartitionImage`: the replicas of one partition, which of them are in sync, and which one leads.
+
+use std::sync::Arc;
+
+use coreline_wire::ids::{BrokerId, LeaderEpoch};
+use serde::{Deserialize, Serialize};
+
+use super::stored_arc;
+
+/// The value of `min.insync.replicas` in a cluster where it is not set: 2 from three replicas on, otherwise 1.
+pub const MIN_ISR_BY_REPLICAS: i32 = 0;
+
+/// One partition's replicas and leadership. Records and snapshots of a cluster store its fields in this order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionImage {
+    /// Brokers that hold a copy, including those being added and removed; the first one is the preferred leader.
+    #[serde(with = "stored_arc")]
+    pub replicas: Arc<[BrokerId]>,
+    /// In-sync replicas. In a cluster it is empty exactly if there is no leader.
+    #[serde(with = "stored_arc")]
+    pub isr: Arc<[BrokerId]>,
+    /// The leader, -1 for none.
+    pub leader: BrokerId,
+    /// Increases with each leader election, also if the same broker becomes leader again after a restart (KIP-320), and when a replica is
+    /// removed.
+    pub leader_epoch: LeaderEpoch,
+    /// Increases with each change of the partition.
+    pub partition_epoch: i32,
+    /// Eligible leader replicas (KIP-966): they left the ISR when it was too small for the high watermark to move, so they still have all
+    /// records below it.
+    #[serde(with = "stored_arc")]
+    pub elr: Arc<[BrokerId]>,
+    /// Replicas that a reassignment adds.
+    #[serde(with = "stored_arc")]
+    pub adding: Arc<[BrokerId]>,
+    /// Replicas that a reassignment removes when the added ones are in sync.
+    #[serde(with = "stored_arc")]
+    pub removing: Arc<[BrokerId]>,
+    /// The target of a reassignment that waits for its turn; otherwise empty.
+    #[serde(with = "stored_arc")]
+    pub planned: Arc<[BrokerId]>,
+    /// Leader epoch of the last unclean election; -1 if there was none.
+    pub unclean_epoch: LeaderEpoch,
+    /// While there is no leader: the last one, unless it has lost its copy. Otherwise -1.
+    pub last_leader: BrokerId,
+}
+
+impl PartitionImage {
+    /// A new partition.
+    pub fn new(replicas: &[BrokerId], isr: &[BrokerId], leader: BrokerId, leader_epoch: LeaderEpoch) -> PartitionImage {
+        PartitionImage::of(Arc::from(replicas), Arc::from(isr), leader, leader_epoch)
+    }
+
+    /// A new partition that shares its lists.
+    pub(crate) fn of(replicas: Arc<[BrokerId]>, isr: Arc<[BrokerId]>, leader: BrokerId, leader_epoch: LeaderEpoch) -> PartitionImage {
+        PartitionImage {
+            replicas,
+            isr,
+            leader,
+            leader_epoch,
+            partition_epoch: 0,
+            elr: Arc::default(),
+            adding: Arc::default(),
+            removing: Arc::default(),
+            planned: Arc::default(),
+            unclean_epoch: LeaderEpoch::NONE,
+            last_leader: BrokerId::NONE,
+        }
+    }
+
+    /// The size that the ISR needs for the high watermark to move, given the topic's `min.insync.replicas`. Replicas that are being added
+    /// do not raise it, so that a reassignment never stops producers.
+    pub fn min_isr(&self, configured: i32) -> usize {
+        min_isr(configured, self.replicas.len().saturating_sub(self.adding.len()))
+    }
+
+    /// True while a reassignment copies or removes replicas.
+    pub fn is_moving(&self) -> bool {
+        !self.adding.is_empty() || !self.removing.is_empty()
+    }
+
+    /// The replicas after the reassignment, whether it runs or waits; the present ones if there is none.
+    pub fn target(&self) -> Vec<BrokerId> {
+        match self.planned.is_empty() {
+            true => self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect(),
+            false => self.planned.to_vec(),
+        }
+    }
+
+    /// The replicas before the reassignment; the present ones if there is none.
+    pub fn origin(&self) -> Vec<BrokerId> {
+        self.replicas.iter().copied().filter(|id| !self.adding.contains(id)).collect()
+    }
+}
+
+/// The min ISR of a partition with this number of replicas.
+pub fn min_isr(configured: i32, replicas: usize) -> usize {
+    let wanted = match configured {
+        MIN_ISR_BY_REPLICAS if replicas >= 3 => 2,
+        configured => usize::try_from(configured).unwrap_or(1),
+    };
+    wanted.min(replicas).max(1)
+}
