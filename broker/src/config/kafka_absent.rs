@@ -68,7 +68,6 @@ pub static ABSENT: &[Absent] = &[
             "metadata.*",
             "initial.broker.registration.timeout.ms",
             "early.start.listeners",
-            "auto.leader.rebalance.enable",
             "leader.imbalance.*",
         ],
         "the metadata quorum has its own implementation; see cluster.join",

@@ -21,8 +21,8 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use openraft::{EntryPayload, OptionalSend};
 
 use super::disk_full_retry::DiskFullRetry;
-use super::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent};
 use super::store::LogReader;
+use super::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent, version_of};
 use super::types::{LogId, MetadataSnapshot, Payload, QuorumTypes, SnapshotMeta, StoredMembership};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
@@ -228,7 +228,7 @@ impl<D: Disk> Snapshots<D> {
         if self.current.borrow().as_ref().is_some_and(|(current, _)| current.last_log_id > meta.last_log_id) {
             return Ok(());
         }
-        let written = self.retry.write(&self.disk, async || file.write(&self.disk, CONTENT_VERSION, &bytes).await).await;
+        let written = self.retry.write(&self.disk, async || file.write(&self.disk, version_of(&bytes), &bytes).await).await;
         written.map_err(|error| io::Error::other(error.to_string()))?;
         *self.current.borrow_mut() = Some((meta, bytes));
         Ok(())
