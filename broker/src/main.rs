@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coreline_broker::start::cli::{self, Command};
 use coreline_broker::start::config_stored::MetadataLogs;
-use coreline_broker::start::{log_tool, logging, preflight, shards};
+use coreline_broker::start::{log_tool, logging, preflight, recover, shards};
 use coreline_broker::sys::Allocator;
 
 #[global_allocator]
@@ -15,6 +15,7 @@ fn main() -> ExitCode {
     let config = match cli::parse() {
         Command::Serve(config) => *config,
         Command::Log(command) => return ExitCode::from(u8::try_from(log_tool::run(&command)).unwrap_or(1)),
+        Command::Recover(command) => return ExitCode::from(u8::try_from(recover::run(&command)).unwrap_or(1)),
         Command::Tool(command) => return ExitCode::from(u8::try_from(coreline_cli::run(&command)).unwrap_or(1)),
         Command::Config(command) => return ExitCode::from(u8::try_from(coreline_cli::run_config(&command, &MetadataLogs)).unwrap_or(1)),
         Command::Print(text) => return ExitCode::from(u8::try_from(coreline_cli::print(&text)).unwrap_or(1)),

@@ -1,14 +1,24 @@
 //! Changes the metadata log of a stopped broker: starts the quorum on the broker's files, submits records, and shuts the quorum down. The
 //! files are therefore written as for any other change.
 //!
-//! Caller: `coreline config --data-dir`.
+//! Callers: `coreline config --data-dir`, `coreline cluster recover`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use coreline_storage::data_dir::DataDir;
-use coreline_storage::io::HostDisk;
+use coreline_storage::io::{Disk, HostDisk};
 use coreline_wire::ids::BrokerId;
 use glommio::LocalExecutorBuilder;
+use openraft::impls::BasicNode;
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
 
 use super::driver::{MetadataLog, QuorumConfig, QuorumError, QuorumHandle};
+use super::log_file::LogFileConfig;
+use super::state_machine::{self, StateMachine};
+use super::store::LogStore;
+use super::stored::StoredVote;
+use super::types::{LogId, Membership, SnapshotMeta, StoredMembership};
 use crate::error::{Fatal, judge_metadata_log, judge_storage};
 use crate::metadata::MetadataImage;
 use crate::metadata::record::MetadataRecord;
@@ -25,12 +35,8 @@ pub fn change(
     node_id: BrokerId,
     decide: impl FnOnce(&MetadataImage) -> Result<Vec<MetadataRecord>, Fatal>,
 ) -> Result<(), Fatal> {
-    let executor = LocalExecutorBuilder::default().ring_depth(RING_ENTRIES).io_memory(IO_MEMORY).make();
-    let executor =
-        executor.map_err(|error| Fatal::new(format!("cannot set up io_uring, which is needed to write the metadata log: {error}")))?;
-    executor.run(async {
+    on_disk(dir, async |disk| {
         let salt = random::number().map_err(|error| Fatal::new(format!("the system gives no random numbers: {error}")))?;
-        let disk = HostDisk::open(dir.root()).await.map_err(|error| judge_storage(&error.into()))?;
         let founded = Some("there is no metadata log: the broker has never run".to_owned());
         let quorum =
             QuorumHandle::start(disk, &dir.quorum(), QuorumConfig { founded, ..QuorumConfig::new(node_id, salt) }).await.map_err(judge)?;
@@ -42,6 +48,30 @@ pub fn change(
         quorum.shutdown().await;
         changed
     })
+}
+
+/// Runs `work` on an executor of its own, with the disk of the data directory.
+pub fn on_disk(dir: &DataDir, work: impl AsyncFnOnce(HostDisk) -> Result<(), Fatal>) -> Result<(), Fatal> {
+    let executor = LocalExecutorBuilder::default().ring_depth(RING_ENTRIES).io_memory(IO_MEMORY).make();
+    let executor =
+        executor.map_err(|error| Fatal::new(format!("cannot set up io_uring, which is needed to write the metadata log: {error}")))?;
+    executor.run(async { work(HostDisk::open(dir.root()).await.map_err(|error| judge_storage(&error.into()))?).await })
+}
+
+/// Writes a log into `dir`, in place of what is there. It begins with a snapshot of `image` and has `member` as its only member.
+pub async fn begin_log<D: Disk>(disk: &D, dir: &Path, image: &MetadataImage, member: u64) -> Result<(), Fatal> {
+    let failed = |error: &dyn std::fmt::Display| Fatal::new(format!("cannot write {}: {error}", dir.display()));
+    let last = LogId::new_term_index(image.position.quorum_epoch, image.position.index);
+    let members = Membership::new(vec![BTreeSet::from([member])], BTreeMap::from([(member, BasicNode::default())]));
+    let last_membership = StoredMembership::new(Some(last), members.map_err(|error| failed(&error))?);
+    let meta = SnapshotMeta { last_log_id: Some(last), last_membership };
+    disk.remove_dir_all(dir).await.map_err(|error| failed(&error))?;
+    let mut log = LogStore::open(disk.clone(), dir, member, member, LogFileConfig::default()).await.map_err(|error| failed(&error))?;
+    let mut machine = StateMachine::open(disk.clone(), dir).await.map_err(|error| failed(&error))?;
+    let vote = StoredVote { term: image.position.quorum_epoch, node: member, committed: false };
+    log.save_vote(&vote.into()).await.map_err(|error| failed(&error))?;
+    machine.install_snapshot(&meta, state_machine::store(image, &meta)).await.map_err(|error| failed(&error))?;
+    log.purge(last).await.map_err(|error| failed(&error))
 }
 
 fn judge(error: QuorumError) -> Fatal {

@@ -297,7 +297,7 @@ impl<D: Disk> RaftSnapshotBuilder<QuorumTypes> for SnapshotBuilder<D> {
     }
 }
 
-fn store(image: &MetadataImage, meta: &SnapshotMeta) -> Bytes {
+pub(super) fn store(image: &MetadataImage, meta: &SnapshotMeta) -> Bytes {
     let membership = &meta.last_membership;
     let content =
         SnapshotContent::of(image, meta.last_log_id.map(Into::into), membership.log_id().map(Into::into), membership.membership().into());

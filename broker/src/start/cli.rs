@@ -12,6 +12,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{Config, ConfigError, print};
 use crate::start::log_tool::LogCommand;
+use crate::start::recover::RecoverCommand;
 use coreline_cli::completions::{self, CompletionShell};
 use coreline_cli::{ConfigCommand, ToolCommand, help, kafka_words};
 
@@ -25,6 +26,8 @@ pub enum Command {
     Serve(Box<Config>),
     /// Inspect a stopped broker's data directory.
     Log(LogCommand),
+    /// Make a stopped node the only voter of its cluster.
+    Recover(RecoverCommand),
     /// Run a command against a cluster.
     Tool(Box<ToolCommand>),
     /// Show or change settings of a running cluster or a stopped broker.
@@ -57,7 +60,8 @@ pub fn read_again() -> Result<Config, String> {
 
 /// The definition of all commands and options.
 pub fn definition() -> clap::Command {
-    Arguments::command()
+    // It is not among the commands of `coreline_cli`, which know nothing of a broker's files.
+    Arguments::command().mut_subcommand("cluster", |cluster| cluster.subcommand(RecoverCommand::augment_args(clap::Command::new("recover"))))
 }
 
 /// Parses arguments; the first one is the program's name.
@@ -68,6 +72,9 @@ where
 {
     let args = kafka_words::translate(args.into_iter().map(Into::into).collect());
     let matches = command().try_get_matches_from(args).map_err(CliError::Usage)?;
+    if let Some(recover) = matches.subcommand_matches("cluster").and_then(|cluster| cluster.subcommand_matches("recover")) {
+        return RecoverCommand::from_arg_matches(recover).map(Command::Recover).map_err(CliError::Usage);
+    }
     let arguments = Arguments::from_arg_matches(&matches).map_err(|error| CliError::Usage(error.format(&mut command())))?;
     match arguments.action {
         Action::Serve(options) => Ok(Command::Serve(Box::new(options.load()?))),
@@ -87,7 +94,7 @@ where
 
 /// The same with the additions of [`help::dress`].
 fn command() -> clap::Command {
-    help::dress(Arguments::command())
+    help::dress(definition())
 }
 
 /// Why the arguments are invalid.

@@ -130,7 +130,7 @@ fn stored(image: &MetadataImage, resource: &Resource) -> Result<Vec<ConfigRow>, 
 }
 
 /// The id of the node that a directory belongs to.
-fn node_of(dir: &DataDir) -> Result<i32, Failure> {
+pub(super) fn node_of(dir: &DataDir) -> Result<i32, Failure> {
     let path = dir.root().display();
     match block_on(dir.read_meta(&OfflineDisk)) {
         Ok(Some(meta)) => Ok(meta.node_id),
@@ -143,7 +143,7 @@ fn node_of(dir: &DataDir) -> Result<i32, Failure> {
 }
 
 /// The broker could not open files written by another user, including root.
-fn check_owner(path: &Path) -> Result<(), Failure> {
+pub(super) fn check_owner(path: &Path) -> Result<(), Failure> {
     let (owner, me) = (std::fs::metadata(path.join("quorum")).map(|quorum| quorum.uid()), nix::unistd::geteuid().as_raw());
     match owner {
         Ok(owner) if owner != me => Err(Failure::Usage(format!(

@@ -13,6 +13,7 @@ mod memory_dir;
 mod metadata;
 mod node;
 pub mod preflight;
+pub mod recover;
 pub mod shards;
 pub mod shutdown;
 pub mod simulated;

@@ -12,7 +12,7 @@ use coreline_wire::ids::{TopicId, TopicPartition};
 use crate::cluster::node_file::NodeFile;
 use crate::metadata::record::{MetadataRecord, decode_batch};
 use crate::metadata::replay::replay_batch;
-use crate::metadata::{MetadataDelta, MetadataImage};
+use crate::metadata::{ImagePosition, MetadataDelta, MetadataImage};
 use crate::quorum::driver::shorter_than_snapshot;
 use crate::quorum::frame::{self, ScanError};
 use crate::quorum::log_content::{FrameError, LogContent};
@@ -155,6 +155,9 @@ pub(crate) async fn read(dir: &DataDir, found: &mut Found) {
     found.is_empty = found.entries == 0 && in_snapshot.is_none();
     for (_, records) in std::mem::take(&mut found.records).iter().filter(|(index, _)| Some(*index) > in_snapshot) {
         replay_batch(&mut found.image, &mut MetadataDelta::default(), records);
+    }
+    if let Some(last) = content.last() {
+        found.image.position = found.image.position.max(ImagePosition { quorum_epoch: *last.leader_id, index: last.index });
     }
     found.whole_history = !lost && content.purged.is_none() && found.image.knows_all_removed();
 }

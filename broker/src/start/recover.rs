@@ -1,0 +1,116 @@
+//! `coreline cluster recover`: makes a stopped node the only voter of a new metadata log, when most voters are lost for good.
+//!
+//! The new log begins with this node's metadata, which may lack the last changes. Epochs and ids therefore jump beyond anything that those
+//! can have used. The log gets a new generation, by which the other nodes know that they must give up theirs.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use coreline_cli::failure::Failure;
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::io::OfflineDisk;
+use coreline_storage::verify::Severity;
+use coreline_wire::ids::{BrokerId, LeaderEpoch};
+use futures_lite::future::block_on;
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+
+use super::config_stored::{check_owner, node_of};
+use super::log_tool::metadata::{self, Found};
+use crate::cluster::joining::{OLD_LOG, new_member_id};
+use crate::cluster::node_file::NodeFile;
+use crate::controller::decide::decide;
+use crate::controller::decision::Env;
+use crate::controller::rules::RegisteredConfigs;
+use crate::controller::{ControllerLimits, ControllerRequest, SystemRandom};
+use crate::error::{Fatal, judge_storage};
+use crate::metadata::record::MetadataRecord;
+use crate::metadata::replay::replay_batch;
+use crate::metadata::{MetadataDelta, MetadataImage, PartitionImage};
+use crate::quorum::offline;
+use crate::time;
+
+/// The jump of leader epochs, partition epochs and the quorum epoch.
+const EPOCHS: i32 = 1_000;
+/// The jump of the log's index, from which broker epochs are taken.
+const ENTRIES: u64 = 1_000_000;
+/// The jump of producer ids.
+const PRODUCER_IDS: i64 = 1_000_000_000;
+
+/// Make a stopped node the only voter of the metadata quorum, when most voters are lost for good. Recent changes may be lost.
+#[derive(Args, Debug)]
+pub struct RecoverCommand {
+    /// The data directory of the stopped node that has followed the cluster longest.
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+}
+
+/// Runs the command and returns its exit code.
+pub fn run(command: &RecoverCommand) -> i32 {
+    match recover(&command.data_dir) {
+        Ok(report) => coreline_cli::print(&report),
+        Err(failure) => coreline_cli::exit_code(Err(failure)),
+    }
+}
+
+fn recover(path: &Path) -> Result<String, Failure> {
+    let (dir, shown) = (DataDir::new(path), path.display());
+    let node = BrokerId::new(node_of(&dir)?);
+    check_owner(path)?;
+    let _lock = dir.lock().map_err(|error| Failure::Usage(format!("{error}: stop the node first")))?;
+    let file = block_on(NodeFile::read(&OfflineDisk, &dir)).map_err(|error| Failure::Failed(judge_storage(&error).sentence))?;
+    let file = file.ok_or_else(|| Failure::Usage(format!("{shown} belongs to no cluster, so it has no quorum to recover")))?;
+    let mut found = Found::default();
+    block_on(metadata::read(&dir, &mut found));
+    if let Some(damage) = found.findings.iter().find(|finding| finding.severity == Severity::Damage) {
+        let (file, why) = (damage.path.display(), &damage.why);
+        return Err(Failure::Failed(format!("cannot read the metadata log: {file}: {why}; recover another node")));
+    }
+    if found.image.broker(node).is_none_or(|broker| broker.node.is_none()) {
+        return Err(Failure::Failed(format!("the metadata in {shown} end before this node has joined; recover another node")));
+    }
+    let (entry, topics) = (found.image.position.index, found.image.topic_count());
+    let file = NodeFile { generation: (file.generation + 1).max(time::now_ms().unsigned_abs()), ..file };
+    replace_log(&dir, &leap(found.image, node), &file).map_err(|fatal| Failure::Failed(format!("{fatal}; run the command again")))?;
+    Ok(format!(
+        "Node {node} is now the only voter. Its metadata have {topics} topics, as of entry {entry}; the old log is in {OLD_LOG}.\n\
+         Later changes of topics, settings and in-sync replicas are lost, and so may be records that this node had not copied.\n\
+         Stop all other nodes now: those that cannot reach this one go on serving. Then start this node, and then the others.\n\
+         `coreline cluster health` lists partitions without a leader; `coreline cluster elect --unclean` gives them one.\n"
+    ))
+}
+
+/// The image of the new log. The other nodes are fenced, so that the replicas of `node` that are in sync stay eligible as leaders.
+fn leap(mut image: MetadataImage, node: BrokerId) -> MetadataImage {
+    let others: Vec<_> = image.live_brokers().filter(|broker| broker.id != node).map(|broker| (broker.id, broker.epoch)).collect();
+    let mut env = Env { limits: &ControllerLimits::default(), configs: &RegisteredConfigs(Arc::default()), random: &mut SystemRandom };
+    for (id, epoch) in others {
+        let records = decide(&image, &ControllerRequest::FenceBroker { id, epoch }, &mut env).records;
+        replay_batch(&mut image, &mut MetadataDelta::default(), &records);
+    }
+    let leaps = image.partitions().map(|(partition, known)| {
+        let leader_epoch = LeaderEpoch::new(known.leader_epoch.get() + EPOCHS);
+        // A leader that the lost entries had taken out of the ISR may lack records, and its followers must still follow it.
+        let state = PartitionImage { leader_epoch, unclean_epoch: leader_epoch, partition_epoch: known.partition_epoch + EPOCHS, ..known.clone() };
+        MetadataRecord::PartitionState { partition, state: Box::new(state) }
+    });
+    let records: Vec<MetadataRecord> = leaps.collect();
+    replay_batch(&mut image, &mut MetadataDelta::default(), &records);
+    image.next_producer_id = image.next_producer_id + PRODUCER_IDS;
+    image.position.index += ENTRIES;
+    image.position.quorum_epoch += u64::from(EPOCHS.unsigned_abs());
+    image
+}
+
+/// Writes the new log beside the old one and exchanges the two in one step. Until then the command can be repeated.
+fn replace_log(dir: &DataDir, image: &MetadataImage, file: &NodeFile) -> Result<(), Fatal> {
+    let other = dir.root().join(OLD_LOG);
+    let member = new_member_id()?;
+    offline::on_disk(dir, async |disk| {
+        offline::begin_log(&disk, &other, image, member).await?;
+        file.write(&disk, dir).await.map_err(|error| judge_storage(&error))
+    })?;
+    let exchanged = renameat2(AT_FDCWD, &other, AT_FDCWD, &dir.quorum(), RenameFlags::RENAME_EXCHANGE).map_err(std::io::Error::from);
+    let flushed = exchanged.and_then(|()| std::fs::File::open(dir.root())?.sync_all());
+    flushed.map_err(|error| Fatal::new(format!("cannot exchange {} and {}: {error}", other.display(), dir.quorum().display())))
+}
