@@ -22,6 +22,8 @@ mod growth;
 mod history;
 #[path = "cluster/history_test.rs"]
 mod history_test;
+#[path = "cluster/identity.rs"]
+mod identity;
 #[path = "cluster/links.rs"]
 mod links;
 #[path = "cluster/load.rs"]

@@ -73,7 +73,8 @@ impl Typist {
 #[test]
 fn every_example_of_the_help_works_as_typed() {
     let mut typist = Typist::new();
-    for (command, lines) in EXAMPLES {
+    // Recovery needs a cluster that has lost its voters: see `tests/cluster`.
+    for (command, lines) in EXAMPLES.iter().filter(|(command, _)| *command != "cluster recover") {
         if command.starts_with("log ")
             && let Some(broker) = typist.broker.take()
         {

@@ -118,7 +118,7 @@ impl<D: Disk> Node<D> {
     /// Runs a task until it ends or the node is closed.
     fn spawn(self: &Rc<Self>, task: impl AsyncFnOnce(&Rc<Self>) + 'static) {
         let node = Rc::clone(self);
-        let closing = async move { futures_lite::future::or(async { drop(node.closed.at_least(1).await) }, task(&node)).await };
+        let closing = async move { futures_lite::future::or(async { _ = node.closed.at_least(1).await }, task(&node)).await };
         task_queue::spawn(Queue::Net, "cluster", closing).detach();
     }
 

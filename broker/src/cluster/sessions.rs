@@ -66,7 +66,7 @@ mod tests {
             let now = start + Duration::from_secs(second);
             sessions.heard(A, now);
             sessions.heard((B.0, B.1 - 1), now);
-            let live = if second <= 3 { &[A, B][..] } else if second == 4 { &[A] } else { &[A, B] };
+            let live = if second == 4 { &[A][..] } else { &[A, B] };
             let expired = sessions.review(live.iter().copied(), now, TIMEOUT);
             assert_eq!(expired, if second == 3 || second >= 8 { vec![B] } else { vec![] }, "second {second}");
             assert_eq!(sessions.steady(now), if second == 30 { vec![A.0] } else { vec![] });

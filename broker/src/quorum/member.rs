@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
-use openraft::impls::leader_id_std::CommittedLeaderId;
 use openraft::impls::{BasicNode, ProgressResponder};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
@@ -247,7 +246,7 @@ impl<D: Disk> QuorumHandle<D> {
     pub(super) async fn write_in(&self, term: u64, batch: RecordBatch) -> Result<(), QuorumError> {
         let written_before = self.bytes_written.get();
         let (responder, outcome) = ProgressResponder::complete_only();
-        self.raft.write(batch).with_leader(CommittedLeaderId::new(term)).responder(responder).await.map_err(fatal)?;
+        self.raft.write(batch).with_leader(LogId::new_term_index(term, 0).leader_id).responder(responder).await.map_err(fatal)?;
         let writing = async {
             match outcome.await {
                 Ok(Ok(_)) => Ok(()),

@@ -199,6 +199,17 @@ impl Cluster {
         }
     }
 
+    /// Waits until a node ends by itself with an error that has this text.
+    pub(crate) fn wait_for_failure(&mut self, node: usize, part: &str) {
+        let began = Instant::now();
+        while self.nodes[node].process.as_mut().unwrap().try_wait().unwrap().is_none() {
+            assert!(began.elapsed() < PATIENCE, "node {node} does not end");
+            sleep(Duration::from_millis(5));
+        }
+        let status = self.nodes[node].process.take().unwrap().wait().unwrap();
+        assert!(status.code() == Some(1) && self.log(node).contains(part), "node {node} ends with {status}, expected: {part}");
+    }
+
     /// Empties the disk of a node that is down.
     pub(crate) fn wipe(&self, node: usize) {
         self.note(node, "wipe");
