@@ -26,6 +26,7 @@ pub mod purgatory;
 pub mod quorum;
 pub mod quota;
 pub mod random;
+pub mod replication;
 pub mod request;
 pub mod runtime;
 pub mod shard;

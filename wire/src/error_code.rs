@@ -67,6 +67,7 @@ impl ErrorCode {
         match (api, self) {
             // An unknown code would end the consumer; this one has it ask for the leader again.
             (ApiKey::Fetch, ErrorCode::KafkaStorageError) if version <= 5 => ErrorCode::NotLeaderOrFollower,
+            (ApiKey::ListOffsets, ErrorCode::OffsetNotAvailable) if version <= 4 => ErrorCode::LeaderNotAvailable,
             (ApiKey::DeleteTopics, ErrorCode::TopicDeletionDisabled) if version <= 2 => ErrorCode::InvalidRequest,
             _ => self,
         }

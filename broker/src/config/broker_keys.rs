@@ -9,6 +9,8 @@ use super::topic_keys::{CLEANUP_POLICIES, COMPRESSION_TYPES, DURABILITY_CLASSES,
 
 /// Server-side assignors, see `coordinator/group/consumer/assignor`.
 const CONSUMER_ASSIGNORS: &[&str] = &["uniform", "range"];
+/// See `replica.selector.class`.
+const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 /// See `group.consumer.migration.policy`.
 const MIGRATION_POLICIES: &[&str] = &["bidirectional", "downgrade", "upgrade", "disabled"];
 
@@ -187,11 +189,17 @@ settings! {
         min_insync_replicas: i32 = "min.insync.replicas" => Spec::new("1").at_least(1).dynamic();
         /// Let a replica that is not in sync lead if no other is left. Accepted, has no effect: partitions have one replica.
         unclean_leader_election_enable: bool = "unclean.leader.election.enable" => Spec::new("false").dynamic();
+        /// A follower that has not caught up with its leader for this long leaves the ISR. Diverges: Kafka's default is 30 s, for which one
+        /// hung disk would stop acks=all.
+        replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms" => Spec::new("10000").at_least(100).unit(Unit::Ms);
+        /// With `org.apache.kafka.common.replica.RackAwareReplicaSelector`, a consumer whose `client.rack` is the `broker.rack` of a
+        /// follower in sync reads from that follower.
+        replica_selector_class: Option<String> = "replica.selector.class" => Spec::unset().one_of(&[RACK_AWARE_SELECTOR]);
         /// Bytes per second that leaders send to throttled replicas, see the topic's `leader.replication.throttled.replicas`. Reassignment
-        /// tools set and remove it; it is listed only while it is set. Accepted, has no effect: there is no replication.
+        /// tools set and remove it; it is listed only while it is set. Only replicas outside the ISR are throttled and counted.
         leader_replication_throttled_rate: Option<i64> =
             "leader.replication.throttled.rate" => Spec::unset().at_least(0).unit(Unit::Bytes).dynamic().only_when_set();
-        /// Bytes per second that throttled followers fetch; listed only while it is set. Accepted, has no effect: there is no replication.
+        /// Bytes per second that throttled followers fetch; listed only while it is set. Only replicas outside the ISR are throttled.
         follower_replication_throttled_rate: Option<i64> =
             "follower.replication.throttled.rate" => Spec::unset().at_least(0).unit(Unit::Bytes).dynamic().only_when_set();
         /// Bytes per second that replicas move between log directories; listed only while it is set. Accepted, has no effect: there is one

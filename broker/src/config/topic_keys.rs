@@ -72,13 +72,13 @@ settings! {
         /// `durability.class` is weaker; checked with each append, in addition to the flush about every 2 s.
         flush_ms: i64 = "flush.ms" =>
             Spec::new("9223372036854775807").at_least(0).unit(Unit::Ms).dynamic().synonym("log.flush.interval.ms");
-        /// Followers whose replication is throttled, `partition:broker,...` or `*`. Accepted, has no effect: there is no replication.
+        /// Followers that catch up at `follower.replication.throttled.rate`: `partition:broker,...` or `*`.
         follower_replication_throttled_replicas: Vec<String> = "follower.replication.throttled.replicas" =>
             Spec::new("").check(throttled_replicas).dynamic();
         /// Bytes of log between two index entries.
         index_interval_bytes: i32 = "index.interval.bytes" =>
             Spec::new("4096").at_least(0).unit(Unit::Bytes).dynamic().synonym("log.index.interval.bytes");
-        /// Leaders whose replication is throttled, `partition:broker,...` or `*`. Accepted, has no effect: there is no replication.
+        /// Leaders that serve replicas outside the ISR at `leader.replication.throttled.rate`: `partition:broker,...` or `*`.
         leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas" =>
             Spec::new("").check(throttled_replicas).dynamic();
         /// Size of the log on this node if older records are in tiered storage. Accepted, has no effect: there is no tiered storage.

@@ -2,7 +2,7 @@
 //!
 //! Offset -1 means the high watermark; a higher offset returns OFFSET_OUT_OF_RANGE. Topics without the `delete` cleanup policy return
 //! POLICY_VIOLATION, and internal ones INVALID_TOPIC_EXCEPTION. The response omits topics without partitions, and is sent when the new log
-//! start offset is durable.
+//! start offset is durable on the leader and on every follower that is connected or in sync.
 
 use std::rc::Rc;
 
@@ -44,9 +44,10 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             });
         }
     }
+    let timeout_ms = request.timeout_ms;
     let shares = route::split(parts, shard.count);
     pace.steps(outcomes.len() / 2).await;
-    for (places, reply) in ask::send(shard, shares, PartitionRequest::DeleteRecords).await?.answers().await? {
+    for (places, reply) in ask::send(shard, shares, |parts| PartitionRequest::DeleteRecords { parts, timeout_ms }).await?.answers().await? {
         if let PartitionReply::Deleted(deleted) = reply {
             route::gather(&mut outcomes, &places, deleted);
             pace.steps(places.len() / 2).await;

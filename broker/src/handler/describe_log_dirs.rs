@@ -5,7 +5,7 @@
 //! - v4: total and usable bytes of the volume (KIP-827)
 //! - v5: whether a directory is cordoned (KIP-1066); always false
 //!
-//! There is one directory, so no partition is ever moving to another one, and the lag is always 0.
+//! There is one directory, so no partition is ever moving to another one. The lag is that of a follower behind the high watermark.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ use super::codec;
 use crate::config::Config;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
-use crate::partition::messages::{PartitionReply, PartitionRequest};
+use crate::partition::messages::{LogSize, PartitionReply, PartitionRequest};
 use crate::request::{HandlerResult, RequestContext, Response};
 use crate::runtime::blocking::{Volume, volume};
 use crate::runtime::yield_budget::Pace;
@@ -95,8 +95,8 @@ fn asked(image: &MetadataImage, request: &DescribeLogDirsRequest) -> Vec<Asked> 
     found.into_iter().map(|(name, partition, topic)| (name, TopicPartition { topic, partition })).collect()
 }
 
-/// Size of each partition in bytes; `None` if its files are unusable.
-async fn sizes(shard: &Rc<Shard>, asked: &[Asked]) -> Result<Vec<Option<u64>>, HandlerError> {
+/// Size of each partition; `None` if this node has no replica of it or its files are unusable.
+async fn sizes(shard: &Rc<Shard>, asked: &[Asked]) -> Result<Vec<Option<LogSize>>, HandlerError> {
     let parts = asked.iter().enumerate().map(|(place, (_, partition))| (place, *partition, *partition));
     let mut sizes = vec![None; asked.len()];
     let shares = route::split(parts, shard.count);
@@ -110,7 +110,7 @@ async fn sizes(shard: &Rc<Shard>, asked: &[Asked]) -> Result<Vec<Option<u64>>, H
     Ok(sizes)
 }
 
-fn answer(dir: &str, asked: &[Asked], sizes: &[Option<u64>], volume: Option<Volume>) -> DescribeLogDirsResponse {
+fn answer(dir: &str, asked: &[Asked], sizes: &[Option<LogSize>], volume: Option<Volume>) -> DescribeLogDirsResponse {
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for ((name, partition), size) in asked.iter().zip(sizes) {
         let Some(size) = size else { continue };
@@ -121,7 +121,8 @@ fn answer(dir: &str, asked: &[Asked], sizes: &[Option<u64>], volume: Option<Volu
         topic.partitions.push(
             DescribeLogDirsPartition::default()
                 .with_partition_index(partition.partition)
-                .with_partition_size(i64::try_from(*size).unwrap_or(i64::MAX)),
+                .with_partition_size(i64::try_from(size.bytes).unwrap_or(i64::MAX))
+.with_offset_lag(size.offset_lag),
         );
     }
     let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
@@ -165,11 +166,12 @@ mod tests {
     fn an_answer_fits_every_version() {
         let image = World::with_topics(&["a", "b"]).image;
         let asked = asked(&image, &request(None));
-        let response = answer("/data", &asked, &[Some(5), None, None, Some(7)], Some(Volume { total: 100, usable: 60 }));
+        let size = |bytes| Some(LogSize { bytes, offset_lag: 3 });
+        let response = answer("/data", &asked, &[size(5), None, None, size(7)], Some(Volume { total: 100, usable: 60 }));
         let result = &response.results[0];
         let sizes: Vec<_> = result.topics.iter().map(|t| (t.name.to_string(), t.partitions[0].partition_size)).collect();
         assert_eq!(sizes, [("a".to_string(), 5), ("b".to_string(), 7)]);
-        assert_eq!((result.total_bytes, result.usable_bytes), (100, 60));
+        assert_eq!((result.total_bytes, result.usable_bytes, result.topics[0].partitions[0].offset_lag), (100, 60, 3));
         let unknown = answer("/data", &asked, &[None; 4], None);
         assert_eq!((unknown.results[0].error_code, unknown.results[0].total_bytes), (56, -1));
         for version in 1..=4 {

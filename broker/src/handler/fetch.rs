@@ -3,7 +3,8 @@
 //! Reads all partitions of the request or of its session (KIP-227), waits up to `max_wait_ms` for `min_bytes` (long poll), and responds
 //! with references to memory and files, without copying records. Errors, diverging epochs and partitions that cannot return more data end
 //! the wait. Exceptions are unknown topics next to known ones, and unreadable logs: clients would otherwise retry immediately and forever.
-//! Not supported: fetches by followers, which return NOT_LEADER_OR_FOLLOWER, preferred replicas, and aborted transactions.
+//! A consumer that names its rack may read from a follower there (KIP-392). Fetches with a replica id return NOT_LEADER_OR_FOLLOWER,
+//! because followers use the port between nodes. Not supported: aborted transactions.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -14,17 +15,17 @@ use bytes::Bytes;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
-use coreline_wire::message::current_leader::LeaderIdAndEpoch;
 use coreline_wire::message::fetch::{EpochEndOffset, FetchEncoder, FetchPartition, FetchPartitionResponse, FetchRequest};
 use coreline_wire::{TopicId, TopicPartition};
 
 use super::listed::Listed;
+use super::other_replicas::{self, NamedLeaders};
 use crate::error::HandlerError;
 use crate::fetch_session::{FetchContext, FetchKey, FetchOutcome, FetchWant, SessionError, TopicKey};
 use crate::limits;
 use crate::metadata::MetadataImage;
 use crate::metrics::Gauge;
-use crate::partition::messages::{FetchPart, Fetched, PartitionReply, PartitionRequest};
+use crate::partition::messages::{FetchPart, Fetched, PartitionReply, PartitionRequest, Source};
 use crate::request::{Chunk, HandlerResult, RequestContext, Response};
 use crate::runtime::clock;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
@@ -46,6 +47,7 @@ struct Row {
     want: FetchWant,
     /// The partition, or why it cannot be read.
     target: Result<TopicPartition, ErrorCode>,
+    source: Source,
     fetched: Fetched,
     /// False if the session makes it unnecessary in the response.
     is_sent: bool,
@@ -94,7 +96,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             target => target,
         };
         let fetched = Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError));
-        rows.push(Row { key, want, target, fetched, is_sent: true });
+        let source = target.map_or(Source::Leader, |id| other_replicas::source(shard, &image, id, &request.rack_id));
+        rows.push(Row { key, want, target, source, fetched, is_sent: true });
     }
     let mut max_bytes = request.max_bytes.clamp(0, shard.config.fetch_max_bytes);
     if shard.quotas.active() {
@@ -107,7 +110,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let session_id = if let FetchContext::Incremental { session_id } = context { session_id } else { 0 };
         return Ok(without_topics(ErrorCode::None, session_id, version));
     }
-    answer(shard, &image, &mut rows, &context, &request, version).await
+    answer(shard, ctx, &image, &mut rows, &context, &request).await
 }
 
 /// Counts the bytes of the response and the time of the request; true if the quota requires to withhold the records (KIP-219).
@@ -266,18 +269,23 @@ fn is_enough(rows: &[Row], min_bytes: i32) -> bool {
     for row in known {
         match &row.fetched {
             f if f.error == ErrorCode::KafkaStorageError => {}
-            f if f.error == ErrorCode::None && f.diverging.is_none() && !(f.limited && f.bytes > 0) => bytes += f.bytes,
+            f if f.error == ErrorCode::None && !is_redirected(f) && !(f.limited && f.bytes > 0) => bytes += f.bytes,
             _ => return true,
         }
     }
     bytes >= i64::from(min_bytes).max(0) as u64
 }
 
+/// True if the consumer has to continue at another offset or on another node.
+fn is_redirected(fetched: &Fetched) -> bool {
+    fetched.diverging.is_some() || fetched.preferred_replica.is_some()
+}
+
 /// Reads all rows concurrently on their owner shards.
 async fn read(shard: &Rc<Shard>, rows: &mut [Row], max_bytes: i32) -> Result<(), HandlerError> {
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
         let partition = row.target.ok()?;
-        Some((i, partition, FetchPart { partition, want: row.want }))
+        Some((i, partition, FetchPart { partition, want: row.want, source: row.source }))
     });
     let shares = route::split(parts, shard.count);
     Pace::new().steps(rows.len() / 2).await;
@@ -317,7 +325,7 @@ async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
         let known = (row.fetched.error == ErrorCode::None).then_some(row.fetched.high_watermark)?;
         let partition = row.target.ok()?;
-        Some((i, partition, (FetchPart { partition, want: row.want }, known.next())))
+        Some((i, partition, (FetchPart { partition, want: row.want, source: row.source }, known.next())))
     });
     let shares = route::split(parts, shard.count);
     Pace::new().steps(rows.len() / 2).await;
@@ -327,12 +335,13 @@ async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result
 
 async fn answer(
     shard: &Shard,
+    ctx: &RequestContext,
     image: &MetadataImage,
     rows: &mut [Row],
     context: &FetchContext,
     request: &FetchRequest,
-    version: i16,
-) -> HandlerResult {
+    ) -> HandlerResult {
+    let version = ctx.api_version;
     let mut pace = Pace::new();
     let session_id = match context {
         FetchContext::Sessionless => 0,
@@ -362,7 +371,7 @@ async fn answer(
     }
     let fields: usize = topics.iter().map(|(topic, partitions)| name_and_id(topic).0.len() + (1 + partitions) * ROW_BYTES).sum();
     let mut encoder = FetchEncoder::begin(spare::buffer(ROW_BYTES + fields), version, 0, ErrorCode::None, session_id, topics.len());
-    let mut chunks = List::default();
+    let (mut chunks, mut leaders) = (List::default(), NamedLeaders::default());
     let mut sent = rows.iter_mut().filter(|row| row.is_sent);
     for (topic, partitions) in topics {
         let (name, id) = name_and_id(&topic);
@@ -373,13 +382,13 @@ async fn answer(
                 shard.metrics.fetched(partition.topic, row.fetched.bytes);
             }
             let records = std::mem::take(&mut row.fetched.records);
-            let fields = partition_answer(shard, row, request.isolation_level, version);
+            let fields = partition_answer(row, request.isolation_level, version, &mut leaders);
             chunks.extend(encoder.partition(&fields, records.iter().map(Chunk::len).sum()).map(Chunk::Bytes));
             chunks.extend(records);
         }
         encoder.topic_end();
     }
-    chunks.extend(encoder.end(&[]).map(Chunk::Bytes));
+    chunks.extend(encoder.end(&leaders.endpoints(shard, ctx)).map(Chunk::Bytes));
     Ok(Response::Chunks(chunks))
 }
 
@@ -397,14 +406,13 @@ fn outcome(row: &Row) -> FetchOutcome {
         log_start_offset: f.log_start_offset,
         error: f.error.code(),
         bytes: f.bytes,
-        must_send: f.diverging.is_some(),
+        must_send: is_redirected(f),
     }
 }
 
 /// The fields of a partition, without its records.
-fn partition_answer(shard: &Shard, row: &Row, isolation_level: i8, version: i16) -> FetchPartitionResponse<Bytes> {
+fn partition_answer(row: &Row, isolation_level: i8, version: i16, leaders: &mut NamedLeaders) -> FetchPartitionResponse<Bytes> {
     let f = &row.fetched;
-    let stale = matches!(f.error, ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower);
     FetchPartitionResponse {
         partition: row.key.1,
         error_code: f.error.for_version(ApiKey::Fetch, version),
@@ -412,8 +420,7 @@ fn partition_answer(shard: &Shard, row: &Row, isolation_level: i8, version: i16)
         last_stable_offset: f.last_stable_offset.get(),
         log_start_offset: f.log_start_offset.get(),
         diverging_epoch: f.diverging.map(|(epoch, end)| EpochEndOffset { epoch: epoch.get(), end_offset: end.get() }),
-        current_leader: (stale && f.leader_epoch >= LeaderEpoch::ZERO)
-            .then(|| LeaderIdAndEpoch { leader_id: shard.node_id().get(), leader_epoch: f.leader_epoch.get() }),
+        current_leader: f.leader.map(|leader| leaders.name(leader)),
         snapshot_id: None,
         // With read_committed, an empty list means no aborted transactions; otherwise the field is null. Kafka also returns an empty list
         // for unknown partitions.
@@ -422,7 +429,7 @@ fn partition_answer(shard: &Shard, row: &Row, isolation_level: i8, version: i16)
             ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => Some(Vec::new()),
             _ => None,
         },
-        preferred_read_replica: -1,
+        preferred_read_replica: f.preferred_replica.map_or(-1, i32::from),
         records: Vec::new(),
     }
 }

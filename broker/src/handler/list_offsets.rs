@@ -1,6 +1,7 @@
 //! ListOffsets (key 2, v1-11): offsets by timestamp, exact to the record, or by special value such as earliest and latest.
 //!
 //! - v4: leader epochs (KIP-320)
+//! - v5: OFFSET_NOT_AVAILABLE while a new leader's high watermark is below its predecessor's (KIP-207)
 //! - v7: record with the largest timestamp (KIP-734)
 //! - v8: earliest local offset (KIP-405)
 //! - v9: latest tiered offset (KIP-1005)
@@ -13,6 +14,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_wire::TopicPartition;
+use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::LeaderEpoch;
 use hashbrown::HashSet;
@@ -99,7 +101,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             out.partitions.push(
                 ListOffsetsPartitionResponse::default()
                     .with_partition_index(p.partition_index)
-                    .with_error_code(found.error.code())
+                    .with_error_code(found.error.for_version(ApiKey::ListOffsets, version).code())
                     .with_timestamp(found.timestamp)
                     .with_offset(found.offset.get())
                     .with_leader_epoch(if version >= 4 { found.leader_epoch.get() } else { -1 }),

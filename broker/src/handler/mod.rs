@@ -49,6 +49,7 @@ pub mod offset_commit;
 pub mod offset_delete;
 pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
+mod other_replicas;
 pub mod produce;
 pub mod push_telemetry;
 pub mod sync_group;

@@ -12,6 +12,7 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::produce::{ProduceEncoder, ProducePartition, ProducePartitionResponse, ProduceRequest, RecordError};
 use coreline_wire::primitive::WireString;
 
+use super::other_replicas::NamedLeaders;
 use super::listed::Listed;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
@@ -88,7 +89,7 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
                 ctx.track.take_worked_ns();
             }
         }
-        finish(places, version, acks, &mut pace).await
+        finish(&shard, &ctx, places, acks, &mut pace).await
     }))
 }
 
@@ -134,7 +135,7 @@ async fn resolve(
     parts
 }
 
-async fn finish(places: Places, version: i16, acks: Acks, pace: &mut Pace) -> HandlerResult {
+async fn finish(shard: &Shard, ctx: &RequestContext, places: Places, acks: Acks, pace: &mut Pace) -> HandlerResult {
     let lost = || Produced::failed(ErrorCode::UnknownServerError, None);
     let mut outcomes = places.outcomes.into_iter().map(|o| o.unwrap_or_else(lost));
     if acks == Acks::None {
@@ -145,20 +146,21 @@ async fn finish(places: Places, version: i16, acks: Acks, pace: &mut Pace) -> Ha
     }
     let listed = &places.listed;
     let mut out = spare::buffer(listed.topics.iter().map(|topic| topic.name.len() + (1 + topic.partitions) * ROW_BYTES).sum());
-    let mut encoder = ProduceEncoder::begin(&mut out, version, listed.topics.len());
+    let mut encoder = ProduceEncoder::begin(&mut out, ctx.api_version, listed.topics.len());
+    let mut leaders = NamedLeaders::default();
     for (topic, partitions) in listed.by_topic() {
         encoder.topic(&topic.name, topic.id, partitions.len());
         for partition in partitions {
             pace.step().await;
-            encoder.partition(&answer(partition.index, outcomes.next().unwrap_or_else(lost)));
+            encoder.partition(&answer(partition.index, outcomes.next().unwrap_or_else(lost), &mut leaders));
         }
         encoder.topic_end();
     }
-    encoder.end(0, &[]);
+    encoder.end(0, &leaders.endpoints(shard, ctx));
     Ok(Response::Frame(out))
 }
 
-fn answer(index: i32, outcome: Produced) -> ProducePartitionResponse {
+fn answer(index: i32, outcome: Produced, leaders: &mut NamedLeaders) -> ProducePartitionResponse {
     ProducePartitionResponse {
         index,
         error_code: outcome.error,
@@ -171,6 +173,6 @@ fn answer(index: i32, outcome: Produced) -> ProducePartitionResponse {
             .map(|(batch_index, message)| RecordError { batch_index, message: Some(WireString::from(message)) })
             .collect(),
         error_message: outcome.message.map(WireString::from),
-        current_leader: None,
+        current_leader: outcome.leader.map(|leader| leaders.name(leader)),
     }
 }

@@ -146,6 +146,18 @@ metrics! {
         CompactionBytesWritten = "coreline_compaction_written_bytes_total",
         /// Records removed by compaction.
         RecordsCompacted = "coreline_compacted_records_total",
+        /// Changes that removed a replica from the ISR of a partition that this shard leads.
+        IsrShrinks = "coreline_isr_shrinks_total",
+        /// Changes that added a replica to the ISR of a partition that this shard leads.
+        IsrExpands = "coreline_isr_expands_total",
+        /// Bytes of record batches sent to followers.
+        ReplicaBytesSent = "coreline_replication_sent_bytes_total",
+        /// Bytes of record batches received from leaders.
+        ReplicaBytesReceived = "coreline_replication_received_bytes_total",
+        /// Logs of followers that were truncated or emptied to match their leader's.
+        ReplicaTruncations = "coreline_replica_truncations_total",
+        /// Times that copying a partition was interrupted by an error of the leader's or the follower's log; it is tried again.
+        ReplicaErrors = "coreline_replica_errors_total",
     }
 }
 
@@ -168,6 +180,14 @@ metrics! {
         Partitions = "coreline_partitions",
         /// Partitions with unusable files; requests for them fail with KAFKA_STORAGE_ERROR.
         FencedPartitions = "coreline_fenced_partitions",
+        /// Partitions that this shard leads and that have a replica outside the ISR.
+        UnderReplicated = "coreline_under_replicated_partitions",
+        /// Partitions that this shard leads and whose ISR is too small for acks=all.
+        BelowMinIsr = "coreline_under_min_isr_partitions",
+        /// Partitions of the whole cluster without a leader; reported by shard 0 of every node.
+        Leaderless = "coreline_leaderless_partitions",
+        /// Records that the slowest follower of a partition that this shard leads is behind.
+        ReplicaLagMax = "coreline_replica_lag_max_records",
         /// Free bytes in the data directory's file system when the shard last checked; 0 until its first write.
         DiskFreeBytes = "coreline_disk_free_bytes",
         /// 1 while produce requests are rejected because disk space is low.

@@ -21,7 +21,7 @@ use super::recode::{ReadHere, Unread};
 use super::{Partition, PartitionConfig, PartitionManager};
 use crate::error::{append_error_code, storage_error_code};
 use crate::partition::messages::{Acks, Appender, ProducePart, Produced};
-use crate::purgatory::Reached;
+use crate::purgatory::Watermark;
 use crate::runtime::blocking::compute;
 use crate::runtime::clock;
 use crate::runtime::planted_delay::planted;
@@ -35,6 +35,8 @@ use crate::time::{self, monotonic_us};
 struct Placed<D: Disk> {
     partition: Rc<Partition<D>>,
     appended: Appended,
+    /// How often the partition had lost its lead before. After one more time, another batch may have these offsets.
+    lost_leads: u64,
 }
 
 /// Minimum time that a produce request waits for this node's own disk. The client's timeout is meant for replicas: in Kafka, acks=1 ignores
@@ -70,14 +72,15 @@ pub async fn produce<D: Disk>(
     planted(Stage::ShardHop, stamps).await;
     let mut placed = List::default();
     for batch in unplaced {
-        placed.push(place(partitions, batch, appender, &append_deadline).await);
+        let id = batch.partition;
+        placed.push(place(partitions, batch, acks, appender, &append_deadline).await.map_err(|refused| with_leader(partitions, id, refused)));
         // The append queue prevents other requests from placing batches between those of this one.
         pace.steps(STEPS_OF_AN_APPEND).await;
     }
     drop(inside);
     stamps.mark(Stage::Validate, monotonic_us());
     planted(Stage::Validate, stamps).await;
-    if clock::within(deadline, wait_all(&placed, acks)).await.is_some() && acks != Acks::None {
+    if clock::within(deadline, wait_all(&placed, acks, appender)).await.is_some() && acks != Acks::None {
         charge_wait(stamps, partitions.frame_cost.get());
         for stage in [Stage::JournalWait, Stage::DeviceWrite, Stage::Flush] {
             planted(stage, stamps).await;
@@ -85,7 +88,7 @@ pub async fn produce<D: Disk>(
     }
     let mut produced = List::default();
     for outcome in placed {
-        produced.push(outcome.map_or_else(|failed| failed, |p| finish(&p, acks)));
+        produced.push(outcome.map_or_else(|failed| failed, |p| finish(partitions, &p, acks, appender)));
         pace.step().await;
     }
     produced
@@ -137,19 +140,21 @@ fn check_part<D: Disk>(
 ) -> Result<Validation, Produced> {
     let partition = leading(partitions, part.partition, appender)?;
     let config = partition.config();
-    // The minimum is never larger than the number of replicas, as in Kafka since it tracks eligible leader replicas.
-    let in_sync_min = i64::from(config.min_insync_replicas).min(partition.replica_count() as i64);
-    if acks == Acks::All && (partition.in_sync_count() as i64) < in_sync_min {
-        let message = format!(
-            "The size of the current ISR : {} is insufficient to satisfy the min.isr requirement of {} for partition {}-{}",
-            partition.in_sync_count(),
-            in_sync_min,
-            partition.topic,
-            part.partition.partition
-        );
-        return Err(in_log(&partition, Produced::failed(ErrorCode::NotEnoughReplicas, Some(message))));
-    }
+    check_min_isr(&partition, acks)?;
     validate(&partition, part.records, &config, appender, time::now_ms())
+}
+
+fn check_min_isr<D: Disk>(partition: &Partition<D>, acks: Acks) -> Result<(), Produced> {
+    let Some((in_sync, min)) = partition.below_min_isr().filter(|_| acks == Acks::All) else { return Ok(()) };
+    let message = format!(
+        "The size of the current ISR : {in_sync} is insufficient to satisfy the min.isr requirement of {min} for partition {}-{}",
+        partition.topic, partition.id.partition
+    );
+    Err(in_log(partition, Produced::failed(ErrorCode::NotEnoughReplicas, Some(message))))
+}
+
+fn with_leader<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, refused: Produced) -> Produced {
+    Produced { leader: partitions.leader_for(id, refused.error), ..refused }
 }
 
 /// The partition, if this node leads it, and in the epoch that the appender expects.
@@ -162,6 +167,7 @@ fn leading<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, append
 async fn place<D: Disk>(
     partitions: &PartitionManager<D>,
     unplaced: UnplacedBatch,
+    acks: Acks,
     appender: Appender,
     deadline: &AppendDeadline,
 ) -> Result<Placed<D>, Produced> {
@@ -181,13 +187,20 @@ async fn place<D: Disk>(
     loop {
         // After each wait: the lead may have been lost, or won again in another epoch.
         partition.check_epoch(appender.leader_epoch()).map_err(refuse)?;
+        if let Some(left) = held_for(partitions, &partition) {
+            // Ends when the lead has moved. Later requests in the append queue wait too.
+            clock::within(left, partition.high_watermark.at_least(Offset::MAX)).await;
+            continue;
+        }
+        check_min_isr(&partition, acks)?;
         let context = AppendContext { now_ms: time::now_ms(), leader_epoch: partition.leader_epoch(), origin };
         match partition.log.append(&batch, context) {
             Ok(appended) => {
                 if !appended.duplicate {
                     partitions.metrics().appended(unplaced.partition.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
+                    partition.appended(appended.base_offset);
                 }
-                return Ok(Placed { partition, appended });
+                return Ok(Placed { lost_leads: partition.lost_leads.get().count, partition, appended });
             }
             Err(AppendError::Backpressure) => {
                 // Nothing was placed. Later requests in the append queue wait too, which keeps a producer's batches in order.
@@ -198,7 +211,7 @@ async fn place<D: Disk>(
                     Some(Ok(())) => task_queue::reactor_turn().await,
                 }
                 if partition.high_watermark.is_closed() {
-                    return Err(refuse(ErrorCode::UnknownTopicOrPartition));
+                    return Err(refuse(partitions.get(partition.id).err().unwrap_or(ErrorCode::UnknownTopicOrPartition)));
                 }
             }
             // This is the log's first append since the start. Later requests in the append queue wait here too.
@@ -213,6 +226,12 @@ async fn place<D: Disk>(
             Err(error) => return Err(in_log(&partition, not_appended(&error))),
         }
     }
+}
+
+/// How long an append still has to wait because this node is handing its partitions to their followers.
+fn held_for<D: Disk>(partitions: &PartitionManager<D>, partition: &Partition<D>) -> Option<Duration> {
+    let left = partitions.held_until.get()?.saturating_duration_since(time::now());
+    (!left.is_zero() && partition.isr().len() > 1).then_some(left)
 }
 
 /// The answer for a batch that the log refused.
@@ -277,42 +296,48 @@ fn charge_wait(stamps: &mut StageStamps, cost: FrameCost) {
     stamps.mark(Stage::Flush, now);
 }
 
-async fn wait_all<D: Disk>(placed: &[Result<Placed<D>, Produced>], acks: Acks) {
+async fn wait_all<D: Disk>(placed: &[Result<Placed<D>, Produced>], acks: Acks, appender: Appender) {
     let mut pace = Pace::new();
     for p in placed.iter().flatten() {
         pace.step().await;
-        let end = p.appended.last_offset.next();
-        match acks {
-            Acks::None => {}
-            Acks::Leader => drop(p.partition.ack_end.at_least(end).await),
-            Acks::All => drop(p.partition.high_watermark.at_least(end).await),
+        while let Err(mark) = p.outcome(acks, appender) {
+            mark.at_least(p.appended.last_offset.next()).await;
+        }
+    }
+}
+
+impl<D: Disk> Placed<D> {
+    /// The code for the producer, or the offset that it still has to wait for.
+    fn outcome(&self, acks: Acks, appender: Appender) -> Result<ErrorCode, &Watermark> {
+        let (partition, end) = (&self.partition, self.appended.last_offset.next());
+        let mark = match acks {
+            Acks::None => return Ok(ErrorCode::None),
+            Acks::Leader => &partition.ack_end,
+            Acks::All => &partition.high_watermark,
+        };
+        let lost = partition.lost_leads.get();
+        if lost.count != self.lost_leads {
+            let was_committed = lost.count == self.lost_leads + 1 && lost.high_watermark >= end;
+            return Ok(if was_committed { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower });
+        }
+        if mark.get() >= end {
+            Ok(ErrorCode::None)
+        } else if mark.is_closed() {
+            Ok(ErrorCode::KafkaStorageError)
+        } else if acks == Acks::All && matches!(appender, Appender::Client { .. }) && partition.below_min_isr().is_some() {
+            // A coordinator waits on, because it must know whether its batch counts.
+            Ok(ErrorCode::NotEnoughReplicasAfterAppend)
+        } else {
+            Err(mark)
         }
     }
 }
 
 /// The answer after the wait. It depends on the offset that was reached, not on whether the deadline passed.
-fn finish<D: Disk>(placed: &Placed<D>, acks: Acks) -> Produced {
-    let Placed { partition, appended } = placed;
-    let end = appended.last_offset.next();
-    let mark = match acks {
-        Acks::None => return done(appended),
-        Acks::Leader => &partition.ack_end,
-        Acks::All => &partition.high_watermark,
-    };
-    match reached(mark, end) {
-        Some(Reached::Yes) => done(appended),
-        Some(Reached::Closed) => Produced::failed(ErrorCode::KafkaStorageError, None),
-        None => Produced::failed(ErrorCode::RequestTimedOut, None),
-    }
-}
-
-fn reached(mark: &crate::purgatory::Watermark, end: Offset) -> Option<Reached> {
-    if mark.get() >= end {
-        Some(Reached::Yes)
-    } else if mark.is_closed() {
-        Some(Reached::Closed)
-    } else {
-        None
+fn finish<D: Disk>(partitions: &PartitionManager<D>, placed: &Placed<D>, acks: Acks, appender: Appender) -> Produced {
+    match placed.outcome(acks, appender).unwrap_or(ErrorCode::RequestTimedOut) {
+        ErrorCode::None => done(&placed.appended),
+        error => with_leader(partitions, placed.partition.id, Produced::failed(error, None)),
     }
 }
 
@@ -324,5 +349,6 @@ fn done(appended: &Appended) -> Produced {
         log_start_offset: appended.log_start_offset,
         record_errors: Vec::new(),
         message: None,
+        leader: None,
     }
 }

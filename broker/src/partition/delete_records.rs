@@ -1,6 +1,7 @@
-//! DeleteRecords on the owner shard: moves log start offsets durably, but never beyond the high watermark.
+//! DeleteRecords on the owner shard: moves log start offsets durably, but never beyond the high watermark, and waits for the followers.
 
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use coreline_storage::io::Disk;
 use coreline_storage::{ReadError, StorageError};
@@ -11,14 +12,19 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
 use crate::partition::messages::RecordsDeleted;
+use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue};
 use crate::runtime::yield_budget::Pace;
+use crate::time;
 
 /// The offset that stands for the high watermark.
 const HIGH_WATERMARK: Offset = Offset::NONE;
+/// Time between two looks at the followers' log start offsets.
+const FOLLOWERS_EVERY: Duration = Duration::from_millis(5);
 
 /// Moves each partition's log start offset, all with one durable write. The answers have the order of the parts.
-pub async fn delete_records<D: Disk>(partitions: &PartitionManager<D>, parts: &[(TopicPartition, Offset)]) -> Vec<RecordsDeleted> {
+pub async fn delete_records<D: Disk>(partitions: &PartitionManager<D>, parts: &[(TopicPartition, Offset)], timeout_ms: i32) -> Vec<RecordsDeleted> {
+    let deadline = time::now() + Duration::from_millis(timeout_ms.max(0) as u64);
     let (mut pace, mut checked) = (Pace::new(), Vec::with_capacity(parts.len()));
     for &(id, before) in parts {
         pace.step().await;
@@ -45,10 +51,32 @@ pub async fn delete_records<D: Disk>(partitions: &PartitionManager<D>, parts: &[
         pace.step().await;
         answers.push(match checked {
             Err(code) => failed(*code),
-            Ok((partition, before)) => answer(partition, *before, moved.next()),
+            Ok((partition, before)) => {
+                partition.tell_watchers();
+                answer(partition, *before, moved.next())
+            }
         });
     }
+    for (checked, answer) in checked.iter().zip(&mut answers) {
+        pace.step().await;
+        if let (Ok((partition, before)), ErrorCode::None) = (checked, answer.error)
+            && let Err(code) = followers_follow(partition, *before, deadline).await
+        {
+            *answer = failed(code);
+        }
+    }
     answers
+}
+
+/// Waits until every follower that is connected or in sync has deleted the records too.
+async fn followers_follow<D: Disk>(partition: &Partition<D>, before: Offset, deadline: Instant) -> Result<(), ErrorCode> {
+    while partition.replica_count() > 1 && !partition.as_leader(|leader| leader.followers_start_at(before)).ok_or(ErrorCode::NotLeaderOrFollower)? {
+        if time::now() >= deadline {
+            return Err(ErrorCode::RequestTimedOut);
+        }
+        clock::sleep(FOLLOWERS_EVERY).await;
+    }
+    Ok(())
 }
 
 fn failed(error: ErrorCode) -> RecordsDeleted {

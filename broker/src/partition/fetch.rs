@@ -11,8 +11,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
-use crate::fetch_session::FetchWant;
-use crate::partition::messages::{FetchPart, Fetched};
+use crate::partition::messages::{FetchPart, Fetched, Source};
 use crate::purgatory::WakeOnAny;
 use crate::request::{Chunk, FileSpan};
 use crate::runtime::yield_budget::Pace;
@@ -31,10 +30,13 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
     let mut pace = Pace::new();
     for part in parts {
         pace.step().await;
-        let fetched = match partitions.get(part.partition) {
+        let mut fetched = match partitions.get(part.partition) {
             Err(code) => Fetched::failed(code),
-            Ok(partition) => read_one(&partition, &part.want, left.min(i64::from(i32::MAX)) as i32, nothing_yet).await,
+            Ok(partition) => read_one(&partition, part, left.min(i64::from(i32::MAX)) as i32, nothing_yet).await,
         };
+        if fetched.error != ErrorCode::None {
+            fetched.leader = partitions.leader_for(part.partition, fetched.error);
+        }
         left = (left - fetched.bytes as i64).max(0);
         nothing_yet &= fetched.bytes == 0;
         answers.push(fetched);
@@ -42,10 +44,28 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
     answers
 }
 
-async fn read_one<D: Disk>(partition: &Partition<D>, want: &FetchWant, budget: i32, at_least_one: bool) -> Fetched {
-    if let Err(code) = partition.check_epoch(want.current_leader_epoch) {
-        return Fetched { leader_epoch: partition.leader_epoch(), ..Fetched::failed(code) };
+/// Checks that this replica may answer.
+fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
+    let epoch = part.want.current_leader_epoch;
+    if part.source == Source::Leader || partition.leader_to_follow().is_none() {
+        return partition.check_epoch(epoch);
     }
+    partition.compare_epoch(epoch)?;
+    // A follower in sync has every committed record. Only the leader may tell a consumer that its position is wrong.
+    let (want, own) = (&part.want, partition.follower_position(partition.leader_epoch()).ok_or(ErrorCode::NotLeaderOrFollower)?);
+    let agrees = || {
+        let (epoch, end) = partition.epoch_end_offset(want.last_fetched_epoch);
+        want.last_fetched_epoch < LeaderEpoch::ZERO || (epoch == want.last_fetched_epoch && end >= want.fetch_offset)
+    };
+    let serves = partition.isr().contains(&partition.broker) && (own.start..=own.end).contains(&want.fetch_offset) && agrees();
+    if serves { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
+}
+
+async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32, at_least_one: bool) -> Fetched {
+    if let Err(code) = check_source(partition, part) {
+        return Fetched::failed(code);
+    }
+    let want = &part.want;
     let log = &partition.log;
     let high_watermark = partition.high_watermark.get();
     let mut answer = Fetched {
@@ -54,7 +74,8 @@ async fn read_one<D: Disk>(partition: &Partition<D>, want: &FetchWant, budget: i
         last_stable_offset: partition.last_stable_offset(),
         log_start_offset: log.log_start_offset(),
         diverging: None,
-        leader_epoch: partition.leader_epoch(),
+        leader: None,
+        preferred_replica: None,
         records: List::default(),
         bytes: 0,
         limited: false,
@@ -63,7 +84,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, want: &FetchWant, budget: i
         let (epoch, end) = partition.epoch_end_offset(want.last_fetched_epoch);
         if epoch < LeaderEpoch::ZERO {
             // The client knows an epoch that this log does not know, so the point of divergence is unknown.
-            return Fetched { leader_epoch: partition.leader_epoch(), ..Fetched::failed(ErrorCode::OffsetOutOfRange) };
+            return Fetched::failed(ErrorCode::OffsetOutOfRange);
         }
         if epoch < want.last_fetched_epoch || end < want.fetch_offset {
             answer.diverging = Some((epoch, end));
@@ -71,7 +92,14 @@ async fn read_one<D: Disk>(partition: &Partition<D>, want: &FetchWant, budget: i
         }
     }
     if want.fetch_offset < log.log_start_offset() || want.fetch_offset > log.log_end_offset() {
-        return Fetched { leader_epoch: partition.leader_epoch(), ..Fetched::failed(ErrorCode::OffsetOutOfRange) };
+        return Fetched::failed(ErrorCode::OffsetOutOfRange);
+    }
+    if let Source::InSync { nearby: Some(replica) } = part.source
+        && partition.lead(|leader| leader.send_consumer_to(replica, want.fetch_offset)) == Some(true)
+    {
+        partition.tell_watchers();
+        answer.preferred_replica = Some(replica);
+        return answer;
     }
     if want.fetch_offset >= high_watermark {
         return answer;
@@ -100,7 +128,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, want: &FetchWant, budget: i
         // This is logged where connections are refused for the same reason, not for each partition.
         Err(ReadError::Storage(error)) if error.is_out_of_descriptors() => Fetched::failed(storage_error_code(&error)),
         Err(ReadError::Storage(error)) => {
-            if partition.should_log_read_error() {
+            if partition.should_log_error() {
                 tracing::error!(partition = %partition.id, topic = %partition.topic, offset = want.fetch_offset.get(), %error, "read failed");
             }
             Fetched::failed(storage_error_code(&error))
@@ -108,21 +136,22 @@ async fn read_one<D: Disk>(partition: &Partition<D>, want: &FetchWant, budget: i
     }
 }
 
-fn into_chunk(span: ReadSpan) -> Chunk {
+/// The part of a response for a part of a log.
+pub fn into_chunk(span: ReadSpan) -> Chunk {
     match span {
         ReadSpan::Memory(bytes) => Chunk::Bytes(bytes),
         ReadSpan::File { file, position, len, ahead } => Chunk::File(FileSpan { file, position: position.get(), len, ahead }),
     }
 }
 
-/// Waits until one of the partitions reaches the high watermark given for it, or is deleted. An unknown partition ends the wait at once.
+/// Waits until one of the partitions reaches the high watermark given for it, gets another leader or is deleted.
 pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: &[(FetchPart, Offset)]) {
     let mut pace = Pace::new();
     let moved = WakeOnAny::default();
     let mut watched = List::default();
     for &(part, at_least) in parts {
         match partitions.get(part.partition) {
-            Ok(partition) if partition.high_watermark.get() < at_least && !partition.high_watermark.is_closed() => {
+            Ok(partition) if partition.high_watermark.get() < at_least && check_source(&partition, &part).is_ok() => {
                 watched.push(Watched { key: partition.high_watermark.watch(at_least, moved.waker()), partition });
             }
             _ => moved.waker().wake(),

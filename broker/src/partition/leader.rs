@@ -1,28 +1,129 @@
-//! `LeaderState`: the offsets that the in-sync replicas have reached, and the high watermark that follows from them (sans-I/O).
+//! `LeaderState`: how far each follower is in one leader epoch, and the high watermark that follows from that. Pure.
 //!
-//! The high watermark is the smallest log end offset among the in-sync replicas. The leader counts its own log only as far as the topic's
-//! durability class is satisfied. Every record of a durable topic that a consumer can read is therefore on the disk of every in-sync
-//! replica. The high watermark never decreases within a leader epoch. Caller: `partition/mod.rs`.
+//! The high watermark is the smallest acknowledged end in the maximal ISR: the published ISR and the replicas whose admission is requested.
+//! A replica counts only as far as the topic's durability class is satisfied, the leader too. The high watermark stands still while the
+//! published ISR is below its minimum, so that replicas that leave it then keep everything acknowledged (KIP-966). It never decreases.
+//! `isr.rs` decides on changes of the ISR. Callers: `role.rs`, `leading.rs`.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+
+use super::changes::Number;
+use super::divergence::{self, LogPosition, LogShape, Mismatch};
+use super::planted::planted;
+use crate::metadata::PartitionImage;
+
+/// Identifies one subscription of a follower to one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Subscriber {
+    /// The follower's node.
+    pub replica: BrokerId,
+    /// Its broker epoch when it opened the connection (KIP-903).
+    pub broker_epoch: i64,
+    /// Number of the connection on the leader's shard.
+    pub session: u64,
+    /// Number of the subscription in the connection.
+    pub number: Number,
+}
+
+/// Why a subscription is refused or has ended. Part of the messages between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Refusal {
+    /// The two nodes disagree about the leader, its epoch or the replicas; one of them will get newer metadata.
+    NotLeader,
+    /// The leader cannot read the follower's next records.
+    Unreadable,
+    /// The follower has to repair its log first.
+    Mismatch(Mismatch),
+}
+
+/// The leader's knowledge of another replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Follower {
+    pub(super) id: BrokerId,
+    pub(super) subscriber: Option<Subscriber>,
+    /// Its acknowledged end; -1 until it has subscribed in this epoch.
+    pub(super) ack_end: Offset,
+    pub(super) log_start: Offset,
+    /// The leader's log start offset when it subscribed.
+    pub(super) start_needed: Offset,
+    /// It has everything that the leader had at this time.
+    pub(super) caught_up_us: Option<u64>,
+    /// An end of the leader's log with its time. Under steady load a follower never reaches the current end, but it reaches this one.
+    target: (Offset, u64),
+    /// Consumers were sent to it (KIP-392).
+    serves_consumers: bool,
+}
+
+impl Follower {
+    /// True if it is subscribed and has all records below `log_end`.
+    pub(super) fn is_level(&self, log_end: Offset) -> bool {
+        self.subscriber.is_some() && self.ack_end >= log_end
+    }
+}
 
 /// State of the leader of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderState {
+    pub(super) id: BrokerId,
     epoch: LeaderEpoch,
+    pub(super) partition_epoch: i32,
+    /// The log end offset when the epoch began. Earlier leaders may have acknowledged everything below it.
+    pub(super) epoch_start: Offset,
     high_watermark: Offset,
-    /// Log end offset of each in-sync replica. The leader's own offset counts only records that satisfy the durability class.
-    in_sync: BTreeMap<BrokerId, Offset>,
+    ack_end: Offset,
+    pub(super) isr: Arc<[BrokerId]>,
+    min_isr: usize,
+    pub(super) followers: Vec<Follower>,
+    /// The ISR that was requested for this partition epoch, with broker epochs. The controller may accept it until that epoch has passed.
+    pub(super) proposal: Option<Vec<(BrokerId, i64)>>,
 }
 
 impl LeaderState {
-    /// Starts `epoch` as the leader with the in-sync replicas `isr`. They are known to have all records below `high_watermark`.
-    pub fn new(epoch: LeaderEpoch, isr: &[BrokerId], high_watermark: Offset) -> LeaderState {
-        assert!(!isr.is_empty(), "the ISR of epoch {epoch} is empty, but it must include the leader");
-        assert!(high_watermark >= Offset::ZERO, "negative high watermark {high_watermark} in epoch {epoch}");
-        LeaderState { epoch, high_watermark, in_sync: isr.iter().map(|&id| (id, high_watermark)).collect() }
+    /// Begins the epoch of `image` as its leader. All in-sync replicas are known to have the records below `high_watermark`.
+    pub fn new(image: &PartitionImage, min_isr: usize, own: LogPosition, high_watermark: Offset, now_us: u64) -> LeaderState {
+        let mut state = LeaderState {
+            id: image.leader,
+            epoch: image.leader_epoch,
+            partition_epoch: image.partition_epoch,
+            epoch_start: own.end,
+            high_watermark,
+            ack_end: own.ack_end,
+            isr: Arc::clone(&image.isr),
+            min_isr,
+            followers: Vec::new(),
+            proposal: None,
+        };
+        state.apply(image, min_isr, now_us);
+        state
+    }
+
+    /// Applies a change of the ISR, the replicas or the minimum within the epoch. `image` and `min_isr` must come from one metadata image.
+    pub fn apply(&mut self, image: &PartitionImage, min_isr: usize, now_us: u64) {
+        if image.partition_epoch != self.partition_epoch {
+            self.proposal = None;
+        }
+        (self.partition_epoch, self.isr, self.min_isr) = (image.partition_epoch, Arc::clone(&image.isr), min_isr);
+        if planted!(ProgressOutlivesEpoch) {
+            self.epoch = image.leader_epoch;
+        }
+        self.followers.retain(|follower| image.replicas.contains(&follower.id));
+        for &id in image.replicas.iter() {
+            if id != self.id && self.followers.iter().all(|follower| follower.id != id) {
+                self.followers.push(Follower {
+                    id,
+                    subscriber: None,
+                    ack_end: Offset::NONE,
+                    log_start: Offset::NONE,
+                    start_needed: Offset::NONE,
+                    caught_up_us: image.isr.contains(&id).then_some(now_us),
+                    target: (Offset::MAX, now_us),
+                    serves_consumers: false,
+                });
+            }
+        }
+        self.advance();
     }
 
     /// The leader epoch.
@@ -35,56 +136,190 @@ impl LeaderState {
         self.high_watermark
     }
 
-    /// Number of in-sync replicas.
+    /// Number of replicas in the published ISR.
     pub fn in_sync_count(&self) -> usize {
-        self.in_sync.len()
+        self.isr.len()
     }
 
-    /// Notes that a replica has all records below `end`. Returns the high watermark if it has increased. Replicas outside the ISR do not
-    /// count.
-    pub fn replica_end(&mut self, replica: BrokerId, end: Offset) -> Option<Offset> {
-        let known = self.in_sync.get_mut(&replica)?;
-        *known = end.max(*known);
-        let lowest = self.in_sync.values().copied().min()?;
-        if lowest <= self.high_watermark {
-            return None;
+    /// The number of in-sync replicas that acks=all and the high watermark need.
+    pub fn min_isr(&self) -> usize {
+        self.min_isr
+    }
+
+    /// True if an earlier leader may have reported a higher high watermark (KIP-207).
+    pub fn is_behind_earlier_leader(&self) -> bool {
+        !self.followers.is_empty() && self.high_watermark < self.epoch_start
+    }
+
+    /// Notes that the leader's own log satisfies the durability class up to `end`.
+    pub fn own_ack_end(&mut self, end: Offset) {
+        self.ack_end = end;
+        self.advance();
+    }
+
+    /// Notes that the log has grown from `before` to `end`.
+    pub fn appended(&mut self, before: Offset, end: Offset, now_us: u64) {
+        for follower in self.followers.iter_mut().filter(|follower| follower.is_level(before)) {
+            (follower.caught_up_us, follower.target) = (Some(now_us), (end, now_us));
         }
-        self.high_watermark = lowest;
-        Some(lowest)
+    }
+
+    /// Starts a follower's subscription in place of its earlier one. Returns the offset from which it needs records.
+    pub fn subscribe(
+        &mut self,
+        who: Subscriber,
+        epoch: LeaderEpoch,
+        position: LogPosition,
+        log: &impl LogShape,
+        now_us: u64,
+    ) -> Result<Offset, Refusal> {
+        let follower = self.followers.iter_mut().find(|follower| follower.id == who.replica).ok_or(Refusal::NotLeader)?;
+        let is_outdated = follower.subscriber.is_some_and(|known| known.broker_epoch > who.broker_epoch);
+        if is_outdated || (epoch != self.epoch && !planted!(OldSubscriptionAccepted)) {
+            return Err(Refusal::NotLeader);
+        }
+        let (own, compared) = (log.position(), divergence::compare(log, self.epoch, position));
+        if compared.is_ok() || planted!(DivergingCounts) {
+            (follower.subscriber, follower.start_needed, follower.target) = (Some(who), own.start, (own.end, now_us));
+            self.progress(who, position.ack_end.min(position.end), position.start, own.end, now_us);
+        }
+        compared.map_err(Refusal::Mismatch)
+    }
+
+    /// Notes a follower's acknowledged end and log start offset. Reports of an ended subscription do not count.
+    pub fn progress(&mut self, who: Subscriber, ack_end: Offset, log_start: Offset, log_end: Offset, now_us: u64) {
+        let Some(follower) = self.followers.iter_mut().find(|follower| follower.subscriber == Some(who)) else { return };
+        (follower.ack_end, follower.log_start) = (ack_end.min(log_end), log_start);
+        if ack_end >= follower.target.0 {
+            follower.caught_up_us = Some(if ack_end >= log_end { now_us } else { follower.target.1 });
+            follower.target = (log_end, now_us);
+        }
+        self.advance();
+    }
+
+    /// Ends a subscription. The follower's lag is counted from now on, also if nothing is appended.
+    pub fn unsubscribe(&mut self, who: Subscriber, log_end: Offset, now_us: u64) {
+        let Some(follower) = self.followers.iter_mut().find(|follower| follower.subscriber == Some(who)) else { return };
+        if follower.is_level(log_end) {
+            follower.caught_up_us = Some(now_us);
+        }
+        follower.subscriber = None;
+    }
+
+    /// True until a subscription has ended or was replaced.
+    pub fn is_subscribed(&self, who: Subscriber) -> bool {
+        self.followers.iter().any(|follower| follower.subscriber == Some(who))
+    }
+
+    /// True if the high watermark waits for this replica.
+    pub fn counts(&self, replica: BrokerId) -> bool {
+        let proposed = self.proposal.as_ref().map(|isr| isr.iter().any(|(id, _)| *id == replica));
+        match proposed {
+            Some(false) if planted!(PendingShrinkCounts) => false,
+            Some(true) if !planted!(PendingExpansionIgnored) => true,
+            _ => self.isr.contains(&replica),
+        }
+    }
+
+    /// Records that the slowest follower lacks, among those that have reported in this epoch.
+    pub fn largest_lag(&self, log_end: Offset) -> i64 {
+        let known = self.followers.iter().filter(|follower| follower.ack_end != Offset::NONE);
+        known.map(|follower| log_end - follower.ack_end).max().unwrap_or(0)
+    }
+
+    /// True if all followers that are subscribed or in sync have deleted the records below `start`.
+    pub fn followers_start_at(&self, start: Offset) -> bool {
+        let mut live = self.followers.iter().filter(|follower| follower.subscriber.is_some() || self.counts(follower.id));
+        live.all(|follower| follower.log_start >= start)
+    }
+
+    /// Lets a follower serve a consumer that reads at `offset`, if it is in sync and has that offset (KIP-392).
+    pub fn send_consumer_to(&mut self, replica: BrokerId, offset: Offset) -> bool {
+        let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == replica) else { return false };
+        let fits = self.isr.contains(&replica) && follower.subscriber.is_some() && (follower.log_start..=follower.ack_end).contains(&offset);
+        follower.serves_consumers |= fits;
+        fits
+    }
+
+    /// True if consumers may wait for this follower's high watermark.
+    pub fn serves_consumers(&self, replica: BrokerId) -> bool {
+        self.followers.iter().any(|follower| follower.id == replica && follower.serves_consumers)
+    }
+
+    fn advance(&mut self) {
+        if self.isr.len() < self.min_isr && !planted!(MinIsrIgnored) {
+            return;
+        }
+        let is_ignored = |follower: &Follower| planted!(SilentFollowerIgnored) && follower.ack_end == Offset::NONE;
+        let counted = self.followers.iter().filter(|follower| self.counts(follower.id) && !is_ignored(follower));
+        let lowest = counted.fold(self.ack_end, |lowest, follower| lowest.min(follower.ack_end));
+        self.high_watermark = self.high_watermark.max(lowest);
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
+    use super::super::divergence::tests::Shape;
     use super::*;
 
-    fn leader(epoch: i32, isr: &[i32], high_watermark: i64) -> LeaderState {
-        let isr: Vec<_> = isr.iter().copied().map(BrokerId::new).collect();
-        LeaderState::new(LeaderEpoch::new(epoch), &isr, Offset::new(high_watermark))
+    /// A partition on the nodes 1, 2 and 3, led by 1 in epoch 5.
+    pub(crate) fn image(isr: &[i32], partition_epoch: i32) -> PartitionImage {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId::new).collect::<Vec<_>>();
+        PartitionImage { partition_epoch, ..PartitionImage::new(&ids(&[1, 2, 3]), &ids(isr), BrokerId::new(1), LeaderEpoch::new(5)) }
     }
 
-    /// Notes a replica's end; the high watermark if it has increased.
-    fn note(state: &mut LeaderState, replica: i32, end: i64) -> Option<i64> {
-        state.replica_end(BrokerId::new(replica), Offset::new(end)).map(Offset::get)
+    /// The leader's log.
+    pub(crate) const LOG: Shape = Shape(0, 100, &[(4, 0)]);
+
+    /// A leader with a minimum of 2 and the high watermark 10.
+    pub(crate) fn leader(isr: &[i32]) -> LeaderState {
+        LeaderState::new(&image(isr, 0), 2, LOG.position(), Offset::new(10), 0)
+    }
+
+    pub(crate) fn who(replica: i32) -> Subscriber {
+        Subscriber { replica: BrokerId::new(replica), broker_epoch: 7, session: 1, number: 1 }
+    }
+
+    pub(crate) fn subscribe(state: &mut LeaderState, who: Subscriber, end: i64, now_us: u64) -> Result<Offset, Refusal> {
+        state.subscribe(who, LeaderEpoch::new(5), Shape(0, end, &[(4, 0)]).position(), &LOG, now_us)
     }
 
     #[test]
-    fn alone_the_leader_moves_it_by_its_own_settled_end() {
-        let mut s = leader(0, &[1], 10);
-        assert_eq!(note(&mut s, 1, 15), Some(15));
-        assert_eq!(note(&mut s, 1, 15), None);
-        assert_eq!(note(&mut s, 1, 12), None, "an older offset does not decrease it");
-        assert_eq!(s.high_watermark().get(), 15);
+    fn the_slowest_in_sync_replica_decides_and_a_change_of_the_isr_forgets_nothing() {
+        let mut state = leader(&[1, 2, 3]);
+        subscribe(&mut state, who(2), 50, 0).unwrap();
+        assert_eq!(state.high_watermark().get(), 10, "3 has not subscribed");
+        subscribe(&mut state, who(3), 20, 0).unwrap();
+        assert_eq!((state.high_watermark().get(), state.largest_lag(100.into())), (20, 80));
+        state.apply(&image(&[1, 2], 1), 2, 0);
+        assert_eq!((state.high_watermark().get(), state.is_behind_earlier_leader()), (50, true));
+        state.apply(&image(&[1], 2), 2, 0);
+        assert_eq!(state.high_watermark().get(), 50, "below the minimum");
+        state.apply(&image(&[1], 2), 1, 0);
+        assert_eq!((state.high_watermark().get(), state.is_behind_earlier_leader()), (100, false));
     }
 
     #[test]
-    fn the_slowest_in_sync_replica_decides() {
-        let mut s = leader(3, &[1, 2, 3], 0);
-        assert_eq!(note(&mut s, 1, 100), None);
-        assert_eq!(note(&mut s, 2, 50), None);
-        assert_eq!(note(&mut s, 9, 7), None, "not in the ISR");
-        assert_eq!(note(&mut s, 3, 20), Some(20));
-        assert_eq!(note(&mut s, 3, 70), Some(50));
-        assert_eq!(s.high_watermark().get(), 50);
+    fn only_the_newest_subscription_of_a_replica_counts() {
+        let mut state = leader(&[1, 2]);
+        let (old, new) = (who(2), Subscriber { broker_epoch: 8, session: 2, ..who(2) });
+        subscribe(&mut state, old, 20, 0).unwrap();
+        subscribe(&mut state, new, 20, 0).unwrap();
+        state.progress(old, 90.into(), Offset::ZERO, 100.into(), 0);
+        state.unsubscribe(old, 100.into(), 0);
+        assert_eq!((state.high_watermark().get(), state.is_subscribed(new)), (20, true));
+        assert_eq!(subscribe(&mut state, old, 90, 0), Err(Refusal::NotLeader));
+        assert_eq!(subscribe(&mut state, who(9), 90, 0), Err(Refusal::NotLeader), "not a replica");
+    }
+
+    #[test]
+    fn consumers_are_sent_only_to_a_follower_in_sync_that_has_their_offset() {
+        let mut state = leader(&[1, 2]);
+        for replica in [2, 3] {
+            subscribe(&mut state, who(replica), 50, 0).unwrap();
+        }
+        let mut send = |replica: i32, offset: i64| state.send_consumer_to(replica.into(), offset.into());
+        assert_eq!([send(3, 5), send(2, 51), send(2, 50)], [false, false, true]);
+        assert!(state.serves_consumers(2.into()) && !state.serves_consumers(3.into()));
     }
 }

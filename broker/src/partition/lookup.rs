@@ -6,9 +6,10 @@ use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
+use super::leader::LeaderState;
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
-use crate::partition::messages::{EpochFound, EpochQuery, OffsetFound, OffsetQuery};
+use crate::partition::messages::{EpochFound, EpochQuery, LogSize, OffsetFound, OffsetQuery};
 use crate::runtime::yield_budget::Pace;
 
 /// The protocol's negative timestamps.
@@ -48,7 +49,10 @@ async fn list_offset<D: Disk>(partition: &Partition<D>, query: &OffsetQuery) -> 
     }
     let (log, high_watermark) = (&partition.log, partition.high_watermark.get());
     let found = |offset, timestamp, leader_epoch| OffsetFound { error: ErrorCode::None, offset, timestamp, leader_epoch };
+    // An answer that depends on the high watermark must not be lower than one of the previous leader (KIP-207).
+    let is_behind = partition.as_leader(LeaderState::is_behind_earlier_leader) == Some(true);
     let result = match query.timestamp {
+        marker::LATEST | marker::MAX_TIMESTAMP if is_behind => return OffsetFound::failed(ErrorCode::OffsetNotAvailable),
         marker::LATEST => return found(high_watermark, -1, partition.leader_epoch()),
         marker::EARLIEST | marker::EARLIEST_LOCAL => {
             let start = log.log_start_offset();
@@ -63,6 +67,7 @@ async fn list_offset<D: Disk>(partition: &Partition<D>, query: &OffsetQuery) -> 
     };
     match result {
         Ok(Some(record)) => found(record.offset, record.timestamp_ms, record.leader_epoch),
+        Ok(None) if is_behind => OffsetFound::failed(ErrorCode::OffsetNotAvailable),
         Ok(None) => found(Offset::NONE, -1, LeaderEpoch::NONE),
         Err(error) => {
             tracing::error!(partition = %partition.id, topic = %partition.topic, timestamp = query.timestamp, %error, "offset lookup failed");
@@ -92,12 +97,12 @@ fn epoch_end<D: Disk>(partitions: &PartitionManager<D>, query: &EpochQuery) -> E
     }
 }
 
-/// The size of each log in bytes, in order. `None` means that the log is not on this shard or cannot be used.
-pub async fn log_sizes<D: Disk>(partitions: &PartitionManager<D>, asked: &[TopicPartition]) -> Vec<Option<u64>> {
+/// The size of each log, in order. `None` means that the log is not on this shard or cannot be used.
+pub async fn log_sizes<D: Disk>(partitions: &PartitionManager<D>, asked: &[TopicPartition]) -> Vec<Option<LogSize>> {
     let (mut pace, mut all) = (Pace::new(), Vec::with_capacity(asked.len()));
     for id in asked {
         pace.step().await;
-        all.push(partitions.get(*id).ok().map(|partition| partition.log.size_bytes()));
+        all.push(partitions.get(*id).ok().map(|partition| LogSize { bytes: partition.log.size_bytes(), offset_lag: partition.offset_lag() }));
     }
     all
 }

@@ -4,8 +4,9 @@
 //! produce to a new topic at once. Every request looks up its partitions here.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::time::Instant;
 
 use coreline_storage::Store;
 use coreline_storage::error::StorageError;
@@ -17,9 +18,10 @@ use coreline_wire::ids::{BrokerId, TopicId};
 use futures_util::lock::Mutex;
 use hashbrown::{HashMap, HashSet};
 
+use super::messages::CurrentLeader;
 use super::{Partition, PartitionConfig};
-use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage};
-use crate::metrics::ShardMetrics;
+use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
+use crate::metrics::{Counter, ShardMetrics};
 use crate::purgatory::AppendQueue;
 use crate::runtime::ShardId;
 use crate::runtime::placement::owner_shard;
@@ -27,6 +29,16 @@ use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 
 /// Determines the configuration of a topic's partitions.
 pub type ResolveConfig = Rc<dyn Fn(&MetadataImage, &str) -> PartitionConfig>;
+
+/// The part of a cluster's node that copies partitions between nodes.
+pub trait Replicator<D: Disk> {
+    /// A partition was opened or closed, or its leader, ISR or replicas have changed.
+    fn assigned(&self, partition: &Partition<D>);
+    /// All partitions match a new image.
+    fn published(&self, delta: &MetadataDelta);
+    /// Updates the metrics of replication before they are read.
+    fn observe(&self);
+}
 
 /// Maximum number of logs that are opened at the same time. It limits the files and reads in flight.
 const OPENING_MAX: usize = 32;
@@ -62,6 +74,11 @@ pub struct PartitionManager<D: Disk> {
     fenced: RefCell<HashSet<TopicPartition>>,
     /// Fenced partitions that could not be created because the disk was full.
     roomless: RefCell<HashSet<TopicPartition>>,
+    /// The newest image, which the partitions match or are being changed to.
+    image: RefCell<Arc<MetadataImage>>,
+    replicator: RefCell<Option<Weak<dyn Replicator<D>>>>,
+    /// Until this time, appends to partitions with followers wait for the next leader, because this node is stopping.
+    pub held_until: Cell<Option<Instant>>,
     /// Locked while partitions are opened, changed or deleted.
     changes: Mutex<()>,
     /// Lets one request at a time place its batches.
@@ -90,6 +107,9 @@ impl<D: Disk> PartitionManager<D> {
             partitions: RefCell::new(HashMap::new()),
             fenced: RefCell::default(),
             roomless: RefCell::default(),
+            image: RefCell::new(Arc::new(MetadataImage::empty())),
+            replicator: RefCell::default(),
+            held_until: Cell::new(None),
             changes: Mutex::default(),
             appends: AppendQueue::default(),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
@@ -121,12 +141,48 @@ impl<D: Disk> PartitionManager<D> {
         self.fenced.borrow().len()
     }
 
-    /// Looks up a partition. The error is KAFKA_STORAGE_ERROR if its files cannot be used, and UNKNOWN_TOPIC_OR_PARTITION otherwise.
+    /// Looks up a partition. The error is KAFKA_STORAGE_ERROR if its files cannot be used, NOT_LEADER_OR_FOLLOWER if only other nodes have
+    /// it, and UNKNOWN_TOPIC_OR_PARTITION otherwise.
     pub fn get(&self, id: TopicPartition) -> Result<Rc<Partition<D>>, ErrorCode> {
         let found = self.partitions.borrow().get(&id).cloned();
-        found.ok_or_else(
-            || if self.fenced.borrow().contains(&id) { ErrorCode::KafkaStorageError } else { ErrorCode::UnknownTopicOrPartition },
-        )
+        found.ok_or_else(|| match self.image.borrow().partition(id) {
+            _ if self.fenced.borrow().contains(&id) => ErrorCode::KafkaStorageError,
+            Some(partition) if !partition.replicas.contains(&self.broker) => ErrorCode::NotLeaderOrFollower,
+            _ => ErrorCode::UnknownTopicOrPartition,
+        })
+    }
+
+    /// The leader to name to a client that gets `error` (KIP-951).
+    pub fn leader_for(&self, id: TopicPartition, error: ErrorCode) -> Option<CurrentLeader> {
+        let excluded = match error {
+            ErrorCode::NotLeaderOrFollower => self.broker,
+            ErrorCode::FencedLeaderEpoch => BrokerId::NONE,
+            _ => return None,
+        };
+        let image = self.image.borrow();
+        let partition = image.partition(id).filter(|partition| partition.leader != BrokerId::NONE && partition.leader != excluded)?;
+        Some(CurrentLeader { id: partition.leader, epoch: partition.leader_epoch })
+    }
+
+    /// The newest image. During a publication it is newer than the one that requests see.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.image.borrow().clone()
+    }
+
+    /// Reports all further changes to `replicator`, for as long as that exists.
+    pub fn replicate_with(&self, replicator: Weak<dyn Replicator<D>>) {
+        *self.replicator.borrow_mut() = Some(replicator);
+    }
+
+    /// `None` on a node that runs alone.
+    pub(super) fn replicator(&self) -> Option<Rc<dyn Replicator<D>>> {
+        self.replicator.borrow().as_ref()?.upgrade()
+    }
+
+    fn assigned(&self, partition: &Partition<D>) {
+        if let Some(replicator) = self.replicator() {
+            replicator.assigned(partition);
+        }
     }
 
     /// All partitions, in no particular order.
@@ -136,9 +192,28 @@ impl<D: Disk> PartitionManager<D> {
 
     /// Changes the partitions of this shard to match `image`, and checks only those in `delta`. It yields to other tasks in between. Until
     /// it returns, some partitions match the image and others do not, as between any two shards.
-    pub async fn apply(&self, image: &MetadataImage, delta: &MetadataDelta) -> Result<(), StorageError> {
+    pub async fn apply(&self, image: &Arc<MetadataImage>, delta: &MetadataDelta) -> Result<(), StorageError> {
         let _changes = self.changes.lock().await;
+        // A reload of the configuration may have waited for a publication. Its older `min.insync.replicas` must not meet the newer ISR.
+        if image.position.index >= self.image.borrow().position.index {
+            *self.image.borrow_mut() = Arc::clone(image);
+        }
+        let image = &*self.image();
+        let mut configs = TopicConfigs { resolve: &self.resolve, image, known: HashMap::new() };
         let mut pace = Pace::new();
+        // Roles come first, because clients wait for new leaders.
+        for &id in &delta.partitions_changed {
+            pace.step().await;
+            let Some(changed) = image.partition(id).filter(|_| owner_shard(id, self.shards) == self.shard) else { continue };
+            if let Ok(partition) = self.get(id) {
+                let config = if delta.configs_changed.is_empty() { partition.config() } else { configs.of(id.topic, &partition.topic) };
+                self.change(&partition, changed, config);
+                pace.steps(STEPS_OF_A_SETTING).await;
+            }
+            if !changed.replicas.contains(&self.broker) {
+                self.delete(id).await?;
+            }
+        }
         for topic in delta.topics_deleted.values() {
             for index in 0..topic.partitions.len() as i32 {
                 self.delete(TopicPartition { topic: topic.id, partition: index }).await?;
@@ -156,20 +231,26 @@ impl<D: Disk> PartitionManager<D> {
                 wanted.push((id, topic.clone()));
             }
         }
-        let mut configs = TopicConfigs { resolve: &self.resolve, image, known: HashMap::new() };
         for some in wanted.chunks(OPENING_MAX) {
             let opened = some.iter().map(|(id, topic)| self.open(*id, topic, configs.of(topic.id, &topic.name)));
             futures_util::future::try_join_all(opened).await?;
             pace.steps(STEPS_PER_TURN).await;
         }
-        for &id in &delta.partitions_changed {
-            pace.step().await;
-            if let (Ok(partition), Some(changed)) = (self.get(id), image.partition(id)) {
-                partition.apply_metadata(changed);
-            }
-        }
         self.reconfigure(image, delta, &mut configs, &mut pace).await;
+        if let Some(replicator) = self.replicator() {
+            replicator.published(delta);
+        }
         Ok(())
+    }
+
+    fn change(&self, partition: &Partition<D>, changed: &PartitionImage, config: Rc<PartitionConfig>) {
+        let (before, led) = (partition.isr(), partition.as_leader(|_| ()).is_some());
+        partition.apply_metadata(changed, config);
+        if led && changed.leader == self.broker {
+            self.metrics.add(Counter::IsrShrinks, before.iter().any(|id| !changed.isr.contains(id)).into());
+            self.metrics.add(Counter::IsrExpands, changed.isr.iter().any(|id| !before.contains(id)).into());
+        }
+        self.assigned(partition);
     }
 
     /// Applies changed settings to the partitions of the topics in `delta`, or to all partitions if a broker's settings have changed.
@@ -220,18 +301,19 @@ impl<D: Disk> PartitionManager<D> {
             Err(error) => return Err(error),
         };
         let partition = Partition::new(id, topic.name.clone(), self.broker, partition_image, config, log);
-        self.partitions.borrow_mut().insert(id, partition);
+        self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
+        self.assigned(&partition);
         Ok(())
     }
 
-    /// Tries again to open partitions that could not be created because the disk was full. `image` returns the image that requests use.
-    pub async fn open_roomless(&self, image: impl Fn() -> Arc<MetadataImage>) -> Result<(), StorageError> {
+    /// Tries again to open partitions that could not be created because the disk was full.
+    pub async fn open_roomless(&self) -> Result<(), StorageError> {
         let ids: Vec<TopicPartition> = self.roomless.borrow().iter().copied().collect();
         for id in ids {
             // The lock keeps out deletions and new settings.
             let _changes = self.changes.lock().await;
             if self.fenced.borrow().contains(&id) {
-                let image = image();
+                let image = self.image();
                 let Some(topic) = image.topic(id.topic) else { continue };
                 self.open(id, topic, Rc::new((self.resolve)(&image, &topic.name))).await?;
                 if !self.partitions.borrow().contains_key(&id) {
@@ -248,6 +330,7 @@ impl<D: Disk> PartitionManager<D> {
         let gone = self.partitions.borrow_mut().remove(&id);
         if let Some(partition) = &gone {
             partition.close();
+            self.assigned(partition);
         }
         if self.fenced.borrow_mut().remove(&id) || gone.is_some() {
             self.store.delete_log(id).await?;

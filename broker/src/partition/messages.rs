@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use crate::fetch_session::FetchWant;
 use crate::request::Chunk;
@@ -58,6 +58,15 @@ impl Appender {
     }
 }
 
+/// The leader of a partition, for a client that has asked another node or named an old epoch (KIP-951).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CurrentLeader {
+    /// Its node.
+    pub id: BrokerId,
+    /// Its epoch.
+    pub epoch: LeaderEpoch,
+}
+
 /// What became of a [`ProducePart`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Produced {
@@ -73,6 +82,8 @@ pub struct Produced {
     pub record_errors: Vec<(i32, String)>,
     /// A sentence for a person.
     pub message: Option<String>,
+    /// Where to try again.
+    pub leader: Option<CurrentLeader>,
 }
 
 impl Produced {
@@ -85,8 +96,21 @@ impl Produced {
             log_start_offset: Offset::NONE,
             record_errors: Vec::new(),
             message,
+            leader: None,
         }
     }
+}
+
+/// The replicas that may answer a fetch (KIP-392).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// Only the leader.
+    Leader,
+    /// Any replica in sync.
+    InSync {
+        /// A follower in the consumer's rack, to which the leader sends the consumer if it can.
+        nearby: Option<BrokerId>,
+    },
 }
 
 /// What a consumer wants from one partition.
@@ -96,6 +120,8 @@ pub struct FetchPart {
     pub partition: TopicPartition,
     /// From where, how much.
     pub want: FetchWant,
+    /// Who may answer.
+    pub source: Source,
 }
 
 /// What one partition gives to a fetch.
@@ -111,8 +137,10 @@ pub struct Fetched {
     pub log_start_offset: Offset,
     /// Where the client's log diverges: (epoch, end offset).
     pub diverging: Option<(LeaderEpoch, Offset)>,
-    /// Leader epoch here, for clients whose own is out of date.
-    pub leader_epoch: LeaderEpoch,
+    /// Where to try again after an error.
+    pub leader: Option<CurrentLeader>,
+    /// The follower that the consumer should read from.
+    pub preferred_replica: Option<BrokerId>,
     /// Whole batches, in offset order.
     pub records: List<Chunk>,
     /// Bytes of `records`.
@@ -130,7 +158,8 @@ impl Fetched {
             last_stable_offset: Offset::NONE,
             log_start_offset: Offset::NONE,
             diverging: None,
-            leader_epoch: LeaderEpoch::NONE,
+            leader: None,
+            preferred_replica: None,
             records: List::default(),
             bytes: 0,
             limited: false,
@@ -200,6 +229,15 @@ pub struct RecordsDeleted {
     pub low_watermark: Offset,
 }
 
+/// The size of a replica's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogSize {
+    /// Bytes of its batches.
+    pub bytes: u64,
+    /// Offsets from its end to the partition's high watermark.
+    pub offset_lag: i64,
+}
+
 /// A request to the owner of partitions.
 #[derive(Debug)]
 pub enum PartitionRequest {
@@ -234,8 +272,13 @@ pub enum PartitionRequest {
     ListOffsets(List<OffsetQuery>),
     /// Where epochs end.
     EpochEnd(List<EpochQuery>),
-    /// Move log start offsets: partition and first offset to keep, -1 for the high watermark.
-    DeleteRecords(List<(TopicPartition, Offset)>),
+    /// Move log start offsets.
+    DeleteRecords {
+        /// Partition and first offset to keep, -1 for the high watermark.
+        parts: List<(TopicPartition, Offset)>,
+        /// Milliseconds to wait for followers at most.
+        timeout_ms: i32,
+    },
     /// Bytes of logs.
     LogSizes(List<TopicPartition>),
     /// The producers that logs remember.
@@ -257,8 +300,8 @@ pub enum PartitionReply {
     Epochs(Vec<EpochFound>),
     /// To `DeleteRecords`.
     Deleted(Vec<RecordsDeleted>),
-    /// To `LogSizes`: bytes, `None` for a partition that is not here or cannot be used.
-    LogSizes(Vec<Option<u64>>),
+    /// To `LogSizes`: `None` for a partition that is not here or cannot be used.
+    LogSizes(Vec<Option<LogSize>>),
     /// To `Producers`.
     Producers(Vec<Result<Vec<ActiveProducer>, ErrorCode>>),
 }

@@ -1,18 +1,26 @@
 //! `Partition`: a partition on its owner shard, with its log, its role, its configuration and its high watermark.
 //!
 //! A partition lives on one shard as `Rc<Partition<D>>`. Code between two awaits is the critical section, so no lock is needed.
-//! `manager.rs` creates, changes and deletes partitions as the metadata requires, and `messages.rs` serves the requests to them.
+//! `manager.rs` creates, changes and deletes partitions as the metadata requires, and `serve.rs` answers the requests to them.
+//! `leading.rs` and `following.rs` are its two sides in replication.
 
 pub mod append;
+pub mod changes;
 pub mod delete_records;
+pub mod divergence;
 pub mod fetch;
+pub mod following;
+pub mod isr;
 pub mod leader;
+pub mod leading;
 pub mod lookup;
 pub mod manager;
 pub mod messages;
+pub(crate) mod planted;
 pub mod recode;
 pub mod role;
 pub mod serve;
+pub mod throttled;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -39,8 +47,10 @@ use crate::purgatory::Watermark;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::time;
-use leader::LeaderState;
+use changes::{Changes, Number};
+use divergence::LogShape;
 use role::Role;
+use throttled::ThrottledReplicas;
 
 /// The configuration of a partition, derived from the settings of its topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +63,10 @@ pub struct PartitionConfig {
     pub compression: Option<Compression>,
     /// `compression.*.level` of that codec, `None` for its default.
     pub compression_level: Option<i32>,
+    /// `leader.replication.throttled.replicas`.
+    pub throttled_leaders: ThrottledReplicas,
+    /// `follower.replication.throttled.replicas`.
+    pub throttled_followers: ThrottledReplicas,
 }
 
 impl PartitionConfig {
@@ -74,12 +88,36 @@ impl PartitionConfig {
             min_insync_replicas: settings.min_insync_replicas,
             compression,
             compression_level: compression.and_then(|codec| settings.compression_level(codec)),
+            throttled_leaders: ThrottledReplicas::of(&settings.leader_replication_throttled_replicas),
+            throttled_followers: ThrottledReplicas::of(&settings.follower_replication_throttled_replicas),
         }
     }
 }
 
-/// Minimum time between two logged read errors of a partition.
-const READ_ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// Minimum time between two logged errors of a partition's readers or of its replication.
+const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A subscription that is told when its partition changes.
+struct Watcher {
+    /// The node at the other end of its connection.
+    node: BrokerId,
+    number: Number,
+    changes: Rc<Changes>,
+}
+
+impl Watcher {
+    fn tell(&self) {
+        self.changes.push(self.number);
+    }
+}
+
+/// The times that this node has lost the lead of a partition. While their number stays the same, its log is not truncated.
+#[derive(Clone, Copy, Debug, Default)]
+struct LostLeads {
+    count: u64,
+    /// The high watermark at the last one.
+    high_watermark: Offset,
+}
 
 /// One partition of which this shard has a replica.
 pub struct Partition<D: Disk> {
@@ -96,9 +134,15 @@ pub struct Partition<D: Disk> {
     pub ack_end: Watermark,
     broker: BrokerId,
     role: RefCell<Role>,
-    replicas: Cell<usize>,
+    /// The partition in the newest metadata.
+    assigned: RefCell<PartitionImage>,
+    lost_leads: Cell<LostLeads>,
+    /// On the leader one for each subscribed follower, on a follower its own.
+    watchers: RefCell<Vec<Watcher>>,
+    /// The log is being truncated or emptied.
+    repairing: Cell<bool>,
     config: RefCell<Rc<PartitionConfig>>,
-    read_error_logged_at: Cell<Option<Instant>>,
+    error_logged_at: Cell<Option<Instant>>,
     /// The task that loads the log for its first append.
     loading: RefCell<Option<Shared<Task<Result<(), ErrorCode>>>>>,
 }
@@ -121,16 +165,19 @@ impl<D: Disk> Partition<D> {
             id,
             topic,
             high_watermark: Watermark::new(high_watermark),
-            ack_end: Watermark::new(high_watermark),
+            ack_end: Watermark::new(log.ack_end_offset()),
             broker,
-            role: RefCell::new(Role::of(broker, image, high_watermark)),
-            replicas: Cell::new(image.replicas.len()),
+            role: RefCell::new(Role::follower(LeaderEpoch::NONE)),
+            assigned: RefCell::new(image.clone()),
+            lost_leads: Cell::default(),
+            watchers: RefCell::default(),
+            repairing: Cell::new(false),
             config: RefCell::new(config),
-            read_error_logged_at: Cell::default(),
+            error_logged_at: Cell::default(),
             loading: RefCell::default(),
             log,
         });
-        partition.local_end(partition.log.ack_end_offset());
+        partition.take_role();
         let weak = Rc::downgrade(&partition);
         partition.log.on_ack_end(move |end| {
             if let Some(partition) = weak.upgrade() {
@@ -140,22 +187,74 @@ impl<D: Disk> Partition<D> {
         partition
     }
 
-    /// Applies a change of leader, epoch, ISR or replicas from the metadata.
-    fn apply_metadata(&self, image: &PartitionImage) {
-        *self.role.borrow_mut() = Role::of(self.broker, image, self.high_watermark.get());
-        self.replicas.set(image.replicas.len());
-        self.local_end(self.ack_end.get());
+    /// Applies a change of leader, epoch, ISR or replicas, together with the configuration from the same metadata image.
+    fn apply_metadata(&self, image: &PartitionImage, config: Rc<PartitionConfig>) {
+        *self.assigned.borrow_mut() = image.clone();
+        self.set_config(config);
+    }
+
+    /// Brings the role to what the metadata and the configuration say, and ends the waits that this decides.
+    fn take_role(&self) {
+        let (assigned, mut role) = (self.assigned.borrow(), self.role.borrow_mut());
+        let (led, epoch, high_watermark) = (role.leader().is_some(), role.epoch(), self.high_watermark.get());
+        let min_isr = assigned.min_isr(self.config.borrow().min_insync_replicas);
+        // A node that is elected during a repair leads when that has ended.
+        if !(self.repairing.get() && assigned.leader == self.broker) {
+            role.apply(self.broker, &assigned, min_isr, self.log.position(), high_watermark, time::monotonic_us());
+        }
+        let leads = role.leader().is_some();
+        if led && !leads {
+            self.lost_leads.set(LostLeads { count: self.lost_leads.get().count + 1, high_watermark });
+        }
+        let is_new = led != leads || epoch != role.epoch();
+        let ends_waits = is_new || if leads { assigned.isr.len() < min_isr } else { !assigned.isr.contains(&self.broker) };
+        drop((assigned, role));
+        self.tell_watchers();
+        if is_new {
+            self.watchers.borrow_mut().clear();
+        }
+        self.move_high_watermark();
+        if ends_waits {
+            self.high_watermark.interrupt();
+            self.ack_end.interrupt();
+        }
     }
 
     /// Notes that this node's log satisfies its durability class up to `end`.
     fn local_end(&self, end: Offset) {
+        // A repair sets both offsets when it ends.
+        if self.repairing.get() {
+            return;
+        }
         self.ack_end.advance(end);
-        let moved = self.role.borrow_mut().replica_end(self.broker, end);
-        if let Some(high_watermark) = moved {
+        self.move_high_watermark();
+        if matches!(*self.role.borrow(), Role::Follower(_)) {
+            self.tell_watchers();
+        }
+    }
+
+    fn move_high_watermark(&self) {
+        if self.repairing.get() {
+            return;
+        }
+        let (mut role, before) = (self.role.borrow_mut(), self.high_watermark.get());
+        let high_watermark = role.high_watermark(self.ack_end.get(), before);
+        if high_watermark > before {
             self.log.set_high_watermark(high_watermark);
             self.high_watermark.advance(high_watermark);
+            if let Some(leader) = role.leader() {
+                // A message for each move would cost half as much again as the records, so only followers with consumers get one.
+                for watcher in self.watchers.borrow().iter() {
+                    if leader.serves_consumers(watcher.node) { watcher.tell() } else { watcher.changes.defer(watcher.number) }
+                }
+            }
         }
         self.check_order();
+    }
+
+    /// Makes the replica connections of this partition look at it.
+    pub fn tell_watchers(&self) {
+        self.watchers.borrow().iter().for_each(Watcher::tell);
     }
 
     /// Asserts log start <= high watermark <= acknowledged end <= log end.
@@ -182,12 +281,17 @@ impl<D: Disk> Partition<D> {
 
     /// Number of assigned replicas, in sync or not.
     pub fn replica_count(&self) -> usize {
-        self.replicas.get()
+        self.assigned.borrow().replicas.len()
     }
 
-    /// Number of in-sync replicas, including this node; 0 if this node is not the leader.
-    pub fn in_sync_count(&self) -> usize {
-        self.role.borrow().leader().map_or(0, LeaderState::in_sync_count)
+    /// The published ISR.
+    pub fn isr(&self) -> Arc<[BrokerId]> {
+        Arc::clone(&self.assigned.borrow().isr)
+    }
+
+    /// The size of the ISR and its minimum, if this node leads and the ISR is too small for acks=all.
+    pub fn below_min_isr(&self) -> Option<(usize, usize)> {
+        self.as_leader(|leader| (leader.in_sync_count(), leader.min_isr())).filter(|(in_sync, min)| in_sync < min)
     }
 
     /// No record below this offset belongs to an open transaction. There are no transactions, so this is the high watermark.
@@ -195,13 +299,12 @@ impl<D: Disk> Partition<D> {
         self.high_watermark.get()
     }
 
-    /// Returns whether to log a read error now. Consumers retry all the time, so this is true at most once a minute.
-    pub fn should_log_read_error(&self) -> bool {
+    /// Returns whether to log an error now. Consumers and followers retry all the time, so this is true at most once a minute.
+    pub fn should_log_error(&self) -> bool {
         let now = time::now();
-        let is_due =
-            self.read_error_logged_at.get().is_none_or(|logged_at| now.saturating_duration_since(logged_at) >= READ_ERROR_LOG_INTERVAL);
+        let is_due = self.error_logged_at.get().is_none_or(|logged_at| now.saturating_duration_since(logged_at) >= ERROR_LOG_INTERVAL);
         if is_due {
-            self.read_error_logged_at.set(Some(now));
+            self.error_logged_at.set(Some(now));
         }
         is_due
     }
@@ -238,16 +341,23 @@ impl<D: Disk> Partition<D> {
 
     /// Applies a changed configuration.
     pub fn set_config(&self, config: Rc<PartitionConfig>) {
-        self.log.update_config(config.log.clone());
+        if self.config.borrow().log != config.log {
+            self.log.update_config(config.log.clone());
+        }
         *self.config.borrow_mut() = config;
+        self.take_role();
     }
 
     /// Checks the leader epoch that a client sent (KIP-320). -1 means that it sent none.
     pub fn check_epoch(&self, current_leader_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
-        let epoch = self.leader_epoch();
         if self.role.borrow().leader().is_none() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        self.compare_epoch(current_leader_epoch)
+    }
+
+    fn compare_epoch(&self, current_leader_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+        let epoch = self.leader_epoch();
         match current_leader_epoch {
             LeaderEpoch::NONE => Ok(()),
             e if e < epoch => Err(ErrorCode::FencedLeaderEpoch),
@@ -262,6 +372,7 @@ impl<D: Disk> Partition<D> {
         *self.role.borrow_mut() = Role::Closed { epoch };
         self.high_watermark.close();
         self.ack_end.close();
+        self.watchers.take().iter().for_each(Watcher::tell);
     }
 }
 

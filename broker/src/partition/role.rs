@@ -2,7 +2,9 @@
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
+use super::divergence::LogPosition;
 use super::leader::LeaderState;
+use super::planted::planted;
 use crate::metadata::PartitionImage;
 
 /// The role that the metadata assigns to this node.
@@ -11,10 +13,7 @@ pub enum Role {
     /// This node accepts appends and serves readers.
     Leader(LeaderState),
     /// Another node leads, or no node does.
-    Follower {
-        /// The leader epoch.
-        epoch: LeaderEpoch,
-    },
+    Follower(FollowerState),
     /// The partition is deleted, or its log takes no more writes.
     Closed {
         /// The last leader epoch.
@@ -22,13 +21,32 @@ pub enum Role {
     },
 }
 
+/// What a follower knows of its leader. The offsets are -1 until the leader has accepted the follower's log in this epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FollowerState {
+    /// The leader epoch.
+    pub epoch: LeaderEpoch,
+    /// The leader's high watermark.
+    pub high_watermark: Offset,
+    /// The leader's log start offset.
+    pub log_start: Offset,
+}
+
 impl Role {
-    /// The role that `image` assigns to `broker`. All in-sync replicas are known to have the records below `high_watermark`.
-    pub fn of(broker: BrokerId, image: &PartitionImage, high_watermark: Offset) -> Role {
-        if image.leader == broker {
-            Role::Leader(LeaderState::new(image.leader_epoch, &image.isr, high_watermark))
-        } else {
-            Role::Follower { epoch: image.leader_epoch }
+    /// A follower that has not heard from the leader of `epoch`.
+    pub fn follower(epoch: LeaderEpoch) -> Role {
+        Role::Follower(FollowerState { epoch, high_watermark: Offset::NONE, log_start: Offset::NONE })
+    }
+
+    /// Takes the role that `image` assigns to `broker`. Within a leader epoch it keeps what it knows of the other replicas.
+    pub fn apply(&mut self, broker: BrokerId, image: &PartitionImage, min_isr: usize, own: LogPosition, high_watermark: Offset, now_us: u64) {
+        let (leads, same_epoch) = (image.leader == broker, self.epoch() == image.leader_epoch);
+        match self {
+            Role::Closed { .. } => {}
+            Role::Leader(leader) if leads && (same_epoch || planted!(ProgressOutlivesEpoch)) => leader.apply(image, min_isr, now_us),
+            _ if leads => *self = Role::Leader(LeaderState::new(image, min_isr, own, high_watermark, now_us)),
+            Role::Follower(_) if same_epoch => {}
+            _ => *self = Role::follower(image.leader_epoch),
         }
     }
 
@@ -36,7 +54,7 @@ impl Role {
     pub fn epoch(&self) -> LeaderEpoch {
         match self {
             Role::Leader(leader) => leader.epoch(),
-            Role::Follower { epoch } | Role::Closed { epoch } => *epoch,
+            Role::Follower(FollowerState { epoch, .. }) | Role::Closed { epoch } => *epoch,
         }
     }
 
@@ -45,30 +63,45 @@ impl Role {
         if let Role::Leader(leader) = self { Some(leader) } else { None }
     }
 
-    /// Notes that a replica has all records below `end`. Returns the high watermark if it has increased, which only happens on the leader.
-    pub fn replica_end(&mut self, replica: BrokerId, end: Offset) -> Option<Offset> {
-        if let Role::Leader(leader) = self { leader.replica_end(replica, end) } else { None }
+    /// The same, to change it.
+    pub fn leader_mut(&mut self) -> Option<&mut LeaderState> {
+        if let Role::Leader(leader) = self { Some(leader) } else { None }
+    }
+
+    /// The high watermark when this node's acknowledged end is `ack_end`. It is never below the one `before`.
+    pub fn high_watermark(&mut self, ack_end: Offset, before: Offset) -> Offset {
+        match self {
+            Role::Leader(leader) => {
+                leader.own_ack_end(ack_end);
+                leader.high_watermark()
+            }
+            Role::Follower(leader) if planted!(FollowerWatermarkUnbounded) => before.max(leader.high_watermark),
+            Role::Follower(leader) => before.max(leader.high_watermark.min(ack_end)),
+            Role::Closed { .. } => before,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::divergence::LogShape;
+    use super::super::leader::tests::{LOG, image, subscribe, who};
     use super::*;
-    use std::sync::Arc;
-
-    const ONE: BrokerId = BrokerId::new(1);
-    const TWO: BrokerId = BrokerId::new(2);
 
     #[test]
-    fn only_the_node_that_the_metadata_name_leads() {
-        let both: Arc<[BrokerId]> = Arc::from([ONE, TWO]);
-        let image =
-            PartitionImage { replicas: Arc::clone(&both), isr: both, leader: ONE, leader_epoch: LeaderEpoch::new(7), partition_epoch: 0 };
-        let (mut leader, mut follower) = (Role::of(ONE, &image, Offset::new(5)), Role::of(TWO, &image, Offset::new(5)));
-        assert_eq!((leader.epoch().get(), follower.epoch().get()), (7, 7));
-        assert_eq!((leader.leader().map(LeaderState::in_sync_count), follower.leader()), (Some(2), None));
-        let (eight, nine) = (Offset::new(8), Offset::new(9));
-        assert_eq!((leader.replica_end(ONE, nine), leader.replica_end(TWO, eight)), (None, Some(eight)));
-        assert_eq!((follower.replica_end(ONE, nine), follower.replica_end(TWO, nine)), (None, None));
+    fn a_leader_keeps_its_followers_within_an_epoch_and_not_beyond() {
+        let mut role = Role::follower(LeaderEpoch::NONE);
+        let mut apply = |broker: i32, image: PartitionImage, subscribes: bool| {
+            role.apply(broker.into(), &image, 2, LOG.position(), Offset::ZERO, 0);
+            let leader = role.leader_mut()?;
+            if subscribes {
+                subscribe(leader, who(2), 50, 0).unwrap();
+            }
+            Some(leader.is_subscribed(who(2)))
+        };
+        assert_eq!(apply(1, image(&[1, 2, 3], 0), true), Some(true));
+        assert_eq!(apply(1, image(&[1, 2], 1), false), Some(true));
+        assert_eq!(apply(1, PartitionImage { leader_epoch: 6.into(), ..image(&[1, 2], 2) }, false), Some(false));
+        assert_eq!(apply(1, PartitionImage { leader_epoch: 7.into(), leader: BrokerId::NONE, ..image(&[], 3) }, false), None);
     }
 }

@@ -1,6 +1,7 @@
 //! Answers what other parts of the broker ask of a shard's partitions.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use coreline_storage::StorageError;
 use coreline_storage::io::Disk;
@@ -19,7 +20,7 @@ pub trait Partitions<R> {
     /// Answers a request. The part that has to happen in order is over at the first wait.
     fn serve(self: Rc<Self>, request: PartitionRequest) -> BoxedFuture<R>;
     /// Brings the partitions to what `image` says, looking only at what `delta` names.
-    fn apply<'a>(&'a self, image: &'a MetadataImage, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
+    fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
     /// Id, bytes of the log and high watermark of each.
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)>;
     /// Brings the metrics of the store up to date, before they are read.
@@ -50,13 +51,15 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             }),
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
             PartitionRequest::EpochEnd(queries) => reply!(PartitionReply::Epochs(lookup::epoch_ends(&self, &queries).await)),
-            PartitionRequest::DeleteRecords(parts) => reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts).await)),
+            PartitionRequest::DeleteRecords { parts, timeout_ms } => {
+ reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts, timeout_ms).await))
+}
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
         }
     }
 
-    fn apply<'a>(&'a self, image: &'a MetadataImage, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>> {
+    fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>> {
         Box::pin(PartitionManager::apply(self, image, delta))
     }
 
@@ -67,5 +70,8 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     fn observe(&self) {
         self.metrics().observe_store(&self.store().stats());
         self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
+        if let Some(replicator) = self.replicator() {
+ replicator.observe();
+}
     }
 }

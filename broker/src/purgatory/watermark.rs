@@ -1,7 +1,7 @@
-//! A value that only grows (a high watermark), and the requests that wait for it to reach a threshold.
+//! A value that grows (a high watermark), and the requests that wait for it to reach a threshold.
 //!
 //! Delayed produces wait for `high watermark >= last offset + 1`, delayed fetches for `high watermark > fetch offset`. A waiter is
-//! completed exactly once: by the advance that passes its threshold, by `close`, or by being dropped. Single-threaded.
+//! completed exactly once: by the advance that passes its threshold, by `interrupt`, by `close`, or by being dropped. Single-threaded.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
@@ -16,6 +16,7 @@ use coreline_wire::ids::Offset;
 pub struct Watermark<T: Copy = Offset> {
     value: Cell<T>,
     closed: Cell<bool>,
+    interruptions: Cell<u32>,
     next_key: Cell<u64>,
     waiters: RefCell<Vec<Waiter<T>>>,
 }
@@ -34,12 +35,14 @@ pub enum Reached {
     Yes,
     /// The watermark was closed: the partition is gone or its log is poisoned.
     Closed,
+    /// The conditions of the wait have changed, such as the partition's leader.
+    Interrupted,
 }
 
 impl<T: Copy + Ord + Display> Watermark<T> {
     /// Starts at `value`.
     pub fn new(value: T) -> Watermark<T> {
-        Watermark { value: Cell::new(value), closed: Cell::new(false), next_key: Cell::new(0), waiters: RefCell::new(Vec::new()) }
+        Watermark { value: Cell::new(value), closed: Cell::new(false), interruptions: Cell::new(0), next_key: Cell::new(0), waiters: RefCell::new(Vec::new()) }
     }
 
     /// The current value.
@@ -75,6 +78,18 @@ impl<T: Copy + Ord + Display> Watermark<T> {
     /// Ends all current and future waits with [`Reached::Closed`].
     pub fn close(&self) {
         self.closed.set(true);
+        self.interrupt();
+    }
+
+    /// Sets any value after a log was truncated, and interrupts all waits.
+    pub fn reset(&self, value: T) {
+        self.interrupt();
+        self.value.set(value);
+    }
+
+    /// Ends all current waits with [`Reached::Interrupted`].
+    pub fn interrupt(&self) {
+        self.interruptions.set(self.interruptions.get().wrapping_add(1));
         let due: Vec<Waiter<T>> = self.waiters.borrow_mut().drain(..).collect();
         due.into_iter().for_each(|w| w.waker.wake());
     }
@@ -86,7 +101,7 @@ impl<T: Copy + Ord + Display> Watermark<T> {
 
     /// Waits until the value is at least `at_least`.
     pub fn at_least(&self, at_least: T) -> AtLeast<'_, T> {
-        AtLeast { watermark: self, at_least, key: None }
+        AtLeast { watermark: self, at_least, interruptions: self.interruptions.get(), key: None }
     }
 }
 
@@ -113,6 +128,7 @@ impl<T: Copy> Watermark<T> {
 pub struct AtLeast<'a, T: Copy = Offset> {
     watermark: &'a Watermark<T>,
     at_least: T,
+    interruptions: u32,
     key: Option<u64>,
 }
 
@@ -126,6 +142,9 @@ impl<T: Copy + Ord + Unpin> Future for AtLeast<'_, T> {
         }
         if w.closed.get() {
             return Poll::Ready(Reached::Closed);
+        }
+        if w.interruptions.get() != self.interruptions {
+            return Poll::Ready(Reached::Interrupted);
         }
         let mut waiters = w.waiters.borrow_mut();
         match self.key.and_then(|key| waiters.iter_mut().find(|x| x.key == key)) {
@@ -197,6 +216,17 @@ mod tests {
         assert_eq!(poll(&mut wait, &count), Poll::Ready(Reached::Closed));
         assert_eq!(poll(&mut w.at_least(3), &count), Poll::Ready(Reached::Closed));
         assert_eq!(poll(&mut w.at_least(0), &count), Poll::Ready(Reached::Yes), "what was reached stays reached");
+    }
+
+    #[test]
+    fn an_interruption_ends_current_waits_and_no_later_one() {
+        let count = Arc::new(Count(AtomicUsize::new(0)));
+        let w = Watermark::new(5);
+        let mut wait = w.at_least(7);
+        assert_eq!(poll(&mut wait, &count), Poll::Pending);
+        w.reset(3);
+        assert_eq!((count.0.load(Ordering::Relaxed), poll(&mut wait, &count)), (1, Poll::Ready(Reached::Interrupted)));
+        assert_eq!((w.get(), poll(&mut w.at_least(4), &count)), (3, Poll::Pending));
     }
 
     #[test]

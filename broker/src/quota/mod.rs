@@ -6,6 +6,7 @@
 //! The connections of one client may be on several shards and share its quota: a bucket consists of a few atomics that all shards update
 //! without locks or messages. A connection caches its buckets until a quota changes. Without any quota, a request costs one branch.
 
+pub mod byte_debt;
 pub mod registry;
 pub mod shard;
 pub mod table;

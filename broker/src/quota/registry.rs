@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use hashbrown::HashMap;
 
+use super::byte_debt::CatchUpDebts;
 use super::table::BucketKey;
 use super::tokens::Tokens;
 use super::window::{SharedRate, WindowSpec};
@@ -49,6 +50,8 @@ pub struct QuotaRegistry {
     buckets: Mutex<HashMap<BucketKey, Arc<Bucket>>>,
     /// Buckets by key for new entities while all others are in use.
     shared: [Arc<Bucket>; QuotaKey::ALL.len()],
+    /// The usage of the node's replication throttles.
+    pub catch_up: Arc<CatchUpDebts>,
 }
 
 impl QuotaRegistry {
@@ -59,7 +62,7 @@ impl QuotaRegistry {
 
     fn bounded(rates: WindowSpec, mutations: WindowSpec, buckets_max: usize) -> QuotaRegistry {
         let shared = QuotaKey::ALL.map(|_| Arc::new(Bucket::new(rates, mutations)));
-        QuotaRegistry { rates, mutations, buckets_max, buckets: Mutex::default(), shared }
+        QuotaRegistry { rates, mutations, buckets_max, buckets: Mutex::default(), shared, catch_up: Arc::default() }
     }
 
     /// The window of rates.

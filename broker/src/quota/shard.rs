@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::byte_debt::CatchUpDebts;
 use super::registry::{Bucket, QuotaRegistry};
 use super::table::QuotaTable;
 use crate::metadata::client_quota::{ClientQuotas, QuotaKey};
@@ -62,6 +63,11 @@ impl ShardQuotas {
             times_requests: Cell::new(false),
             generation: Cell::new(0),
         }
+    }
+
+    /// The usage of the node's replication throttles, which all shards share.
+    pub fn catch_up(&self) -> Arc<CatchUpDebts> {
+        Arc::clone(&self.registry.catch_up)
     }
 
     /// Applies the quotas of a new metadata image.

@@ -19,7 +19,7 @@ use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
 use crate::coordinator::{CoordinatorLog, LogRead};
 use crate::fetch_session::FetchWant;
 use crate::partition::lookup::marker;
-use crate::partition::messages::{Acks, Appender, EpochQuery, FetchPart, OffsetQuery, PartitionReply, PartitionRequest, ProducePart};
+use crate::partition::messages::{Acks, Appender, EpochQuery, FetchPart, OffsetQuery, PartitionReply, PartitionRequest, ProducePart, Source};
 use crate::request::Chunk;
 use crate::runtime::placement::owner_shard;
 use crate::runtime::{blocking, clock};
@@ -142,7 +142,7 @@ impl CoordinatorLog for TopicLog {
                 current_leader_epoch: epoch,
                 last_fetched_epoch: LeaderEpoch::NONE,
             };
-            let parts = List::of(FetchPart { partition: id, want });
+            let parts = List::of(FetchPart { partition: id, want, source: Source::Leader });
             let PartitionReply::Fetched(answers) = self.ask(id, PartitionRequest::FetchRead { parts, max_bytes: READ_BYTES }).await? else {
                 return Err(ErrorCode::UnknownServerError);
             };

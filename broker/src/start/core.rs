@@ -173,7 +173,7 @@ impl<D: Disk> Core<D> {
         }
         let coordinating =
             self.groups.clone().map(|groups| task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
-        let maintaining = maintenance::start(&self.shard, &self.partitions);
+        let maintaining = maintenance::start(&self.partitions);
         let cleaning = cleaner::start(&self.shard, &self.partitions, self.boot.get().map_or(&[], |boot| &boot.removed));
         sys::give_back_memory();
         enter(self.shard.id, &self.shard.lifecycle, Phase::Serving).await;

@@ -8,7 +8,6 @@ use coreline_storage::io::Disk;
 use crate::partition::PartitionManager;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::shard::Shard;
 use crate::time;
 
 /// How often idle producers are expired: at most this long after `producer.id.expiration.ms`.
@@ -19,10 +18,10 @@ const ROOM_EVERY: Duration = Duration::from_secs(5);
 const PARTITIONS_PER_TURN: usize = 256;
 
 /// Starts the tasks; cancel the returned task to end them.
-pub fn start<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>) -> Task<()> {
-    let (shard, partitions) = (Rc::clone(shard), Rc::clone(partitions));
+pub fn start<D: Disk>(partitions: &Rc<PartitionManager<D>>) -> Task<()> {
+    let partitions = Rc::clone(partitions);
     task_queue::spawn(Queue::Background, "maintenance", async move {
-        futures_lite::future::zip(forget_producers(&partitions), open_partitions(&shard, &partitions)).await;
+        futures_lite::future::zip(forget_producers(&partitions), open_partitions(&partitions)).await;
     })
 }
 
@@ -37,10 +36,10 @@ async fn forget_producers<D: Disk>(partitions: &PartitionManager<D>) {
     }
 }
 
-async fn open_partitions<D: Disk>(shard: &Shard, partitions: &PartitionManager<D>) {
+async fn open_partitions<D: Disk>(partitions: &PartitionManager<D>) {
     loop {
         clock::sleep(ROOM_EVERY).await;
-        if let Err(error) = partitions.open_roomless(|| shard.image()).await {
+        if let Err(error) = partitions.open_roomless().await {
             tracing::error!(%error, "cannot open partitions");
         }
     }

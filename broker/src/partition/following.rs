@@ -1,0 +1,140 @@
+//! The follower's side of a partition: appends the leader's batches, takes over its offsets, and truncates a log that diverges.
+//!
+//! Every step names the leader epoch of its subscription and has no effect in another one. Callers: `replication/fetcher.rs`, `repairs.rs`.
+
+use std::rc::Rc;
+
+use coreline_storage::io::Disk;
+use coreline_storage::{AppendContext, AppendError, AppendOrigin, StorageError};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+use coreline_wire::record::ValidBatch;
+
+use super::changes::{Changes, Number};
+use super::divergence::{LogPosition, LogShape, Mismatch, Repair};
+use super::role::{FollowerState, Role};
+use super::{Partition, Watcher};
+use crate::time;
+
+/// Why a follower's log was not repaired.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    /// This replica may be the last one with acknowledged records.
+    #[error(
+        "the leader lacks records from offset {end} on, below this replica's high watermark {high_watermark}, and there was no unclean \
+         election. The replica keeps its records and stays out of sync; to give them up, move the replica off this node"
+    )]
+    WouldLoseRecords {
+        /// Where the logs diverge.
+        end: Offset,
+        /// This replica's high watermark.
+        high_watermark: Offset,
+    },
+    /// The log could not be changed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl<D: Disk> Partition<D> {
+    /// The node that this replica has to copy from, with its leader epoch.
+    pub fn leader_to_follow(&self) -> Option<(BrokerId, LeaderEpoch)> {
+        let (assigned, is_follower) = (self.assigned.borrow(), matches!(*self.role.borrow(), Role::Follower(_)));
+        let has_other_leader = assigned.leader != BrokerId::NONE && assigned.leader != self.broker;
+        (is_follower && has_other_leader).then_some((assigned.leader, assigned.leader_epoch))
+    }
+
+    /// What it knows of the leader; `None` unless it follows in `epoch` and its log may be used.
+    pub fn following(&self, epoch: LeaderEpoch) -> Option<FollowerState> {
+        match *self.role.borrow() {
+            Role::Follower(leader) if leader.epoch == epoch && !self.repairing.get() => Some(leader),
+            _ => None,
+        }
+    }
+
+    /// The position to report to the leader of `epoch`.
+    pub fn follower_position(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
+        self.following(epoch).map(|_| self.log.position())
+    }
+
+    /// Tells `changes` whenever the position of this follower has moved.
+    pub fn report_to(&self, number: Number, changes: &Rc<Changes>) {
+        let mut watchers = self.watchers.borrow_mut();
+        watchers.clear();
+        watchers.push(Watcher { node: self.assigned.borrow().leader, number, changes: Rc::clone(changes) });
+    }
+
+    /// Appends a batch of the leader of `epoch`; `None` if this replica no longer follows it.
+    pub fn append_from_leader(&self, epoch: LeaderEpoch, batch: &ValidBatch) -> Option<Result<(), AppendError>> {
+        self.following(epoch)?;
+        let context = AppendContext { now_ms: time::now_ms(), leader_epoch: epoch, origin: AppendOrigin::Replica };
+        Some(self.log.append(batch, context).map(drop))
+    }
+
+    /// Takes over the offsets of a leader that has accepted this log.
+    pub fn learn(&self, leader: FollowerState) {
+        if self.following(leader.epoch).is_some() {
+            *self.role.borrow_mut() = Role::Follower(leader);
+            self.move_high_watermark();
+        }
+    }
+
+    /// The leader's log start offset, if this log still starts below it and can move there.
+    pub fn start_to_adopt(&self) -> Option<Offset> {
+        let start = self.following(self.leader_epoch())?.log_start;
+        (self.log.log_start_offset() < start && start <= self.high_watermark.get()).then_some(start)
+    }
+
+    /// Committed records that this replica lacks, as far as it knows.
+    pub fn offset_lag(&self) -> i64 {
+        self.following(self.leader_epoch()).map_or(0, |leader| (leader.high_watermark - self.log.log_end_offset()).max(0))
+    }
+
+    /// Reserves the log for [`Partition::repair`]: until that has ended, this replica neither follows nor leads.
+    pub fn begin_repair(&self, epoch: LeaderEpoch) -> bool {
+        self.following(epoch).is_some() && !self.repairing.replace(true)
+    }
+
+    /// Truncates or empties the log as the leader of `epoch` requires, unless there is a newer one. Must not be cancelled.
+    pub async fn repair(&self, epoch: LeaderEpoch, mismatch: Mismatch) -> Result<(), RepairError> {
+        let is_current = self.leader_to_follow().is_some_and(|(_, current)| current == epoch);
+        let repaired = if is_current { self.change_log(epoch, mismatch).await } else { Ok(()) };
+        self.repairing.set(false);
+        self.take_role();
+        repaired
+    }
+
+    async fn change_log(&self, epoch: LeaderEpoch, mismatch: Mismatch) -> Result<(), RepairError> {
+        let (own, high_watermark) = (self.log.position(), self.high_watermark.get());
+        let repair = Repair::of(&self.log, epoch, high_watermark, mismatch);
+        let (partition, topic, end) = (self.id, &self.topic, repair.end());
+        if !repair.loses_records(own, high_watermark) {
+            tracing::debug!(%partition, %topic, log_end = %own.end, ?repair, "adjusting the log to the leader's");
+        } else if self.assigned.borrow().unclean_epoch > own.last_epoch {
+            tracing::warn!(%partition, %topic, from = %end, to = %high_watermark, "acknowledged records are lost after an unclean election");
+        } else if self.config().log.cleanup_policy.compact && !self.is_electable() {
+            // The leader may never have seen an epoch whose records were all compacted away.
+            tracing::info!(%partition, %topic, from = %end, "copying a compacted log again from where its leader epochs differ");
+        } else {
+            return Err(RepairError::WouldLoseRecords { end, high_watermark });
+        }
+        if let Role::Follower(leader) = &mut *self.role.borrow_mut() {
+            (leader.high_watermark, leader.log_start) = (Offset::NONE, Offset::NONE);
+        }
+        // Retention and compaction must not rely on records that are about to go.
+        self.log.set_high_watermark(high_watermark.min(end).max(own.start));
+        let changed = match repair {
+            Repair::Truncate(end) => self.log.truncate(end).await.map(drop),
+            Repair::Reset(start) => self.log.reset(start).await.map(drop),
+        };
+        let now = self.log.position();
+        let high_watermark = high_watermark.min(now.ack_end).max(now.start);
+        self.log.set_high_watermark(high_watermark);
+        self.high_watermark.reset(high_watermark);
+        self.ack_end.reset(now.ack_end);
+        Ok(changed?)
+    }
+
+    fn is_electable(&self) -> bool {
+        let assigned = self.assigned.borrow();
+        assigned.isr.contains(&self.broker) || assigned.elr.contains(&self.broker)
+    }
+}

@@ -1,0 +1,231 @@
+//! Copies partitions from one shard of one leader: connects, sends what `fetcher_state.rs` says, and appends the answers to the logs.
+//!
+//! An error of one partition ends only its subscription. A full journal holds back the whole connection, and with it the leader.
+
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coreline_storage::AppendError;
+use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+use coreline_wire::record::ValidBatch;
+use coreline_wire::record::batch::{BatchError, Batches, Origin};
+use futures_lite::future::or;
+
+use super::Replicas;
+use super::fetcher_state::{FetcherState, FollowedPartitions};
+use super::messages::{ANSWER, FETCH, News, Records};
+use super::silence::{receive, until_due, violation};
+use crate::metrics::Counter;
+use crate::partition::Partition;
+use crate::partition::changes::{Changes, Number};
+use crate::partition::divergence::{LogPosition, Mismatch};
+use crate::partition::leader::Refusal;
+use crate::partition::role::FollowerState;
+use crate::peer::{Link, Purpose};
+use crate::runtime::yield_budget::Pace;
+use crate::runtime::{ShardId, clock, task_queue};
+use crate::time::{self, monotonic_us};
+
+/// Pause before the next connection. It doubles with each failure, up to the second value.
+const RECONNECT: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+/// A leader that cannot be reached for this long is logged. A shorter time is normal when a node stops.
+const UNREACHABLE_LOGGED_AFTER: Duration = Duration::from_secs(5);
+/// Longest time that the other partitions wait for one log to load before its first append.
+const LOADING_MAX: Duration = Duration::from_millis(100);
+/// An append takes about as long as this number of lookups, and one more for each of so many bytes.
+const STEPS_OF_AN_APPEND: usize = 4;
+const BYTES_PER_STEP: usize = 2048;
+
+/// The other end of a fetcher.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LeaderShard {
+    pub(super) node: BrokerId,
+    pub(super) shard: ShardId,
+}
+
+/// Why the records of a partition were not appended.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    /// The partition has changed meanwhile, or its log is not ready.
+    #[error("the partition is not ready")]
+    NotNow,
+    #[error("the leader has read from offset {from}, but the log ends at {end}")]
+    Position { from: Offset, end: Offset },
+    #[error("the leader has sent an invalid batch: {0}")]
+    Batch(#[from] BatchError),
+    #[error(transparent)]
+    Append(#[from] AppendError),
+}
+
+/// Runs until the fetcher has no partitions left or replication ends.
+pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>, leader: LeaderShard, state: Rc<RefCell<FetcherState>>) {
+    let connections = async {
+        let (mut pause, mut worked_at, mut is_logged) = (RECONNECT.0, time::now(), false);
+        while !state.borrow().is_empty() {
+            let ended = match connect(&replicas, leader).await {
+                Ok(link) => {
+                    let began = time::now();
+                    let ended = or(take_answers(&replicas, &link, &state), send_fetches(&replicas, &link, &state)).await;
+                    link.close();
+                    state.borrow_mut().disconnected();
+                    if time::now() - began > RECONNECT.1 {
+                        (pause, worked_at, is_logged) = (RECONNECT.0, time::now(), false);
+                    }
+                    ended
+                }
+                Err(error) => Err(error),
+            };
+            let Err(error) = ended else { continue };
+            if !is_logged && (error.kind() == io::ErrorKind::InvalidData || time::now() - worked_at >= UNREACHABLE_LOGGED_AFTER) {
+                tracing::warn!(node = %leader.node, shard = %leader.shard, %error, "cannot copy from a leader, trying again");
+                is_logged = true;
+            }
+            clock::sleep(pause).await;
+            pause = (pause * 2).min(RECONNECT.1);
+        }
+    };
+    replicas.unless_stopped(connections).await;
+    replicas.fetchers.borrow_mut().remove(&leader);
+}
+
+async fn connect<D: Disk>(replicas: &Replicas<D>, leader: LeaderShard) -> io::Result<Link> {
+    let address = replicas.partitions.image().broker(leader.node).and_then(|broker| Some(broker.node.as_ref()?.address.clone()));
+    let address = address.ok_or_else(|| io::Error::other("its address is not known"))?;
+    let link = replicas.peers.dial(&address, Purpose::Replica, leader.shard.0).await.map_err(|error| io::Error::other(format!("{address}: {error}")))?;
+    match link.other().node_id {
+        node if node == leader.node => Ok(link),
+        node => Err(io::Error::other(format!("{address} is now node {node}"))),
+    }
+}
+
+/// Ends without an error when there is no partition left.
+async fn send_fetches<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefCell<FetcherState>) -> io::Result<()> {
+    let (changes, mut pace) = (Rc::clone(state.borrow().changes()), Pace::new());
+    while !state.borrow().is_empty() {
+        let now_us = monotonic_us();
+        let fetch = state.borrow_mut().fetch(follower, follower.throttles.receiving_pause_us(now_us), now_us);
+        if let Some(fetch) = &fetch {
+            link.send(FETCH, 0, fetch, &[]).await?;
+        }
+        pace.steps(1 + fetch.map_or(0, |fetch| fetch.changes.len())).await;
+        until_due(&changes, || Some(state.borrow().fetch_due_us())).await;
+    }
+    Ok(())
+}
+
+async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefCell<FetcherState>) -> io::Result<()> {
+    let mut pace = Pace::new();
+    loop {
+        let (answer, mut raw) = receive::<Vec<News>>(link, ANSWER).await?;
+        let bytes = raw.len();
+        for news in answer {
+            match news {
+                News::Records(records) if records.bytes as usize > raw.len() => {
+                    return Err(violation(format!("an answer announces {} bytes of records and has {}", records.bytes, raw.len())));
+                }
+                News::Records(records) => take_records(follower, state, records, raw.split_to(records.bytes as usize), &mut pace).await,
+                News::Ended { number, why } => take_end(follower, state, number, why),
+            }
+            pace.step().await;
+        }
+        follower.shard.metrics.add(Counter::ReplicaBytesReceived, bytes as u64);
+        state.borrow_mut().took_answer(bytes);
+        pace.steps(STEPS_OF_AN_APPEND).await;
+    }
+}
+
+fn take_end<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherState>, number: Number, why: Refusal) {
+    let Some((id, epoch)) = state.borrow().resolve(number) else { return };
+    state.borrow_mut().failed(number, monotonic_us());
+    if let (Refusal::Mismatch(mismatch), Ok(partition)) = (why, follower.partitions.get(id)) {
+        follower.repairs.repair(partition, epoch, mismatch);
+    }
+}
+
+async fn take_records<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherState>, records: Records, batches: Bytes, pace: &mut Pace) {
+    let Some((id, epoch)) = state.borrow().resolve(records.number) else { return };
+    let Ok(partition) = follower.partitions.get(id) else { return };
+    if partition.is_throttled_follower(follower.shard.node_id()) {
+        follower.throttles.received(records.bytes, monotonic_us());
+    }
+    match append_all(follower, &partition, epoch, records.from, batches, pace).await {
+        Ok(()) => {
+            partition.learn(FollowerState { epoch, high_watermark: records.high_watermark, log_start: records.log_start });
+            follower.repairs.follow_log_start(&partition);
+            state.borrow_mut().succeeded(records.number);
+        }
+        Err(failure) => {
+            state.borrow_mut().failed(records.number, monotonic_us());
+            if matches!(failure, Failure::NotNow) {
+                return;
+            }
+            follower.shard.metrics.inc(Counter::ReplicaErrors);
+            if partition.should_log_error() {
+                tracing::error!(partition = %id, topic = %partition.topic, error = %failure, "cannot append the leader's records, trying again");
+            }
+        }
+    }
+}
+
+async fn append_all<D: Disk>(
+    follower: &Replicas<D>,
+    partition: &Rc<Partition<D>>,
+    epoch: LeaderEpoch,
+    from: Offset,
+    batches: Bytes,
+    pace: &mut Pace,
+) -> Result<(), Failure> {
+    let own = partition.follower_position(epoch).ok_or(Failure::NotNow)?;
+    let mut is_empty = own.start == own.end;
+    // The log accepts gaps, which compaction leaves, so it would not notice lost records. Only an empty one may skip to the leader's start.
+    if from < own.end || (from > own.end && !is_empty) {
+        return Err(Failure::Position { from, end: own.end });
+    }
+    for batch in Batches::new(batches) {
+        let batch = batch?.1.validate(Origin::Log)?;
+        let base_offset = Offset::new(batch.header().base_offset);
+        if std::mem::take(&mut is_empty) && base_offset < own.end {
+            // The log was begun at an offset inside this batch.
+            follower.repairs.repair(Rc::clone(partition), epoch, Mismatch::StartAt(base_offset));
+            return Err(Failure::NotNow);
+        }
+        append(follower, partition, epoch, &batch).await?;
+        pace.steps(STEPS_OF_AN_APPEND + batch.size_bytes() / BYTES_PER_STEP).await;
+    }
+    Ok(())
+}
+
+async fn append<D: Disk>(follower: &Replicas<D>, partition: &Partition<D>, epoch: LeaderEpoch, batch: &ValidBatch) -> Result<(), Failure> {
+    loop {
+        match partition.append_from_leader(epoch, batch).ok_or(Failure::NotNow)? {
+            Err(AppendError::Backpressure) => {
+                follower.partitions.store().wait_space(batch.size_bytes()).await.map_err(AppendError::Storage)?;
+                // Producers that wait for the same space go first.
+                task_queue::reactor_turn().await;
+            }
+            // The load logs its own errors.
+            Err(AppendError::NotLoaded) => partition.load_within(LOADING_MAX).await.and_then(Result::ok).ok_or(Failure::NotNow)?,
+            appended => return Ok(appended?),
+        }
+    }
+}
+
+impl<D: Disk> FollowedPartitions for Replicas<D> {
+    fn position(&self, id: TopicPartition, epoch: LeaderEpoch) -> Option<LogPosition> {
+        let partition = self.partitions.get(id).ok()?;
+        // Its high watermark may just have reached the leader's log start.
+        self.repairs.follow_log_start(&partition);
+        partition.follower_position(epoch)
+    }
+
+    fn report_to(&self, id: TopicPartition, number: Number, changes: &Rc<Changes>) {
+        if let Ok(partition) = self.partitions.get(id) {
+            partition.report_to(number, changes);
+        }
+    }
+}

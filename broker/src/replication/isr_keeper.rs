@@ -1,0 +1,114 @@
+//! `IsrKeeper`: asks the controller for the ISR changes that `partition/isr.rs` proposes, with one request of a shard at a time.
+//!
+//! Replicas that are ready to join are handled at once. Lag is found by a round over all partitions, which also repeats open requests. The
+//! result is never taken from the answer, only from the published metadata.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::BrokerId;
+
+use super::Replicas;
+use crate::controller::{ControllerRequest, ControllerResponse, IsrChange};
+use crate::partition::Partition;
+use crate::partition::isr::{LagLimit, Registration};
+use crate::runtime::clock;
+use crate::runtime::credits::WakerCell;
+use crate::runtime::yield_budget::Pace;
+use crate::time::{self, monotonic_us};
+
+/// Longest time between two rounds.
+const ROUND_EVERY: Duration = Duration::from_millis(500);
+/// Most partitions in one request. Further ones go into the next.
+const CHANGES_MAX: usize = 5_000;
+/// A request without an answer is repeated after this time.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// Pause after a failure or a refusal, each of which may be a record in the metadata log.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// The partitions to look at before the next round.
+#[derive(Default)]
+pub(super) struct IsrKeeper {
+    candidates: RefCell<BTreeSet<TopicPartition>>,
+    wants_round: Cell<bool>,
+    task: WakerCell,
+}
+
+impl IsrKeeper {
+    pub(super) fn look_at(&self, id: TopicPartition) {
+        self.candidates.borrow_mut().insert(id);
+        self.task.wake();
+    }
+
+    pub(super) fn look_at_all(&self) {
+        self.wants_round.set(true);
+        self.task.wake();
+    }
+}
+
+/// Runs until it is cancelled.
+pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
+    let (keeper, mut pace) = (&replicas.keeper, Pace::new());
+    let lag_max = Duration::from_millis(replicas.shard.config.replica_lag_time_max_ms.unsigned_abs());
+    let (mut round_at, mut logged) = (time::now(), Vec::new());
+    loop {
+        let has_work = || keeper.wants_round.get() || !keeper.candidates.borrow().is_empty();
+        clock::within(round_at.saturating_duration_since(time::now()), keeper.task.wait_until(has_work)).await;
+        let candidates = keeper.candidates.take();
+        let partitions = if keeper.wants_round.take() || time::now() >= round_at {
+            round_at = time::now() + ROUND_EVERY.min(lag_max / 4);
+            replicas.partitions.all()
+        } else {
+            candidates.into_iter().filter_map(|id| replicas.partitions.get(id).ok()).collect()
+        };
+        let (mut changes, mut lagging) = (Vec::new(), BTreeSet::new());
+        for partition in partitions {
+            pace.step().await;
+            let Some(change) = propose(&replicas, &partition, lag_max) else { continue };
+            lagging.extend(partition.isr().iter().copied().filter(|id| change.isr.iter().all(|(member, _)| member != id)));
+            changes.push(change);
+        }
+        changes.sort_unstable_by_key(|change| change.partition);
+        // A request is repeated for as long as there is no controller, and logged once.
+        if !lagging.is_empty() && changes != logged {
+            tracing::warn!(nodes = ?lagging, partitions = changes.len(), "removing followers from the ISR: not caught up within {lag_max:?}");
+            logged.clone_from(&changes);
+        }
+        for some in changes.chunks(CHANGES_MAX) {
+            if !submit(&replicas, some.to_vec()).await {
+                clock::sleep(RETRY_AFTER).await;
+            }
+        }
+    }
+}
+
+fn propose<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>, lag_max: Duration) -> Option<IsrChange> {
+    partition.as_leader(|_| ())?;
+    let image = replicas.partitions.image();
+    let registration = |id: BrokerId| image.broker(id).map(|broker| Registration { epoch: broker.epoch, may_join: broker.is_active() });
+    let limit = LagLimit { now_us: monotonic_us(), max_us: u64::try_from(lag_max.as_micros()).unwrap_or(u64::MAX) };
+    let change = partition.lead(|leader| leader.isr_change(partition.id, partition.log.log_end_offset(), limit, registration))??;
+    // A replica that counts from now on must not wait among those that catch up.
+    partition.tell_watchers();
+    Some(change)
+}
+
+/// True if the controller has accepted all changes.
+async fn submit<D: Disk>(replicas: &Replicas<D>, changes: Vec<IsrChange>) -> bool {
+    let (broker, broker_epoch) = (replicas.shard.node_id(), replicas.peers.identity().get().broker_epoch);
+    let answer = clock::within(ANSWER_WITHIN, replicas.shard.controller.submit(ControllerRequest::AlterPartitions { broker, broker_epoch, changes }));
+    match answer.await {
+        Some(Ok(ControllerResponse::AlterPartitions(results))) => {
+            let refusal = results.into_iter().find_map(Result::err);
+            refusal.inspect(|refusal| tracing::debug!(?refusal, "the controller refused a change of an ISR")).is_none()
+        }
+        other => {
+            tracing::debug!(answer = ?other, "no answer to a change of an ISR");
+            false
+        }
+    }
+}

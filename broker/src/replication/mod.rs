@@ -1,0 +1,243 @@
+//! Copies partitions between the nodes of a cluster. A node that runs alone has none of this.
+//!
+//! ```text
+//!  follower's shard                                     leader's shard
+//!  fetcher (fetcher_state)  -- Fetch: what changed -->  session (session_state) --> partition/leader.rs: high watermark
+//!     |                     <-- records, offsets -----                          --> isr_keeper --> controller
+//!  repairs: truncation, log start
+//! ```
+//! There is one connection for each pair of shards that share partitions, so records never cross the mesh.
+
+mod fetcher;
+mod fetcher_state;
+mod isr_keeper;
+mod messages;
+#[cfg(test)]
+mod model_test;
+mod repairs;
+mod session;
+mod session_state;
+mod silence;
+mod throttles;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::BrokerId;
+use futures_lite::future::or;
+use futures_util::future::LocalBoxFuture;
+use hashbrown::HashMap;
+
+use crate::config::effective;
+use crate::metadata::{ConfigResourceKind, MetadataDelta};
+use crate::metrics::Gauge;
+use crate::partition::manager::Replicator;
+use crate::partition::{Partition, PartitionManager};
+use crate::peer::{Peers, Purpose};
+use crate::purgatory::Watermark;
+use crate::runtime::placement::owner_shard;
+use crate::runtime::task_queue::{self, Queue, Task};
+use crate::runtime::{ShardId, clock};
+use crate::shard::Shard;
+use crate::time;
+use fetcher::LeaderShard;
+use fetcher_state::FetcherState;
+use isr_keeper::IsrKeeper;
+use repairs::Repairs;
+use throttles::Throttles;
+
+/// How long appends stay held while the controller moves the leaders. If it has not done so by then, they continue.
+const HELD_FOR_HANDOVER: Duration = Duration::from_secs(1);
+/// Time between two looks at the followers while appends are held.
+const HELD_POLL: Duration = Duration::from_millis(1);
+
+/// The replication of one shard.
+pub struct Replication {
+    replicas: Rc<dyn Running>,
+    keeping: Task<()>,
+    repairing: Task<()>,
+}
+
+impl Replication {
+    /// Starts to follow leaders and to serve followers, as the metadata say now and later. The node must have registered.
+    pub fn start<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>, peers: Rc<Peers>) -> Replication {
+        let replicas = Rc::new_cyclic(|this| Replicas {
+            this: Weak::clone(this),
+            shard: Rc::clone(shard),
+            partitions: Rc::clone(partitions),
+            peers,
+            fetchers: RefCell::default(),
+            followed: RefCell::default(),
+            keeper: IsrKeeper::default(),
+            repairs: Repairs::new(),
+            throttles: Throttles::new(shard.quotas.catch_up()),
+            stopped: Watermark::new(0),
+        });
+        replicas.set_rates();
+        partitions.replicate_with(Rc::downgrade(&replicas) as _);
+        let mut all = partitions.all();
+        all.sort_unstable_by_key(|partition| partition.id);
+        all.iter().for_each(|partition| replicas.assigned(partition));
+        let (serving, sessions) = (Rc::downgrade(&replicas), Cell::new(0));
+        let serve = move |link| {
+            if let Some(replicas) = serving.upgrade() {
+                task_queue::spawn(Queue::Fetch, "replica_session", session::serve(replicas, link, sessions.replace(sessions.get() + 1))).detach();
+            }
+        };
+        replicas.peers.on_accept(Purpose::Replica, Rc::new(serve));
+        Replication {
+            keeping: task_queue::spawn(Queue::Background, "isr", isr_keeper::run(Rc::clone(&replicas))),
+            repairing: task_queue::spawn(Queue::Background, "replica_repair", repairs::run(Rc::clone(&replicas))),
+            replicas,
+        }
+    }
+
+    /// Holds new appends to partitions that can get another leader, and waits `at_most` until their ISR has every record. The appends stay
+    /// held until their leader has changed, or for one more second.
+    pub async fn hold_appends(&self, at_most: Duration) {
+        self.replicas.hold_appends(at_most).await;
+    }
+
+    /// Closes all connections. Returns when no log is being changed any more.
+    pub async fn stop(self) {
+        self.replicas.stop();
+        self.keeping.cancel().await;
+        self.repairing.await;
+    }
+}
+
+/// [`Replicas`] on any disk.
+trait Running {
+    fn hold_appends(&self, at_most: Duration) -> LocalBoxFuture<'_, ()>;
+    fn stop(&self);
+}
+
+/// What the tasks of a shard's replication share.
+struct Replicas<D: Disk> {
+    this: Weak<Replicas<D>>,
+    shard: Rc<Shard>,
+    partitions: Rc<PartitionManager<D>>,
+    peers: Rc<Peers>,
+    /// Each has a task, which removes it when it has no partitions left.
+    fetchers: RefCell<BTreeMap<LeaderShard, Rc<RefCell<FetcherState>>>>,
+    /// The fetcher of each followed partition.
+    followed: RefCell<HashMap<TopicPartition, LeaderShard>>,
+    keeper: IsrKeeper,
+    repairs: Repairs<D>,
+    throttles: Throttles,
+    /// 1 after the stop.
+    stopped: Watermark<i64>,
+}
+
+impl<D: Disk> Replicas<D> {
+    /// Runs `work`; `None` if replication ends first.
+    async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let stopped = async {
+            self.stopped.at_least(1).await;
+            None
+        };
+        or(stopped, async { Some(work.await) }).await
+    }
+
+    fn set_rates(&self) {
+        self.throttles.set_rates(&effective::broker_settings(&self.shard.config, &self.partitions.image()));
+    }
+
+    fn leader_shard(&self, id: TopicPartition, node: BrokerId) -> Option<LeaderShard> {
+        let shards = self.partitions.image().broker(node)?.node.as_ref()?.shards;
+        Some(LeaderShard { node, shard: owner_shard(id, shards.max(1)) })
+    }
+
+    fn fetcher(&self, leader: LeaderShard) -> Rc<RefCell<FetcherState>> {
+        let known = self.fetchers.borrow().get(&leader).cloned();
+        known.unwrap_or_else(|| {
+            let state = Rc::<RefCell<FetcherState>>::default();
+            self.fetchers.borrow_mut().insert(leader, Rc::clone(&state));
+            // A new task may run at once. It must find its first partition.
+            let (replicas, own) = (self.this.clone(), Rc::clone(&state));
+            let fetching = async move {
+                task_queue::reactor_turn().await;
+                if let Some(replicas) = replicas.upgrade() {
+                    fetcher::run(replicas, leader, own).await;
+                }
+            };
+            task_queue::spawn(Queue::Produce, "replica_fetcher", fetching).detach();
+            state
+        })
+    }
+}
+
+impl<D: Disk> Replicator<D> for Replicas<D> {
+    fn assigned(&self, partition: &Partition<D>) {
+        let id = partition.id;
+        let wanted = partition.leader_to_follow().and_then(|(node, epoch)| Some((self.leader_shard(id, node)?, epoch)));
+        let before = match wanted {
+            Some((leader, _)) => self.followed.borrow_mut().insert(id, leader).filter(|before| *before != leader),
+            None => self.followed.borrow_mut().remove(&id),
+        };
+        if let Some(fetcher) = before.and_then(|before| self.fetchers.borrow().get(&before).cloned()) {
+            fetcher.borrow_mut().unfollow(id);
+        }
+        match wanted {
+            Some((leader, epoch)) => self.fetcher(leader).borrow_mut().follow(id, epoch),
+            None => self.look_for_candidate(partition),
+        }
+    }
+
+    fn published(&self, delta: &MetadataDelta) {
+        if delta.configs_changed.iter().any(|resource| resource.kind == ConfigResourceKind::Broker) {
+            self.set_rates();
+        }
+        // Replicas of a node that is no longer fenced may join.
+        if !delta.brokers_changed.is_empty() {
+            self.keeper.look_at_all();
+        }
+    }
+
+    fn observe(&self) {
+        let (mut under_replicated, mut below_min, mut lag) = (0, 0, 0);
+        for partition in self.partitions.all() {
+            partition.as_leader(|leader| {
+                under_replicated += i64::from(leader.in_sync_count() < partition.replica_count());
+                below_min += i64::from(leader.in_sync_count() < leader.min_isr());
+                lag = leader.largest_lag(partition.log.log_end_offset()).max(lag);
+            });
+        }
+        let metrics = &self.shard.metrics;
+        metrics.set(Gauge::UnderReplicated, under_replicated);
+        metrics.set(Gauge::BelowMinIsr, below_min);
+        metrics.set(Gauge::ReplicaLagMax, lag);
+        if self.shard.id == ShardId::METADATA {
+            let image = self.partitions.image();
+            metrics.set(Gauge::Leaderless, image.partitions().filter(|(_, partition)| partition.leader == BrokerId::NONE).count() as i64);
+        }
+    }
+}
+
+impl<D: Disk> Running for Replicas<D> {
+    fn hold_appends(&self, at_most: Duration) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let deadline = time::now() + at_most;
+            self.partitions.held_until.set(Some(deadline + HELD_FOR_HANDOVER));
+            let mut waiting = self.partitions.all();
+            loop {
+                waiting.retain(|partition| {
+                    let end = partition.log.log_end_offset();
+                    partition.as_leader(|leader| leader.in_sync_count() > 1 && leader.high_watermark() < end) == Some(true)
+                });
+                if waiting.is_empty() || time::now() >= deadline {
+                    return;
+                }
+                clock::sleep(HELD_POLL).await;
+            }
+        })
+    }
+
+    fn stop(&self) {
+        self.stopped.advance(1);
+    }
+}

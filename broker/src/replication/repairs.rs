@@ -1,0 +1,110 @@
+//! `Repairs`: truncates the logs of followers and moves their log start offsets, apart from the connections, which do not wait for it.
+//!
+//! One task does both, so they never overlap on one log. Many logs share one write. Each partition is queued at most once for each.
+
+use std::cell::RefCell;
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::LeaderEpoch;
+use futures_util::future::join_all;
+
+use super::Replicas;
+use crate::metrics::Counter;
+use crate::partition::Partition;
+use crate::partition::divergence::Mismatch;
+use crate::partition::manager::Replicator;
+use crate::runtime::clock;
+use crate::runtime::credits::WakerCell;
+
+/// Most logs that are truncated at the same time, which limits open files and memory.
+const TRUNCATIONS_MAX: usize = 128;
+/// Pause after log start offsets could not be written.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+type Truncation<D> = (Rc<Partition<D>>, LeaderEpoch, Mismatch);
+
+/// The work that waits.
+pub(super) struct Repairs<D: Disk> {
+    truncations: RefCell<VecDeque<Truncation<D>>>,
+    starts: RefCell<BTreeSet<TopicPartition>>,
+    task: WakerCell,
+}
+
+impl<D: Disk> Repairs<D> {
+    pub(super) fn new() -> Repairs<D> {
+        Repairs { truncations: RefCell::default(), starts: RefCell::default(), task: WakerCell::default() }
+    }
+
+    /// Repairs a log as the leader of `epoch` requires, and subscribes the partition again afterwards.
+    pub(super) fn repair(&self, partition: Rc<Partition<D>>, epoch: LeaderEpoch, mismatch: Mismatch) {
+        if partition.begin_repair(epoch) {
+            self.truncations.borrow_mut().push_back((partition, epoch, mismatch));
+            self.task.wake();
+        }
+    }
+
+    /// Moves a follower's log start offset to the leader's, if that is due.
+    pub(super) fn follow_log_start(&self, partition: &Partition<D>) {
+        if partition.start_to_adopt().is_some() {
+            self.starts.borrow_mut().insert(partition.id);
+            self.task.wake();
+        }
+    }
+}
+
+/// Runs until replication ends. What it has begun by then is completed.
+pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
+    let repairs = &replicas.repairs;
+    let has_work = || !repairs.truncations.borrow().is_empty() || !repairs.starts.borrow().is_empty();
+    while replicas.unless_stopped(repairs.task.wait_until(has_work)).await.is_some() {
+        let count = repairs.truncations.borrow().len().min(TRUNCATIONS_MAX);
+        let truncations: Vec<_> = repairs.truncations.borrow_mut().drain(..count).collect();
+        join_all(truncations.into_iter().map(|truncation| truncate(&replicas, truncation))).await;
+        move_starts(&replicas).await;
+    }
+}
+
+async fn truncate<D: Disk>(replicas: &Replicas<D>, (partition, epoch, mismatch): Truncation<D>) {
+    let repaired = partition.repair(epoch, mismatch).await;
+    if partition.high_watermark.is_closed() {
+        return;
+    }
+    match repaired {
+        Ok(()) => {
+            replicas.shard.metrics.inc(Counter::ReplicaTruncations);
+            replicas.assigned(&partition);
+        }
+        // Its fetcher subscribes it again after a pause, and gets the same answer.
+        Err(error) => {
+            replicas.shard.metrics.inc(Counter::ReplicaErrors);
+            if partition.should_log_error() {
+                tracing::error!(partition = %partition.id, topic = %partition.topic, %error, "cannot truncate a follower's log");
+            }
+        }
+    }
+}
+
+async fn move_starts<D: Disk>(replicas: &Replicas<D>) {
+    let partitions = replicas.repairs.starts.take().into_iter().filter_map(|id| replicas.partitions.get(id).ok());
+    let due: Vec<_> = partitions.filter_map(|partition| Some((partition.start_to_adopt()?, partition))).collect();
+    if due.is_empty() {
+        return;
+    }
+    let moves: Vec<_> = due.iter().map(|(start, partition)| (&partition.log, *start)).collect();
+    let error = match replicas.partitions.store().delete_records_of_many(&moves).await {
+        Ok(moved) => moved.into_iter().find_map(Result::err).map(|error| error.to_string()),
+        Err(error) => Some(error.to_string()),
+    };
+    if let Some(error) = error {
+        if due[0].1.should_log_error() {
+            tracing::error!(partitions = due.len(), %error, "cannot delete the records that the leader has deleted, trying again");
+        }
+        replicas.unless_stopped(clock::sleep(RETRY_AFTER)).await;
+    }
+    // The fetcher reports the new start, or asks for the move again.
+    due.iter().for_each(|(_, partition)| partition.tell_watchers());
+}

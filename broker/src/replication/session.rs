@@ -1,0 +1,189 @@
+//! Serves one replica connection as the leader: takes the follower's fetches, reads what `session_state.rs` asks for, and sends it.
+//!
+//! Records go from the log's memory or its files to the socket without a copy.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use coreline_storage::io::Disk;
+use coreline_storage::{ReadError, StorageError};
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::{LeaderEpoch, Offset};
+use futures_lite::future::or;
+
+use super::Replicas;
+use super::messages::{ANSWER, FETCH, Fetch, News};
+use super::session_state::{LedPartitions, Read, SessionState, Step};
+use super::silence::{receive, until_due, violation};
+use crate::metrics::Counter;
+use crate::net::send::send_all;
+use crate::partition::Partition;
+use crate::partition::changes::Changes;
+use crate::partition::divergence::LogPosition;
+use crate::partition::fetch::into_chunk;
+use crate::partition::leader::{LeaderState, Refusal, Subscriber};
+use crate::partition::leading::Standing;
+use crate::peer::{Link, frame_head};
+use crate::request::Chunk;
+use crate::runtime::blocking;
+use crate::runtime::yield_budget::Pace;
+use crate::time::monotonic_us;
+
+/// Handling a message takes about as long as this number of lookups.
+const STEPS_OF_A_MESSAGE: usize = 16;
+
+/// Why records for a follower could not be read.
+#[derive(Debug, thiserror::Error)]
+enum Unread {
+    #[error(transparent)]
+    Log(#[from] ReadError),
+    #[error("cannot read a segment: {0}")]
+    File(io::Error),
+}
+
+/// Runs until the connection or replication ends.
+pub(super) async fn serve<D: Disk>(replicas: Rc<Replicas<D>>, link: Link, number: u64) {
+    let (follower, leader) = (link.other().node_id, &*replicas);
+    let state = RefCell::new(SessionState::new(follower, link.other().broker_epoch, number, monotonic_us()));
+    match replicas.unless_stopped(or(take_fetches(leader, &link, &state), send_answers(leader, &link, &state))).await {
+        Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => tracing::warn!(node = %follower, %error, "closed a follower's connection"),
+        Some(Err(error)) => tracing::debug!(node = %follower, %error, "a follower's connection has ended"),
+        None => {}
+    }
+    link.close();
+    let (mut state, mut pace) = (state.into_inner(), Pace::new());
+    while state.end_one(leader) {
+        pace.step().await;
+    }
+}
+
+async fn take_fetches<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCell<SessionState>) -> io::Result<Infallible> {
+    let mut pace = Pace::new();
+    loop {
+        let (fetch, _) = receive::<Fetch>(link, FETCH).await?;
+        // The follower has to connect again, because only its current broker epoch can join an ISR.
+        if leader.partitions.image().broker(link.other().node_id).is_some_and(|node| node.epoch > link.other().broker_epoch) {
+            return Err(io::Error::other("the follower has registered again"));
+        }
+        state.borrow_mut().confirm(fetch.taken, fetch.pause_us, monotonic_us()).map_err(violation)?;
+        for change in fetch.changes {
+            state.borrow_mut().change(change, leader).map_err(violation)?;
+            pace.step().await;
+        }
+        pace.steps(STEPS_OF_A_MESSAGE).await;
+    }
+}
+
+async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCell<SessionState>) -> io::Result<Infallible> {
+    let changes = Rc::clone(state.borrow().changes());
+    let allowed_us = || if state.borrow().has_throttled() { leader.throttles.sending_allowed_us(monotonic_us()) } else { 0 };
+    let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
+    loop {
+        until_due(&changes, || state.borrow().answer_due_us(allowed_us())).await;
+        // Asked also without a waiting replica, because this answer may find one.
+        state.borrow_mut().begin_answer(leader.throttles.sending_allowed_us(monotonic_us()), monotonic_us());
+        while let Some(step) = { state.borrow_mut().step(leader) } {
+            news.push(match step {
+                Step::Tell(news) => news,
+                Step::Read(read) => add_records(leader, state, &read, &mut chunks).await,
+            });
+            pace.steps(2).await;
+        }
+        if state.borrow_mut().end_answer() {
+            let bytes = chunks.iter().map(Chunk::len).sum();
+            chunks.push_front(Chunk::Bytes(frame_head(ANSWER, 0, &news, bytes)));
+            news.clear();
+            send_all(link.transport(), &mut chunks, |_| {}).await?;
+            leader.shard.metrics.add(Counter::ReplicaBytesSent, bytes as u64);
+        }
+        pace.steps(STEPS_OF_A_MESSAGE).await;
+    }
+}
+
+async fn add_records<D: Disk>(leader: &Replicas<D>, state: &RefCell<SessionState>, read: &Read, chunks: &mut VecDeque<Chunk>) -> News {
+    let (before, partition) = (chunks.len(), leader.partitions.get(read.partition).ok());
+    let mut found = None;
+    if let Some(partition) = &partition {
+        match read_log(partition, read, chunks).await {
+            Ok(next) => found = u32::try_from(chunks.range(before..).map(Chunk::len).sum::<usize>()).ok().map(|bytes| (next, bytes)),
+            // Retention or a deletion came in between.
+            Err(Unread::Log(ReadError::OffsetOutOfRange { .. } | ReadError::Storage(StorageError::Closed))) => {}
+            Err(error) => {
+                leader.shard.metrics.inc(Counter::ReplicaErrors);
+                if partition.should_log_error() {
+                    tracing::error!(partition = %partition.id, topic = %partition.topic, offset = %read.from, %error, "cannot read for a follower");
+                }
+            }
+        }
+    }
+    let news = state.borrow_mut().have_read(read, found, leader);
+    match news {
+        News::Ended { .. } => chunks.truncate(before),
+        News::Records(records) if read.standing.throttled && partition.is_some_and(|partition| partition.is_throttled_leader()) => {
+            leader.throttles.sent(records.bytes, monotonic_us());
+        }
+        News::Records(_) => {}
+    }
+    news
+}
+
+/// Adds whole batches to `chunks` and returns the offset after them.
+async fn read_log<D: Disk>(partition: &Partition<D>, read: &Read, chunks: &mut VecDeque<Chunk>) -> Result<Offset, Unread> {
+    let (log, Standing { high_watermark, log_end, .. }) = (&partition.log, read.standing);
+    if let Some(next) = log.read_cached(read.from, read.max_bytes, log_end, true, |slice| chunks.push_back(Chunk::Tail(slice))) {
+        return Ok(next);
+    }
+    let is_committed = read.from < high_watermark;
+    let plan = Box::pin(log.read(read.from, read.max_bytes, if is_committed { high_watermark } else { log_end }, true)).await?;
+    // Compaction may have left nothing below the high watermark.
+    let plan = if plan.bytes == 0 && is_committed { Box::pin(log.read(read.from, read.max_bytes, log_end, true)).await? } else { plan };
+    for chunk in plan.spans.into_iter().map(into_chunk) {
+        chunks.push_back(match chunk {
+            // Records above the high watermark may be truncated while a socket still refers to their pages.
+            Chunk::File(span) if plan.next_offset > high_watermark => {
+                Chunk::Bytes(blocking::read_range(Arc::clone(&span.file), span.position, span.len).await.map_err(Unread::File)?.into())
+            }
+            chunk => chunk,
+        });
+    }
+    Ok(plan.next_offset)
+}
+
+impl<D: Disk> LedPartitions for Replicas<D> {
+    fn subscribe(&self, id: TopicPartition, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal> {
+        let partition = self.partitions.get(id).map_err(|_| Refusal::NotLeader)?;
+        let from = partition.subscribe(who, epoch, at, changes)?;
+        self.look_for_candidate(&partition);
+        Ok(from)
+    }
+
+    fn progress(&self, id: TopicPartition, who: Subscriber, ack_end: Offset, log_start: Offset) {
+        if let Ok(partition) = self.partitions.get(id) {
+            partition.lead(|leader| leader.progress(who, ack_end, log_start, partition.log.log_end_offset(), monotonic_us()));
+            self.look_for_candidate(&partition);
+        }
+    }
+
+    fn unsubscribe(&self, id: TopicPartition, who: Subscriber) {
+        if let Ok(partition) = self.partitions.get(id) {
+            partition.unsubscribe(who);
+        }
+    }
+
+    fn standing(&self, id: TopicPartition, who: Subscriber) -> Option<Standing> {
+        self.partitions.get(id).ok()?.standing(who)
+    }
+}
+
+impl<D: Disk> Replicas<D> {
+    /// Lets the ISR keeper look at a partition if one of its replicas is ready to join.
+    pub(super) fn look_for_candidate(&self, partition: &Partition<D>) {
+        if partition.as_leader(LeaderState::has_candidate) == Some(true) {
+            self.keeper.look_at(partition.id);
+        }
+    }
+}

@@ -1,0 +1,430 @@
+//! `SessionState`: the leader's side of one replica connection. It decides what the next answer contains, and when it is due. Pure.
+//!
+//! Only partitions that have reported a change are looked at, round robin. Answers for replicas in sync alternate with answers for replicas
+//! that catch up, which are smaller and may use only half of the unconfirmed answers. Caller: `session.rs`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+
+use super::messages::{ANSWERS_AHEAD_MAX, Change, ENTRIES_MAX, HEARTBEAT_US, News, Records};
+use crate::partition::changes::{Changes, Number, NumberQueue};
+use crate::partition::divergence::LogPosition;
+use crate::partition::leader::{Refusal, Subscriber};
+use crate::partition::leading::Standing;
+
+/// Bytes of one read, and of an answer for replicas that catch up. A larger first batch is sent whole.
+const PIECE_BYTES: u32 = 1 << 20;
+/// Bytes of an answer for replicas in sync.
+const ANSWER_BYTES: u32 = 4 << 20;
+/// Bytes for throttled replicas in one answer.
+const THROTTLED_BYTES: u32 = 256 << 10;
+/// Most subscriptions of a connection, and most new ones between two answers. Beyond that the connection is closed.
+const SUBSCRIPTIONS_MAX: usize = 1 << 20;
+
+/// The partitions of the leader's shard; see `partition/leading.rs`.
+pub(super) trait LedPartitions {
+    fn subscribe(&self, id: TopicPartition, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal>;
+    fn progress(&self, id: TopicPartition, who: Subscriber, ack_end: Offset, log_start: Offset);
+    fn unsubscribe(&self, id: TopicPartition, who: Subscriber);
+    fn standing(&self, id: TopicPartition, who: Subscriber) -> Option<Standing>;
+}
+
+struct Subscription {
+    partition: TopicPartition,
+    /// Everything below this offset was sent.
+    next: Offset,
+    /// The high watermark and the log start offset that the follower knows.
+    told: (Offset, Offset),
+}
+
+/// The next part of an answer.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// News without records.
+    Tell(News),
+    /// Read, and pass the result to [`SessionState::have_read`].
+    Read(Read),
+}
+
+/// Records to read: at least one batch.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Read {
+    number: Number,
+    pub(super) partition: TopicPartition,
+    pub(super) from: Offset,
+    pub(super) max_bytes: u32,
+    pub(super) standing: Standing,
+}
+
+/// The answer that is being put together, or the last one.
+#[derive(Default)]
+struct Draft {
+    catches_up: bool,
+    is_heartbeat: bool,
+    bytes_left: u32,
+    throttled_bytes_left: u32,
+    entries: usize,
+}
+
+/// See the head of the file.
+pub(super) struct SessionState {
+    /// The follower, without the number of a subscription.
+    follower: Subscriber,
+    subscriptions: BTreeMap<Number, Subscription>,
+    new_subscriptions: usize,
+    changes: Rc<Changes>,
+    refused: VecDeque<News>,
+    /// Replicas outside the ISR that lack records.
+    behind: NumberQueue,
+    throttled: NumberQueue,
+    /// The follower's throttle allows nothing before this time.
+    paused_until_us: u64,
+    sent: u64,
+    taken: u64,
+    heartbeat_us: u64,
+    draft: Draft,
+}
+
+impl SessionState {
+    /// A connection without subscriptions. `session` distinguishes it from all others of the shard.
+    pub(super) fn new(replica: BrokerId, broker_epoch: i64, session: u64, now_us: u64) -> SessionState {
+        SessionState {
+            follower: Subscriber { replica, broker_epoch, session, number: 0 },
+            subscriptions: BTreeMap::new(),
+            new_subscriptions: 0,
+            changes: Rc::default(),
+            refused: VecDeque::new(),
+            behind: NumberQueue::default(),
+            throttled: NumberQueue::default(),
+            paused_until_us: 0,
+            sent: 0,
+            taken: 0,
+            heartbeat_us: now_us + HEARTBEAT_US,
+            draft: Draft::default(),
+        }
+    }
+
+    pub(super) fn changes(&self) -> &Rc<Changes> {
+        &self.changes
+    }
+
+    /// Takes the fields of a fetch. An error is a violation of the protocol.
+    pub(super) fn confirm(&mut self, taken: u64, pause_us: u64, now_us: u64) -> Result<(), String> {
+        if !(self.taken..=self.sent).contains(&taken) {
+            return Err(format!("the follower confirms {taken} answers after {}, and {} were sent", self.taken, self.sent));
+        }
+        let before = self.answer_due_us(0);
+        (self.taken, self.paused_until_us) = (taken, if pause_us == 0 { 0 } else { now_us.saturating_add(pause_us) });
+        if self.answer_due_us(0) != before {
+            self.changes.task.wake();
+        }
+        Ok(())
+    }
+
+    /// Takes one change of a fetch. An error is a violation of the protocol.
+    pub(super) fn change(&mut self, change: Change, leader: &impl LedPartitions) -> Result<(), String> {
+        match change {
+            Change::Subscribe { number, partition, epoch, position } => {
+                self.new_subscriptions += 1;
+                if self.new_subscriptions.max(self.subscriptions.len() + self.refused.len()) > SUBSCRIPTIONS_MAX {
+                    return Err(format!("the follower has more than {SUBSCRIPTIONS_MAX} subscriptions"));
+                }
+                if self.subscriptions.contains_key(&number) || ![Offset::ZERO, position.start, position.ack_end, position.end].is_sorted() {
+                    return Err(format!("subscription {number} of partition {partition} exists or has an invalid position: {position:?}"));
+                }
+                match leader.subscribe(partition, self.who(number), epoch, position, &self.changes) {
+                    Ok(next) => {
+                        self.subscriptions.insert(number, Subscription { partition, next, told: (Offset::NONE, Offset::NONE) });
+                        self.changes.push(number);
+                    }
+                    Err(why) => {
+ self.refused.push_back(News::Ended { number, why });
+ self.changes.task.wake();
+}
+                }
+            }
+            // The subscription may have ended here while the message was on its way.
+            Change::Progress { number, ack_end, log_start } => match self.subscriptions.get(&number) {
+                Some(known) if (Offset::ZERO..=known.next).contains(&ack_end) => leader.progress(known.partition, self.who(number), ack_end, log_start),
+                Some(known) => return Err(format!("the follower reports offset {ack_end} of {}, and has got {}", known.partition, known.next)),
+                None => {}
+            },
+            Change::Forget { number } => self.end(number, leader),
+        }
+        Ok(())
+    }
+
+    /// Ends one subscription of a connection that is closed; false if none was left.
+    pub(super) fn end_one(&mut self, leader: &impl LedPartitions) -> bool {
+        self.subscriptions.first_key_value().map(|(number, _)| *number).inspect(|number| self.end(*number, leader)).is_some()
+    }
+
+    /// True if a throttled replica waits for records.
+    pub(super) fn has_throttled(&self) -> bool {
+        !self.throttled.is_empty()
+    }
+
+    /// When to begin the next answer; `None` until the follower confirms one. The leader's throttle allows nothing before `allowed_us`.
+    pub(super) fn answer_due_us(&self, allowed_us: u64) -> Option<u64> {
+        let due_us = if self.has_urgent() { 0 } else { self.heartbeat_us.min(self.catch_up_due_us(allowed_us)) };
+        (self.sent - self.taken < ANSWERS_AHEAD_MAX).then_some(due_us)
+    }
+
+    /// Begins an answer, whose parts [`SessionState::step`] gives.
+    pub(super) fn begin_answer(&mut self, allowed_us: u64, now_us: u64) {
+        let is_heartbeat = now_us >= self.heartbeat_us;
+        if is_heartbeat {
+            self.heartbeat_us = now_us + HEARTBEAT_US;
+            self.changes.release_deferred();
+        }
+        let catches_up = self.catch_up_due_us(allowed_us) <= now_us && !(self.has_urgent() && self.draft.catches_up);
+        let throttled_bytes_left = if allowed_us.max(self.paused_until_us) <= now_us { THROTTLED_BYTES } else { 0 };
+        let bytes_left = if catches_up { PIECE_BYTES } else { ANSWER_BYTES };
+        self.draft = Draft { catches_up, is_heartbeat, bytes_left, throttled_bytes_left, entries: 0 };
+    }
+
+    /// The next part of the answer; `None` when it is complete.
+    pub(super) fn step(&mut self, leader: &impl LedPartitions) -> Option<Step> {
+        // Partitions without news count too, so that one call is short.
+        for _ in 0..ENTRIES_MAX {
+            if self.draft.entries == ENTRIES_MAX || self.draft.bytes_left == 0 {
+                break;
+            }
+            let step = match self.refused.pop_front() {
+                Some(refusal) => Some(Step::Tell(refusal)),
+                None => {
+                    let may_throttled = self.draft.catches_up && self.draft.throttled_bytes_left > 0;
+                    let number = match self.draft.catches_up {
+                        true => may_throttled.then(|| self.throttled.pop()).flatten().or_else(|| self.behind.pop())?,
+                        false => self.changes.pop()?,
+                    };
+                    self.look_at(number, leader)
+                }
+            };
+            if step.is_some() {
+                self.draft.entries += 1;
+                return step;
+            }
+        }
+        None
+    }
+
+    /// Takes the offset after the records that were read and their bytes, or `None` after an error. The records belong into the answer only
+    /// if the result is [`News::Records`]: the lead may have been lost, and the log truncated, during the read.
+    pub(super) fn have_read(&mut self, read: &Read, found: Option<(Offset, u32)>, leader: &impl LedPartitions) -> News {
+        let (number, standing) = (read.number, leader.standing(read.partition, self.who(read.number)));
+        let (Some(standing), Some(subscription)) = (standing, self.subscriptions.get_mut(&number)) else {
+            return self.refuse(number, Refusal::NotLeader, leader);
+        };
+        let Some((next, bytes)) = found else { return self.refuse(number, Refusal::Unreadable, leader) };
+        if bytes > 0 {
+            subscription.next = next;
+        }
+        let (has_more, news) = (subscription.next < standing.log_end, subscription.tell(number, read.from, bytes, standing));
+        self.draft.bytes_left = self.draft.bytes_left.saturating_sub(bytes);
+        if standing.throttled {
+            self.draft.throttled_bytes_left = self.draft.throttled_bytes_left.saturating_sub(bytes);
+        }
+        match has_more {
+            true if bytes == 0 => self.changes.defer(number),
+            true => self.queue(number, standing),
+            false => {}
+        }
+        news
+    }
+
+    /// Ends the answer; false if it is empty and need not be sent.
+    pub(super) fn end_answer(&mut self) -> bool {
+        let is_sent = self.draft.entries > 0 || self.draft.is_heartbeat;
+        self.sent += u64::from(is_sent);
+        self.new_subscriptions = 0;
+        is_sent
+    }
+
+    fn look_at(&mut self, number: Number, leader: &impl LedPartitions) -> Option<Step> {
+        let who = self.who(number);
+        let subscription = self.subscriptions.get_mut(&number)?;
+        let (partition, from) = (subscription.partition, subscription.next);
+        // If retention has overtaken the follower, its next subscription learns where to begin.
+        let Some(standing) = leader.standing(partition, who).filter(|standing| standing.log_start <= from) else {
+            return Some(Step::Tell(self.refuse(number, Refusal::NotLeader, leader)));
+        };
+        if from >= standing.log_end {
+            let is_news = subscription.told != (standing.high_watermark, standing.log_start);
+            return is_news.then(|| Step::Tell(subscription.tell(number, from, 0, standing)));
+        }
+        let allowed = match standing {
+            Standing { in_sync: false, .. } if !self.draft.catches_up => 0,
+            Standing { throttled: true, .. } => self.draft.throttled_bytes_left,
+            _ => PIECE_BYTES,
+        };
+        if allowed == 0 {
+            self.queue(number, standing);
+            return None;
+        }
+        Some(Step::Read(Read { number, partition, from, max_bytes: allowed.min(self.draft.bytes_left), standing }))
+    }
+
+    fn queue(&mut self, number: Number, standing: Standing) {
+        match standing {
+            Standing { in_sync: true, .. } => self.changes.push(number),
+            Standing { throttled: true, .. } => self.throttled.push(number),
+            _ => self.behind.push(number),
+        }
+    }
+
+    fn has_urgent(&self) -> bool {
+        !self.refused.is_empty() || !self.changes.is_empty()
+    }
+
+    fn catch_up_due_us(&self, allowed_us: u64) -> u64 {
+        match (self.behind.is_empty(), self.throttled.is_empty()) {
+            _ if self.sent - self.taken >= ANSWERS_AHEAD_MAX / 2 => u64::MAX,
+            (false, _) => 0,
+            (true, false) => allowed_us.max(self.paused_until_us),
+            (true, true) => u64::MAX,
+        }
+    }
+
+    fn refuse(&mut self, number: Number, why: Refusal, leader: &impl LedPartitions) -> News {
+        self.end(number, leader);
+        News::Ended { number, why }
+    }
+
+    fn end(&mut self, number: Number, leader: &impl LedPartitions) {
+        if let Some(ended) = self.subscriptions.remove(&number) {
+            leader.unsubscribe(ended.partition, self.who(number));
+        }
+    }
+
+    fn who(&self, number: Number) -> Subscriber {
+        Subscriber { number, ..self.follower }
+    }
+}
+
+impl Subscription {
+    fn tell(&mut self, number: Number, from: Offset, bytes: u32, standing: Standing) -> News {
+        let Standing { high_watermark, log_start, .. } = standing;
+        self.told = (high_watermark, log_start);
+        News::Records(Records { number, from, bytes, high_watermark, log_start })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+
+    use super::*;
+
+    const RECORD_BYTES: u32 = 1024;
+    const IDLE: Standing =
+        Standing { log_start: Offset::ZERO, high_watermark: Offset::ZERO, log_end: Offset::ZERO, in_sync: true, throttled: false };
+    const EMPTY: LogPosition = LogPosition { start: Offset::ZERO, ack_end: Offset::ZERO, end: Offset::ZERO, last_epoch: LeaderEpoch::NONE };
+
+    /// Partitions by their number, which is that of their subscription too.
+    struct Partitions {
+        standings: RefCell<Vec<Standing>>,
+        looks: Cell<usize>,
+    }
+
+    impl LedPartitions for Partitions {
+        fn subscribe(&self, _: TopicPartition, _: Subscriber, _: LeaderEpoch, at: LogPosition, _: &Rc<Changes>) -> Result<Offset, Refusal> {
+            Ok(at.end)
+        }
+        fn progress(&self, _: TopicPartition, _: Subscriber, _: Offset, _: Offset) {}
+        fn unsubscribe(&self, _: TopicPartition, _: Subscriber) {}
+        fn standing(&self, id: TopicPartition, _: Subscriber) -> Option<Standing> {
+            self.looks.set(self.looks.get() + 1);
+            Some(self.standings.borrow()[id.partition as usize])
+        }
+    }
+
+    fn subscription(number: u64) -> Change {
+        let partition = TopicPartition { partition: number as i32, ..TopicPartition::default() };
+        Change::Subscribe { number, partition, epoch: LeaderEpoch::ZERO, position: EMPTY }
+    }
+
+    fn session(standings: Vec<Standing>) -> (SessionState, Partitions) {
+        let (count, leader) = (standings.len() as u64, Partitions { standings: standings.into(), looks: Cell::new(0) });
+        let mut session = SessionState::new(BrokerId::new(2), 1, 1, 0);
+        (0..count).for_each(|number| session.change(subscription(number), &leader).unwrap());
+        (session, leader)
+    }
+
+    /// The answers that are due without a confirmation, each as subscriptions with their KiB.
+    fn answers(session: &mut SessionState, leader: &Partitions, allowed_us: u64, now_us: u64) -> Vec<Vec<(Number, u32)>> {
+        let mut answers = Vec::new();
+        while session.answer_due_us(allowed_us).is_some_and(|due_us| due_us <= now_us) {
+            session.begin_answer(allowed_us, now_us);
+            let mut answer = Vec::new();
+            while let Some(step) = session.step(leader) {
+                let news = match step {
+                    Step::Tell(news) => news,
+                    Step::Read(read) => {
+                        let count = (read.standing.log_end - read.from).min(i64::from(read.max_bytes / RECORD_BYTES));
+                        session.have_read(&read, Some((read.from + count, count as u32 * RECORD_BYTES)), leader)
+                    }
+                };
+                let News::Records(records) = news else { panic!("{news:?}") };
+                answer.push((records.number, records.bytes / RECORD_BYTES));
+            }
+            answers.extend(session.end_answer().then_some(answer));
+        }
+        answers
+    }
+
+    #[test]
+    fn among_ten_thousand_idle_partitions_an_answer_costs_what_changed() {
+        let (mut session, leader) = session(vec![IDLE; 10_000]);
+        assert_eq!(answers(&mut session, &leader, 0, 0).iter().map(Vec::len).collect::<Vec<_>>(), [4096, 4096, 1808]);
+        leader.looks.set(0);
+        leader.standings.borrow_mut()[77].log_end = Offset::new(3);
+        session.changes().push(77);
+        assert_eq!(answers(&mut session, &leader, 0, 1), [[(77, 3)]]);
+        leader.standings.borrow_mut()[77].high_watermark = Offset::new(3);
+        session.changes().defer(77);
+        assert!(answers(&mut session, &leader, 0, 2).is_empty(), "a high watermark alone waits for the heartbeat");
+        assert_eq!(answers(&mut session, &leader, 0, HEARTBEAT_US), [[(77, 0)]]);
+        assert_eq!(answers(&mut session, &leader, 0, 2 * HEARTBEAT_US), [[]]);
+        assert_eq!(leader.looks.get(), 3);
+    }
+
+    #[test]
+    fn busy_partitions_take_turns_until_the_follower_has_to_confirm() {
+        let (mut session, leader) = session(vec![Standing { log_end: Offset::new(1 << 30), ..IDLE }; 3]);
+        let sent = answers(&mut session, &leader, 0, 0);
+        assert_eq!(sent[..2], [[0, 1, 2, 0].map(|number| (number, 1024)), [1, 2, 0, 1].map(|number| (number, 1024))]);
+        assert_eq!((sent.len() as u64, session.answer_due_us(0)), (ANSWERS_AHEAD_MAX, None));
+        session.confirm(2, 0, 0).unwrap();
+        assert_eq!(answers(&mut session, &leader, 0, 0).len(), 2);
+    }
+
+    #[test]
+    fn catching_up_leaves_room_for_replicas_in_sync_and_obeys_both_throttles() {
+        let behind = Standing { log_end: Offset::new(1 << 30), in_sync: false, ..IDLE };
+        let (mut session, leader) = session(vec![IDLE, behind]);
+        assert_eq!(answers(&mut session, &leader, 0, 0), [[(0, 0)], [(1, 1024)], [(1, 1024)], [(1, 1024)]]);
+        leader.standings.borrow_mut()[0].log_end = Offset::new(5);
+        leader.standings.borrow_mut()[1].throttled = true;
+        session.changes().push(0);
+        assert_eq!(answers(&mut session, &leader, 100, 1), [[(0, 5)]]);
+        session.confirm(5, 0, 1).unwrap();
+        assert!(answers(&mut session, &leader, 100, 99).is_empty(), "the leader's throttle");
+        session.confirm(5, 50, 100).unwrap();
+        assert!(answers(&mut session, &leader, 100, 149).is_empty(), "the follower's throttle");
+        assert_eq!(answers(&mut session, &leader, 100, 150), [[(1, 256)]; 4]);
+    }
+
+    #[test]
+    fn a_follower_that_breaks_the_protocol_is_told_apart() {
+        let (mut session, leader) = session(vec![IDLE]);
+        assert!(session.confirm(1, 0, 0).is_err(), "an answer that was not sent");
+        assert!(session.change(subscription(0), &leader).is_err(), "a number in use");
+        let progress = |number, ack_end: i64| Change::Progress { number, ack_end: ack_end.into(), log_start: Offset::ZERO };
+        assert!(session.change(progress(0, 1), &leader).is_err(), "records that were not sent");
+        assert!(session.change(progress(9, 1), &leader).is_ok(), "a subscription that has ended");
+    }
+}
