@@ -86,6 +86,11 @@ impl Link {
         self.stream.receive(FRAME_BYTES_MAX).await
     }
 
+    /// Bytes that have arrived of frames that were not received yet.
+    pub fn buffered_bytes(&self) -> usize {
+        self.stream.received.borrow().len()
+    }
+
     /// The byte stream, for sending raw parts.
     pub fn transport(&self) -> &Transport {
         &self.stream.transport
