@@ -6,6 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use coreline_wire::ids::Offset;
+
 /// What was being done when an I/O error happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IoOp {
@@ -126,6 +128,15 @@ pub enum StorageError {
     /// The component was closed; nothing more is written.
     #[error("closed")]
     Closed,
+    /// The records that a task waited for were removed by `Log::truncate` or `Log::reset`.
+    #[error("the log was truncated below offset {offset}")]
+    Truncated {
+        /// The offset that was waited for.
+        offset: Offset,
+    },
+    /// A log cannot be truncated to a negative offset, nor begin at one.
+    #[error("cannot truncate a log to the negative offset {0}")]
+    NegativeOffset(Offset),
     /// Another process holds the data directory.
     #[error("data directory {} is in use by another process{}", path.display(), pid_text(pid))]
     InUse {

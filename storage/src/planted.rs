@@ -8,7 +8,7 @@ use std::cell::Cell;
 macro_rules! bugs {
     ($($(#[doc = $text:literal])+ $name:ident,)+) => {
         /// A bug that can be planted.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Bug {
             $($(#[doc = $text])+ $name,)+
         }
@@ -81,6 +81,26 @@ bugs! {
     DecidedExchangeUndone,
     /// Compaction leaves tombstones out at once, before readers had their time.
     TombstonesAtOnce,
+    /// A cut returns without the table that records it. This bug and all after it need the logs of followers.
+    CutNotPersisted,
+    /// Recovery takes journal entries from before a cut.
+    CutEntriesRedone,
+    /// Recovery takes the entries of a journal that an earlier start has drained.
+    DrainedEntriesRedone,
+    /// Recovery leaves the files of an interrupted cut as they are.
+    CutNotFinished,
+    /// The table of a cut is written before the records that stay are flushed.
+    CutBeforeFlush,
+    /// A reset does not wait for earlier appends, whose completions then move the durable end.
+    OldCompletionCounts,
+    /// A cut leaves the producers as they are.
+    ProducersNotCut,
+    /// A cut leaves the leader epochs as they are.
+    EpochsNotCut,
+    /// A cut leaves index files that cover removed batches.
+    IndexNotCut,
+    /// A cut leaves the list of segments that compaction has replaced.
+    CompactionNotCut,
 }
 
 thread_local! {

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coreline_wire::ids::{Offset, TopicPartition};
-use futures_util::future::{Either, select, try_join};
+use futures_util::future::{Either, select, try_join3};
 
 use crate::checkpoint::table::{BASE_NAME, CheckpointFile, CheckpointTable, checkpoint_dir, journal_table_name};
 use crate::checkpoint::{Checkpoints, cycle, log_start};
@@ -220,9 +220,10 @@ impl<D: Disk> Store<D> {
         result
     }
 
-    /// The flusher, the checkpoints and the removal of deleted logs: spawn it once. Ends after `shutdown`, or with the device's error.
+    /// The flusher, the checkpoints, cuts and the removal of deleted logs: spawn it once. Ends after `shutdown`, or with the device's error.
     pub async fn run_flusher(&self) -> Result<(), StorageError> {
-        let result = try_join(cycle::run(&self.0.checkpoints), self.0.cleaner.remove_deleted()).await.map(|_| ());
+        let cleaner = &self.0.cleaner;
+        let result = try_join3(cycle::run(&self.0.checkpoints), cleaner.remove_deleted(), cleaner.run_cuts()).await.map(|_| ());
         if let Err(error) = &result {
             // Also an error that is no failed write ends the flusher, and without it nothing can be promised for long.
             self.0.logs.poison.set(error);

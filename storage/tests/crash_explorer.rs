@@ -5,7 +5,7 @@
 
 mod explorer;
 
-use explorer::{Effort, Explored, explore, run};
+use explorer::{Effort, Explored, FOLLOWER_SEEDS, explore, run};
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|n| n.parse().ok())
@@ -43,6 +43,14 @@ fn quick() {
 }
 
 #[test]
+fn followers() {
+    let images = number("EXPLORE_IMAGES").unwrap_or(1500);
+    let total = go(number("EXPLORE_SEED").unwrap_or(FOLLOWER_SEEDS), images, Effort::QUICK, "followers");
+    let all = [total.truncations, total.resets, total.during_cuts, total.compactions, total.kills];
+    assert!(images < 1500 || all.iter().all(|n| *n > 20), "not everything was reached: {total:?}");
+}
+
+#[test]
 #[ignore = "a hundred thousand images take minutes"]
 fn long() {
     match number("EXPLORE_SEED") {
@@ -58,7 +66,7 @@ fn the_same_seed_gives_the_same_events() {
         explore(seed, Effort { points_max: 2, random_images: 1, ..Effort::QUICK }, u64::MAX, &mut total).expect("nothing fails");
         total.hash
     };
-    for seed in 0..4 {
+    for seed in (0..4).chain([FOLLOWER_SEEDS]) {
         assert_eq!(hash(seed), hash(seed), "seed {seed}");
         assert_ne!(hash(seed), hash(seed + 100));
     }

@@ -2,7 +2,10 @@
 //!
 //! After every restart: what was acknowledged is there, what is there is a prefix of what was appended, byte for byte; a crash during
 //! recovery changes nothing; retries of idempotent producers get their first offsets. Repeat one seed: `LOG_SEED=n cargo test -p
-//! coreline-storage --test log_model`.
+//! coreline-storage --test log_model`. In `follower.rs` the logs get a leader's batches and are cut.
+
+#[path = "log_model/follower.rs"]
+mod follower;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -25,6 +28,8 @@ use futures_lite::future::{block_on, or, pending, yield_now};
 
 const ROOT: &str = "/data";
 const PARTITIONS: i32 = 5;
+/// In seeds from this one on the logs are those of followers.
+const FOLLOWER_SEEDS: u64 = 1_000_000;
 
 fn tp(partition: i32) -> TopicPartition {
     TopicPartition { topic: TopicId([9; 16]), partition }
@@ -34,10 +39,13 @@ fn tp(partition: i32) -> TopicPartition {
 struct ModelBatch {
     base_offset: i64,
     next_offset: i64,
+    epoch: i32,
     bytes: Vec<u8>,
     timestamps: Vec<i64>,
     /// Producer id and the sequence of the last record.
     producer: Option<(i64, i32)>,
+    /// After a cut the log need not recognize a retry of it.
+    forgotten: Cell<bool>,
     raw: ValidBatch,
 }
 
@@ -50,11 +58,24 @@ struct ModelLog {
     log_start_asked: i64,
     acked_end: i64,
     next_sequence: BTreeMap<i64, i32>,
+    /// Where a cut has left the log empty.
+    floor: i64,
+    /// The log after a cut that is not answered yet.
+    cutting: Option<Rc<ModelLog>>,
 }
 
 impl ModelLog {
     fn end(&self) -> i64 {
-        self.batches.last().map_or(0, |b| b.next_offset)
+        self.batches.last().map_or(0, |b| b.next_offset).max(self.floor)
+    }
+
+    /// Forgets the batches that end above `end`.
+    fn keep_up_to(&mut self, end: i64) {
+        self.batches.retain(|b| b.next_offset <= end);
+        for (&producer, next) in &mut self.next_sequence {
+            let last = self.batches.iter().rev().find_map(|b| b.producer.filter(|(id, _)| *id == producer));
+            *next = last.map_or(0, |(_, last)| last + 1);
+        }
     }
 
     /// Bytes of whole batches from the one that contains `offset` to `end`.
@@ -74,6 +95,8 @@ struct World {
     now_ms: RefCell<i64>,
     /// Batches are large for a while.
     large: Cell<bool>,
+    follows: bool,
+    cuts: Cell<u64>,
     log_config: LogConfig,
     store_config: StoreConfig,
 }
@@ -116,6 +139,8 @@ impl World {
             epoch: 0,
             now_ms: RefCell::new(1_000_000),
             large: Cell::new(false),
+            follows: seed >= FOLLOWER_SEEDS,
+            cuts: Cell::new(0),
             log_config,
             store_config,
         }
@@ -177,27 +202,22 @@ async fn check_recovered(world: &World, life: &Life, clean: bool) {
     for (&p, log) in &life.logs {
         let mut model = world.model(p);
         let end = log.log_end_offset().get();
+        if let Some(cut) = model.cutting.take().filter(|cut| (cut.log_start, cut.end()) == (log.log_start_offset().get(), end)) {
+            model = (*cut).clone();
+        }
         assert_eq!(end, log.durable_end_offset().get());
         assert!(end >= model.acked_end, "partition {p}: acknowledged up to {}, recovered up to {end}", model.acked_end);
         if clean {
             assert_eq!(end, model.end(), "partition {p}: a clean end loses nothing");
         }
-        let cut = model.batches.iter().position(|b| b.next_offset > end).unwrap_or(model.batches.len());
-        model.batches.truncate(cut);
+        model.keep_up_to(end);
         assert_eq!(model.end(), end, "partition {p}: the recovered end is a batch boundary");
         let start = log.log_start_offset().get();
         assert!(start == model.log_start || (start > model.log_start && start <= model.log_start_asked), "log start {start}");
         model.log_start = start;
         model.log_start_asked = start;
         model.acked_end = end;
-        for (&producer, next) in &mut model.next_sequence {
-            *next = model
-                .batches
-                .iter()
-                .rev()
-                .find_map(|b| b.producer.filter(|(id, _)| *id == producer).map(|(_, last)| last + 1))
-                .unwrap_or(0);
-        }
+        follower::check_epochs(log, &model);
         world.models.borrow_mut().insert(p, model.clone());
         read_all(log, &model).await;
         check_retries(world, log, &model).await;
@@ -233,7 +253,7 @@ async fn check_retries(world: &World, log: &Log<SimDisk>, model: &ModelLog) {
     log.load().await.expect("the end is there");
     for &producer in model.next_sequence.keys() {
         let of_producer = model.batches.iter().rev().filter(|b| b.producer.is_some_and(|(id, _)| id == producer));
-        for batch in of_producer.take(5) {
+        for batch in of_producer.take(5).filter(|b| !b.forgotten.get() && b.bytes.len() <= world.log_config.segment_bytes as usize) {
             let appended = log.append(&batch.raw, world.context()).expect("a retry");
             assert!(appended.duplicate, "producer {producer} at offset {}: not found as a retry", batch.base_offset);
             assert_eq!((appended.base_offset.get(), appended.last_offset.get() + 1), (batch.base_offset, batch.next_offset));
@@ -278,11 +298,19 @@ async fn append(world: &World, life: &Life, p: i32) {
         (id, world.models.borrow()[&p].next_sequence.get(&id).copied().unwrap_or(0))
     });
     let (batch, timestamps) = build(world, producer);
-    if batch.size_bytes() > world.log_config.segment_bytes as usize {
+    if batch.size_bytes() > world.log_config.segment_bytes as usize && !world.follows {
         return;
     }
+    let (base_offset, epoch) = follower::next_place(world, &world.models.borrow()[&p]);
+    let mut bytes = batch.bytes().to_vec();
+    patch_base_offset(&mut bytes, base_offset);
+    patch_leader_epoch(&mut bytes, epoch);
+    let (sent, origin) = match world.follows {
+        true => (RawBatch::new(bytes.clone().into()).validate(Origin::Log).expect("valid"), AppendOrigin::Replica),
+        false => (batch.clone(), AppendOrigin::Client),
+    };
     let appended = loop {
-        match log.append(&batch, world.context()) {
+        match log.append(&sent, AppendContext { origin, ..world.context() }) {
             Ok(appended) => break appended,
             Err(AppendError::Backpressure) => {
                 let store = life.stores.iter().find(|s| s.log(tp(p)).is_some()).expect("open");
@@ -295,11 +323,8 @@ async fn append(world: &World, life: &Life, p: i32) {
     let mut models = world.models.borrow_mut();
     let model = models.get_mut(&p).expect("known");
     assert!(!appended.duplicate);
-    assert_eq!(appended.base_offset.get(), model.end());
+    assert_eq!(appended.base_offset.get(), base_offset);
     assert_eq!(appended.log_start_offset.get(), model.log_start);
-    let mut bytes = batch.bytes().to_vec();
-    patch_base_offset(&mut bytes, appended.base_offset.get());
-    patch_leader_epoch(&mut bytes, world.epoch);
     let producer = producer.map(|(id, first)| {
         let last = first + timestamps.len() as i32 - 1;
         model.next_sequence.insert(id, last + 1);
@@ -309,6 +334,8 @@ async fn append(world: &World, life: &Life, p: i32) {
     model.batches.push(Rc::new(ModelBatch {
         base_offset: appended.base_offset.get(),
         next_offset,
+        epoch,
+        forgotten: Cell::new(false),
         bytes,
         timestamps,
         producer,
@@ -392,6 +419,7 @@ async fn workload(world: &World, life: &Life, steps: u64) {
     for _ in 0..steps {
         let p = world.below(PARTITIONS as u64) as i32;
         match world.below(24) {
+            0 | 1 if world.follows => follower::cut(world, life, p).await,
             0..=12 => append(world, life, p).await,
             13..=15 => acknowledge(world, life, p).await,
             16..=19 => read(world, life, p).await,
@@ -424,6 +452,7 @@ struct Reached {
     segments: usize,
     recoveries_cut: u64,
     crashes: u64,
+    cuts: u64,
 }
 
 /// One seed: several lives with ends of all kinds.
@@ -475,15 +504,25 @@ fn run_seed(seed: u64, lie: bool) -> Reached {
         }
         clean = !crash;
     }
+    reached.cuts = world.cuts.get();
     reached
 }
 
 #[test]
 fn random_operations_and_crashes() {
+    run_seeds(0, 120);
+}
+
+#[test]
+fn followers_are_cut_and_crash() {
+    run_seeds(FOLLOWER_SEEDS, 60);
+}
+
+fn run_seeds(first: u64, count: u64) {
     let number = |name| std::env::var(name).ok().and_then(|n| n.parse::<u64>().ok());
     let seeds = match number("LOG_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("LOG_SEEDS").unwrap_or(120),
+        None => first..first + number("LOG_SEEDS").unwrap_or(count),
     };
     let many = seeds.end - seeds.start > 50;
     let mut total = Reached::default();
@@ -497,6 +536,7 @@ fn random_operations_and_crashes() {
                 total.segments += reached.segments;
                 total.recoveries_cut += reached.recoveries_cut;
                 total.crashes += reached.crashes;
+                total.cuts += reached.cuts;
             }
             Err(panic) => {
                 eprintln!("seed {seed} failed: LOG_SEED={seed} cargo test -p coreline-storage --test log_model");
@@ -505,7 +545,14 @@ fn random_operations_and_crashes() {
         }
     }
     eprintln!("{total:?}");
-    let all = [total.checkpoints, total.backpressure, total.redone, total.skipped, total.recoveries_cut, total.crashes];
+    let all = [
+        total.checkpoints,
+        if first == 0 { total.backpressure } else { total.cuts },
+        total.redone,
+        total.skipped,
+        total.recoveries_cut,
+        total.crashes,
+    ];
     assert!(!many || (all.iter().all(|n| *n > 20) && total.segments > 500), "not everything was reached: {total:?}");
 }
 

@@ -1,13 +1,13 @@
 //! The explorer held to finding bugs: each one planted in turn. `cargo test -p coreline-storage --features planted-bugs --test
 //! planted_bugs`.
 //!
-//! `PLANTED=Name` tries one, `PLANTED_IMAGES=n` bounds the images for each.
+//! `PLANTED=Name,Name` tries some, `PLANTED_IMAGES=n` bounds the images for each.
 
 #[allow(dead_code)]
 mod explorer;
 
 use coreline_storage::planted::{Bug, plant};
-use explorer::{Effort, run};
+use explorer::{Effort, FOLLOWER_SEEDS, run};
 
 #[test]
 fn each_planted_bug_is_found() {
@@ -15,9 +15,11 @@ fn each_planted_bug_is_found() {
     let images: u64 = std::env::var("PLANTED_IMAGES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000);
     let mut missed = Vec::new();
     println!("| bug | seed | images until found | what was seen |\n|---|---|---|---|");
-    for bug in Bug::ALL.iter().copied().filter(|bug| only.as_ref().is_none_or(|name| *name == format!("{bug:?}"))) {
+    for bug in
+        Bug::ALL.iter().copied().filter(|bug| only.as_ref().is_none_or(|names| names.split(',').any(|name| name == format!("{bug:?}"))))
+    {
         plant(Some(bug));
-        let (total, took, failure) = run(0, images, Effort::QUICK);
+        let (total, took, failure) = run(if bug >= Bug::CutNotPersisted { FOLLOWER_SEEDS } else { 0 }, images, Effort::QUICK);
         plant(None);
         match failure {
             Some(failure) => {

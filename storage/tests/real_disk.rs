@@ -66,6 +66,7 @@ async fn append(store: &Store<Disk>, log: &Log<Disk>, number: u64) -> Vec<u8> {
 
 /// Reads the whole log; returns its bytes and how many of them came as file spans.
 async fn read_all(log: &Log<Disk>) -> (Vec<u8>, usize) {
+    log.set_high_watermark(log.log_end_offset());
     let (mut bytes, mut from_files) = (Vec::new(), 0);
     let mut offset = log.log_start_offset().get();
     while offset < log.log_end_offset().get() {
@@ -247,6 +248,53 @@ fn what_comes_from_the_disk_again_is_checked_again() {
         };
         assert!(error.contains("00000000000000000000.log") && offset > 0 && offset < 100, "{offset}: {error}");
         close(store, tasks).await;
+    });
+    shard.unwrap().join().unwrap();
+}
+
+/// A file span that a reader holds stands for the pages that `sendfile` has left in a socket.
+#[test]
+fn a_cut_changes_no_block_that_was_returned_as_a_file_span() {
+    let temp = tempfile::tempdir().unwrap();
+    let root = temp.path().to_path_buf();
+    let shard = glommio::LocalExecutorBuilder::default().spawn(move || async move {
+        // The first log is cut at its high watermark, the second below it.
+        for (partition, cut) in [(0, 60), (1, 30)] {
+            let (store, tasks) = open(&root).await;
+            let log = store.open_log(tp(partition), log_config()).await.unwrap();
+            let mut batches = Vec::new();
+            for number in 0..50 {
+                batches.push(append(&store, &log, number).await);
+            }
+            close(store, tasks).await;
+
+            let (store, tasks) = open(&root).await;
+            let log = store.open_log(tp(partition), log_config()).await.unwrap();
+            log.set_high_watermark(Offset::new(60));
+            for from in [0, 58, 60] {
+                let plan = log.read(Offset::new(from), 1 << 20, log.log_end_offset(), true).await.unwrap();
+                assert!(plan.next_offset.get() > 60 && plan.spans.iter().all(|span| matches!(span, ReadSpan::Memory(_))), "from {from}");
+            }
+            let plan = log.read(Offset::ZERO, 1 << 20, Offset::new(60), true).await.unwrap();
+            let [ReadSpan::File { file, len, .. }] = &plan.spans[..] else { panic!("{plan:?}") };
+            let held = File::from(file.as_fd().try_clone_to_owned().unwrap());
+
+            assert_eq!(log.truncate(Offset::new(cut)).await.unwrap().get(), cut);
+            let mut expected = batches[..cut as usize / 2].concat();
+            for number in 100..140 {
+                expected.extend(append(&store, &log, number).await);
+            }
+            assert!(read_all(&log).await.0 == expected);
+            close(store, tasks).await;
+            let mut blocks = vec![0; (*len as usize).next_multiple_of(4096)];
+            let read = held.read_at(&mut blocks, 0).unwrap();
+            assert!(read >= *len as usize && blocks[..read] == batches.concat()[..read], "cut at {cut}");
+
+            let (store, tasks) = open(&root).await;
+            let log = store.open_log(tp(partition), log_config()).await.unwrap();
+            assert!(read_all(&log).await.0 == expected);
+            close(store, tasks).await;
+        }
     });
     shard.unwrap().join().unwrap();
 }

@@ -16,11 +16,11 @@ fuzz_target!(|input: &[u8]| {
     let Ok(snapshot) = open_envelope(Path::new("fuzz"), &file, magic, 1) else { return };
     assert!(snapshot.bytes.len() + ENVELOPE_BYTES == file.len());
     if kind & 1 == 0 {
-        let Ok((head, entries)) = table::decode(&snapshot.bytes) else { return };
+        let Ok((head, entries)) = table::decode(3 + u32::from(kind & 4 != 0), &snapshot.bytes) else { return };
         let again = table::encode(&head, entries.iter().map(|(tp, entry)| (*tp, entry)));
-        let sealed = seal_envelope(magic, 1, 1, &again);
+        let sealed = seal_envelope(magic, 1, 1, &again.bytes);
         let reopened = open_envelope(Path::new("fuzz"), &sealed, magic, 1).expect("what was sealed opens");
-        assert_eq!(table::decode(&reopened.bytes).expect("what was encoded decodes"), (head, entries));
+        assert_eq!(table::decode(again.version, &reopened.bytes).expect("what was encoded decodes"), (head, entries));
     } else if let Ok((table, offset)) = ProducerTable::decode(&snapshot.bytes) {
         let again = table.encode(offset);
         let (reread, at) = ProducerTable::decode(&again).expect("what was encoded decodes");

@@ -28,7 +28,7 @@ fuzz_target!(|input: &[u8]| {
             let covers = vec![Covered { journal: JOURNAL, generation: 1, up_to: if control[7] & 1 == 0 { u64::MAX } else { u64::from(control[7]) } }];
             let head = TableHead { sequence: 1, name: "base".to_string(), covers };
             let content = table::encode(&head, [(PARTITION, &entry)].into_iter());
-            write(&disk, &dir.checkpoints().join("base.b"), &seal_envelope(*b"CKPT", 3, 1, &content)).await;
+            write(&disk, &dir.checkpoints().join("base.b"), &seal_envelope(*b"CKPT", content.version, 1, &content.bytes)).await;
         }
         if control[5] & 2 == 0 {
             write(&disk, &dir.partition(PARTITION).join("00000000000000000000.log"), segment).await;

@@ -14,8 +14,8 @@ use futures_util::future::{Either, select};
 use futures_util::lock::MutexGuard;
 
 use super::Checkpoints;
-use super::log_start::{remove_files, take_segments_below_start};
-use super::table::{self, CheckpointEntry, CheckpointFile, Covered, SavedProducers};
+use super::log_start::take_segments_below_start;
+use super::table::{self, CheckpointEntry, CheckpointFile, Covered, SavedCut, SavedProducers};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::journal::Ticket;
@@ -203,7 +203,7 @@ async fn cycle<D: Disk>(
     }
     let gone = take_segments_below_start(checkpoints, logs.iter().map(Log::inner)).await;
     drop(file);
-    remove_files(store, &gone).await
+    gone.remove().await
 }
 
 /// Finishes sealed segments, saves indexes, checksums and producers, and notes what the sync that follows makes durable.
@@ -338,6 +338,8 @@ impl<D: Disk> Flushed<D> {
             point,
             epochs,
             producers: self.producers.unwrap_or_else(|| std::mem::take(&mut state.saved.producers)),
+            // The sync has made durable what a cut did to the files.
+            cut: state.saved.cut.map(|cut| SavedCut { unfinished: false, ..cut }),
         };
         state.check();
         stale
@@ -345,7 +347,7 @@ impl<D: Disk> Flushed<D> {
 }
 
 /// Cuts completely written sealed segments to their exact size and saves their indexes. Returns those that will be finished by the sync.
-async fn trim_sealed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) -> Result<Vec<Offset>, StorageError> {
+pub(crate) async fn trim_sealed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) -> Result<Vec<Offset>, StorageError> {
     let ready: Vec<(Offset, u32, u64)> = {
         let state = log.state.borrow();
         state

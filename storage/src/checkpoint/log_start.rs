@@ -14,6 +14,7 @@ use super::cycle::{unless_full, write_table};
 use super::table::{CheckpointEntry, RecoveryPoint};
 use crate::error::StorageError;
 use crate::io::Disk;
+use crate::log::cut::Cuts;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, ReadError};
 use crate::segment::name;
@@ -65,34 +66,35 @@ pub(crate) async fn delete_before<D: Disk>(
     }
     let gone = take_segments_below_start(checkpoints, moves.iter().map(|(log, _)| log).filter(|log| entries.contains_key(&log.tp))).await;
     drop(file);
-    remove_files(store, &gone).await?;
+    gone.remove().await?;
     Ok(answers)
 }
 
-/// Moves the starts of many logs with one table write; one that is deleted or further already is passed over.
+/// Moves the starts of many logs with one table write. Each comes with its cuts at the time of the decision; one that was cut since, is
+/// deleted or is further already is passed over.
 pub(crate) async fn move_log_starts<D: Disk>(
     checkpoints: &Checkpoints<D>,
-    moves: &[(Rc<LogInner<D>>, Offset)],
+    moves: &[(Rc<LogInner<D>>, Offset, Cuts)],
 ) -> Result<(), StorageError> {
     let store = &checkpoints.logs;
     let mut file = checkpoints.lock().await;
     store.poison.check()?;
     let mut entries = BTreeMap::new();
-    for (log, to) in moves {
+    for (log, to, cuts) in moves {
         let state = log.state.borrow();
-        if !state.closed && *to > state.log_start && *to <= state.durable_end {
+        if !state.closed && state.cuts.none_since(*cuts) && *to > state.log_start && *to <= state.durable_end {
             entries.insert(log.tp, CheckpointEntry { log_start: *to, ..state.saved.clone() });
         }
     }
     if !planted!(RetentionNotPersisted) {
         write_table(checkpoints, &mut file, &entries).await?;
     }
-    let moved = || moves.iter().filter(|(log, _)| entries.contains_key(&log.tp));
-    moved().for_each(|(log, to)| log_start_moved(store, log, *to));
+    let moved = || moves.iter().filter(|(log, ..)| entries.contains_key(&log.tp));
+    moved().for_each(|(log, to, _)| log_start_moved(store, log, *to));
     // At once: on a full disk no checkpoint may succeed before there is room again.
-    let gone = take_segments_below_start(checkpoints, moved().map(|(log, _)| log)).await;
+    let gone = take_segments_below_start(checkpoints, moved().map(|(log, ..)| log)).await;
     drop(file);
-    remove_files(store, &gone).await
+    gone.remove().await
 }
 
 /// The table that says so is durable.
@@ -109,11 +111,11 @@ fn log_start_moved<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, to: Offset)
 }
 
 /// Takes out sealed segments that lie wholly below the log start; the table that says so is durable, and the caller holds its lock. Returns
-/// their files, whose names are never used again: they are removed without the lock, since they may be thousands.
-pub(crate) async fn take_segments_below_start<'a, D: Disk>(
-    checkpoints: &Checkpoints<D>,
+/// their files: they are removed without the lock, since they may be thousands.
+pub(crate) async fn take_segments_below_start<'a, 'c, D: Disk>(
+    checkpoints: &'c Checkpoints<D>,
     logs: impl Iterator<Item = &'a Rc<LogInner<D>>>,
-) -> Vec<PathBuf> {
+) -> Removal<'c, D> {
     let store = &checkpoints.logs;
     let mut gone = Vec::new();
     for (index, log) in logs.enumerate() {
@@ -137,13 +139,31 @@ pub(crate) async fn take_segments_below_start<'a, D: Disk>(
             gone.extend(files.iter().map(|file| log.path(file)));
         }
     }
-    gone
+    checkpoints.removing.set(checkpoints.removing.get() + 1);
+    Removal { checkpoints, files: gone }
 }
 
-/// Removes files that nothing refers to any more.
-pub(crate) async fn remove_files<D: Disk>(store: &ShardLogs<D>, files: &[PathBuf]) -> Result<(), StorageError> {
-    for file in files {
-        store.poison.guard(store.disk.remove_file(file).await)?;
+/// Files that nothing refers to any more. No log start moves back while it exists, so their names are not used again meanwhile.
+#[must_use]
+pub(crate) struct Removal<'a, D: Disk> {
+    checkpoints: &'a Checkpoints<D>,
+    files: Vec<PathBuf>,
+}
+
+impl<D: Disk> Removal<'_, D> {
+    /// Removes them.
+    pub(crate) async fn remove(self) -> Result<(), StorageError> {
+        let store = &self.checkpoints.logs;
+        for file in &self.files {
+            store.poison.guard(store.disk.remove_file(file).await)?;
+        }
+        Ok(())
     }
-    Ok(())
+}
+
+impl<D: Disk> Drop for Removal<'_, D> {
+    fn drop(&mut self) {
+        self.checkpoints.removing.set(self.checkpoints.removing.get() - 1);
+        self.checkpoints.removal_ended.notify();
+    }
 }

@@ -14,6 +14,7 @@ use crate::data_dir::JournalId;
 use crate::io::Disk;
 use crate::journal::Ticket;
 use crate::log::shard_logs::ShardLogs;
+use crate::notify::Notify;
 use table::CheckpointFile;
 
 /// The checkpoints of one shard's logs.
@@ -32,6 +33,9 @@ pub(crate) struct Checkpoints<D: Disk> {
     written: Cell<u64>,
     /// Segments below a log start that were removed, and their bytes.
     removed: Cell<(u64, u64)>,
+    /// Tasks that are removing the files of such segments, without the lock.
+    removing: Cell<usize>,
+    removal_ended: Notify,
 }
 
 impl<D: Disk> Checkpoints<D> {
@@ -46,12 +50,27 @@ impl<D: Disk> Checkpoints<D> {
             table_behind: Cell::new(false),
             written: Cell::new(0),
             removed: Cell::default(),
+            removing: Cell::new(0),
+            removal_ended: Notify::default(),
         }
     }
 
     /// While it is held no segment of any log is written, exchanged or removed by others.
     pub(crate) async fn lock(&self) -> MutexGuard<'_, CheckpointFile> {
         self.file.lock().await
+    }
+
+    /// Waits until the files of all segments below a log start are removed, so that their names can be used again. The caller holds the
+    /// lock.
+    pub(crate) async fn wait_for_removals(&self) {
+        while self.removing.get() > 0 {
+            self.removal_ended.changed(self.removal_ended.generation()).await;
+        }
+    }
+
+    /// The journal of the logs.
+    pub(crate) fn journal_id(&self) -> JournalId {
+        self.journal_id
     }
 
     /// See the field.

@@ -15,8 +15,9 @@ use rkyv::rancor;
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
+use crate::journal::{FrameId, Ticket};
 use crate::log::leader_epoch::{EpochStart, LeaderEpochs};
-pub use crate::log::saved::{CheckpointEntry, RecoveryPoint, SavedProducers};
+pub use crate::log::saved::{CheckpointEntry, RecoveryPoint, SavedCut, SavedProducers};
 use crate::segment::sums::SavedSums;
 use crate::snapshot_file::{SnapshotFile, SnapshotKind};
 
@@ -60,7 +61,7 @@ impl CheckpointFile {
     /// Opens a table: the file for writing, and what it holds (with its sequence). A damaged file is an error that names it: a table is
     /// never taken for empty because it cannot be read.
     pub async fn open<D: Disk>(disk: &D, dir: &DataDir, name: &str) -> StorageResult<(CheckpointFile, Option<CheckpointTable>)> {
-        let (file, snapshot) = SnapshotFile::open(disk, &checkpoint_dir(dir), name, KIND, VERSION, TABLE_BYTES_MAX).await?;
+        let (file, snapshot) = SnapshotFile::open(disk, &checkpoint_dir(dir), name, KIND, VERSION_WITH_CUTS, TABLE_BYTES_MAX).await?;
         let name = name.to_string();
         let Some(snapshot) = snapshot else {
             return Ok((CheckpointFile { file, sequence: 0, name, alone: None, covers: Vec::new() }, None));
@@ -77,7 +78,7 @@ impl CheckpointFile {
             ));
         }
         snapshot.check_version(VERSION)?;
-        let (head, table) = decode(&snapshot.bytes).map_err(|why| StorageError::corrupt(&path, None, why))?;
+        let (head, table) = decode(snapshot.version, &snapshot.bytes).map_err(|why| StorageError::corrupt(&path, None, why))?;
         if head.name != name {
             let why = format!("the file is a copy of the checkpoint table {:?}. Restore the data directory from a backup", head.name);
             return Err(StorageError::corrupt(&path, None, why));
@@ -125,9 +126,9 @@ impl CheckpointFile {
     }
 
     /// Writes the table durably under a sequence above all that were written before.
-    pub async fn write<D: Disk>(&mut self, disk: &D, sequence: u64, content: &[u8]) -> StorageResult<()> {
+    pub async fn write<D: Disk>(&mut self, disk: &D, sequence: u64, content: &EncodedTable) -> StorageResult<()> {
         assert!(sequence > self.sequence, "checkpoint sequence {} after {}", sequence, self.sequence);
-        self.file.write(disk, VERSION, content).await?;
+        self.file.write(disk, content.version, &content.bytes).await?;
         self.sequence = sequence;
         Ok(())
     }
@@ -192,9 +193,46 @@ struct EntryOnDisk {
     producers_inline: Vec<u8>,
 }
 
+/// The content of version 4.
+#[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
+struct TableWithCutsOnDisk {
+    table: TableOnDisk,
+    cuts: Vec<CutOnDisk>,
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
+struct CutOnDisk {
+    topic: [u8; 16],
+    partition: i32,
+    journal: u64,
+    generation: u64,
+    frame: u64,
+    unfinished: bool,
+}
+
+/// The content of a table's file.
+#[derive(Clone, Debug)]
+pub struct EncodedTable {
+    /// Its format version: the oldest that can hold it.
+    pub version: u32,
+    /// Its bytes.
+    pub bytes: Vec<u8>,
+}
+
 /// Bytes of a table.
-pub fn encode<'a>(head: &TableHead, entries: impl Iterator<Item = (TopicPartition, &'a CheckpointEntry)>) -> Vec<u8> {
+pub fn encode<'a>(head: &TableHead, entries: impl Iterator<Item = (TopicPartition, &'a CheckpointEntry)>) -> EncodedTable {
+    let mut cuts = Vec::new();
     let entries = entries
+        .inspect(|(tp, e)| {
+            cuts.extend(e.cut.map(|SavedCut { journal, frame, unfinished }| CutOnDisk {
+                topic: tp.topic.0,
+                partition: tp.partition,
+                journal,
+                generation: frame.generation,
+                frame: frame.sequence.0,
+                unfinished,
+            }));
+        })
         .map(|(tp, e)| EntryOnDisk {
             topic: tp.topic.0,
             partition: tp.partition,
@@ -213,12 +251,20 @@ pub fn encode<'a>(head: &TableHead, entries: impl Iterator<Item = (TopicPartitio
         .collect();
     let covers = head.covers.iter().map(|c| (c.journal, c.generation, c.up_to)).collect();
     let table = TableOnDisk { sequence: head.sequence, name: head.name.clone(), covers, entries };
-    rkyv::to_bytes::<rancor::Error>(&table).expect("plain data into memory does not fail").into_vec()
+    let (version, bytes) = match cuts.is_empty() {
+        true => (VERSION, rkyv::to_bytes::<rancor::Error>(&table)),
+        false => (VERSION_WITH_CUTS, rkyv::to_bytes::<rancor::Error>(&TableWithCutsOnDisk { table, cuts })),
+    };
+    EncodedTable { version, bytes: bytes.expect("plain data into memory does not fail").into_vec() }
 }
 
 /// Reads a table's bytes, which must be aligned for rkyv. An error text for what `encode` cannot have written.
-pub fn decode(bytes: &[u8]) -> Result<(TableHead, CheckpointTable), String> {
-    let table = rkyv::from_bytes::<TableOnDisk, rancor::Error>(bytes).map_err(|e| e.to_string())?;
+pub fn decode(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTable), String> {
+    let content = match version < VERSION_WITH_CUTS {
+        true => rkyv::from_bytes::<TableOnDisk, rancor::Error>(bytes).map(|table| TableWithCutsOnDisk { table, cuts: Vec::new() }),
+        false => rkyv::from_bytes::<TableWithCutsOnDisk, rancor::Error>(bytes),
+    };
+    let TableWithCutsOnDisk { table, cuts } = content.map_err(|e| e.to_string())?;
     let covers = table.covers.into_iter().map(|(journal, generation, up_to)| Covered { journal, generation, up_to }).collect();
     let head = TableHead { sequence: table.sequence, name: table.name, covers };
     let mut entries = CheckpointTable::new();
@@ -240,6 +286,7 @@ pub fn decode(bytes: &[u8]) -> Result<(TableHead, CheckpointTable), String> {
                 (-1, inline) => SavedProducers::Inline(inline),
                 (offset, _) => SavedProducers::File(Offset::new(offset)),
             },
+            cut: None,
         };
         if entry.log_start < Offset::ZERO || entry.point.segment_base < Offset::ZERO || entry.point.offset < entry.point.segment_base {
             return Err(format!("{tp}: impossible offsets"));
@@ -252,12 +299,19 @@ pub fn decode(bytes: &[u8]) -> Result<(TableHead, CheckpointTable), String> {
             return Err(format!("{tp} twice"));
         }
     }
+    for CutOnDisk { topic, partition, journal, generation, frame, unfinished } in cuts {
+        let tp = TopicPartition { topic: TopicId(topic), partition };
+        let entry = entries.get_mut(&tp).ok_or_else(|| format!("{tp}: a truncation without an entry"))?;
+        entry.cut = Some(SavedCut { journal, frame: FrameId { generation, sequence: Ticket(frame) }, unfinished });
+    }
     Ok((head, entries))
 }
 
 pub(crate) const KIND: SnapshotKind = *b"CKPT";
-/// The oldest version that a release wrote, too.
+/// Of a table without cuts; the oldest version that a release wrote, too.
 const VERSION: u32 = 3;
+/// Of a table with cuts. A release that does not know them must refuse it, or it would recover removed records.
+const VERSION_WITH_CUTS: u32 = 4;
 /// Largest table, bytes: about a million partitions with small producer snapshots.
 pub(crate) const TABLE_BYTES_MAX: usize = 512 << 20;
 
@@ -273,6 +327,7 @@ mod tests {
             sums: SavedSums { first: 3, full: vec![1, 2], prefix: Some(77) },
             epochs: LeaderEpochs::from_entries(vec![EpochStart { epoch: LeaderEpoch::new(1), start_offset: Offset::new(5) }]).unwrap(),
             producers: SavedProducers::Inline(vec![1, 2, 3]),
+            cut: None,
         }
     }
 
@@ -290,28 +345,32 @@ mod tests {
     #[test]
     fn a_table_round_trips() {
         let tp = |p| TopicPartition { topic: TopicId([7; 16]), partition: p };
-        let table: CheckpointTable = [
+        let mut table: CheckpointTable = [
             (tp(0), entry(10)),
             (tp(1), CheckpointEntry { producers: SavedProducers::File(Offset::new(44)), ..entry(11) }),
             (tp(2), CheckpointEntry::empty(Offset::new(0))),
         ]
         .into();
-        let head = head(3);
-        let bytes = encode(&head, table.iter().map(|(tp, e)| (*tp, e)));
-        assert_eq!(decode(&aligned(&bytes)), Ok((head, table)));
+        let cut = SavedCut { journal: 0xab, frame: FrameId { generation: 3, sequence: Ticket(80) }, unfinished: true };
+        for (version, cut) in [(3, None), (4, Some(cut))] {
+            table.get_mut(&tp(1)).unwrap().cut = cut;
+            let encoded = encode(&head(3), table.iter().map(|(tp, e)| (*tp, e)));
+            assert_eq!(encoded.version, version);
+            assert_eq!(decode(version, &aligned(&encoded.bytes)), Ok((head(3), table.clone())));
+        }
     }
 
     #[test]
     fn impossible_tables_are_refused() {
         let tp = TopicPartition::default();
         for bad in [entry(4), CheckpointEntry { log_start: Offset::new(-1), ..entry(10) }] {
-            assert!(decode(&aligned(&encode(&head(1), [(tp, &bad)].into_iter()))).is_err());
+            assert!(decode(3, &aligned(&encode(&head(1), [(tp, &bad)].into_iter()).bytes)).is_err());
         }
         let ahead =
             CheckpointEntry { point: RecoveryPoint { segment_base: Offset::new(5), position: 0, offset: Offset::new(6) }, ..entry(10) };
-        assert!(decode(&aligned(&encode(&head(1), [(tp, &ahead)].into_iter()))).unwrap_err().contains("front of segment 5"));
-        let twice = aligned(&encode(&head(1), [(tp, &entry(10)), (tp, &entry(11))].into_iter()));
-        assert!(decode(&twice).unwrap_err().contains("twice"));
-        assert!(decode(&twice[..10]).is_err());
+        assert!(decode(3, &aligned(&encode(&head(1), [(tp, &ahead)].into_iter()).bytes)).unwrap_err().contains("front of segment 5"));
+        let twice = aligned(&encode(&head(1), [(tp, &entry(10)), (tp, &entry(11))].into_iter()).bytes);
+        assert!(decode(3, &twice).unwrap_err().contains("twice"));
+        assert!(decode(3, &twice[..10]).is_err());
     }
 }

@@ -1,6 +1,7 @@
-//! Removes old records and checks the others: retention, compaction, removal of deleted logs, the scrubber, and their counters.
+//! Removes old records and checks the others: retention, compaction, cuts, removal of deleted logs, the scrubber, and their counters.
 
 pub mod compaction;
+pub(crate) mod cut;
 mod removal;
 pub mod retention;
 pub mod scrub;
@@ -24,7 +25,7 @@ pub(crate) struct Cleaner<D: Disk> {
     stats: Cleaned,
     /// Logs that were deleted and whose directories are to be removed.
     deleted: RefCell<Vec<TopicPartition>>,
-    /// The log that is being compacted: its directory stays until that is over.
+    /// The log that is being compacted: its directory stays and it is not cut until that is over.
     compacting: Cell<Option<TopicPartition>>,
     /// Logs that compaction has looked at since all that were due had a turn.
     had_their_turn: RefCell<BTreeSet<TopicPartition>>,

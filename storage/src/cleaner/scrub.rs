@@ -73,6 +73,10 @@ async fn scrub_segment<D: Disk>(
     let store = &cleaner.logs;
     let swaps = log.steady().await;
     let gone = || log.swaps.get() != swaps || log.state.borrow().is_without(base);
+    // A cut may have made it the active segment since the pass began.
+    if !log.state.borrow().segments.get(base).is_some_and(|s| s.trimmed) {
+        return Ok(true);
+    }
     let mut block = 0;
     report.segments += 1;
     loop {
@@ -87,7 +91,7 @@ async fn scrub_segment<D: Disk>(
         }
         let read = async {
             sums::load(store, log, base).await?;
-            let Some((expected, end)) = sums::expected(store, log, base, blocks.clone()) else { return Ok(None) };
+            let Some((expected, end)) = sums::expected(store, log, base, blocks.clone()).filter(|_| !gone()) else { return Ok(None) };
             let bytes = segment_file(store, log, base).await?.read_at(from, (u64::from(end) - from) as usize).await?;
             Ok::<_, StorageError>(Some((expected, end, bytes)))
         };

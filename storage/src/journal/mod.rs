@@ -34,9 +34,11 @@ mod writer;
 
 pub use crate::config::SyncMode;
 pub use costs::{CostRange, JournalCosts};
-pub use replay::replay;
+pub use replay::{replay, replay_with_frames};
 pub use shared::save_left;
-pub use types::{EntryHeader, EntryKind, FrameCost, JournalConfig, JournalStats, JournalUsage, Proof, ReplayEnd, ReplayReport, Ticket};
+pub use types::{
+    EntryHeader, EntryKind, FrameCost, FrameId, JournalConfig, JournalStats, JournalUsage, Proof, ReplayEnd, ReplayReport, Ticket,
+};
 
 use builder::FrameQueue;
 use costs::Costs;

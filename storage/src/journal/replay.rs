@@ -16,7 +16,7 @@ use super::read_ahead::ReadAhead;
 use super::recycle;
 use super::shared;
 use super::state::JournalState;
-use super::{EntryHeader, Proof, ReplayEnd, ReplayReport, Ticket};
+use super::{EntryHeader, FrameId, Proof, ReplayEnd, ReplayReport, Ticket};
 use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, OpenMode};
 use crate::limits::{ALIGNMENT_MIN, JOURNAL_FRAME_BYTES_MAX};
@@ -31,6 +31,8 @@ const SEARCH_BYTES_MIN: u64 = 2 * JOURNAL_FRAME_BYTES_MAX as u64;
 
 /// Takes an entry and its data. Keeping some of the data keeps up to 4 MiB around it in memory.
 type Visit<'a> = &'a mut dyn FnMut(EntryHeader, &Bytes) -> StorageResult<()>;
+/// The same with the frame in which the entry ends.
+type VisitInFrame<'a> = &'a mut dyn FnMut(FrameId, EntryHeader, &Bytes) -> StorageResult<()>;
 
 /// Reads the frames of the last generation in `dir`, in order, and passes each whole entry to `visit`. Stops at the first bad or missing
 /// frame; the report states why.
@@ -39,6 +41,16 @@ type Visit<'a> = &'a mut dyn FnMut(EntryHeader, &Bytes) -> StorageResult<()>;
 /// generation up to which the checkpoint tables have everything (0 if unknown). An error of `visit` ends the replay and is returned.
 /// Changes nothing on the disk. A directory that does not exist or was never opened as a journal is reported as empty.
 pub async fn replay<D: Disk>(disk: &D, dir: &Path, needless: &dyn Fn(u64) -> u64, visit: Visit<'_>) -> StorageResult<ReplayReport> {
+    replay_with_frames(disk, dir, needless, &mut |_, header, data| visit(header, data)).await
+}
+
+/// As [`replay`], for a visitor that needs the frame of each entry.
+pub async fn replay_with_frames<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    needless: &dyn Fn(u64) -> u64,
+    visit: VisitInFrame<'_>,
+) -> StorageResult<ReplayReport> {
     let mut report = ReplayReport {
         generation: 0,
         base_table: 0,
@@ -101,7 +113,7 @@ pub async fn replay<D: Disk>(disk: &D, dir: &Path, needless: &dyn Fn(u64) -> u64
     };
     match reading.read(files).await {
         // The tables may release the first frames of an entry but not its last one. Then everything is read, to get the whole entry.
-        Err(_) if split.get() => Box::pin(replay(disk, dir, &|_| 0, visit)).await,
+        Err(_) if split.get() => Box::pin(replay_with_frames(disk, dir, &|_| 0, visit)).await,
         read => read,
     }
 }
@@ -114,7 +126,7 @@ struct Replay<'a> {
     /// Frames up to here were durable, according to the journal's state.
     reached: u64,
     report: ReplayReport,
-    visit: Visit<'a>,
+    visit: VisitInFrame<'a>,
     /// An entry with some fragments still missing: its header, total length and data so far.
     entry: Option<(EntryHeader, u32, Vec<u8>)>,
     /// Previous size of the file with frame 1, if that file is missing or shorter.
@@ -293,7 +305,7 @@ impl Replay<'_> {
     fn give(&mut self, header: EntryHeader, data: &Bytes) -> StorageResult<()> {
         self.report.entries += 1;
         self.report.data_bytes += data.len() as u64;
-        (self.visit)(header, data)
+        (self.visit)(FrameId { generation: self.report.generation, sequence: self.report.last }, header, data)
     }
 
     /// Determines why reading stopped before frame `expected`: searches for later frames, and for one that records `expected` as durable.

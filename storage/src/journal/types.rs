@@ -18,6 +18,15 @@ use crate::space::budget::Claims;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
+/// A frame among all that a journal ever had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FrameId {
+    /// The generation of the journal.
+    pub generation: u64,
+    /// The frame's sequence in it.
+    pub sequence: Ticket,
+}
+
 /// What an entry holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]

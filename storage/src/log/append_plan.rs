@@ -60,7 +60,8 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
     let bytes = header.size_bytes();
     let config = view.config;
     let from_client = ctx.origin == AppendOrigin::Client;
-    if bytes > config.segment_bytes as usize {
+    // The leader may have a larger `segment.bytes`: such a batch gets a segment of its own.
+    if bytes > config.segment_bytes as usize && ctx.origin != AppendOrigin::Replica {
         return Err(AppendError::LargerThanSegment { bytes, bytes_max: config.segment_bytes as usize });
     }
     if from_client && bytes > config.max_message_bytes as usize {
@@ -79,7 +80,8 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
         AppendOrigin::Client | AppendOrigin::Coordinator => (end, ctx.leader_epoch),
         AppendOrigin::Replica => (Offset::new(header.base_offset), LeaderEpoch::new(header.partition_leader_epoch)),
     };
-    if base_offset != end {
+    // A leader that has compacted its log sends batches with gaps between them.
+    if base_offset < end {
         return Err(AppendError::OffsetMismatch { expected: end, found: base_offset });
     }
     if leader_epoch < view.latest_epoch {
@@ -329,14 +331,18 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_keeps_offsets_and_epochs_and_must_follow_on() {
+    fn a_replica_keeps_offsets_and_epochs_and_never_goes_back() {
         let replica = AppendContext { origin: AppendOrigin::Replica, ..CLIENT };
         let mut h = header(2, 100);
         h.base_offset = 120;
         h.partition_leader_epoch = 7;
         let p = placement(decide(&LogConfig::default(), &active(10, 120), &h, &replica));
         assert_eq!((p.base_offset.get(), p.leader_epoch.get()), (120, 7));
-        h.base_offset = 121;
+        h.base_offset = 125;
+        assert_eq!(placement(decide(&LogConfig::default(), &active(10, 120), &h, &replica)).next_offset.get(), 127, "a gap");
+        let small = LogConfig { segment_bytes: 64, ..LogConfig::default() };
+        assert!(placement(decide(&small, &active(10, 120), &h, &replica)).roll, "larger than a segment");
+        h.base_offset = 119;
         assert!(matches!(decide(&LogConfig::default(), &active(10, 120), &h, &replica), Err(AppendError::OffsetMismatch { .. })));
         h.base_offset = 120;
         h.partition_leader_epoch = 2;

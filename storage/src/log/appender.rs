@@ -72,7 +72,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     if state.closed {
         return Err(StorageError::Closed.into());
     }
-    if state.head_missing || state.producers_missing {
+    if state.head_missing || state.producers_missing || state.cuts.is_running() {
         return Err(AppendError::NotLoaded.into());
     }
     let config = log.config.borrow();
@@ -89,7 +89,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         AppendPlan::Append(place) => place,
     };
     let bytes = batch.size_bytes();
-    if ctx.origin == AppendOrigin::Client && !store.space.admits(bytes as u64, store.memory.unflushed()) {
+    if ctx.origin != AppendOrigin::Coordinator && !store.space.admits(bytes as u64, store.memory.unflushed()) {
         return Err(AppendError::DiskFull { free_bytes: store.space.free_bytes() }.into());
     }
     if ctx.origin == AppendOrigin::Coordinator && store.space.is_exhausted() {
@@ -99,7 +99,9 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         return Err(AppendError::Backpressure.into());
     }
     let active = state.segments.active();
-    let (segment_base, position) = if place.roll { (place.base_offset, 0) } else { (active.base_offset, active.size) };
+    // A new segment begins at the log end, also when a gap follows.
+    let log_end = active.next_offset;
+    let (segment_base, position) = if place.roll { (log_end, 0) } else { (active.base_offset, active.size) };
     let id = store.memory.next_chunk_id();
     let chunk_added = state
         .tail
@@ -133,7 +135,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     state.tail.commit(TailBatch {
         position,
         end,
-        base_offset: place.base_offset,
+        base_offset: log_end,
         next_offset: place.next_offset,
         max_timestamp_ms: place.max_timestamp_ms,
         ticket_first,

@@ -2,10 +2,13 @@
 //!
 //! Index files are a cache. They contain only durable batches, so after a crash they never refer to batches that the log does not have.
 
+use std::ops::Range;
+
 use coreline_wire::ids::Offset;
 
 use super::LogInner;
 use super::locate::locate;
+use super::saved::RecoveryPoint;
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
@@ -21,29 +24,15 @@ pub(crate) async fn ensure<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, bas
         return Ok(());
     }
     let swaps = log.steady().await;
-    let Some((missing, interval)) = missing_part(log, base) else { return Ok(()) };
-    let (mut head, mut covered) = match load(store, log, base, missing).await? {
+    let Some(missing) = missing_part(log, base) else { return Ok(()) };
+    let (mut head, saved) = match load(store, log, base, missing).await? {
         Some((head, covered)) => (head, covered),
         None => (SegmentIndex::default(), 0),
     };
     if log.swaps.get() != swaps {
         return Ok(());
     }
-    let saved = covered;
-    locate(store, log, base, covered, missing, |batch| {
-        covered = batch.end;
-        let Some(header) = &batch.header else {
-            head.has_gaps = true;
-            return true;
-        };
-        let relative_offset = (Offset::new(header.base_offset) - base).clamp(0, i64::from(u32::MAX)) as u32;
-        // The largest timestamp of a batch that compaction has emptied belongs to no record.
-        let newest = if header.record_count > 0 { header.max_timestamp } else { i64::MIN };
-        let at = OffsetEntry { relative_offset, position: batch.position };
-        head.add_batch(at, batch.end - batch.position, Offset::new(header.base_offset), newest, interval);
-        true
-    })
-    .await?;
+    extend(store, log, base, &mut head, saved..missing).await?;
     let loaded_bytes = {
         let mut state = log.state.borrow_mut();
         if log.swaps.get() != swaps {
@@ -58,6 +47,30 @@ pub(crate) async fn ensure<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, bas
     };
     keep_within_bound(store, log, base, loaded_bytes);
     Ok(())
+}
+
+/// Adds the batches in a range of a segment to an index.
+pub(crate) async fn extend<D: Disk>(
+    store: &ShardLogs<D>,
+    log: &LogInner<D>,
+    base: Offset,
+    index: &mut SegmentIndex,
+    range: Range<u32>,
+) -> Result<(), StorageError> {
+    let interval = log.config.borrow().index_interval_bytes;
+    locate(store, log, base, range.start, range.end, |batch| {
+        let Some(header) = &batch.header else {
+            index.has_gaps = true;
+            return true;
+        };
+        let relative_offset = (Offset::new(header.base_offset) - base).clamp(0, i64::from(u32::MAX)) as u32;
+        // The largest timestamp of a batch that compaction has emptied belongs to no record.
+        let newest = if header.record_count > 0 { header.max_timestamp } else { i64::MIN };
+        let at = OffsetEntry { relative_offset, position: batch.position };
+        index.add_batch(at, batch.end - batch.position, Offset::new(header.base_offset), newest, interval);
+        true
+    })
+    .await
 }
 
 /// Notes an index that may be unloaded when memory is short, and unloads those that must go. Whatever is unloaded can be loaded again, also
@@ -84,11 +97,9 @@ pub(crate) fn keep_active<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base
     }
 }
 
-/// How much of the segment is not indexed in memory, and the interval for indexing it.
-fn missing_part<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<(u32, u32)> {
-    let state = log.state.borrow();
-    let segment = state.segments.get(base).filter(|s| s.index_from > 0)?;
-    Some((segment.index_from, log.config.borrow().index_interval_bytes))
+/// How much of the segment is not indexed in memory.
+fn missing_part<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<u32> {
+    log.state.borrow().segments.get(base).map(|s| s.index_from).filter(|from| *from > 0)
 }
 
 /// Reads the index files; `None` when one is missing or bad, or covers more than `missing` bytes.
@@ -165,6 +176,14 @@ pub(crate) fn capture<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<IndexT
 }
 
 impl IndexToSave {
+    /// Of an index that covers a segment up to a point.
+    pub(crate) fn up_to(point: RecoveryPoint, index: SegmentIndex) -> IndexToSave {
+        let RecoveryPoint { segment_base, position, offset } = point;
+        let header =
+            IndexFileHeader { base_offset: segment_base, covered: position, next_offset: offset, max_timestamp: index.max_timestamp };
+        IndexToSave { header, offsets: index.offsets, times: index.times }
+    }
+
     /// The bytes of the two files.
     fn encode(&self) -> (Vec<u8>, Vec<u8>) {
         let mut entries = Vec::new();

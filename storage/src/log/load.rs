@@ -67,8 +67,14 @@ pub(crate) async fn load_head<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) 
     let alignment = store.disk.alignment() as u32;
     // From where its checksum begins.
     let from = size - size % SUM_BLOCK_BYTES;
-    let file = segment_file(store, log, base).await?;
-    let bytes = file.read_at(u64::from(from), (size - from) as usize).await?;
+    let read =
+        async { Ok::<_, StorageError>(segment_file(store, log, base).await?.read_at(u64::from(from), (size - from) as usize).await?) };
+    let read = read.await;
+    // Another task has loaded it, or a cut has given the log another end.
+    if !log.state.borrow().head_missing {
+        return Ok(());
+    }
+    let bytes = read?;
     let damaged = |position: u32, why: String| Err(StorageError::corrupt(&log.path(&name::log_file(base)), Some(u64::from(position)), why));
     if bytes.len() != (size - from) as usize {
         return damaged(from + bytes.len() as u32, format!("the file ends before the checkpoint position {size}"));

@@ -8,6 +8,7 @@ pub mod ack_progress;
 pub(crate) mod acks;
 pub mod append_plan;
 mod appender;
+pub mod cut;
 mod damage;
 pub(crate) mod flusher;
 pub(crate) mod index_loader;
@@ -54,7 +55,8 @@ pub enum AppendOrigin {
     Client,
     /// A coordinator of this broker: offsets are assigned, timestamps are not checked.
     Coordinator,
-    /// A leader: offsets and epochs are kept and must continue the log.
+    /// A leader: offsets and epochs are kept and must not go back. Gaps and batches above `segment.bytes` are accepted, sequences are
+    /// not checked.
     Replica,
 }
 
@@ -135,8 +137,8 @@ pub enum AppendError {
         /// Largest allowed.
         max_ms: i64,
     },
-    /// The base offset of a replica's batch is not the log end offset.
-    #[error("batch has base offset {found}, expected {expected}")]
+    /// The base offset of a replica's batch is below the log end offset.
+    #[error("batch has base offset {found}, expected {expected} or later")]
     OffsetMismatch {
         /// The log end offset.
         expected: Offset,
@@ -154,7 +156,7 @@ pub enum AppendError {
     /// The journal or the tail budget is full: await `Store::wait_space` and try again.
     #[error("no space in the journal or in memory")]
     Backpressure,
-    /// The log was opened without reading its end: await `Log::load` and try again.
+    /// The log was opened without reading its end, or is being truncated: await `Log::load` and try again.
     #[error("the end of the log is not loaded yet")]
     NotLoaded,
     /// Little space is left on the device: try again when some was freed.
@@ -263,7 +265,7 @@ pub(crate) struct LogInner<D: Disk> {
     pub(crate) state: RefCell<LogState>,
     pub(crate) config: RefCell<LogConfig>,
     on_ack_end: RefCell<Option<AckEndCallback>>,
-    /// Incremented before and after compaction replaces segment files: odd while files are being renamed.
+    /// Incremented before and after compaction or a cut replaces segment files: odd while files are being renamed.
     pub(crate) swaps: Cell<u64>,
     /// Compaction has finished replacing files.
     swapped: Notify,
@@ -335,8 +337,10 @@ impl<D: Disk> Log<D> {
         Ok(appended)
     }
 
-    /// Loads the end of the log, which `Store::open_log_unloaded` does not read and appends need. Cheap if it is loaded.
+    /// Loads the end of the log, which `Store::open_log_unloaded` does not read and appends need. Cheap if it is loaded. Waits for a
+    /// truncation that is running.
     pub async fn load(&self) -> Result<(), StorageError> {
+        self.wait_for_cut().await;
         let store = self.0.store()?;
         load::load(&store, &self.0).await
     }
@@ -368,7 +372,7 @@ impl<D: Disk> Log<D> {
         state.high_watermark.clamp(state.log_start, state.durable_end)
     }
 
-    /// Sets the high watermark that the next checkpoint saves.
+    /// Sets the high watermark that the next checkpoint saves. Reads return the batches above it as memory, never as file spans.
     pub fn set_high_watermark(&self, offset: Offset) {
         self.0.state.borrow_mut().high_watermark = offset;
     }
@@ -379,10 +383,14 @@ impl<D: Disk> Log<D> {
     }
 
     /// Waits until the durable end is at least `offset`, asking for a flush where the class does without. `Poisoned` after a device error,
-    /// `Closed` after the log was deleted or the store shut down.
+    /// `Closed` after the log was deleted or the store shut down, `Truncated` if the log is cut below `offset` meanwhile.
     pub async fn wait_durable(&self, offset: Offset) -> Result<(), StorageError> {
+        let cuts = self.0.state.borrow().cuts;
         loop {
             let since = self.0.durable.generation();
+            if self.0.state.borrow().cuts.removes(offset, cuts) {
+                return Err(StorageError::Truncated { offset });
+            }
             if self.durable_end_offset() >= offset {
                 return Ok(());
             }
@@ -523,13 +531,18 @@ impl<D: Disk> LogInner<D> {
             let mut state = self.state.borrow_mut();
             let advanced = state.advance_ack_end();
             state.debug_check();
-            advanced
+            // Batches that are about to be removed are not acknowledged; the end of the cut reports the others.
+            advanced.filter(|_| !state.cuts.is_running())
         };
         if let Some(end) = advanced {
-            let callback = self.on_ack_end.borrow().clone();
-            if let Some(callback) = callback {
-                callback(end);
-            }
+            self.report_ack_end(end);
+        }
+    }
+
+    fn report_ack_end(&self, end: Offset) {
+        let callback = self.on_ack_end.borrow().clone();
+        if let Some(callback) = callback {
+            callback(end);
         }
     }
 
@@ -539,7 +552,7 @@ impl<D: Disk> LogInner<D> {
         u64::from_le_bytes([a, b, c, d, e, f, g, h]) ^ (self.tp.partition as u64) << 32
     }
 
-    /// Compaction starts to replace files: nobody opens one until the returned gate is dropped.
+    /// Compaction or a cut starts to replace files: nobody opens one until the returned gate is dropped.
     pub(crate) fn begin_swap(&self) -> SwapGate<'_, D> {
         self.swaps.set(self.swaps.get() + 1);
         SwapGate(self)
@@ -564,7 +577,7 @@ impl<D: Disk> LogInner<D> {
     }
 }
 
-/// Held while compaction replaces files.
+/// Held while compaction or a cut replaces files.
 pub(crate) struct SwapGate<'a, D: Disk>(&'a LogInner<D>);
 
 impl<D: Disk> Drop for SwapGate<'_, D> {

@@ -203,6 +203,22 @@ impl ProducerTable {
         self.producers.retain(|_, p| !p.marks.is_empty());
     }
 
+    /// Producers that `truncate_back(end)` forgets although the log may have earlier batches of them.
+    pub fn lost_by_cut(&self, end: Offset) -> impl Iterator<Item = ProducerId> {
+        let is_lost = move |p: &Producer| {
+            p.marks.front().is_some_and(|oldest| oldest.last_offset >= end && (p.epoch.get(), oldest.first_sequence) != (0, 0))
+        };
+        self.producers.iter().filter(move |(_, p)| is_lost(p)).map(|(id, _)| *id)
+    }
+
+    /// Takes a producer from `found`, which was built from older batches; it was last seen when `before` says. False if it is not there.
+    pub fn restore(&mut self, id: ProducerId, found: &mut ProducerTable, before: &ProducerTable) -> bool {
+        let Some(mut producer) = found.producers.remove(&id) else { return false };
+        producer.last_seen_ms = before.producers.get(&id).map_or(producer.last_seen_ms, |p| p.last_seen_ms);
+        self.producers.insert(id, producer);
+        true
+    }
+
     fn forget_idlest(&mut self, producers_max: usize) {
         let mut by_age: Vec<(i64, ProducerId)> = self.producers.iter().map(|(id, p)| (p.last_seen_ms, *id)).collect();
         by_age.sort_unstable();

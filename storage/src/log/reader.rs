@@ -1,7 +1,8 @@
 //! Executes a read plan: loads what the plan needs, then builds spans. Nothing here blocks the thread.
 //!
 //! Bytes below the segment's send mark are returned as a file span for `sendfile` (or read directly where the disk has none), bytes above
-//! it as slices of memory. After every await the plan is made again, because the log may have changed.
+//! it as slices of memory. Batches that a cut may remove are always returned as memory. After every await the plan is made again, because
+//! the log may have changed.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -65,6 +66,11 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
                     hint = Some(found);
                 }
             }
+            ReadDecision::Segment { next_offset, .. }
+                if request.max_bytes > store.config.copied_read_bytes_max && !may_send(&store, log, next_offset) =>
+            {
+                request.max_bytes = store.config.copied_read_bytes_max;
+            }
             ReadDecision::Segment { range, next_offset } => {
                 let plan = match segment_plan(&store, log, range, next_offset).await {
                     // It may still be in memory.
@@ -100,6 +106,13 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
 /// Whether an error is of bytes after the first of a read.
 fn lies_within(error: &StorageError, from: u32, bytes: u32) -> bool {
     error.is_unreadable() && error.position().is_some_and(|at| (u64::from(from) + 1..u64::from(from) + u64::from(bytes)).contains(&at))
+}
+
+/// Whether the batches below `next_offset` may be returned as a file span. `sendfile` leaves references to the file's pages in a socket,
+/// so their bytes must never change.
+fn may_send<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, next_offset: Offset) -> bool {
+    let state = log.state.borrow();
+    store.open.send_supported() && next_offset <= state.high_watermark && !state.cuts.is_running()
 }
 
 /// Without `sendfile` an answer from a file takes memory too.
@@ -173,7 +186,8 @@ async fn segment_plan<D: Disk>(
     // Positions mean nothing any more once compaction has put another file in this one's place.
     let begun = scan::generation(log, segment_base);
     super::load::load_head_for(store, log, segment_base, to).await?;
-    let file = match store.open.send_supported() {
+    let sends = may_send(store, log, next_offset);
+    let file = match sends {
         true => {
             sums::ensure_verified(store, log, segment_base, from, to).await?;
             send_file(store, log, segment_base).await?
@@ -181,7 +195,7 @@ async fn segment_plan<D: Disk>(
         false => None,
     };
     let Some(file) = file else {
-        if store.open.send_supported() {
+        if sends && store.open.send_supported() {
             return Ok(None);
         }
         if (to - from) > store.config.copied_read_bytes_max && from + store.config.copied_read_bytes_max < to && !single_batch(log, range) {
@@ -192,14 +206,16 @@ async fn segment_plan<D: Disk>(
         log.state.borrow_mut().note_read_end(next_offset, segment_base, to);
         return Ok(Some(ReadPlan { bytes: bytes.len(), spans: vec![ReadSpan::Memory(bytes)], next_offset }));
     };
-    let mut state = log.state.borrow_mut();
-    let Some(segment) = state.segments.get(segment_base).filter(|s| !state.deleted && Some(s.generation) == begun) else {
+    if !may_send(store, log, next_offset) || log.state.borrow().deleted {
         return Ok(None);
-    };
+    }
+    let mut state = log.state.borrow_mut();
+    let Some(segment) = state.segments.get_mut(segment_base).filter(|s| Some(s.generation) == begun) else { return Ok(None) };
     let mark = segment.send_mark(store.disk.alignment() as u32);
     let mut spans = Vec::with_capacity(2);
     if from < mark {
         let end = to.min(mark);
+        segment.sent = segment.sent.max(end);
         // Who begins where a read ended, or at the start of a segment, will most likely continue.
         let in_sequence = from == 0 || state.read_marks.iter().any(|m| (m.1, m.2) == (segment_base, from));
         // No further than is checked again when it comes from the disk.

@@ -1,9 +1,12 @@
 //! The part of a log that checkpoints save: recovery point, checksums, leader epochs, producers. `checkpoint/table.rs` has the format on
 //! disk.
 
+use std::cmp::Ordering;
+
 use coreline_wire::ids::Offset;
 
 use super::leader_epoch::LeaderEpochs;
+use crate::journal::FrameId;
 use crate::segment::sums::SavedSums;
 
 /// Where recovery of a partition starts: below it the segments have everything, durably.
@@ -32,6 +35,19 @@ pub struct CheckpointEntry {
     pub epochs: LeaderEpochs,
     /// The producers.
     pub producers: SavedProducers,
+    /// The newest cut of the log since the journal was opened.
+    pub cut: Option<SavedCut>,
+}
+
+/// What recovery has to know of a cut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SavedCut {
+    /// The journal of the log.
+    pub journal: u64,
+    /// The partition's entries in this frame and in earlier ones of its generation are void.
+    pub frame: FrameId,
+    /// The files may still have removed batches: recovery first cuts them back to the recovery point.
+    pub unfinished: bool,
 }
 
 /// Where a partition's producer snapshot is. It may reach further than the recovery point, but only over durable batches.
@@ -63,6 +79,27 @@ impl CheckpointEntry {
             sums: SavedSums::empty(),
             epochs: LeaderEpochs::default(),
             producers: SavedProducers::None,
+            cut: None,
+        }
+    }
+
+    /// Whether a journal entry of the partition in this frame is from before a cut.
+    pub fn voids(&self, journal: u64, frame: FrameId) -> bool {
+        self.cut
+            .is_some_and(|cut| cut.journal == journal && cut.frame.generation == frame.generation && frame.sequence <= cut.frame.sequence)
+    }
+
+    /// Whether the files may still have batches that a cut has removed.
+    pub fn has_unfinished_cut(&self) -> bool {
+        self.cut.is_some_and(|cut| cut.unfinished)
+    }
+
+    /// Whether the files of a segment stay when the log is cut back to the recovery point.
+    pub fn keeps_segment(&self, base: Offset) -> bool {
+        match base.cmp(&self.point.segment_base) {
+            Ordering::Less => self.log_start < self.point.segment_base,
+            Ordering::Equal => self.point.position > 0,
+            Ordering::Greater => false,
         }
     }
 }

@@ -24,8 +24,8 @@ pub(crate) struct ScannedBatch {
     pub header: BatchHeader,
 }
 
-/// Reads bytes `from..to` of a segment, which are what was written there, whatever was found before; `to` must not be above the segment's
-/// size. `None` when the segment is gone.
+/// Reads bytes `from..to` of a segment, which are what was written there, whatever was found before. `None` when the segment is gone or
+/// was cut below `to`.
 pub(crate) async fn read_range<D: Disk>(
     store: &ShardLogs<D>,
     log: &LogInner<D>,
@@ -36,7 +36,7 @@ pub(crate) async fn read_range<D: Disk>(
     read(store, log, base, true, from, to).await
 }
 
-/// Reads bytes `from..to` of a segment, unchecked; `to` must not be above the segment's size. `None` when the segment is gone.
+/// Reads bytes `from..to` of a segment, unchecked. `None` when the segment is gone or was cut below `to`.
 pub(crate) async fn read_raw<D: Disk>(
     store: &ShardLogs<D>,
     log: &LogInner<D>,
@@ -47,7 +47,7 @@ pub(crate) async fn read_raw<D: Disk>(
     read(store, log, base, false, from, to).await
 }
 
-/// The segment's generation: compaction changes it, and positions of another generation are invalid. `None` if the segment is gone.
+/// The segment's generation: compaction and cuts change it, and positions of another generation are invalid. `None` if the segment is gone.
 pub(crate) fn generation<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<u32> {
     log.state.borrow().segments.get(base).map(|s| s.generation)
 }
@@ -66,7 +66,7 @@ async fn read<D: Disk>(
     super::load::load_head_for(store, log, base, to).await?;
     let (mark, memory) = {
         let state = log.state.borrow();
-        let Some(segment) = state.segments.get(base).filter(|s| !state.deleted && Some(s.generation) == wanted) else {
+        let Some(segment) = state.segments.get(base).filter(|s| !state.deleted && Some(s.generation) == wanted && to <= s.size) else {
             return Ok(None);
         };
         let mark = segment.send_mark(alignment);

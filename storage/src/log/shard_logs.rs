@@ -14,6 +14,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::future::{Either, select};
 
 use super::acks::Acks;
+use super::cut::CutQueue;
 use super::damage::Damage;
 use super::open_files::OpenFiles;
 use super::tail_memory::TailMemory;
@@ -40,6 +41,7 @@ pub(crate) struct ShardLogs<D: Disk> {
     pub(crate) acks: Acks<D>,
     pub(crate) space: SpaceGuard,
     pub(crate) damage: Damage,
+    pub(crate) cuts: CutQueue<D>,
     logs: RefCell<BTreeMap<TopicPartition, Log<D>>>,
     /// Logs that the checkpoint does not cover.
     dirty: RefCell<BTreeSet<TopicPartition>>,
@@ -61,6 +63,7 @@ impl<D: Disk> ShardLogs<D> {
             acks: Acks::default(),
             space: SpaceGuard::new(claims, config.free_bytes_min == Some(0)),
             damage: Damage::default(),
+            cuts: CutQueue::default(),
             disk,
             dir,
             config,
@@ -172,6 +175,7 @@ impl<D: Disk> ShardLogs<D> {
     pub(crate) fn wake_everyone(&self) {
         self.freed.notify();
         self.work.notify();
+        self.cuts.changed.notify();
         for log in self.open_logs() {
             log.inner().durable.notify();
         }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
 use super::ack_progress::AckProgress;
+use super::cut::Cuts;
 use super::saved::{CheckpointEntry, RecoveryPoint};
 use super::tail::{Tail, TailBatch};
 use crate::journal::Ticket;
@@ -77,6 +78,8 @@ pub struct LogState {
     pub cleaned_to: Option<Offset>,
     /// A compaction failed: no further one until the next start.
     pub uncompactable: bool,
+    /// Its truncations and resets.
+    pub cuts: Cuts,
     /// Deleted or shut down: refuses appends.
     pub closed: bool,
     /// Deleted: its memory is released and its files are being removed.
@@ -104,6 +107,7 @@ impl LogState {
             read_marks: VecDeque::new(),
             cleaned_to: None,
             uncompactable: false,
+            cuts: Cuts::default(),
             closed: false,
             deleted: false,
             segments,
@@ -130,7 +134,8 @@ impl LogState {
     /// True when the saved checkpoint does not cover everything.
     pub fn is_dirty(&self) -> bool {
         let point = &self.saved.point;
-        point.offset != self.log_end() || point.segment_base != self.segments.active().base_offset || self.saved.log_start != self.log_start
+        let has_grown = point.offset != self.log_end() || point.segment_base != self.segments.active().base_offset;
+        has_grown || self.saved.log_start != self.log_start || self.saved.has_unfinished_cut()
     }
 
     /// Starts a new active segment, unless the current one is empty.

@@ -34,8 +34,11 @@ pub(crate) async fn ensure_verified<D: Disk>(
     let mut unknown = 0;
     loop {
         let Some(blocks) = unverified(store, log, base, from, to) else { return Ok(()) };
-        load(store, log, base).await?;
         let swaps = log.swaps.get();
+        load(store, log, base).await?;
+        if log.swaps.get() != swaps {
+            continue;
+        }
         // What is expected, as of one moment; the log may grow while the disk is read.
         let Some((expected, end)) = expected(store, log, base, blocks.clone()) else {
             // They were forgotten meanwhile, because memory was short.
@@ -179,12 +182,13 @@ async fn found<D: Disk>(
 ) -> Result<Option<Vec<u32>>, StorageError> {
     let (Some((first, _)), Some((last, _))) = (blocks.first(), blocks.last()) else { return Ok(Some(Vec::new())) };
     let from = first * SUM_BLOCK_BYTES;
+    let begun = scan::generation(log, base);
     let file = if store.open.send_supported() { reader::send_file(store, log, base).await? } else { None };
     let (sums, bytes) = match file {
         Some(file) => {
             store.disk.block_sums(file.held(), &log.path(&name::log_file(base)), u64::from(from)..u64::from(end), SUM_BLOCK_BYTES).await?
         }
-        None if store.open.send_supported() => return Ok(None),
+        None if store.open.send_supported() || scan::generation(log, base) != begun => return Ok(None),
         None => {
             let bytes = segment_file(store, log, base).await?.read_at(u64::from(from), (end - from) as usize).await?;
             (bytes.chunks(SUM_BLOCK_BYTES as usize).map(|block| extend_sum(0, block)).collect(), bytes.len() as u64)

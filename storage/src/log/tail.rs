@@ -19,7 +19,7 @@ pub struct TailBatch {
     pub position: u32,
     /// Position after it.
     pub end: u32,
-    /// Its first offset.
+    /// The log end before it: its first offset, unless a gap precedes it.
     pub base_offset: Offset,
     /// Offset after its last.
     pub next_offset: Offset,

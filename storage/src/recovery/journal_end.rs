@@ -35,7 +35,7 @@ pub(crate) async fn log_continues<D: Disk>(disk: &D, log: &Path, end: &RecoveryP
     let head = file.read_at(u64::from(from), skipped + HEADER_BYTES).await?;
     let header = head.get(skipped..).and_then(|head| BatchHeader::parse(head).ok());
     let left = file.size().await?.saturating_sub(u64::from(position)).min(JOURNAL_ENTRY_BYTES_MAX);
-    let Some(header) = header.filter(|h| Offset::new(h.base_offset) == offset && h.size_bytes() as u64 <= left) else { return Ok(false) };
+    let Some(header) = header.filter(|h| Offset::new(h.base_offset) >= offset && h.size_bytes() as u64 <= left) else { return Ok(false) };
     let bytes = Bytes::from(file.read_at(u64::from(from), skipped + header.size_bytes()).await?);
     let whole = bytes.len() == skipped + header.size_bytes();
     Ok(whole && RawBatch::new(bytes.slice(skipped..)).validate(Origin::Log).is_ok())

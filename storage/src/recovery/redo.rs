@@ -210,7 +210,7 @@ impl Redo {
             self.end = self.start;
         }
         let at = RecoveryPoint { segment_base: entry.segment_base, position, offset: Offset::new(header.base_offset) };
-        if at != self.end && !self.rolls_to(&at) {
+        if !self.continues_at(&at) {
             self.cut_to(&at)?;
         }
         if LeaderEpoch::new(header.partition_leader_epoch) < self.epoch {
@@ -228,8 +228,11 @@ impl Redo {
         Ok(RedoVerdict::Taken)
     }
 
-    fn rolls_to(&self, at: &RecoveryPoint) -> bool {
-        at.position == 0 && at.segment_base > self.end.segment_base && at.segment_base == self.end.offset && at.offset == self.end.offset
+    /// Whether a batch lies at the end of the log, or in a new segment that begins there. A follower's offsets may have gaps.
+    fn continues_at(&self, at: &RecoveryPoint) -> bool {
+        let follows = (at.segment_base, at.position) == (self.end.segment_base, self.end.position);
+        let rolls = at.position == 0 && at.segment_base > self.end.segment_base && at.segment_base == self.end.offset;
+        (follows || rolls) && at.offset >= self.end.offset
     }
 
     /// Goes back to a batch boundary that this redo has passed.
@@ -328,9 +331,19 @@ mod tests {
     }
 
     #[test]
-    fn gaps_bad_bytes_and_older_epochs_stop_the_partition() {
+    fn offsets_may_have_gaps() {
         let size = batch(0, 1, 1).len() as u32;
-        for (segment, position, offset, epoch) in [(0, size + 1, 1, 1), (0, size, 2, 1), (1, 5, 1, 1), (2, 0, 2, 1), (0, size, 1, 0)] {
+        let mut redo = Redo::new(None, LeaderEpoch::new(-1), 4096);
+        for (segment, position, offset) in [(0, 0, 3), (0, size, 9), (10, 0, 20)] {
+            assert_eq!(offer(&mut redo, segment, position, offset, 1, 1), RedoVerdict::Taken, "{offset}");
+        }
+        assert_eq!((redo.start(), redo.end()), (point(0, 0, 0), point(10, size, 21)));
+    }
+
+    #[test]
+    fn missing_bytes_bad_bytes_and_older_epochs_stop_the_partition() {
+        let size = batch(0, 1, 1).len() as u32;
+        for (segment, position, offset, epoch) in [(0, size + 1, 1, 1), (0, size, 0, 1), (1, 5, 1, 1), (2, 0, 2, 1), (0, size, 1, 0)] {
             let mut redo = Redo::new(None, LeaderEpoch::new(-1), 4096);
             assert_eq!(offer(&mut redo, 0, 0, 0, 1, 1), RedoVerdict::Taken);
             assert_eq!(

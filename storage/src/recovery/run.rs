@@ -10,16 +10,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
-use futures_util::stream::StreamExt;
+use futures_util::stream::{StreamExt, TryStreamExt};
 
 use crate::checkpoint::table::{
     self, BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, Covered, SavedProducers, checkpoint_dir, table_names,
 };
 use crate::cleaner::compaction::swap;
+use crate::cleaner::cut;
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::StorageError;
 use crate::io::{DirEntry, Disk};
-use crate::journal::{self, ReplayEnd, ReplayReport};
+use crate::journal::{self, FrameId, ReplayEnd, ReplayReport};
 use crate::recovery::journal_end::{is_beyond, journal_cut, log_continues};
 use crate::recovery::redo::{Redo, RedoVerdict};
 use crate::recovery::write::put_back_all;
@@ -36,7 +37,7 @@ pub struct RecoveryReport {
     pub entries_redone: u64,
     /// Their bytes.
     pub bytes_redone: u64,
-    /// Journal entries that the segments had already.
+    /// Journal entries that the segments had already, or that a cut has removed.
     pub entries_skipped: u64,
     /// Partitions on the disk or in a journal that `exists` denied, directories that no table names among them: left alone.
     /// `Store::delete_log` removes their files.
@@ -66,6 +67,7 @@ pub async fn recover<D: Disk>(
     disk.sync_all().await?;
     let mut report = RecoveryReport::default();
     let Tables { mut base, mut merged, sequence_max, others, coverage } = read_tables(disk, dir).await?;
+    finish_cuts(disk, dir, &merged).await?;
     let mut drained = Vec::new();
     report.journals = dir.list_journals(disk).await?;
     let mut unknown: BTreeSet<TopicPartition> = merged.keys().copied().filter(|tp| !exists(*tp)).collect();
@@ -93,6 +95,8 @@ pub async fn recover<D: Disk>(
     if !planted!(RecoveryTableBeforeSync) {
         disk.sync_all().await?;
     }
+    // The files are cut, and this table voids all entries of the journals.
+    merged.values_mut().for_each(|entry| entry.cut = None);
     let sequence = sequence_max + 1;
     let content = table::encode(&base.head(sequence, drained), merged.iter().map(|(tp, entry)| (*tp, entry)));
     base.write(disk, sequence, &content).await?;
@@ -117,6 +121,17 @@ pub async fn recover<D: Disk>(
         "recovery finished"
     );
     Ok(report)
+}
+
+/// Removes from the files what cuts have removed from their logs. What was appended since is in a journal.
+async fn finish_cuts<D: Disk>(disk: &D, dir: &DataDir, merged: &CheckpointTable) -> Result<(), StorageError> {
+    let unfinished = merged.iter().filter(|(_, entry)| entry.has_unfinished_cut() && !planted!(CutNotFinished));
+    let work = unfinished.map(async |(tp, entry)| match cut::files::trim(disk, &dir.partition(*tp), entry).await {
+        // The partition was deleted, or opening its log reports what is missing.
+        Err(error) if error.is_not_found() => Ok(()),
+        done => done,
+    });
+    Ok(futures_util::stream::iter(work).buffer_unordered(cut::LOGS_AT_ONCE).try_collect().await?)
 }
 
 /// In place of [`recover`] for a directory that `DataDir::open_or_format` has formatted in this very process: there is nothing to read, so
@@ -159,6 +174,13 @@ impl Coverage {
     /// An earlier start has put everything of this generation into the segments: nothing of it is needed any more.
     pub(crate) fn is_drained(&self, id: JournalId, generation: u64) -> bool {
         self.covers.iter().any(|c| c.journal == id.0 && c.generation == generation && c.up_to == u64::MAX)
+    }
+
+    /// Whether a journal entry must not be redone, whatever its position: it is from before a cut of its log, or of a generation that is
+    /// drained, after which the log may have been cut with another journal.
+    pub(crate) fn is_void(&self, id: JournalId, frame: FrameId, entry: Option<&CheckpointEntry>) -> bool {
+        let is_cut = entry.is_some_and(|entry| entry.voids(id.0, frame)) && !planted!(CutEntriesRedone);
+        is_cut || (self.is_drained(id, frame.generation) && !planted!(DrainedEntriesRedone))
     }
 
     /// Refuses tables that are older than a journal: it was opened after a newer base, knows a newer table of its own, or has given up
@@ -271,15 +293,19 @@ async fn replay_journal<D: Disk>(
     report: &mut RecoveryReport,
 ) -> Result<ReplayReport, StorageError> {
     let alignment = disk.alignment() as u32;
-    let mut visit = |header: crate::journal::EntryHeader, data: &Bytes| {
+    let mut visit = |frame: FrameId, header: crate::journal::EntryHeader, data: &Bytes| {
         if unknown.contains(&header.partition) || !exists(header.partition) {
             unknown.insert(header.partition);
             return Ok(());
         }
-        let redo = redos.entry(header.partition).or_insert_with(|| {
-            let entry = merged.get(&header.partition);
-            Redo::new(entry.map(|e| e.point), entry.map_or(LeaderEpoch::NONE, |e| e.epochs.latest()), alignment)
-        });
+        let entry = merged.get(&header.partition);
+        if coverage.is_void(id, frame, entry) {
+            report.entries_skipped += 1;
+            return Ok(());
+        }
+        let redo = redos
+            .entry(header.partition)
+            .or_insert_with(|| Redo::new(entry.map(|e| e.point), entry.map_or(LeaderEpoch::NONE, |e| e.epochs.latest()), alignment));
         match redo.offer(&header, data) {
             RedoVerdict::Taken => {
                 report.entries_redone += 1;
@@ -290,7 +316,7 @@ async fn replay_journal<D: Disk>(
         }
         Ok(())
     };
-    let replayed = journal::replay(disk, &dir.journal(id), &|generation| coverage.needless(id, generation), &mut visit).await?;
+    let replayed = journal::replay_with_frames(disk, &dir.journal(id), &|generation| coverage.needless(id, generation), &mut visit).await?;
     coverage.check(dir, id, &replayed)?;
     if let Some(why) = replayed.lost_end_text().filter(|_| !coverage.is_drained(id, replayed.generation)) {
         report.notes.push(format!("{}: {why}", dir.journal(id).display()));
@@ -421,6 +447,7 @@ async fn segments_of<D: Disk>(
             FileKind::OffsetIndex(base) | FileKind::TimeIndex(base) | FileKind::Sums(base) if base > point.segment_base => {
                 disk.remove_file(&path).await?;
             }
+            FileKind::Kept(_) => disk.remove_file(&path).await?,
             _ => {}
         }
     }

@@ -39,7 +39,7 @@ pub struct Segment {
     pub first_timestamp_ms: Option<i64>,
     /// When its last batch was appended (after a restart: when retention saw it first), ms; `None` while not known.
     pub last_append_ms: Option<i64>,
-    /// One more with each compaction that replaced its file: positions of another generation mean nothing.
+    /// Raised by each compaction that replaced its file and by each cut: positions of another generation mean nothing.
     pub generation: u32,
     /// The file exists.
     pub on_disk: bool,
@@ -63,6 +63,8 @@ pub struct Segment {
     pub sums_saved: u32,
     /// Blocks whose bytes on the disk were found to have their sums.
     pub verified: VerifiedBlocks,
+    /// Bytes below this position may have been passed to `sendfile`.
+    pub sent: u32,
 }
 
 impl Segment {
@@ -91,6 +93,7 @@ impl Segment {
             sum_marks: SumMarks::default(),
             sums_saved: 0,
             verified: VerifiedBlocks::default(),
+            sent: 0,
         }
     }
 
@@ -127,8 +130,7 @@ impl Segment {
         now_ms: i64,
     ) {
         debug_assert!(!self.sealed && base_offset >= self.next_offset && next_offset > base_offset);
-        // Appends keep relative offsets within 31 bits: the segment is rolled before.
-        let at = OffsetEntry { relative_offset: (base_offset - self.base_offset) as u32, position: self.size };
+        let at = OffsetEntry { relative_offset: (base_offset - self.base_offset).min(i64::from(u32::MAX)) as u32, position: self.size };
         self.index.add_batch(at, bytes, base_offset, max_timestamp_ms, interval_bytes);
         if self.size == 0 {
             self.first_timestamp_ms = Some(max_timestamp_ms);
@@ -188,7 +190,9 @@ impl SegmentIndex {
 
     /// Notes a batch that starts at `at`.
     pub fn add_batch(&mut self, at: OffsetEntry, bytes: u32, base_offset: Offset, max_timestamp_ms: i64, interval_bytes: u32) {
-        if self.offsets.entries().is_empty() || self.bytes_since_entry >= interval_bytes {
+        // Only a batch after a huge gap is beyond 31 bits. It is alone in its segment and is found without an entry.
+        let fits = at.relative_offset <= i32::MAX as u32;
+        if fits && (self.offsets.entries().is_empty() || self.bytes_since_entry >= interval_bytes) {
             self.bytes_since_entry = 0;
             self.offsets.push(at);
             if let Some((max_timestamp_ms, _)) = self.max_timestamp {
@@ -199,6 +203,22 @@ impl SegmentIndex {
         if self.max_timestamp.is_none_or(|(max, _)| max < max_timestamp_ms) {
             self.max_timestamp = Some((max_timestamp_ms, base_offset));
         }
+    }
+
+    /// The index for a cut at `position`, after which the log ends at `end`. Also returns the position from which the caller has to add the
+    /// remaining batches again: the largest timestamp may have been in a removed batch.
+    pub fn cut(&self, position: u32, end: Offset) -> (SegmentIndex, u32) {
+        let (resume, max_timestamp) = match self.max_timestamp {
+            Some((_, offset)) if offset >= end => {
+                // The timestamp rises between two entries, so the batches after the last but one replace this placeholder offset.
+                let entry = self.times.entries().iter().rev().filter(|e| e.position <= position).nth(1);
+                entry.map_or((0, None), |e| (e.position, Some((e.max_timestamp_ms, Offset::NONE))))
+            }
+            kept => (position, kept),
+        };
+        let (offsets, times) = (self.offsets.below(resume), self.times.below(resume));
+        // The first batch that is added again gets its entries back.
+        (SegmentIndex { offsets, times, max_timestamp, has_gaps: self.has_gaps, bytes_since_entry: u32::MAX }, resume)
     }
 
     /// Puts the index of the part before this one in front.

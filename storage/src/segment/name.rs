@@ -44,6 +44,11 @@ pub fn compacted_sums_file(base_offset: Offset, generation: u64) -> String {
     format!("{base_offset:020}.sums.compacted.{generation}")
 }
 
+/// Name of the copy that replaces a segment which is cut below bytes that `sendfile` may still send.
+pub fn kept_file(base_offset: Offset) -> String {
+    format!("{base_offset:020}.log.kept")
+}
+
 /// The offset that a file's name begins with.
 pub fn base_of(name: &str) -> Option<Offset> {
     let (digits, _) = name.split_once('.')?;
@@ -68,6 +73,8 @@ pub enum FileKind {
     Compacted(Offset, u64),
     /// Its checksums.
     CompactedSums(Offset, u64),
+    /// A copy of the part of this segment that a cut keeps, not renamed yet.
+    Kept(Offset),
     /// Anything else.
     Other,
 }
@@ -81,6 +88,7 @@ pub fn parse(name: &str) -> FileKind {
         "index" => FileKind::OffsetIndex(base),
         "timeindex" => FileKind::TimeIndex(base),
         "sums" => FileKind::Sums(base),
+        "log.kept" => FileKind::Kept(base),
         "producers" => FileKind::ProducerSnapshot(base),
         other => match other.split_once(".compacted.").map(|(of, generation)| (of, generation.parse())) {
             Some(("log", Ok(generation))) => FileKind::Compacted(base, generation),

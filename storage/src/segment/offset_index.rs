@@ -54,6 +54,11 @@ impl OffsetIndex {
         after.checked_sub(1).map(|at| self.entries[at])
     }
 
+    /// A copy with the entries below a position.
+    pub fn below(&self, position: u32) -> OffsetIndex {
+        OffsetIndex { entries: self.entries[..self.entries.partition_point(|e| e.position < position)].to_vec() }
+    }
+
     /// Puts the entries of the part before this one in front.
     pub fn prepend(&mut self, mut head: OffsetIndex) {
         head.entries.append(&mut self.entries);

@@ -43,7 +43,9 @@ impl SegmentSet {
         active.sealed = true;
         let base = active.next_offset;
         assert!(active.base_offset < base, "rolled an empty segment at {base}");
-        self.segments.push_back(Segment::new(base));
+        // A cut may have removed a segment with this base offset, and a reader may still have positions of it.
+        let generation = active.generation;
+        self.segments.push_back(Segment { generation, ..Segment::new(base) });
     }
 
     /// Segments, oldest first.
@@ -99,6 +101,17 @@ impl SegmentSet {
         self.segments.retain(|s| !old.contains(&s.base_offset));
         self.segments.extend(new);
         self.segments.make_contiguous().sort_by_key(|s| s.base_offset);
+    }
+
+    /// Makes `active` the active segment, under a new generation. Of the segments before it those stay that `keeps` accepts. Returns the
+    /// base offsets of all that are removed or replaced.
+    pub fn cut(&mut self, mut active: Segment, keeps: impl Fn(Offset) -> bool) -> Vec<Offset> {
+        active.generation = self.segments.iter().map(|s| s.generation).max().unwrap_or(0) + 1;
+        let stays = |s: &Segment| s.base_offset < active.base_offset && keeps(s.base_offset);
+        let gone = self.segments.iter().filter(|s| !stays(s)).map(|s| s.base_offset).collect();
+        self.segments.retain(stays);
+        self.segments.push_back(active);
+        gone
     }
 
     /// Bytes of batches in all segments.

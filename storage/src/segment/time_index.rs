@@ -43,6 +43,11 @@ impl TimeIndex {
         after.checked_sub(1).map_or(0, |at| self.entries[at].position)
     }
 
+    /// A copy with the entries below a position.
+    pub fn below(&self, position: u32) -> TimeIndex {
+        TimeIndex { entries: self.entries[..self.entries.partition_point(|e| e.position < position)].to_vec() }
+    }
+
     /// Puts the entries of the part before this one in front. `head_max_timestamp_ms` is the largest timestamp of that part: entries of
     /// this part did not know it.
     pub fn prepend(&mut self, mut head: TimeIndex, head_max_timestamp_ms: i64) {

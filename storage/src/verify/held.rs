@@ -11,11 +11,13 @@ use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 
 use super::{Fate, Finding, Item, Severity, Visitor, of_error};
 use crate::checkpoint::table::{CheckpointTable, RecoveryPoint};
+use crate::data_dir::JournalId;
 use crate::error::StorageError;
 use crate::io::{Disk, OfflineDisk};
-use crate::journal::{self, EntryHeader, ReplayEnd, ReplayReport};
+use crate::journal::{self, EntryHeader, FrameId, ReplayEnd, ReplayReport};
 use crate::recovery::journal_end::{is_beyond, log_continues};
 use crate::recovery::redo::Redo;
+use crate::recovery::run::Coverage;
 
 /// Journal content by partition, with an entry for every partition in any journal.
 pub(super) type AllHeld = BTreeMap<TopicPartition, Held>;
@@ -108,22 +110,25 @@ impl Head {
 /// Reads a journal. Returns its report unless the journal is damaged.
 pub(super) async fn journal(
     disk: &OfflineDisk,
-    (path, name): (&Path, &str),
+    (path, id): (&Path, JournalId),
     table: &CheckpointTable,
-    (needless, drained): (&dyn Fn(u64) -> u64, &dyn Fn(u64) -> bool),
+    coverage: Option<&Coverage>,
     all: &mut AllHeld,
     visitor: &mut dyn Visitor,
 ) -> Option<ReplayReport> {
-    let mut take = |header: EntryHeader, data: &Bytes| {
+    let name = &id.to_string();
+    let needless = |generation| coverage.map_or(0, |coverage| coverage.needless(id, generation));
+    let drained = |generation| coverage.is_some_and(|coverage| coverage.is_drained(id, generation));
+    let mut take = |frame: FrameId, header: EntryHeader, data: &Bytes| {
         if !visitor.continues() {
             return Err(StorageError::Closed);
         }
         let held = all.entry(header.partition).or_default();
         if visitor.wants(header.partition) {
             visitor.item(Item::JournalEntry { journal: name, header: &header, bytes: data.len() });
-            if visitor.fate(header.partition) == Fate::Exists {
+            let entry = table.get(&header.partition);
+            if visitor.fate(header.partition) == Fate::Exists && !coverage.is_some_and(|coverage| coverage.is_void(id, frame, entry)) {
                 let redo = held.redo.get_or_insert_with(|| {
-                    let entry = table.get(&header.partition);
                     Redo::new(entry.map(|e| e.point), entry.map_or(LeaderEpoch::NONE, |e| e.epochs.latest()), disk.alignment() as u32)
                 });
                 redo.offer(&header, data);
@@ -131,7 +136,7 @@ pub(super) async fn journal(
         }
         Ok(())
     };
-    let replayed = journal::replay(disk, path, needless, &mut take).await;
+    let replayed = journal::replay_with_frames(disk, path, &needless, &mut take).await;
     let report = match replayed {
         Err(StorageError::Closed) => return None,
         Err(error) => {

@@ -249,9 +249,7 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), Storag
     let mut all_held = AllHeld::new();
     for id in dir.list_journals(&disk).await.unwrap_or_default() {
         let path = dir.journal(id);
-        let needless = |generation| coverage.as_ref().map_or(0, |coverage| coverage.needless(id, generation));
-        let drained = |generation| coverage.as_ref().is_some_and(|coverage| coverage.is_drained(id, generation));
-        let replayed = held::journal(&disk, (&path, &id.to_string()), &table, (&needless, &drained), &mut all_held, visitor).await;
+        let replayed = held::journal(&disk, (&path, id), &table, coverage.as_ref(), &mut all_held, visitor).await;
         copies::journal_state(&path, visitor).await;
         if let (Some(coverage), Some(replayed)) = (&coverage, replayed)
             && let Err(error) = coverage.check(dir, id, &replayed)
@@ -385,9 +383,15 @@ async fn segments(
     exchange(disk, dir, tp, &files, &mut logs, visitor).await;
     logs.sort_unstable_by_key(|log| log.base);
     producers(disk, dir, tp, entry, visitor).await;
+    let cut = entry.filter(|entry| entry.has_unfinished_cut());
+    if let Some(entry) = cut {
+        let why = format!("the log was truncated to offset {}; the next start removes what is left of the old records", entry.point.offset);
+        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.to_path_buf(), position: None, why }));
+        logs.retain(|log| entry.keeps_segment(log.base));
+    }
     let none = Held::default();
     let (held_or_none, point) = (held.unwrap_or(&none), entry.map(|entry| entry.point));
-    for log in logs.iter().filter(|log| log.waits.is_none()) {
+    for log in logs.iter().filter(|log| log.waits.is_none() && cut.is_none()) {
         let path = dir.join(name::log_file(log.base));
         if held_or_none.lacks(disk, point, (&path, log.base, log.size)).await {
             let why = "the segment has records that neither the checkpoint nor the journal contains: the end of the journal is lost, with acknowledged records";

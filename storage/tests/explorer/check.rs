@@ -84,7 +84,7 @@ pub(crate) fn check(
         let first = image.fork(rng.next_u64());
         let promised: Expectations;
         let first_expected = if kill {
-            promised = expected.iter().map(|(tp, e)| (*tp, Expected { end_min: e.end_min_written, ..e.clone() })).collect();
+            promised = expected.iter().map(|(tp, e)| (*tp, e.after_kill())).collect();
             &promised
         } else {
             expected
@@ -130,18 +130,32 @@ fn recovered(disk: &SimDisk, setup: &Setup, expected: &Expectations) -> Result<(
         let events = disk.stats().events;
         let mut outcome = Outcome::new();
         for (tp, log) in &opened.logs {
-            let range =
-                check_log(log, setup, *tp, &expected[tp]).await.map_err(|why| format!("{tp}: {why} (notes: {:?})", opened.report.notes))?;
-            outcome.insert(*tp, range);
+            let mut differences = Vec::new();
+            for (index, expected) in expected[tp].alternatives().enumerate() {
+                match check_log(log, setup, *tp, expected).await {
+                    Ok((start, end, sum)) => drop(outcome.entry(*tp).or_insert((start, end, sum, index))),
+                    Err(why) => differences.push(why),
+                }
+            }
+            if !outcome.contains_key(tp) {
+                return Err(format!("{tp}: {} (notes: {:?})", differences.join("; without the cut: "), opened.report.notes));
+            }
         }
         for (tp, log) in &opened.logs {
-            check_producers(log, &expected[tp]).map_err(|why| format!("{tp}: {why}"))?;
+            let found = expected[tp].alternatives().nth(outcome[tp].3).expect("it was found among them");
+            check_producers(log, found).map_err(|why| format!("{tp}: {why}"))?;
         }
         Ok((outcome, events))
     })
 }
 
-async fn check_log(log: &Log<SimDisk>, setup: &Setup, tp: TopicPartition, expected: &Expected) -> Result<(i64, i64, u32), String> {
+/// Compares a log without unflushed batches with what is expected. Returns its start, its end and the checksum of its bytes.
+pub(crate) async fn check_log(
+    log: &Log<SimDisk>,
+    setup: &Setup,
+    tp: TopicPartition,
+    expected: &Expected,
+) -> Result<(i64, i64, u32), String> {
     let (start, end) = (log.log_start_offset().get(), log.log_end_offset().get());
     if end < expected.end_min {
         return Err(format!("acknowledged up to {}, recovered up to {end}", expected.end_min));
@@ -149,12 +163,14 @@ async fn check_log(log: &Log<SimDisk>, setup: &Setup, tp: TopicPartition, expect
     if log.durable_end_offset().get() != end {
         return Err(format!("recovered up to {end}, durable only up to {}", log.durable_end_offset().get()));
     }
-    if end != 0 && !expected.batches.iter().any(|b| b.next_offset == end) {
+    if end != expected.floor && !expected.batches.iter().any(|b| b.next_offset == end) {
         return Err(format!("the recovered end {end} is no end of a batch that was appended"));
     }
     if start < expected.start_min || start > expected.start_max {
         return Err(format!("log start {start} outside {}..={}", expected.start_min, expected.start_max));
     }
+    check_epochs(log, expected)?;
+    check_last_sequences(log, expected).await?;
     let found = read(log, setup.compacts(tp)).await?;
     if setup.compacts(tp) {
         let lines = compacted::lines(&found, start)?;
@@ -171,6 +187,33 @@ async fn check_log(log: &Log<SimDisk>, setup: &Setup, tp: TopicPartition, expect
     let there = expected.batches.iter().filter(|b| b.next_offset > start && b.next_offset <= end);
     check_lookups(log, there.map(|b| b.base_offset.max(start))).await?;
     Ok((start, end, crc32fast::hash(&found)))
+}
+
+/// Each batch has its leader epoch, and the newest epoch is that of the last batch.
+fn check_epochs(log: &Log<SimDisk>, expected: &Expected) -> Result<(), String> {
+    let (start, end) = (log.log_start_offset().get(), log.log_end_offset().get());
+    let there = || expected.batches.iter().filter(|b| b.next_offset <= end);
+    if let Some(b) = there().find(|b| b.next_offset > start && log.leader_epoch_at(Offset::new(b.next_offset - 1)).get() != b.epoch) {
+        return Err(format!("the batch at {} has epoch {}, but the log has another", b.base_offset, b.epoch));
+    }
+    let (latest, last) = (log.latest_epoch().get(), there().next_back().map_or(-1, |b| b.epoch));
+    if latest > last {
+        return Err(format!("the newest leader epoch is {latest}, but the last batch has {last}"));
+    }
+    Ok(())
+}
+
+/// Each producer that the log knows has a batch in it, and continues after the last of them.
+async fn check_last_sequences(log: &Log<SimDisk>, expected: &Expected) -> Result<(), String> {
+    let end = log.log_end_offset().get();
+    for producer in log.producers().await.map_err(|e| e.to_string())? {
+        let id = producer.producer_id.get();
+        let last = expected.batches.iter().rfind(|b| b.next_offset <= end && b.producer.is_some_and(|(of, _)| of == id));
+        if !last.is_some_and(|b| b.forgotten || b.producer == Some((id, producer.last_sequence))) {
+            return Err(format!("{producer:?}, but its last batch has {:?}", last.map(|b| b.producer)));
+        }
+    }
+    Ok(())
 }
 
 /// Reads at some of these offsets, which are there, begin with the batch that has them: what the indexes say is of this log.
@@ -226,18 +269,23 @@ fn check_producers(log: &Log<SimDisk>, expected: &Expected) -> Result<(), String
     for producer in producers {
         let of_producer = || expected.batches.iter().filter(|b| b.producer.is_some_and(|(id, _)| id == producer));
         let there: Vec<_> = of_producer().filter(|b| b.next_offset <= end).collect();
-        for batch in there.iter().rev().take(5) {
+        for batch in there.iter().rev().take(5).filter(|b| !b.forgotten) {
             match log.append(&batch.raw, context) {
                 Ok(a) if a.duplicate && (a.base_offset.get(), a.last_offset.get() + 1) == (batch.base_offset, batch.next_offset) => {}
+                // Only a leader may send it.
+                Err(AppendError::LargerThanSegment { .. }) => {}
                 other => return Err(format!("retry of producer {producer} at offset {}: {other:?}", batch.base_offset)),
             }
         }
     }
     // One append changes the table, so the first batch that was lost comes last.
-    if let Some(lost) = expected.batches.iter().find(|b| b.next_offset > end && b.producer.is_some()) {
+    let is_sure =
+        |id| expected.batches.iter().rfind(|b| b.next_offset <= end && b.producer.map(|p| p.0) == id).is_none_or(|b| !b.forgotten);
+    let lost = expected.batches.iter().find(|b| b.next_offset > end && b.producer.is_some());
+    if let Some(lost) = lost.filter(|lost| is_sure(lost.producer.map(|p| p.0))) {
         match log.append(&lost.raw, context) {
             Ok(appended) if !appended.duplicate && appended.base_offset.get() == end => {}
-            Err(AppendError::Backpressure) => {}
+            Err(AppendError::Backpressure | AppendError::LargerThanSegment { .. }) => {}
             other => return Err(format!("a batch that the crash took, sent again: {other:?}")),
         }
     }

@@ -49,7 +49,9 @@ pub(crate) fn check(found: &[Line], expected: &Expected, range: Range<i64>, dele
         appended.range(..end.max(0)).filter_map(|(offset, line)| Some((line.key.as_ref()?, *offset))).collect()
     };
     let newest = newest_below(looked_at.min(range.end));
-    for (offset, line) in appended.range(range.clone()).filter(|(offset, _)| !there.contains(offset)) {
+    for (offset, line) in
+        appended.range(range.clone()).filter(|(offset, _)| !there.contains(offset) && **offset >= expected.superseded_below)
+    {
         let superseded = line.key.as_ref().is_none_or(|key| newest.get(key).is_some_and(|newest| newest > offset));
         if *offset >= looked_at {
             return Err(format!("the record at {offset} is gone, compactions looked only below {looked_at}"));

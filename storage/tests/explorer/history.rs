@@ -17,13 +17,17 @@ pub(crate) struct Line {
 }
 
 /// A batch as it lies in the log.
+#[derive(Clone)]
 pub(crate) struct Batch {
     pub(crate) base_offset: i64,
     pub(crate) next_offset: i64,
-    pub(crate) bytes: Vec<u8>,
+    pub(crate) epoch: i32,
+    pub(crate) bytes: Rc<[u8]>,
     /// Producer id and the sequence of the last record.
     pub(crate) producer: Option<(i64, i32)>,
-    /// As it was handed in.
+    /// After a cut the log need not recognize a retry of it.
+    pub(crate) forgotten: bool,
+    /// As a client hands it in.
     pub(crate) raw: ValidBatch,
     /// Its records; only of a log that is compacted.
     pub(crate) lines: Rc<Vec<Line>>,
@@ -51,6 +55,20 @@ pub(crate) struct LogHistory {
     pub(crate) clean_answered: Vec<(usize, i64)>,
     /// What readers of a compacted log found when it was opened.
     pub(crate) seen: Option<(usize, Seen)>,
+    /// Where a cut has left the log empty.
+    pub(crate) floor: i64,
+    /// Records below this offset may have been superseded by records that a cut has removed.
+    pub(crate) superseded_below: i64,
+    /// The log before its newest cut.
+    pub(crate) uncut: Option<Uncut>,
+}
+
+/// The history of a log up to a cut. A crash between the two events may leave the log cut or not.
+#[derive(Clone)]
+pub(crate) struct Uncut {
+    pub(crate) asked: usize,
+    pub(crate) answered: usize,
+    pub(crate) history: Rc<LogHistory>,
 }
 
 /// Offsets of the records below `end` that were there.
@@ -78,13 +96,51 @@ pub(crate) struct Expected {
     pub(crate) clean_min: i64,
     /// What is not in here does not come back.
     pub(crate) seen: Option<Seen>,
+    pub(crate) floor: i64,
+    pub(crate) superseded_below: i64,
+    /// A cut is running: the log may also be this one.
+    pub(crate) uncut: Option<Box<Expected>>,
+}
+
+impl Expected {
+    /// This one and the other that the log may be.
+    pub(crate) fn alternatives(&self) -> impl Iterator<Item = &Expected> {
+        std::iter::successors(Some(self), |expected| expected.uncut.as_deref())
+    }
+
+    /// The same when only the process died.
+    pub(crate) fn after_kill(&self) -> Expected {
+        Expected { end_min: self.end_min_written, uncut: self.uncut.as_ref().map(|uncut| Box::new(uncut.after_kill())), ..self.clone() }
+    }
+
+    /// The history of the next life, which begins with what will be recovered. Until it is (`opened`), no more is sure than what was
+    /// promised before.
+    fn recovered(&self, start: i64, end: i64) -> LogHistory {
+        let kept = self.batches.iter().filter(|b| b.next_offset <= end);
+        let uncut = self.uncut.as_ref().map(|uncut| Rc::new(uncut.recovered(uncut.start_max, i64::MAX)));
+        LogHistory {
+            created_at: 0,
+            deleted_at: None,
+            batches: kept.map(|b| Rc::new(Batch { at: 0, ..(**b).clone() })).collect(),
+            acked: vec![(0, self.end_min)],
+            written: Vec::new(),
+            start_asked: vec![(0, start)],
+            start_answered: vec![(0, self.start_min)],
+            clean_asked: self.clean_asked.iter().map(|(below, now_ms)| (0, *below, *now_ms)).collect(),
+            clean_answered: vec![(0, self.clean_min)],
+            seen: self.seen.clone().map(|seen| (0, seen)),
+            floor: self.floor,
+            superseded_below: self.superseded_below,
+            uncut: uncut.map(|history| Uncut { asked: 0, answered: usize::MAX, history }),
+        }
+    }
 }
 
 pub(crate) type Histories = BTreeMap<TopicPartition, LogHistory>;
 pub(crate) type Expectations = BTreeMap<TopicPartition, Expected>;
 
-/// Start and end of each recovered log, and the checksum of what is read in between.
-pub(crate) type Outcome = BTreeMap<TopicPartition, (i64, i64, u32)>;
+/// Start and end of each recovered log, the checksum of what is read in between, and which of the expected alternatives it is.
+pub(crate) type Outcome = BTreeMap<TopicPartition, (i64, i64, u32, usize)>;
 
 fn largest(list: &[(usize, i64)], event: usize) -> i64 {
     list.iter().filter(|(at, _)| *at <= event).map(|(_, value)| *value).max().unwrap_or(0)
@@ -96,7 +152,7 @@ impl LogHistory {
     }
 
     pub(crate) fn end(&self) -> i64 {
-        self.batches.last().map_or(0, |b| b.next_offset)
+        self.batches.last().map_or(0, |b| b.next_offset).max(self.floor)
     }
 
     /// Sequence that a producer's next batch has.
@@ -109,7 +165,12 @@ impl LogHistory {
         self.created_at <= event && self.deleted_at.is_none_or(|at| at > event)
     }
 
-    fn expected_at(&self, event: usize) -> Expected {
+    pub(crate) fn expected_at(&self, event: usize) -> Expected {
+        let uncut = match &self.uncut {
+            Some(uncut) if event < uncut.asked => return uncut.history.expected_at(event),
+            Some(uncut) if event < uncut.answered => Some(Box::new(uncut.history.expected_at(event))),
+            _ => None,
+        };
         Expected {
             batches: self.batches.iter().filter(|b| b.at <= event).cloned().collect(),
             end_min: largest(&self.acked, event),
@@ -119,34 +180,17 @@ impl LogHistory {
             clean_asked: self.clean_asked.iter().filter(|(at, ..)| *at <= event).map(|(_, below, now_ms)| (*below, *now_ms)).collect(),
             clean_min: largest(&self.clean_answered, event),
             seen: self.seen.as_ref().filter(|(at, _)| *at <= event).map(|(_, seen)| seen.clone()),
-        }
-    }
-
-    /// The history of the next life, which begins with what will be recovered. Until it is (`opened`), no more is sure than what was
-    /// promised before.
-    fn recovered(&self, promised: &Expected, start: i64, end: i64) -> LogHistory {
-        let kept = self.batches.iter().filter(|b| b.next_offset <= end);
-        let batches = kept.map(|b| {
-            let Batch { base_offset, next_offset, producer, .. } = **b;
-            let (bytes, raw, lines) = (b.bytes.clone(), b.raw.clone(), b.lines.clone());
-            Rc::new(Batch { base_offset, next_offset, bytes, producer, raw, lines, at: 0 })
-        });
-        LogHistory {
-            created_at: 0,
-            deleted_at: None,
-            batches: batches.collect(),
-            acked: vec![(0, promised.end_min)],
-            written: Vec::new(),
-            start_asked: vec![(0, start)],
-            start_answered: vec![(0, promised.start_min)],
-            clean_asked: promised.clean_asked.iter().map(|(below, now_ms)| (0, *below, *now_ms)).collect(),
-            clean_answered: vec![(0, promised.clean_min)],
-            seen: promised.seen.clone().map(|seen| (0, seen)),
+            floor: self.floor,
+            superseded_below: self.superseded_below,
+            uncut,
         }
     }
 
     /// Readers see what is there from this event on.
     pub(crate) fn opened(&mut self, event: usize, start: i64, seen: Option<Seen>) {
+        if let Some(uncut) = &mut self.uncut {
+            uncut.answered = event;
+        }
         self.acked.push((event, self.end()));
         self.start_answered.push((event, start));
         self.seen = seen.map(|seen| (event, seen)).or(self.seen.take());
@@ -160,6 +204,7 @@ pub(crate) fn expectations(histories: &Histories, event: usize) -> Expectations 
 }
 
 /// The histories that the next life begins with.
-pub(crate) fn recovered(histories: &Histories, promised: &Expectations, outcome: &Outcome) -> Histories {
-    outcome.iter().map(|(tp, (start, end, _))| (*tp, histories[tp].recovered(&promised[tp], *start, *end))).collect()
+pub(crate) fn recovered(promised: &Expectations, outcome: &Outcome) -> Histories {
+    let found = |tp, alternative| promised[tp].alternatives().nth(alternative).expect("it was found among them");
+    outcome.iter().map(|(tp, (start, end, _, alternative))| (*tp, found(tp, *alternative).recovered(*start, *end))).collect()
 }

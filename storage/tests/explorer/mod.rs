@@ -7,6 +7,7 @@
 
 mod check;
 mod compacted;
+mod follower;
 mod history;
 mod image;
 mod trace;
@@ -19,6 +20,9 @@ use futures_lite::future::block_on;
 
 use history::expectations;
 use workload::World;
+
+/// In seeds from this one on, most logs are those of followers: they get the leader's batches, with gaps, and are cut.
+pub(crate) const FOLLOWER_SEEDS: u64 = 1_000_000;
 
 /// How much is looked at.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +64,11 @@ pub(crate) struct Explored {
     pub(crate) segments_removed: u64,
     /// Deleted logs whose directories were removed, in all lives.
     pub(crate) logs_removed: u64,
+    /// Truncations that removed batches, and resets, in all lives.
+    pub(crate) truncations: u64,
+    pub(crate) resets: u64,
+    /// Of the images: a cut was running.
+    pub(crate) during_cuts: u64,
     /// Of all events, the order of everything that happened.
     pub(crate) hash: u64,
 }
@@ -88,6 +97,8 @@ pub(crate) fn explore(seed: u64, effort: Effort, images_max: u64, total: &mut Ex
         disk.record();
         let lived = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| block_on(workload::live(&world, &disk))));
         let recording = disk.take_recording().expect("it was recording");
+        total.truncations += world.truncations.take();
+        total.resets += world.resets.take();
         total.hash = trace::hash(total.hash, &recording);
         match lived {
             Ok(Ok(cleaned)) => {
@@ -149,6 +160,7 @@ fn look_at(
             let again = choose.percent(50);
             total.images += 1;
             total.kills += u64::from(plan.kill);
+            total.during_cuts += u64::from(expected.values().any(|e| e.uncut.is_some()));
             total.second_crashes += u64::from(again);
             let image = plan.image(&sweep);
             total.exchanges += u64::from(image.files().iter().any(|f| f.to_string_lossy().contains(".compacted.")));
@@ -165,7 +177,7 @@ fn look_at(
             let survivor = plan.image(&sweep);
             let outcome = check::check(&survivor, &world.setup, &expected, plan.kill, choose.next_u64(), false)
                 .map_err(|why| format!("crash at event {point}: {why}\n{}", trace::describe(recording, &sweep, &plan)))?;
-            next = Some((survivor, history::recovered(&histories, &expected, &outcome)));
+            next = Some((survivor, history::recovered(&expected, &outcome)));
         }
     }
     Ok(next)

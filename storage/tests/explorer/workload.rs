@@ -18,7 +18,7 @@ use coreline_wire::{TopicId, TopicPartition};
 use futures_lite::future::{or, pending, yield_now, zip};
 
 use super::history::{Batch, Histories, Line, LogHistory};
-use super::{check, compacted};
+use super::{FOLLOWER_SEEDS, check, compacted};
 
 const SLOTS: usize = 4;
 
@@ -37,10 +37,12 @@ pub(crate) struct Setup {
     compaction: CompactionConfig,
     /// Idempotent producers of each log: from six on their state is in a file of its own.
     producers: u64,
+    /// All slots but the first are followers.
+    has_followers: bool,
 }
 
 impl Setup {
-    pub(crate) fn new(rng: &mut Rng) -> Setup {
+    pub(crate) fn new(rng: &mut Rng, has_followers: bool) -> Setup {
         let mut log = LogConfig {
             segment_bytes: [16 << 10, 64 << 10, 256 << 10, 1 << 20][rng.below(4) as usize],
             index_interval_bytes: [0, 1000, 4096][rng.below(3) as usize],
@@ -88,7 +90,11 @@ impl Setup {
         let keys_bytes = [1 << 20, 1 << 20, 240, 0][rng.below(4) as usize];
         let compaction = CompactionConfig { keys_bytes, ..CompactionConfig::default() };
         let producers = [3, 3, 12][rng.below(3) as usize];
-        Setup { log, store, stores, classes, policies, keys, compaction, producers }
+        Setup { log, store, stores, classes, policies, keys, compaction, producers, has_followers }
+    }
+
+    pub(super) fn follows(&self, tp: TopicPartition) -> bool {
+        self.has_followers && tp.partition > 0
     }
 
     pub(crate) fn compacts(&self, tp: TopicPartition) -> bool {
@@ -129,6 +135,8 @@ pub(crate) struct World {
     now_ms: Cell<i64>,
     epoch: Cell<i32>,
     incarnations: Cell<u8>,
+    pub(crate) truncations: Cell<u64>,
+    pub(crate) resets: Cell<u64>,
 }
 
 fn tp(slot: usize, incarnation: u8) -> TopicPartition {
@@ -140,7 +148,7 @@ fn tp(slot: usize, incarnation: u8) -> TopicPartition {
 impl World {
     pub(crate) fn new(seed: u64) -> World {
         let mut rng = Rng::new(seed);
-        let setup = Setup::new(&mut rng);
+        let setup = Setup::new(&mut rng, seed >= FOLLOWER_SEEDS);
         let slots: Vec<_> = (0..SLOTS).map(|slot| tp(slot, 0)).collect();
         let histories = slots.iter().map(|tp| (*tp, LogHistory::new(0))).collect();
         World {
@@ -151,6 +159,8 @@ impl World {
             now_ms: Cell::new(1_000_000),
             epoch: Cell::new(0),
             incarnations: Cell::new(0),
+            truncations: Cell::new(0),
+            resets: Cell::new(0),
         }
     }
 
@@ -158,7 +168,7 @@ impl World {
         self.rng.borrow_mut().below(n)
     }
 
-    fn percent(&self, n: u64) -> bool {
+    pub(super) fn percent(&self, n: u64) -> bool {
         self.below(100) < n
     }
 
@@ -194,13 +204,13 @@ impl World {
         tp(slot, self.incarnations.get())
     }
 
-    fn with<T>(&self, tp: TopicPartition, f: impl FnOnce(&mut LogHistory) -> T) -> T {
+    pub(super) fn with<T>(&self, tp: TopicPartition, f: impl FnOnce(&mut LogHistory) -> T) -> T {
         f(self.histories.borrow_mut().get_mut(&tp).expect("a known partition"))
     }
 }
 
-struct Life<'a> {
-    world: &'a World,
+pub(super) struct Life<'a> {
+    pub(super) world: &'a World,
     disk: &'a SimDisk,
     stores: Vec<Store<SimDisk>>,
     logs: RefCell<BTreeMap<TopicPartition, Log<SimDisk>>>,
@@ -210,7 +220,9 @@ struct Life<'a> {
 pub(crate) async fn live(world: &World, disk: &SimDisk) -> Result<CleanedStats, String> {
     let alive: Vec<_> = world.slots.borrow().clone();
     let fresh = 0xabc0 + 64 * world.epoch.get() as u64;
-    let opened = check::open(disk, &world.setup, &alive, world.setup.stores, fresh).await?;
+    // With fewer stores than before, a journal keeps its old frames while its logs are cut.
+    let stores = if world.setup.has_followers { 1 + world.below(2) as usize } else { world.setup.stores };
+    let opened = check::open(disk, &world.setup, &alive, stores, fresh).await?;
     for (tp, log) in &opened.logs {
         let seen = if world.setup.compacts(*tp) { Some(check::seen(log).await?) } else { None };
         world.with(*tp, |h| h.opened(disk.recorded_events(), log.log_start_offset().get(), seen));
@@ -221,6 +233,7 @@ pub(crate) async fn live(world: &World, disk: &SimDisk) -> Result<CleanedStats, 
     let life = Life { world, disk, stores: opened.stores, logs: RefCell::new(opened.logs.into_iter().collect()) };
     let work = async {
         let phases = match world.below(20) {
+            _ if world.setup.has_followers => (0..2 + world.below(4)).map(|_| world.phase()).collect(),
             // The journal's first file full of small frames, then used again by large ones that leave a gap at its end.
             0..=2 => vec![Phase::Tiny(280), Phase::Large(45)],
             3 => vec![Phase::Large(45)],
@@ -228,6 +241,9 @@ pub(crate) async fn live(world: &World, disk: &SimDisk) -> Result<CleanedStats, 
         };
         for phase in phases {
             life.phase(phase).await?;
+            if world.setup.has_followers && world.percent(70) {
+                life.fail_over().await?;
+            }
         }
         if world.percent(25) {
             for store in &life.stores {
@@ -250,11 +266,11 @@ pub(crate) async fn live(world: &World, disk: &SimDisk) -> Result<CleanedStats, 
 }
 
 impl Life<'_> {
-    fn partitions(&self) -> Vec<TopicPartition> {
+    pub(super) fn partitions(&self) -> Vec<TopicPartition> {
         self.world.slots.borrow().clone()
     }
 
-    fn event(&self) -> usize {
+    pub(super) fn event(&self) -> usize {
         self.disk.recorded_events()
     }
 
@@ -262,7 +278,7 @@ impl Life<'_> {
         self.world.slots.borrow()[self.world.below(SLOTS as u64) as usize]
     }
 
-    fn log(&self, tp: TopicPartition) -> Log<SimDisk> {
+    pub(super) fn log(&self, tp: TopicPartition) -> Log<SimDisk> {
         self.logs.borrow()[&tp].clone()
     }
 
@@ -384,7 +400,7 @@ impl Life<'_> {
         RawBatch::new(builder.build().expect("a batch")).validate(Origin::Client { zstd_allowed: true }).expect("valid")
     }
 
-    async fn append(&self, tp: TopicPartition, bytes_max: u64) -> Result<(), String> {
+    pub(super) async fn append(&self, tp: TopicPartition, bytes_max: u64) -> Result<(), String> {
         let world = self.world;
         let producer = world.percent(50).then(|| {
             let id = 100 + world.below(world.setup.producers) as i64;
@@ -392,15 +408,21 @@ impl Life<'_> {
         });
         let keyed = world.setup.compacts(tp);
         let batch = self.build(producer, bytes_max, keyed);
-        if batch.size_bytes() > world.setup.log.segment_bytes as usize {
+        let follows = world.setup.follows(tp);
+        if batch.size_bytes() > world.setup.log.segment_bytes as usize && !follows {
             return Ok(());
         }
         let log = self.log(tp);
-        let context =
-            AppendContext { now_ms: world.now_ms.get(), leader_epoch: LeaderEpoch::new(world.epoch.get()), origin: AppendOrigin::Client };
+        let origin = if follows { AppendOrigin::Replica } else { AppendOrigin::Client };
+        let context = AppendContext { now_ms: world.now_ms.get(), leader_epoch: LeaderEpoch::new(world.epoch.get()), origin };
+        let (base_offset, epoch) = if follows { self.place_of_leader(tp) } else { (world.with(tp, |h| h.end()), world.epoch.get()) };
+        let mut bytes = batch.bytes().to_vec();
+        patch_base_offset(&mut bytes, base_offset);
+        patch_leader_epoch(&mut bytes, epoch);
+        let sent = if follows { RawBatch::new(bytes.clone().into()).validate(Origin::Log).expect("valid") } else { batch.clone() };
         let (appended, at) = loop {
             let at = self.event();
-            match log.append(&batch, context) {
+            match log.append(&sent, context) {
                 Ok(appended) => break (appended, at),
                 Err(AppendError::Backpressure) => {
                     self.store(tp).wait_space(batch.size_bytes()).await.map_err(|e| e.to_string())?;
@@ -409,23 +431,21 @@ impl Life<'_> {
             }
         };
         world.with(tp, |history| {
-            if appended.duplicate || appended.base_offset.get() != history.end() {
+            if appended.duplicate || appended.base_offset.get() != base_offset {
                 return Err(format!("{tp}: appended at {appended:?}, the log ends at {}", history.end()));
             }
-            let mut bytes = batch.bytes().to_vec();
-            patch_base_offset(&mut bytes, appended.base_offset.get());
-            patch_leader_epoch(&mut bytes, world.epoch.get());
             let next_offset = appended.last_offset.get() + 1;
             let records = (next_offset - appended.base_offset.get()) as i32;
             let producer = producer.map(|(id, first)| (id, first + records - 1));
             let lines = if keyed { compacted::lines(&bytes, 0)? } else { Vec::<Line>::new() };
-            let base_offset = appended.base_offset.get();
-            history.batches.push(Rc::new(Batch { base_offset, next_offset, bytes, producer, raw: batch, lines: Rc::new(lines), at }));
+            let (bytes, lines) = (bytes.into(), Rc::new(lines));
+            let batch = Batch { base_offset, next_offset, epoch, bytes, producer, forgotten: false, raw: batch, lines, at };
+            history.batches.push(Rc::new(batch));
             Ok(())
         })
     }
 
-    async fn acknowledge(&self, tp: TopicPartition) -> Result<(), String> {
+    pub(super) async fn acknowledge(&self, tp: TopicPartition) -> Result<(), String> {
         let end = self.world.with(tp, |h| h.end());
         let log = self.log(tp);
         match self.world.setup.class(tp) {
@@ -478,6 +498,8 @@ impl Life<'_> {
                 let (event, now_ms) = (self.event(), world.now_ms.get());
                 world.with(tp, |h| h.clean_asked.push((event, below, now_ms)));
             }
+            let cuts = || world.truncations.get() + world.resets.get();
+            let cuts_before = cuts();
             let beside = async {
                 match world.below(8) {
                     0 | 1 => {
@@ -491,12 +513,13 @@ impl Life<'_> {
                     2 => self.delete_records(self.any()).await,
                     3 => self.apply_retention().await,
                     4 if world.percent(30) => self.delete_topic(self.any()).await,
+                    5 | 6 if world.setup.has_followers => self.fail_over().await,
                     _ => Ok(()),
                 }
             };
             let (compacted, beside) = zip(store.compact_next(world.now_ms.get(), &world.setup.compaction), beside).await;
             beside?;
-            if let Some(report) = compacted.map_err(|e| format!("compaction: {e}"))? {
+            if let Some(report) = compacted.map_err(|e| format!("compaction: {e}"))?.filter(|_| cuts() == cuts_before) {
                 let event = self.event();
                 let mut histories = world.histories.borrow_mut();
                 if let Some(history) = histories.get_mut(&report.partition) {

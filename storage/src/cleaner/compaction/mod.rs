@@ -25,6 +25,7 @@ use super::Cleaner;
 use crate::cleaner::retention::first_timestamp;
 use crate::error::StorageError;
 use crate::io::Disk;
+use crate::log::cut::Cuts;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, index_loader};
 use plan::{Dirty, Judgement, LogFacts, SegmentFacts, judge};
@@ -72,12 +73,16 @@ impl<D: Disk> Cleaner<D> {
     /// written is passed over until the next start; an error is one of the disk or of the process' end.
     pub(crate) async fn compact_next(&self, now_ms: i64, config: &CompactionConfig) -> Result<Option<CompactionReport>, StorageError> {
         let store = &self.logs;
-        let Some((log, dirty)) = find_dirtiest(self, now_ms).await? else { return Ok(None) };
+        let Some((log, dirty, cuts)) = find_dirtiest(self, now_ms).await? else { return Ok(None) };
+        if !log.state.borrow().cuts.none_since(cuts) {
+            return Ok(None);
+        }
         self.compacting.set(Some(log.tp));
         let outcome = pass::run(self, &log, dirty, now_ms, config).await;
         self.compacting.set(None);
-        // A deletion may have waited for the end.
+        // A deletion or a cut may have waited for the end.
         store.wake_background();
+        store.cuts.changed.notify();
         // Whatever came of it: others that are due go first.
         self.had_their_turn.borrow_mut().insert(log.tp);
         match outcome {
@@ -97,10 +102,13 @@ impl<D: Disk> Cleaner<D> {
     }
 }
 
+/// A log, its part to compact, and its cuts when that was decided.
+type Candidate<D> = (Rc<LogInner<D>>, Dirty, Cuts);
+
 /// The log with the largest dirty share among those that are due and had no turn yet; then they all may have another.
-async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Option<(Rc<LogInner<D>>, Dirty)>, StorageError> {
+async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Option<Candidate<D>>, StorageError> {
     let store = &cleaner.logs;
-    let (mut best, mut others): (Option<(Rc<LogInner<D>>, Dirty)>, bool) = (None, false);
+    let (mut best, mut others): (Option<Candidate<D>>, bool) = (None, false);
     for (index, log) in store.open_logs().into_iter().enumerate() {
         store.give_way(index).await;
         if cleaner.is_stopped() {
@@ -110,7 +118,9 @@ async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Opt
         if !log.config.borrow().cleanup_policy.compact {
             continue;
         }
-        let dirty = match judge_log(store, log, now_ms).await {
+        let cuts = log.state.borrow().cuts;
+        let dirty = match judge_log(store, log, cuts, now_ms).await {
+            _ if !log.state.borrow().cuts.none_since(cuts) => continue,
             Ok(dirty) => dirty,
             Err(error) => {
                 tracing::error!(partition = %log.tp, %error, "cannot check whether the log needs compaction, it is skipped until the next start");
@@ -122,8 +132,8 @@ async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Opt
             others = true;
             continue;
         }
-        if let Some(dirty) = dirty.filter(|d| d.due && best.as_ref().is_none_or(|(_, b)| b.dirty_ppm < d.dirty_ppm)) {
-            best = Some((log.clone(), dirty));
+        if let Some(dirty) = dirty.filter(|d| d.due && best.as_ref().is_none_or(|(_, b, _)| b.dirty_ppm < d.dirty_ppm)) {
+            best = Some((log.clone(), dirty, cuts));
         }
     }
     if best.is_none() && others {
@@ -133,12 +143,16 @@ async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Opt
     Ok(best)
 }
 
-async fn judge_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, now_ms: i64) -> Result<Option<Dirty>, StorageError> {
+async fn judge_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, cuts: Cuts, now_ms: i64) -> Result<Option<Dirty>, StorageError> {
+    let was_cut = || !log.state.borrow().cuts.none_since(cuts);
     let known = log.state.borrow().cleaned_to;
     let cleaned_to = match known {
         Some(offset) => offset,
         None => swap::cleaned_to(&store.disk, &log.dir).await?,
     };
+    if was_cut() {
+        return Ok(None);
+    }
     log.state.borrow_mut().cleaned_to = Some(cleaned_to);
     for _ in 0..SEGMENTS_MAX {
         let judgement = {
@@ -162,6 +176,9 @@ async fn judge_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, now_ms:
             Judgement::NeedTimestamps { segment_base } => {
                 index_loader::ensure(store, log, segment_base).await?;
                 let first = first_timestamp(store, log, segment_base).await?;
+                if was_cut() {
+                    return Ok(None);
+                }
                 if let Some(segment) = log.state.borrow_mut().segments.get_mut(segment_base) {
                     segment.first_timestamp_ms = Some(first.unwrap_or(-1));
                     segment.max_timestamp_ms = Some(segment.max_timestamp_ms.unwrap_or(i64::MIN));

@@ -260,9 +260,9 @@ impl<'a> Chunks<'a> {
         }
         let mut to = source.size.min(from.saturating_add(io.read_bytes));
         loop {
-            // The log may have been deleted, the segment removed by DeleteRecords, the policy changed.
+            // The log may have been deleted, the segment removed by DeleteRecords, the policy changed. A cut waits for the pass.
             let size = log.state.borrow().segments.get(source.base_offset).map(|s| s.size);
-            if size != Some(source.size) || !log.config.borrow().cleanup_policy.compact {
+            if size != Some(source.size) || log.state.borrow().cuts.is_running() || !log.config.borrow().cleanup_policy.compact {
                 return Err(Ended::Gone);
             }
             io.spend((to - from) as usize).await?;

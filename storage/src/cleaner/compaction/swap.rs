@@ -169,8 +169,8 @@ impl<D: Disk> NewSegment<D> {
     }
 }
 
-/// A full disk ends the pass and nothing else: no file that counts was touched. Any other failure is one of the device.
-fn judged<D: Disk, T>(store: &ShardLogs<D>, result: crate::io::IoResult<T>) -> Result<T, StorageError> {
+/// A full disk ends the pass or the cut and nothing else: no file that counts was touched. Any other failure is one of the device.
+pub(crate) fn judged<D: Disk, T>(store: &ShardLogs<D>, result: crate::io::IoResult<T>) -> Result<T, StorageError> {
     match result {
         Err(error) if error.is_disk_full() => Err(error.into()),
         other => store.poison.guard(other),
@@ -288,14 +288,7 @@ pub(super) async fn exchange<D: Disk>(
         segment.write_sums(store, log, swap_file.next_generation()).await?;
     }
     judged(store, store.disk.sync_dir(&log.dir).await)?;
-    if let Err(error) = swap_file.file.write(&store.disk, VERSION, &content.encode()).await {
-        // Before the rename nothing has changed; after a failed rename it is unknown what a restart finds.
-        let before_rename = matches!(&error, StorageError::Io(e) if e.is_disk_full() && matches!(e.op, IoOp::Open | IoOp::Write));
-        if !before_rename {
-            store.poison.set(&error);
-        }
-        return Err(error);
-    }
+    commit(store, &mut swap_file.file, &content).await?;
     let gate = log.begin_swap();
     let applied = apply(&store.disk, &log.dir, swap_file.file.sequence(), &content).await;
     if let Err(error) = &applied {
@@ -380,6 +373,32 @@ pub(super) async fn discard<D: Disk>(cleaner: &Cleaner<D>, log: &LogInner<D>) ->
         }
     }
     Ok(())
+}
+
+/// Prepares the file `compaction` for a cut after which the log ends at `end`, in the segment `base`. New records are not compacted yet, and
+/// a new segment must not count as a replaced one with the same base offset. The result is also right for the log before the cut.
+pub(crate) async fn forget_from<D: Disk>(store: &ShardLogs<D>, dir: &Path, base: Offset, end: Offset) -> Result<(), StorageError> {
+    let SwapFile { mut file, content, .. } = SwapFile::open(&store.disk, dir).await?;
+    let is_replaced = |old: &Offset| *old >= base && content.new.binary_search(old).is_err();
+    if content.cleaned_to <= end && !content.old.iter().any(is_replaced) {
+        return Ok(());
+    }
+    // Files of a cancelled pass have the generation that is written now: they must be gone for good.
+    settle(&store.disk, dir, &store.disk.list_dir(dir).await?).await?;
+    store.poison.guard(store.disk.sync_dir(dir).await)?;
+    let content = SwapContent { cleaned_to: content.cleaned_to.min(end), old: content.new.clone(), new: content.new };
+    commit(store, &mut file, &content).await
+}
+
+/// Writes the file `compaction`.
+async fn commit<D: Disk>(store: &ShardLogs<D>, file: &mut SnapshotFile, content: &SwapContent) -> Result<(), StorageError> {
+    file.write(&store.disk, VERSION, &content.encode()).await.inspect_err(|error| {
+        // Before the rename nothing has changed; after a failed rename it is unknown what a restart finds.
+        let before_rename = matches!(error, StorageError::Io(e) if e.is_disk_full() && matches!(e.op, IoOp::Open | IoOp::Write));
+        if !before_rename {
+            store.poison.set(error);
+        }
+    })
 }
 
 /// Offset below which compactions have seen every record; 0 when there was none.

@@ -16,6 +16,7 @@ use crate::checkpoint::log_start::move_log_starts;
 use crate::config::CleanupPolicy;
 use crate::error::StorageError;
 use crate::io::Disk;
+use crate::log::cut::Cuts;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, index_loader, scan};
 use crate::segment::{Segment, name};
@@ -42,7 +43,7 @@ impl<D: Disk> Cleaner<D> {
     ) -> Result<RetentionReport, StorageError> {
         let store = &self.logs;
         let mut report = RetentionReport::default();
-        let mut moves: Vec<(Rc<LogInner<D>>, Offset)> = Vec::new();
+        let mut moves: Vec<(Rc<LogInner<D>>, Offset, Cuts)> = Vec::new();
         for (index, log) in store.open_logs().into_iter().enumerate() {
             store.give_way(index).await;
             if store.is_closing() {
@@ -56,12 +57,13 @@ impl<D: Disk> Cleaner<D> {
                 // As in Kafka: its segments are being read, and one that goes would make all of that vain. The next sweep looks at it.
                 continue;
             }
+            let cuts = log.state.borrow().cuts;
             match decide(store, &log, now_ms).await {
                 Ok(Some((to, segments, bytes))) => {
                     report.logs += 1;
                     report.segments += segments;
                     report.bytes += bytes;
-                    moves.push((log, to));
+                    moves.push((log, to, cuts));
                 }
                 Ok(None) => {}
                 Err(error) => tracing::error!(partition = %log.tp, %error, "cannot apply retention to the log"),
@@ -87,7 +89,7 @@ async fn decide<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, now_ms: i6
         date_by_file(store, log, now_ms).await;
         let decision = {
             let mut state = log.state.borrow_mut();
-            if state.closed {
+            if state.closed || state.cuts.is_running() {
                 return Ok(None);
             }
             let ages: Vec<SegmentAge> = state
