@@ -207,7 +207,7 @@ impl<D: Disk> Core<D> {
         let replication = self.follow().await?;
         let coordinating =
             self.groups.clone().map(|groups| task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
-        let maintaining = maintenance::start(&self.shard, &self.partitions);
+        let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
         if let Some(Metadata::Cluster(joined)) = &self.metadata {
