@@ -207,17 +207,14 @@ settings! {
         min_insync_replicas: i32 = "min.insync.replicas" => Spec::new("1").at_least(1).dynamic();
         /// Let a replica that is not in sync lead if no other is left, which loses acknowledged records. One value for all nodes.
         unclean_leader_election_enable: bool = "unclean.leader.election.enable" => Spec::new("false").dynamic();
-<<<<<<< HEAD
         /// A follower that has not caught up with its leader for this long leaves the ISR. Diverges: Kafka's default is 30 s, for which one
         /// hung disk would stop acks=all.
         replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms" => Spec::new("10000").at_least(100).unit(Unit::Ms);
         /// With `org.apache.kafka.common.replica.RackAwareReplicaSelector`, a consumer whose `client.rack` is the `broker.rack` of a
         /// follower in sync reads from that follower.
         replica_selector_class: Option<String> = "replica.selector.class" => Spec::unset().one_of(&[RACK_AWARE_SELECTOR]);
-=======
         /// Give the lead of a partition back to its first replica when that is in sync and its node has been live for 30 s.
         auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable" => Spec::new("true");
->>>>>>> cluster
         /// Bytes per second that leaders send to throttled replicas, see the topic's `leader.replication.throttled.replicas`. Reassignment
         /// tools set and remove it; it is listed only while it is set. Only replicas outside the ISR are throttled and counted.
         leader_replication_throttled_rate: Option<i64> =

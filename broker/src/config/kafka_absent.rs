@@ -56,7 +56,7 @@ pub fn matches(pattern: &str, name: &str) -> bool {
 }
 
 const NO_SECURITY: &str = "there is no TLS, SASL or authorization";
-const NOT_REPLICATED: &str = "there is no replication";
+const OWN_REPLICATION: &str = "replication has its own protocol and adjusts itself";
 
 /// Unsupported broker settings of Kafka 4.3.
 pub static ABSENT: &[Absent] = &[
@@ -84,7 +84,7 @@ pub static ABSENT: &[Absent] = &[
             "request.timeout.ms",
             "socket.connection.*",
         ],
-        NOT_REPLICATED,
+        OWN_REPLICATION,
     ),
     protects(
         &[

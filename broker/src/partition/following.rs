@@ -123,7 +123,7 @@ impl<D: Disk> Partition<D> {
         self.log.set_high_watermark(high_watermark.min(end).max(own.start));
         let changed = match repair {
             Repair::Truncate(end) => self.log.truncate(end).await.map(drop),
-            Repair::Reset(start) => self.log.reset(start).await.map(drop),
+            Repair::Reset(start) => self.log.reset(start).await,
         };
         let now = self.log.position();
         let high_watermark = high_watermark.min(now.ack_end).max(now.start);

@@ -41,6 +41,11 @@ impl<D: Disk> Partition<D> {
         outcome
     }
 
+    /// The partition epoch of the ISR that this leader counts with; `None` if this node is not the leader.
+    pub fn led_partition_epoch(&self) -> Option<i32> {
+        self.as_leader(|leader| leader.partition_epoch)
+    }
+
     /// Starts a follower's subscription, which `changes` is told about from now on. Returns the offset from which it needs records.
     pub fn subscribe(&self, who: Subscriber, epoch: LeaderEpoch, position: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal> {
         let from = self.lead(|leader| leader.subscribe(who, epoch, position, &self.log, monotonic_us())).ok_or(Refusal::NotLeader)??;

@@ -206,7 +206,8 @@ mod tests {
 
     fn config(compact: bool, compression: Option<Compression>) -> PartitionConfig {
         let log = LogConfig { cleanup_policy: CleanupPolicy { delete: !compact, compact }, ..LogConfig::default() };
-        PartitionConfig { log, min_insync_replicas: 1, compression, compression_level: None }
+        let none = crate::partition::throttled::ThrottledReplicas::of(&[]);
+PartitionConfig { throttled_leaders: none.clone(), throttled_followers: none, log, min_insync_replicas: 1, compression, compression_level: None }
     }
 
     fn batch(codec: Compression, records: &[(i64, Option<&str>, &str)]) -> ValidBatch {

@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use coreline_storage::io::Disk;
 use coreline_storage::{ReadError, StorageError};
@@ -29,21 +28,11 @@ use crate::partition::leader::{LeaderState, Refusal, Subscriber};
 use crate::partition::leading::Standing;
 use crate::peer::{Link, frame_head};
 use crate::request::Chunk;
-use crate::runtime::blocking;
 use crate::runtime::yield_budget::Pace;
 use crate::time::monotonic_us;
 
 /// Handling a message takes about as long as this number of lookups.
 const STEPS_OF_A_MESSAGE: usize = 16;
-
-/// Why records for a follower could not be read.
-#[derive(Debug, thiserror::Error)]
-enum Unread {
-    #[error(transparent)]
-    Log(#[from] ReadError),
-    #[error("cannot read a segment: {0}")]
-    File(io::Error),
-}
 
 /// Runs until the connection or replication ends.
 pub(super) async fn serve<D: Disk>(replicas: Rc<Replicas<D>>, link: Link, number: u64) {
@@ -111,7 +100,7 @@ async fn add_records<D: Disk>(leader: &Replicas<D>, state: &RefCell<SessionState
         match read_log(partition, read, chunks).await {
             Ok(next) => found = u32::try_from(chunks.range(before..).map(Chunk::len).sum::<usize>()).ok().map(|bytes| (next, bytes)),
             // Retention or a deletion came in between.
-            Err(Unread::Log(ReadError::OffsetOutOfRange { .. } | ReadError::Storage(StorageError::Closed))) => {}
+            Err(ReadError::OffsetOutOfRange { .. } | ReadError::Storage(StorageError::Closed)) => {}
             Err(error) => {
                 leader.shard.metrics.inc(Counter::ReplicaErrors);
                 if partition.should_log_error() {
@@ -132,24 +121,17 @@ async fn add_records<D: Disk>(leader: &Replicas<D>, state: &RefCell<SessionState
 }
 
 /// Adds whole batches to `chunks` and returns the offset after them.
-async fn read_log<D: Disk>(partition: &Partition<D>, read: &Read, chunks: &mut VecDeque<Chunk>) -> Result<Offset, Unread> {
+async fn read_log<D: Disk>(partition: &Partition<D>, read: &Read, chunks: &mut VecDeque<Chunk>) -> Result<Offset, ReadError> {
     let (log, Standing { high_watermark, log_end, .. }) = (&partition.log, read.standing);
     if let Some(next) = log.read_cached(read.from, read.max_bytes, log_end, true, |slice| chunks.push_back(Chunk::Tail(slice))) {
         return Ok(next);
     }
+    // Only a read that stays below the high watermark can use `sendfile`.
     let is_committed = read.from < high_watermark;
     let plan = Box::pin(log.read(read.from, read.max_bytes, if is_committed { high_watermark } else { log_end }, true)).await?;
     // Compaction may have left nothing below the high watermark.
     let plan = if plan.bytes == 0 && is_committed { Box::pin(log.read(read.from, read.max_bytes, log_end, true)).await? } else { plan };
-    for chunk in plan.spans.into_iter().map(into_chunk) {
-        chunks.push_back(match chunk {
-            // Records above the high watermark may be truncated while a socket still refers to their pages.
-            Chunk::File(span) if plan.next_offset > high_watermark => {
-                Chunk::Bytes(blocking::read_range(Arc::clone(&span.file), span.position, span.len).await.map_err(Unread::File)?.into())
-            }
-            chunk => chunk,
-        });
-    }
+    chunks.extend(plan.spans.into_iter().map(into_chunk));
     Ok(plan.next_offset)
 }
 
