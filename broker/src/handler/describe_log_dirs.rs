@@ -122,7 +122,7 @@ fn answer(dir: &str, asked: &[Asked], sizes: &[Option<LogSize>], volume: Option<
             DescribeLogDirsPartition::default()
                 .with_partition_index(partition.partition)
                 .with_partition_size(i64::try_from(size.bytes).unwrap_or(i64::MAX))
-.with_offset_lag(size.offset_lag),
+                .with_offset_lag(size.offset_lag),
         );
     }
     let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);

@@ -340,7 +340,7 @@ async fn answer(
     rows: &mut [Row],
     context: &FetchContext,
     request: &FetchRequest,
-    ) -> HandlerResult {
+) -> HandlerResult {
     let version = ctx.api_version;
     let mut pace = Pace::new();
     let session_id = match context {

@@ -12,8 +12,8 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::produce::{ProduceEncoder, ProducePartition, ProducePartitionResponse, ProduceRequest, RecordError};
 use coreline_wire::primitive::WireString;
 
-use super::other_replicas::NamedLeaders;
 use super::listed::Listed;
+use super::other_replicas::NamedLeaders;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart, Produced};

@@ -73,7 +73,8 @@ pub async fn produce<D: Disk>(
     let mut placed = List::default();
     for batch in unplaced {
         let id = batch.partition;
-        placed.push(place(partitions, batch, acks, appender, &append_deadline).await.map_err(|refused| with_leader(partitions, id, refused)));
+        placed
+            .push(place(partitions, batch, acks, appender, &append_deadline).await.map_err(|refused| with_leader(partitions, id, refused)));
         // The append queue prevents other requests from placing batches between those of this one.
         pace.steps(STEPS_OF_AN_APPEND).await;
     }

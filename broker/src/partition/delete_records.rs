@@ -23,7 +23,11 @@ const HIGH_WATERMARK: Offset = Offset::NONE;
 const FOLLOWERS_EVERY: Duration = Duration::from_millis(5);
 
 /// Moves each partition's log start offset, all with one durable write. The answers have the order of the parts.
-pub async fn delete_records<D: Disk>(partitions: &PartitionManager<D>, parts: &[(TopicPartition, Offset)], timeout_ms: i32) -> Vec<RecordsDeleted> {
+pub async fn delete_records<D: Disk>(
+    partitions: &PartitionManager<D>,
+    parts: &[(TopicPartition, Offset)],
+    timeout_ms: i32,
+) -> Vec<RecordsDeleted> {
     let deadline = time::now() + Duration::from_millis(timeout_ms.max(0) as u64);
     let (mut pace, mut checked) = (Pace::new(), Vec::with_capacity(parts.len()));
     for &(id, before) in parts {
@@ -70,7 +74,9 @@ pub async fn delete_records<D: Disk>(partitions: &PartitionManager<D>, parts: &[
 
 /// Waits until every follower that is connected or in sync has deleted the records too.
 async fn followers_follow<D: Disk>(partition: &Partition<D>, before: Offset, deadline: Instant) -> Result<(), ErrorCode> {
-    while partition.replica_count() > 1 && !partition.as_leader(|leader| leader.followers_start_at(before)).ok_or(ErrorCode::NotLeaderOrFollower)? {
+    while partition.replica_count() > 1
+        && !partition.as_leader(|leader| leader.followers_start_at(before)).ok_or(ErrorCode::NotLeaderOrFollower)?
+    {
         if time::now() >= deadline {
             return Err(ErrorCode::RequestTimedOut);
         }

@@ -49,7 +49,12 @@ impl LeaderState {
         self.proposal.is_none() && self.followers.iter().any(|follower| !self.isr.contains(&follower.id) && self.is_complete(follower))
     }
 
-    fn propose(&self, log_end: Offset, limit: LagLimit, registration: impl Fn(BrokerId) -> Option<Registration>) -> Option<Vec<(BrokerId, i64)>> {
+    fn propose(
+        &self,
+        log_end: Offset,
+        limit: LagLimit,
+        registration: impl Fn(BrokerId) -> Option<Registration>,
+    ) -> Option<Vec<(BrokerId, i64)>> {
         // The broker epoch with which a follower belongs in the ISR.
         let member = |follower: &Follower| {
             let is_recent = |at_us: u64| limit.now_us.saturating_sub(at_us) <= limit.max_us;

@@ -236,7 +236,8 @@ impl LeaderState {
     /// Lets a follower serve a consumer that reads at `offset`, if it is in sync and has that offset (KIP-392).
     pub fn send_consumer_to(&mut self, replica: BrokerId, offset: Offset) -> bool {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == replica) else { return false };
-        let fits = self.isr.contains(&replica) && follower.subscriber.is_some() && (follower.log_start..=follower.ack_end).contains(&offset);
+        let fits =
+            self.isr.contains(&replica) && follower.subscriber.is_some() && (follower.log_start..=follower.ack_end).contains(&offset);
         follower.serves_consumers |= fits;
         fits
     }

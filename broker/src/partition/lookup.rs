@@ -102,7 +102,9 @@ pub async fn log_sizes<D: Disk>(partitions: &PartitionManager<D>, asked: &[Topic
     let (mut pace, mut all) = (Pace::new(), Vec::with_capacity(asked.len()));
     for id in asked {
         pace.step().await;
-        all.push(partitions.get(*id).ok().map(|partition| LogSize { bytes: partition.log.size_bytes(), offset_lag: partition.offset_lag() }));
+        all.push(
+            partitions.get(*id).ok().map(|partition| LogSize { bytes: partition.log.size_bytes(), offset_lag: partition.offset_lag() }),
+        );
     }
     all
 }

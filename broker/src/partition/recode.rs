@@ -207,7 +207,14 @@ mod tests {
     fn config(compact: bool, compression: Option<Compression>) -> PartitionConfig {
         let log = LogConfig { cleanup_policy: CleanupPolicy { delete: !compact, compact }, ..LogConfig::default() };
         let none = crate::partition::throttled::ThrottledReplicas::of(&[]);
-PartitionConfig { throttled_leaders: none.clone(), throttled_followers: none, log, min_insync_replicas: 1, compression, compression_level: None }
+        PartitionConfig {
+            throttled_leaders: none.clone(),
+            throttled_followers: none,
+            log,
+            min_insync_replicas: 1,
+            compression,
+            compression_level: None,
+        }
     }
 
     fn batch(codec: Compression, records: &[(i64, Option<&str>, &str)]) -> ValidBatch {

@@ -39,7 +39,15 @@ impl Role {
     }
 
     /// Takes the role that `image` assigns to `broker`. Within a leader epoch it keeps what it knows of the other replicas.
-    pub fn apply(&mut self, broker: BrokerId, image: &PartitionImage, min_isr: usize, own: LogPosition, high_watermark: Offset, now_us: u64) {
+    pub fn apply(
+        &mut self,
+        broker: BrokerId,
+        image: &PartitionImage,
+        min_isr: usize,
+        own: LogPosition,
+        high_watermark: Offset,
+        now_us: u64,
+    ) {
         let (leads, same_epoch) = (image.leader == broker, self.epoch() == image.leader_epoch);
         match self {
             Role::Closed { .. } => {}

@@ -52,8 +52,8 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
             PartitionRequest::EpochEnd(queries) => reply!(PartitionReply::Epochs(lookup::epoch_ends(&self, &queries).await)),
             PartitionRequest::DeleteRecords { parts, timeout_ms } => {
- reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts, timeout_ms).await))
-}
+                reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts, timeout_ms).await))
+            }
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
         }
@@ -71,7 +71,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         self.metrics().observe_store(&self.store().stats());
         self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
         if let Some(replicator) = self.replicator() {
- replicator.observe();
-}
+            replicator.observe();
+        }
     }
 }

@@ -42,7 +42,13 @@ pub enum Reached {
 impl<T: Copy + Ord + Display> Watermark<T> {
     /// Starts at `value`.
     pub fn new(value: T) -> Watermark<T> {
-        Watermark { value: Cell::new(value), closed: Cell::new(false), interruptions: Cell::new(0), next_key: Cell::new(0), waiters: RefCell::new(Vec::new()) }
+        Watermark {
+            value: Cell::new(value),
+            closed: Cell::new(false),
+            interruptions: Cell::new(0),
+            next_key: Cell::new(0),
+            waiters: RefCell::new(Vec::new()),
+        }
     }
 
     /// The current value.

@@ -96,7 +96,11 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>, leader: LeaderShard,
 async fn connect<D: Disk>(replicas: &Replicas<D>, leader: LeaderShard) -> io::Result<Link> {
     let address = replicas.partitions.image().broker(leader.node).and_then(|broker| Some(broker.node.as_ref()?.address.clone()));
     let address = address.ok_or_else(|| io::Error::other("its address is not known"))?;
-    let link = replicas.peers.dial(&address, Purpose::Replica, leader.shard.0).await.map_err(|error| io::Error::other(format!("{address}: {error}")))?;
+    let link = replicas
+        .peers
+        .dial(&address, Purpose::Replica, leader.shard.0)
+        .await
+        .map_err(|error| io::Error::other(format!("{address}: {error}")))?;
     match link.other().node_id {
         node if node == leader.node => Ok(link),
         node => Err(io::Error::other(format!("{address} is now node {node}"))),

@@ -32,9 +32,14 @@ struct Followed {
 
 #[derive(Clone, Copy)]
 enum Phase {
-    Waiting { until_us: u64 },
+    Waiting {
+        until_us: u64,
+    },
     /// With the acknowledged end and the log start offset that the leader knows.
-    Subscribed { number: Number, told: (Offset, Offset) },
+    Subscribed {
+        number: Number,
+        told: (Offset, Offset),
+    },
 }
 
 /// See the head of the file.

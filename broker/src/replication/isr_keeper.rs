@@ -100,7 +100,10 @@ fn propose<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>, lag_max: D
 /// True if the controller has accepted all changes.
 async fn submit<D: Disk>(replicas: &Replicas<D>, changes: Vec<IsrChange>) -> bool {
     let (broker, broker_epoch) = (replicas.shard.node_id(), replicas.peers.identity().get().broker_epoch);
-    let answer = clock::within(ANSWER_WITHIN, replicas.shard.controller.submit(ControllerRequest::AlterPartitions { broker, broker_epoch, changes }));
+    let answer = clock::within(
+        ANSWER_WITHIN,
+        replicas.shard.controller.submit(ControllerRequest::AlterPartitions { broker, broker_epoch, changes }),
+    );
     match answer.await {
         Some(Ok(ControllerResponse::AlterPartitions(results))) => {
             let refusal = results.into_iter().find_map(Result::err);

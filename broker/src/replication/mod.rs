@@ -85,7 +85,8 @@ impl Replication {
         let (serving, sessions) = (Rc::downgrade(&replicas), Cell::new(0));
         let serve = move |link| {
             if let Some(replicas) = serving.upgrade() {
-                task_queue::spawn(Queue::Fetch, "replica_session", session::serve(replicas, link, sessions.replace(sessions.get() + 1))).detach();
+                task_queue::spawn(Queue::Fetch, "replica_session", session::serve(replicas, link, sessions.replace(sessions.get() + 1)))
+                    .detach();
             }
         };
         replicas.peers.on_accept(Purpose::Replica, Rc::new(serve));

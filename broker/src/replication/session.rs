@@ -39,7 +39,9 @@ pub(super) async fn serve<D: Disk>(replicas: Rc<Replicas<D>>, link: Link, number
     let (follower, leader) = (link.other().node_id, &*replicas);
     let state = RefCell::new(SessionState::new(follower, link.other().broker_epoch, number, monotonic_us()));
     match replicas.unless_stopped(or(take_fetches(leader, &link, &state), send_answers(leader, &link, &state))).await {
-        Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => tracing::warn!(node = %follower, %error, "closed a follower's connection"),
+        Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::warn!(node = %follower, %error, "closed a follower's connection")
+        }
         Some(Err(error)) => tracing::debug!(node = %follower, %error, "a follower's connection has ended"),
         None => {}
     }
@@ -136,7 +138,14 @@ async fn read_log<D: Disk>(partition: &Partition<D>, read: &Read, chunks: &mut V
 }
 
 impl<D: Disk> LedPartitions for Replicas<D> {
-    fn subscribe(&self, id: TopicPartition, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal> {
+    fn subscribe(
+        &self,
+        id: TopicPartition,
+        who: Subscriber,
+        epoch: LeaderEpoch,
+        at: LogPosition,
+        changes: &Rc<Changes>,
+    ) -> Result<Offset, Refusal> {
         let partition = self.partitions.get(id).map_err(|_| Refusal::NotLeader)?;
         let from = partition.subscribe(who, epoch, at, changes)?;
         self.look_for_candidate(&partition);

@@ -26,7 +26,14 @@ const SUBSCRIPTIONS_MAX: usize = 1 << 20;
 
 /// The partitions of the leader's shard; see `partition/leading.rs`.
 pub(super) trait LedPartitions {
-    fn subscribe(&self, id: TopicPartition, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal>;
+    fn subscribe(
+        &self,
+        id: TopicPartition,
+        who: Subscriber,
+        epoch: LeaderEpoch,
+        at: LogPosition,
+        changes: &Rc<Changes>,
+    ) -> Result<Offset, Refusal>;
     fn progress(&self, id: TopicPartition, who: Subscriber, ack_end: Offset, log_start: Offset);
     fn unsubscribe(&self, id: TopicPartition, who: Subscriber);
     fn standing(&self, id: TopicPartition, who: Subscriber) -> Option<Standing>;
@@ -141,15 +148,19 @@ impl SessionState {
                         self.changes.push(number);
                     }
                     Err(why) => {
- self.refused.push_back(News::Ended { number, why });
- self.changes.task.wake();
-}
+                        self.refused.push_back(News::Ended { number, why });
+                        self.changes.task.wake();
+                    }
                 }
             }
             // The subscription may have ended here while the message was on its way.
             Change::Progress { number, ack_end, log_start } => match self.subscriptions.get(&number) {
-                Some(known) if (Offset::ZERO..=known.next).contains(&ack_end) => leader.progress(known.partition, self.who(number), ack_end, log_start),
-                Some(known) => return Err(format!("the follower reports offset {ack_end} of {}, and has got {}", known.partition, known.next)),
+                Some(known) if (Offset::ZERO..=known.next).contains(&ack_end) => {
+                    leader.progress(known.partition, self.who(number), ack_end, log_start)
+                }
+                Some(known) => {
+                    return Err(format!("the follower reports offset {ack_end} of {}, and has got {}", known.partition, known.next));
+                }
                 None => {}
             },
             Change::Forget { number } => self.end(number, leader),

@@ -19,7 +19,9 @@ use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
 use crate::coordinator::{CoordinatorLog, LogRead};
 use crate::fetch_session::FetchWant;
 use crate::partition::lookup::marker;
-use crate::partition::messages::{Acks, Appender, EpochQuery, FetchPart, OffsetQuery, PartitionReply, PartitionRequest, ProducePart, Source};
+use crate::partition::messages::{
+    Acks, Appender, EpochQuery, FetchPart, OffsetQuery, PartitionReply, PartitionRequest, ProducePart, Source,
+};
 use crate::request::Chunk;
 use crate::runtime::placement::owner_shard;
 use crate::runtime::{blocking, clock};

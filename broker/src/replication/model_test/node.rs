@@ -112,7 +112,14 @@ impl Node {
 }
 
 impl LedPartitions for Node {
-    fn subscribe(&self, _: TopicPartition, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal> {
+    fn subscribe(
+        &self,
+        _: TopicPartition,
+        who: Subscriber,
+        epoch: LeaderEpoch,
+        at: LogPosition,
+        changes: &Rc<Changes>,
+    ) -> Result<Offset, Refusal> {
         let from = self.lead(|leader| leader.subscribe(who, epoch, at, &self.log, self.now_us.get())).ok_or(Refusal::NotLeader)??;
         self.tell_watchers();
         self.watchers.borrow_mut().retain(|(replica, ..)| *replica != who.replica);
@@ -130,7 +137,13 @@ impl LedPartitions for Node {
 
     fn standing(&self, _: TopicPartition, who: Subscriber) -> Option<Standing> {
         let in_sync = self.role.borrow().leader().filter(|leader| leader.is_subscribed(who))?.counts(who.replica);
-        Some(Standing { log_start: self.log.start, high_watermark: self.high_watermark.get(), log_end: self.log.end, in_sync, throttled: false })
+        Some(Standing {
+            log_start: self.log.start,
+            high_watermark: self.high_watermark.get(),
+            log_end: self.log.end,
+            in_sync,
+            throttled: false,
+        })
     }
 }
 

@@ -100,8 +100,18 @@ pub(super) fn run(seed: u64) -> Result<Seen, String> {
     };
     let (processes, metadata) = (NODES.map(process), Metadata::new());
     let (connections, requests, committed) = Default::default();
-    let mut world =
-        World { random: seed, now_us, metadata, processes, connections, sessions: 0, requests, committed, deleted: Offset::ZERO, seen: Seen::default() };
+    let mut world = World {
+        random: seed,
+        now_us,
+        metadata,
+        processes,
+        connections,
+        sessions: 0,
+        requests,
+        committed,
+        deleted: Offset::ZERO,
+        seen: Seen::default(),
+    };
     (0..3).for_each(|n| world.apply(n, 0));
     let steps_per_fault = 8 << world.below(4);
     for step in 0..STEPS_WITH_FAULTS {
@@ -158,7 +168,8 @@ impl World {
     }
 
     fn crash(&mut self, n: usize) {
-        let is_dispensable = self.metadata.eligible().iter().any(|id| *id != NODES[n]) && self.processes.iter().all(|other| !other.is_wiped);
+        let is_dispensable =
+            self.metadata.eligible().iter().any(|id| *id != NODES[n]) && self.processes.iter().all(|other| !other.is_wiped);
         let mut log = std::mem::take(&mut self.processes[n].node.log);
         if self.below(2) == 0 && is_dispensable {
             (log, self.processes[n].is_wiped) = (Log::default(), true);
@@ -216,7 +227,11 @@ impl World {
         process.applied = index;
         process.node.apply(image);
         for (leader, fetcher) in process.fetchers.iter_mut().enumerate() {
-            if leader != n && NODES[leader] == image.partition.leader { fetcher.follow(ID, image.partition.leader_epoch) } else { fetcher.unfollow(ID) }
+            if leader != n && NODES[leader] == image.partition.leader {
+                fetcher.follow(ID, image.partition.leader_epoch)
+            } else {
+                fetcher.unfollow(ID)
+            }
         }
     }
 
@@ -251,10 +266,13 @@ impl World {
             let is_reachable = self.processes[leader].is_up;
             let Process { node, fetchers, broker_epoch, .. } = &mut self.processes[n];
             match self.connections.iter_mut().find(|known| known.is_fetching && (known.follower, known.leader) == (n, leader)) {
-                Some(connection) if fetchers[leader].fetch_due_us() <= now_us => connection.fetches.extend(fetchers[leader].fetch(node, 0, now_us)),
+                Some(connection) if fetchers[leader].fetch_due_us() <= now_us => {
+                    connection.fetches.extend(fetchers[leader].fetch(node, 0, now_us))
+                }
                 None if is_reachable && !fetchers[leader].is_empty() => {
                     self.sessions += 1;
-                    let (session, (fetches, answers)) = (Some(SessionState::new(NODES[n], *broker_epoch, self.sessions, now_us)), Default::default());
+                    let (session, (fetches, answers)) =
+                        (Some(SessionState::new(NODES[n], *broker_epoch, self.sessions, now_us)), Default::default());
                     self.connections.push(Connection { leader, follower: n, session, is_fetching: true, fetches, answers });
                 }
                 _ => {}
@@ -266,7 +284,8 @@ impl World {
         // An old connection is served rarely, so that its messages come late.
         let serves_old = self.below(8) == 0;
         let node = &self.processes[n].node;
-        for connection in self.connections.iter_mut().filter(|connection| connection.leader == n && (connection.is_fetching || serves_old)) {
+        for connection in self.connections.iter_mut().filter(|connection| connection.leader == n && (connection.is_fetching || serves_old))
+        {
             let Some(session) = &mut connection.session else { continue };
             if let Some(fetch) = connection.fetches.pop_front() {
                 session.confirm(fetch.taken, fetch.pause_us, self.now_us.get())?;
@@ -282,7 +301,10 @@ impl World {
     fn send_answers(&mut self, n: usize) {
         let (node, now_us) = (&self.processes[n].node, self.now_us.get());
         for connection in self.connections.iter_mut().filter(|connection| connection.leader == n) {
-            let Some(session) = connection.session.as_mut().filter(|session| session.answer_due_us(0).is_some_and(|due| due <= now_us)) else { continue };
+            let Some(session) = connection.session.as_mut().filter(|session| session.answer_due_us(0).is_some_and(|due| due <= now_us))
+            else {
+                continue;
+            };
             session.begin_answer(0, now_us);
             let mut answer = Vec::new();
             while let Some(step) = session.step(node) {
@@ -346,7 +368,8 @@ impl World {
             if role.leader().is_none() {
                 continue;
             }
-            if before.0 != LeaderEpoch::NONE && high_watermark > before.1 && self.metadata.0[process.applied].partition.isr.len() < MIN_ISR {
+            if before.0 != LeaderEpoch::NONE && high_watermark > before.1 && self.metadata.0[process.applied].partition.isr.len() < MIN_ISR
+            {
                 return Err(format!("node {id}: the high watermark has moved below the minimum of in-sync replicas"));
             }
             let from = Offset::new(self.committed.len() as i64).min(high_watermark);
@@ -357,7 +380,8 @@ impl World {
             let (id, high_watermark) = (node.id, node.high_watermark.get());
             let needed = if eligible.contains(&id) { end.max(high_watermark) } else { high_watermark };
             // Equal records of one epoch have equal predecessors, unless a bug breaks that: the end of the run compares them all.
-            let differs = |offset: Offset| offset >= self.deleted && node.log.records.get(&offset) != self.committed.get(offset.get() as usize);
+            let differs =
+                |offset: Offset| offset >= self.deleted && node.log.records.get(&offset) != self.committed.get(offset.get() as usize);
             if needed > end || needed > node.log.ack_end || (1..=3).any(|back| differs(needed + -back)) {
                 return Err(format!("node {id} lacks acknowledged records below {needed}: {:?}, {end} are committed", node.log.position()));
             }
@@ -385,7 +409,8 @@ fn take_news(node: &mut Node, fetcher: &mut FetcherState, news: News, records: &
                 return Err(format!("node {}: records from {} for a log that ends at {}", node.id, told.from, node.log.end));
             }
             records.iter().zip(0..).for_each(|(record, index)| node.log.append(told.from + index, *record));
-            *node.role.borrow_mut() = Role::Follower(FollowerState { epoch, high_watermark: told.high_watermark, log_start: told.log_start });
+            *node.role.borrow_mut() =
+                Role::Follower(FollowerState { epoch, high_watermark: told.high_watermark, log_start: told.log_start });
             node.move_high_watermark();
             node.tell_watchers();
             fetcher.succeeded(number);
