@@ -7,7 +7,8 @@ use crate::metadata::MetadataImage;
 
 /// Why the node's log must be replaced, if it must. `generations` are that of the node's log and that of the leader's.
 pub(super) fn log_is_outdated(image: &MetadataImage, node: &NodeRegistration, generations: (u64, u64)) -> Option<&'static str> {
-    let known = image.brokers().find_map(|broker| Some((broker, broker.node.as_ref().filter(|was| was.directory == node.facts.directory)?)));
+    let known =
+        image.brokers().find_map(|broker| Some((broker, broker.node.as_ref().filter(|was| was.directory == node.facts.directory)?)));
     match known {
         _ if generations.0 != generations.1 => Some("it is from before `coreline cluster recover`"),
         Some((broker, _)) if node.last_epoch < broker.directory_epochs.served => Some("the data directory is an older copy"),
@@ -29,13 +30,20 @@ mod tests {
     fn only_the_log_that_the_cluster_has_last_seen_goes_on() {
         let id = BrokerId::new(2);
         let facts = NodeFacts { member: 7, directory: [1; 16], boot_id: [0; 16], address: "n2:9093".into(), shards: 1 };
-        let register = |epoch| {
-            MetadataRecord::RegisterNode { id, incarnation: [epoch as u8; 16], epoch, endpoints: vec![], rack: None, facts: facts.clone().into() }
+        let register = |epoch| MetadataRecord::RegisterNode {
+            id,
+            incarnation: [epoch as u8; 16],
+            epoch,
+            endpoints: vec![],
+            rack: None,
+            facts: facts.clone().into(),
         };
         let mut image = MetadataImage::empty();
         let records = [register(3), register(5), MetadataRecord::UnfenceBroker { id, epoch: 5 }, register(8)];
         replay_batch(&mut image, &mut MetadataDelta::default(), &records);
-        for (last_epoch, member, generation, outdated) in [(8, 7, 0, false), (5, 7, 0, false), (3, 7, 0, true), (8, 6, 0, true), (8, 7, 1, true)] {
+        for (last_epoch, member, generation, outdated) in
+            [(8, 7, 0, false), (5, 7, 0, false), (3, 7, 0, true), (8, 6, 0, true), (8, 7, 1, true)]
+        {
             let node = NodeRegistration {
                 id: Some(id),
                 cluster_id: String::new(),

@@ -37,7 +37,8 @@ impl<D: Disk> Node<D> {
             if let Call::Heartbeat { id, epoch } = call {
                 *beating = Some((id, epoch)).filter(|_| is_ours);
             }
-            let reply = if is_ours || matches!(call, Call::Ask | Call::Register { .. }) { self.reply(call).await } else { Reply::NotLeader };
+            let reply =
+                if is_ours || matches!(call, Call::Ask | Call::Register { .. }) { self.reply(call).await } else { Reply::NotLeader };
             link.send(CONTROL, frame.request, &reply, &[]).await?;
         }
     }

@@ -23,8 +23,14 @@ pub(super) enum Call {
     /// Asks where the cluster is.
     Ask,
     /// `old_log` is the generation of the metadata log that the node wants to go on with; `None` if its member id is new.
-    Register { registration: Box<NodeRegistration>, old_log: Option<u64> },
-    Heartbeat { id: BrokerId, epoch: i64 },
+    Register {
+        registration: Box<NodeRegistration>,
+        old_log: Option<u64>,
+    },
+    Heartbeat {
+        id: BrokerId,
+        epoch: i64,
+    },
     Submit(ControllerRequest),
     DescribeQuorum,
 }

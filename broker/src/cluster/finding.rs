@@ -44,7 +44,9 @@ impl<D: Disk> Node<D> {
 
     pub(super) fn address_of(&self, member: u64) -> Option<String> {
         let heard = self.addresses.borrow().get(&member).cloned();
-        heard.or_else(|| self.image().brokers().find_map(|broker| Some(broker.node.as_ref().filter(|node| node.member == member)?.address.clone())))
+        heard.or_else(|| {
+            self.image().brokers().find_map(|broker| Some(broker.node.as_ref().filter(|node| node.member == member)?.address.clone()))
+        })
     }
 
     /// Connects to the metadata shard at an address.
@@ -98,7 +100,9 @@ impl<D: Disk> Node<D> {
         while !self.leads() {
             let Some((answer, address)) = futures_lite::future::or(asking.next(), self.until_it_leads()).await else { break };
             match answer {
-                Ok((link, found)) if found.leads && link.other().generation >= self.newest_generation.get() => return Ok(Leader::There(link)),
+                Ok((link, found)) if found.leads && link.other().generation >= self.newest_generation.get() => {
+                    return Ok(Leader::There(link));
+                }
                 Ok((_, found)) => {
                     let named = found.leader.filter(|leader| addresses.len() < ADDRESSES_MAX && addresses.insert(leader.clone()));
                     asking.extend(named.map(ask));

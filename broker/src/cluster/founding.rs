@@ -32,17 +32,23 @@ pub(super) fn decide(own: [u8; 16], answers: &[(String, Result<Neighbour, String
     let mut members = answered().filter(|(_, node)| !node.cluster_id.is_empty());
     if let Some((address, node)) = members.next() {
         return match members.find(|(_, other)| other.cluster_id != node.cluster_id) {
-            Some((other, _)) => Step::GiveUp(format!("{address} and {other} belong to different clusters: name only one of them in --join")),
+            Some((other, _)) => {
+                Step::GiveUp(format!("{address} and {other} belong to different clusters: name only one of them in --join"))
+            }
             None => Step::Join(node.cluster_id.clone()),
         };
     }
-    let silent: Vec<String> = answers.iter().filter_map(|(address, answer)| Some(format!("{address} ({})", answer.as_ref().err()?))).collect();
+    let silent: Vec<String> =
+        answers.iter().filter_map(|(address, answer)| Some(format!("{address} ({})", answer.as_ref().err()?))).collect();
     if !silent.is_empty() {
         return Step::Wait(format!("waiting for {}: a new cluster is founded when all nodes of --join answer", silent.join(", ")));
     }
-    let Some((first_address, first)) = answered().next().filter(|_| count(answers) > 1 || answered().all(|(_, node)| node.incarnation != own))
+    let Some((first_address, first)) =
+        answered().next().filter(|_| count(answers) > 1 || answered().all(|(_, node)| node.incarnation != own))
     else {
-        return Step::GiveUp("--join names only this node, and its data directory is empty: name the other nodes too, or omit --join".into());
+        return Step::GiveUp(
+            "--join names only this node, and its data directory is empty: name the other nodes too, or omit --join".into(),
+        );
     };
     if first.incarnation != own {
         return Step::Wait(format!("waiting for {first_address}, the first node of --join, to found the cluster"));

@@ -33,10 +33,10 @@ use crate::error::{Fatal, judge_metadata_log, judge_storage};
 use crate::metadata::{Endpoint, MetadataImage, NodeFacts};
 use crate::peer::{Peers, Purpose};
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
+use crate::random;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue};
 use crate::shard::lifecycle::Lifecycle;
-use crate::random;
 use crate::time;
 
 /// Time for the reply to a registration. Then it is sent again, which changes nothing if it was made.
@@ -126,7 +126,9 @@ impl<D: Disk> Joining<D> {
             self.file = Some(NodeFile { cluster_id: image.cluster_id.to_string(), generation: 0, epoch, clean: false });
             self.introduce();
             if !image.is_cluster() && self.cluster_exists().await {
-                tracing::warn!("the data directory is a copy from before its cluster has grown; this node will copy the metadata from the others");
+                tracing::warn!(
+                    "the data directory is a copy from before its cluster has grown; this node will copy the metadata from the others"
+                );
                 self.node.close_log().await;
                 self.set_log_aside().await?;
             }
@@ -157,7 +159,9 @@ impl<D: Disk> Joining<D> {
         for answer in answers {
             match answer {
                 // A node that is only waiting to join has no metadata log yet.
-                Ok(link) => exists |= !own.cluster_id.is_empty() && link.other().cluster_id == own.cluster_id && link.other().member.is_some(),
+                Ok(link) => {
+                    exists |= !own.cluster_id.is_empty() && link.other().cluster_id == own.cluster_id && link.other().member.is_some()
+                }
                 Err(crate::peer::PeerError::Refused(why)) => tracing::warn!("{why}"),
                 Err(_) => {}
             }

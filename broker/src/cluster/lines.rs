@@ -45,7 +45,8 @@ impl<D: Disk> Line<D> {
             Some(link) => link,
             None => {
                 let (node, member) = (self.node.upgrade().ok_or(io::ErrorKind::NotConnected)?, self.member);
-                let dialled = self.dialling.get_or_insert_with(|| Box::pin(async move { node.dial_member(member, Purpose::Quorum).await })).await;
+                let dialled =
+                    self.dialling.get_or_insert_with(|| Box::pin(async move { node.dial_member(member, Purpose::Quorum).await })).await;
                 self.dialling = None;
                 self.link.insert(dialled?)
             }

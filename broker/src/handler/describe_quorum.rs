@@ -153,7 +153,8 @@ mod tests {
         let response = answer(&World::new().image, &request(&[("__cluster_metadata", &[0])]), &view, 1_000, 2);
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.error_code, partition.leader_id.0), (ErrorCode::NotLeaderOrFollower.code(), -1));
-        let seen = |all: &[ReplicaState]| all.iter().map(|r| (r.replica_id.0, r.log_end_offset, r.last_caught_up_timestamp)).collect::<Vec<_>>();
+        let seen =
+            |all: &[ReplicaState]| all.iter().map(|r| (r.replica_id.0, r.log_end_offset, r.last_caught_up_timestamp)).collect::<Vec<_>>();
         assert_eq!((seen(&partition.current_voters), seen(&partition.observers)), (vec![(1, 9, 970), (2, 4, -1)], vec![(3, -1, -1)]));
     }
 

@@ -110,7 +110,17 @@ impl<D: Disk> QuorumHandle<D> {
             raft.trigger().elect(false).await.map_err(fatal)?;
         }
         let (bytes_at_snapshot, deciding_in) = (Rc::default(), Some(Rc::default()));
-        Ok(QuorumHandle { raft, state, log, bytes_written, bytes_at_snapshot, snapshot_bytes: config.snapshot_bytes, mark, retry, deciding_in })
+        Ok(QuorumHandle {
+            raft,
+            state,
+            log,
+            bytes_written,
+            bytes_at_snapshot,
+            snapshot_bytes: config.snapshot_bytes,
+            mark,
+            retry,
+            deciding_in,
+        })
     }
 
     /// The id of this member.

@@ -89,7 +89,11 @@ impl Member {
         answer.map_err(|error| Unreachable::new(&error))
     }
 
-    async fn ask_for_vote(&mut self, rpc: VoteRequest<QuorumTypes>, trial: bool) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
+    async fn ask_for_vote(
+        &mut self,
+        rpc: VoteRequest<QuorumTypes>,
+        trial: bool,
+    ) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
         let (vote, last) = ((&rpc.vote).into(), rpc.last_log_id.map(Into::into));
         match self.call(Message::Vote { vote, last, trial, handed_over: rpc.leadership_transfer }).await? {
             Answer::Voted { vote, granted, last } => Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), granted)),
@@ -125,7 +129,11 @@ impl RaftNetworkV2<QuorumTypes> for Member {
         }
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<QuorumTypes>, _option: RPCOption) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<QuorumTypes>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
         self.ask_for_vote(rpc, false).await
     }
 

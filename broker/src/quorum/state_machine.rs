@@ -21,8 +21,8 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use openraft::{EntryPayload, OptionalSend};
 
 use super::disk_full_retry::DiskFullRetry;
-use super::store::LogReader;
 use super::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent, version_of};
+use super::store::LogReader;
 use super::types::{LogId, MetadataSnapshot, Payload, QuorumTypes, SnapshotMeta, StoredMembership};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;

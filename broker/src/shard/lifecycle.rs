@@ -42,7 +42,20 @@ pub enum Phase {
     Flushed,
 }
 
-const PHASES: [Phase; 12] = [Phase::Boot, Phase::Recovered, Phase::Meshed, Phase::Registered, Phase::Following, Phase::Serving, Phase::Leaving, Phase::Holding, Phase::Moving, Phase::Draining, Phase::Stopping, Phase::Flushed];
+const PHASES: [Phase; 12] = [
+    Phase::Boot,
+    Phase::Recovered,
+    Phase::Meshed,
+    Phase::Registered,
+    Phase::Following,
+    Phase::Serving,
+    Phase::Leaving,
+    Phase::Holding,
+    Phase::Moving,
+    Phase::Draining,
+    Phase::Stopping,
+    Phase::Flushed,
+];
 
 /// An event for the main thread.
 #[derive(Debug)]

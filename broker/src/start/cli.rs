@@ -61,7 +61,8 @@ pub fn read_again() -> Result<Config, String> {
 /// The definition of all commands and options.
 pub fn definition() -> clap::Command {
     // It is not among the commands of `coreline_cli`, which know nothing of a broker's files.
-    Arguments::command().mut_subcommand("cluster", |cluster| cluster.subcommand(RecoverCommand::augment_args(clap::Command::new("recover"))))
+    Arguments::command()
+        .mut_subcommand("cluster", |cluster| cluster.subcommand(RecoverCommand::augment_args(clap::Command::new("recover"))))
 }
 
 /// Parses arguments; the first one is the program's name.

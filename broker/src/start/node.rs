@@ -27,7 +27,9 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disk: &D
     let mut joining = Joining::open((&process.config, &process.lifecycle), Rc::clone(peers), (disk, dir), presence).await?;
     let not_recovered = |error| judge_recovery(&error, &dir.topics());
     let recovered = match joining.local_image() {
-        Some(old) => Some(coreline_storage::recover(disk, dir, &|id| !old.was_removed(id.topic), time::now_ms()).await.map_err(not_recovered)?),
+        Some(old) => {
+            Some(coreline_storage::recover(disk, dir, &|id| !old.was_removed(id.topic), time::now_ms()).await.map_err(not_recovered)?)
+        }
         None => None,
     };
     recovered.iter().for_each(log_recovery);

@@ -91,7 +91,8 @@ fn leap(mut image: MetadataImage, node: BrokerId) -> MetadataImage {
     let leaps = image.partitions().map(|(partition, known)| {
         let leader_epoch = LeaderEpoch::new(known.leader_epoch.get() + EPOCHS);
         // A leader that the lost entries had taken out of the ISR may lack records, and its followers must still follow it.
-        let state = PartitionImage { leader_epoch, unclean_epoch: leader_epoch, partition_epoch: known.partition_epoch + EPOCHS, ..known.clone() };
+        let state =
+            PartitionImage { leader_epoch, unclean_epoch: leader_epoch, partition_epoch: known.partition_epoch + EPOCHS, ..known.clone() };
         MetadataRecord::PartitionState { partition, state: Box::new(state) }
     });
     let records: Vec<MetadataRecord> = leaps.collect();

@@ -100,8 +100,15 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     })
     .map_err(|error| Fatal::new(format!("cannot start the watchdog thread: {error}")))?;
 
-    let process =
-        Process { config: Arc::clone(&config), lifecycle: Arc::clone(&lifecycle), endpoints, boot_id, buckets, telemetry, boot: Arc::default() };
+    let process = Process {
+        config: Arc::clone(&config),
+        lifecycle: Arc::clone(&lifecycle),
+        endpoints,
+        boot_id,
+        buckets,
+        telemetry,
+        boot: Arc::default(),
+    };
     let reloads = Arc::new(Reloads::default());
     let memory_dir = memory_dir::choose(&config.journal_memory_dir);
     let mut threads = Vec::new();
