@@ -32,6 +32,8 @@ mod member;
 mod namespaces;
 #[path = "cluster/nodes.rs"]
 mod nodes;
+#[path = "cluster/operate.rs"]
+mod operate;
 #[path = "cluster/requests.rs"]
 mod requests;
 #[path = "cluster/sockets.rs"]

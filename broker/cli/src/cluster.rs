@@ -1,24 +1,25 @@
-//! `coreline cluster`: info, brokers, features, quorum, logdirs, health, metadata.
+//! `coreline cluster`: its commands, and those that only list: info, brokers, features, logdirs, metadata.
 
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use kafka_protocol::messages::{
-    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, describe_quorum_request::PartitionData,
-    describe_quorum_request::TopicData,
-};
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 use serde::Serialize;
 
-use super::coding::kafka_id;
+use super::cluster_decommission::{self, DecommissionArgs};
+use super::cluster_elect::{self, ElectArgs};
+use super::cluster_move::{self, MoveArgs, PlanArgs, ReplaceArgs};
+use super::cluster_wait::WaitArg;
 use super::failure::Failure;
-use super::moment::{show_bytes, show_time};
+use super::moment::show_bytes;
 use super::out::{Row, or_dash};
 use super::remote::{Remote, Session};
 use super::topic_show::{count, partition_rows};
+use super::{cluster_health, cluster_nodes, cluster_quorum};
 use crate::client::metadata::{Metadata, Topics};
-use crate::client::{ClientError, To, topic_name};
+use crate::client::{ClientError, To};
 
-/// Inspect the cluster.
+/// Inspect and operate the cluster.
 #[derive(Args, Debug)]
 pub struct ClusterArgs {
     #[command(flatten)]
@@ -53,14 +54,39 @@ enum ClusterCommand {
         #[arg(long)]
         partitions: bool,
     },
-    /// List partitions without a leader or with replicas out of sync. Exit code 1 if there are any.
-    Health,
+    /// Show what is wrong with nodes, quorum and partitions, and the next step. Exit code 1 if anything is.
+    Health(WaitArg),
     /// Show all cluster metadata: brokers, topics, partitions.
     Metadata,
+    /// List nodes with their state, vote, leaders, replicas and size.
+    Nodes,
+    /// Move the leaders off a node and keep them off. Exit code 0 when the node can be stopped without harm.
+    Drain {
+        /// Id of the node.
+        node: i32,
+    },
+    /// Let a drained node lead again.
+    Resume {
+        /// Id of the node.
+        node: i32,
+    },
+    /// Move all replicas off a node and take it out of the cluster for good.
+    Decommission(DecommissionArgs),
+    /// Give all replicas of a node to another one.
+    Replace(ReplaceArgs),
+    /// Move partitions to other nodes, or list or cancel the moves in progress.
+    Move(MoveArgs),
+    /// Spread replicas and leaders evenly over nodes and racks.
+    Balance(PlanArgs),
+    /// Give partitions their preferred leader now, or with --unclean any leader.
+    Elect(ElectArgs),
 }
 
 /// Runs a command.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
+    if let ClusterCommand::Health(wait) = &args.command {
+        return cluster_health::health(&args.remote, wait);
+    }
     let mut session = args.remote.open()?;
     let session = &mut session;
     match &args.command {
@@ -68,9 +94,17 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Brokers => brokers(session)?,
         ClusterCommand::Features { apis: true } => apis(session)?,
         ClusterCommand::Features { apis: false } => features(session)?,
-        ClusterCommand::Quorum => quorum(session)?,
+        ClusterCommand::Quorum => cluster_quorum::quorum(session)?,
         ClusterCommand::Logdirs { broker, topics, partitions } => logdirs(session, *broker, topics, *partitions)?,
-        ClusterCommand::Health => health(session)?,
+        ClusterCommand::Health(_) => unreachable!("it connects by itself"),
+        ClusterCommand::Nodes => cluster_nodes::nodes(session)?,
+        ClusterCommand::Drain { node } => cluster_nodes::drain(session, *node)?,
+        ClusterCommand::Resume { node } => cluster_nodes::resume(session, *node)?,
+        ClusterCommand::Decommission(args) => cluster_decommission::decommission(session, args)?,
+        ClusterCommand::Replace(args) => cluster_move::replace(session, args)?,
+        ClusterCommand::Move(args) => cluster_move::move_partitions(session, args)?,
+        ClusterCommand::Balance(args) => cluster_move::balance(session, args)?,
+        ClusterCommand::Elect(args) => cluster_elect::elect(session, args)?,
         ClusterCommand::Metadata => metadata(session)?,
     }
     session.out.flush()
@@ -241,78 +275,6 @@ fn apis(session: &mut Session) -> Result<(), Failure> {
 }
 
 #[derive(Serialize)]
-struct ReplicaRow {
-    node: i32,
-    /// `leader`, `voter` or `observer`.
-    role: &'static str,
-    directory: Option<String>,
-    log_end_offset: i64,
-    /// Number of records behind the leader.
-    lag: i64,
-    last_caught_up: Option<i64>,
-}
-
-impl Row for ReplicaRow {
-    const HEAD: &'static [&'static str] = &["NODE", "ROLE", "LOG-END", "LAG", "CAUGHT-UP"];
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.node.to_string(),
-            self.role.to_string(),
-            self.log_end_offset.to_string(),
-            self.lag.to_string(),
-            or_dash(self.last_caught_up.map(show_time)),
-        ]
-    }
-}
-
-#[derive(Serialize)]
-struct Quorum {
-    leader: i32,
-    leader_epoch: i32,
-    high_watermark: i64,
-    replicas: Vec<ReplicaRow>,
-}
-
-fn quorum(session: &mut Session) -> Result<(), Failure> {
-    const METADATA_TOPIC: &str = "__cluster_metadata";
-    let make = |_| {
-        let topic = TopicData::default()
-            .with_topic_name(topic_name(METADATA_TOPIC))
-            .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
-        DescribeQuorumRequest::default().with_topics(vec![topic])
-    };
-    let partition = session.cluster.ask(&To::Any, make, |answer| {
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the metadata quorum".into())?;
-        let partition = answer.topics.into_iter().flat_map(|t| t.partitions).next();
-        let partition =
-            partition.ok_or_else(|| ClientError::Protocol { at: "DescribeQuorum".into(), why: "the response has no partition".into() })?;
-        ClientError::check(partition.error_code, partition.error_message.as_deref(), || "the metadata quorum".into())?;
-        Ok(partition)
-    })?;
-    let end = partition.current_voters.iter().find(|r| r.replica_id == partition.leader_id).map_or(0, |r| r.log_end_offset);
-    let voters = partition.current_voters.iter().map(|r| (r, "voter"));
-    let replicas = voters.chain(partition.observers.iter().map(|r| (r, "observer"))).map(|(r, role)| ReplicaRow {
-        node: *r.replica_id,
-        role: if r.replica_id == partition.leader_id { "leader" } else { role },
-        directory: Some(r.replica_directory_id).filter(|id| !id.is_nil()).map(|id| kafka_id(&id)),
-        log_end_offset: r.log_end_offset,
-        lag: (end - r.log_end_offset).max(0),
-        last_caught_up: Some(r.last_caught_up_timestamp).filter(|t| *t >= 0),
-    });
-    let quorum = Quorum {
-        leader: *partition.leader_id,
-        leader_epoch: partition.leader_epoch,
-        high_watermark: partition.high_watermark,
-        replicas: replicas.collect(),
-    };
-    if session.out.json {
-        return session.out.value(&quorum);
-    }
-    session.out.line(&format!("leader {}, epoch {}, high watermark {}", quorum.leader, quorum.leader_epoch, quorum.high_watermark))?;
-    session.out.table(&quorum.replicas)
-}
-
-#[derive(Serialize)]
 struct LogDirRow {
     broker: i32,
     directory: String,
@@ -409,81 +371,6 @@ fn logdirs(session: &mut Session, broker: Option<i32>, topics: &[String], every:
 }
 
 #[derive(Serialize)]
-struct UnwellRow {
-    topic: String,
-    partition: i32,
-    /// `no leader` or `under-replicated`.
-    problem: &'static str,
-    leader: Option<i32>,
-    /// Replicas that are out of sync.
-    missing: Vec<i32>,
-}
-
-impl Row for UnwellRow {
-    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "PROBLEM", "LEADER", "MISSING"];
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.topic.clone(),
-            self.partition.to_string(),
-            self.problem.to_string(),
-            or_dash(self.leader),
-            super::out::list(&self.missing),
-        ]
-    }
-}
-
-#[derive(Serialize)]
-struct Health {
-    healthy: bool,
-    brokers: usize,
-    controller: Option<i32>,
-    partitions: usize,
-    unwell: Vec<UnwellRow>,
-}
-
-fn judge(all: &Metadata) -> Health {
-    let mut unwell = Vec::new();
-    for topic in &all.topics {
-        for p in &topic.partitions {
-            let missing: Vec<i32> = p.replicas.iter().filter(|r| !p.in_sync.contains(r)).copied().collect();
-            let leader = Some(p.leader).filter(|l| *l >= 0);
-            let problem = match leader {
-                None => "no leader",
-                Some(_) if !missing.is_empty() => "under-replicated",
-                Some(_) => continue,
-            };
-            unwell.push(UnwellRow { topic: topic.name.clone(), partition: p.index, problem, leader, missing });
-        }
-    }
-    Health {
-        healthy: unwell.is_empty() && all.controller.is_some(),
-        brokers: all.brokers.len(),
-        controller: all.controller,
-        partitions: all.topics.iter().map(|t| t.partitions.len()).sum(),
-        unwell,
-    }
-}
-
-fn health(session: &mut Session) -> Result<(), Failure> {
-    let health = judge(&session.cluster.metadata(Topics::All)?);
-    if session.out.json {
-        session.out.value(&health)?;
-    } else {
-        let state = if health.healthy { "healthy" } else { "not healthy" };
-        let controller = health.controller.map_or("no controller".to_string(), |c| format!("controller {c}"));
-        session.out.line(&format!(
-            "{state}: {}, {controller}, {}, {} unwell",
-            count(health.brokers, "broker"),
-            count(health.partitions, "partition"),
-            health.unwell.len()
-        ))?;
-        session.out.table(&health.unwell)?;
-    }
-    session.out.flush()?;
-    if health.healthy { Ok(()) } else { Err(Failure::Reported) }
-}
-
-#[derive(Serialize)]
 struct Everything {
     cluster_id: Option<String>,
     controller: Option<i32>,
@@ -518,36 +405,4 @@ fn metadata(session: &mut Session) -> Result<(), Failure> {
         session.out.table(&topic.partitions)?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::client::metadata::{Topic, TopicPartition};
-
-    #[test]
-    fn what_lacks_a_leader_or_a_replica_is_unwell() {
-        let partition = |index, leader, replicas: &[i32], in_sync: &[i32]| TopicPartition {
-            index,
-            leader,
-            leader_epoch: 0,
-            replicas: replicas.to_vec(),
-            in_sync: in_sync.to_vec(),
-            offline: vec![],
-        };
-        let topic = Topic {
-            name: "t".into(),
-            id: uuid::Uuid::nil(),
-            internal: false,
-            error: coreline_wire::ErrorCode::None,
-            partitions: vec![partition(0, 1, &[1, 2], &[1, 2]), partition(1, 1, &[1, 2], &[1]), partition(2, -1, &[2], &[])],
-        };
-        let mut all = Metadata { controller: Some(1), topics: vec![topic], ..Default::default() };
-        let found: Vec<_> = judge(&all).unwell.iter().map(|u| (u.partition, u.problem, u.missing.clone())).collect();
-        assert_eq!(found, [(1, "under-replicated", vec![2]), (2, "no leader", vec![2])]);
-        all.topics.clear();
-        assert!(judge(&all).healthy);
-        all.controller = None;
-        assert!(!judge(&all).healthy);
-    }
 }

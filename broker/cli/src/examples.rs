@@ -1,6 +1,7 @@
 //! The examples of every command's help.
 //!
-//! In this order they form a session with an empty cluster, which `broker/tests/typed.rs` runs.
+//! In this order they form a session with an empty cluster, which `broker/tests/typed.rs` runs; `broker/tests/cluster/operate.rs` runs
+//! those that need several nodes.
 
 /// Commands with their examples.
 pub const EXAMPLES: &[(&str, &[&str])] = &[
@@ -87,7 +88,12 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("cluster features", &["coreline cluster features", "coreline cluster features --apis"]),
     ("cluster quorum", &["coreline cluster quorum"]),
     ("cluster logdirs", &["coreline cluster logdirs", "coreline cluster logdirs --topic payments --partitions"]),
-    ("cluster health", &["coreline cluster health && echo well"]),
+    ("cluster health", &["coreline cluster health && echo well", "coreline cluster health --wait=5m"]),
+    ("cluster nodes", &["coreline cluster nodes"]),
+    (
+        "cluster elect",
+        &["coreline cluster elect", "coreline cluster elect --unclean", "coreline cluster elect orders:0 --unclean --execute"],
+    ),
     ("cluster metadata", &["coreline cluster metadata --json"]),
     ("group delete", &["coreline group delete shop", "coreline group delete 'test-*' --if-exists"]),
     ("topic delete", &["coreline topic delete orders", "coreline topic delete 'pri*'", "coreline topic delete 'pri*' --execute"]),
@@ -95,4 +101,18 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("serve", &["coreline serve", "coreline serve --data-dir /var/lib/coreline --listen 0.0.0.0:9092 --advertise broker.example.com:9092"]),
     ("log verify", &["coreline log verify coreline-data"]),
     ("log dump", &["coreline log dump coreline-data --topic payments --records"]),
+];
+
+/// Commands for several nodes with their examples: a session with nodes 1 to 4 and the topic `orders`, which has one replica.
+pub const CLUSTER_EXAMPLES: &[(&str, &[&str])] = &[
+    ("topic replicas", &["coreline topic replicas --all 3 --wait", "coreline topic replicas orders 2 --execute"]),
+    (
+        "cluster move",
+        &["coreline cluster move orders:0 --to 2,3", "coreline cluster move orders --to 1,2 --wait", "coreline cluster move --cancel"],
+    ),
+    ("cluster replace", &["coreline cluster replace 2 --with 4 --wait"]),
+    ("cluster balance", &["coreline cluster balance --dry-run", "coreline cluster balance --wait"]),
+    ("cluster drain", &["coreline cluster drain 2 && echo node 2 may be stopped"]),
+    ("cluster resume", &["coreline cluster resume 2"]),
+    ("cluster decommission", &["coreline cluster decommission 3 --cancel", "coreline cluster decommission 4 --wait"]),
 ];

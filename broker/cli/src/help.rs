@@ -4,7 +4,7 @@ use clap::builder::ValueParser;
 use clap::{Arg, Command};
 
 use super::completions;
-use super::examples::EXAMPLES;
+use super::examples::{CLUSTER_EXAMPLES, EXAMPLES};
 
 /// Widest help line.
 const WIDTH: usize = 100;
@@ -29,7 +29,7 @@ fn walk(mut command: Command, path: &str) -> Command {
 }
 
 fn examples(path: &str) -> Option<String> {
-    let (_, lines) = EXAMPLES.iter().find(|(of, _)| *of == path)?;
+    let (_, lines) = EXAMPLES.iter().chain(CLUSTER_EXAMPLES).find(|(of, _)| *of == path)?;
     Some(format!("Examples:\n  {}", lines.join("\n  ")))
 }
 

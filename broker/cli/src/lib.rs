@@ -11,13 +11,22 @@
 //! | `template*`, `record_json`, `console_property` | parsing and printing of records and their formats |
 //! | `pattern`, `offset_file`, `kafka_words` | name patterns, offsets files, and options of Kafka's own tools |
 //! | `input` | the input of `produce` |
-//! | `topic*`, `group*`, `offsets`, `config*`, `quota`, `cluster`, `produce*`, `consume*` | the commands |
+//! | `topic*`, `group*`, `offsets`, `config*`, `quota`, `cluster*`, `produce*`, `consume*` | the commands |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
 mod client;
 mod client_config;
 mod cluster;
+mod cluster_decommission;
+mod cluster_elect;
+mod cluster_health;
+mod cluster_move;
+mod cluster_nodes;
+mod cluster_plan;
+mod cluster_quorum;
+mod cluster_state;
+mod cluster_wait;
 pub mod coding;
 pub mod completions;
 pub mod config_command;
@@ -69,9 +78,9 @@ pub use remote::Remote;
 #[derive(Subcommand, Debug)]
 pub enum ToolCommand {
     #[command(alias = "topics")]
-    /// Manage topics: create, list, describe, alter, delete, add partitions, trim.
+    /// Manage topics: create, list, describe, alter, delete, add partitions, replicas, trim.
     Topic(topic::TopicArgs),
-    /// Inspect the cluster: brokers, features, quorum, log directories, health.
+    /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
     Cluster(cluster::ClusterArgs),
     /// Send records to a topic, from standard input, a file or the command line.
     Produce(Box<produce::ProduceArgs>),

@@ -1,7 +1,8 @@
-//! `coreline topic`: the arguments of create, list, describe, alter, delete, add-partitions and trim.
+//! `coreline topic`: the arguments of create, list, describe, alter, delete, add-partitions, replicas and trim.
 
 use clap::{Args, Subcommand};
 
+use super::cluster_move::{self, ReplicasArgs};
 use super::failure::Failure;
 use super::pattern::Pattern;
 use super::remote::Remote;
@@ -30,6 +31,8 @@ enum TopicCommand {
     Delete(DeleteArgs),
     /// Add partitions to topics. Keys then map to different partitions.
     AddPartitions(AddArgs),
+    /// Change the number of replicas of topics.
+    Replicas(ReplicasArgs),
     /// Delete the records of a topic before an offset or time.
     Trim(TrimArgs),
 }
@@ -182,6 +185,7 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
             topic_change::delete(&mut args.remote.open()?, delete, &patterns)
         }
         TopicCommand::AddPartitions(add) => topic_change::add_partitions(&mut args.remote.open()?, add),
+        TopicCommand::Replicas(replicas) => cluster_move::replicas(&mut args.remote.open()?, replicas),
         TopicCommand::Trim(trim) => {
             let point = super::range::point(&trim.offset)?;
             let only = trim.partitions.as_deref().map(super::partition_list).transpose().map_err(Failure::Usage)?;

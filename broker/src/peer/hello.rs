@@ -79,7 +79,9 @@ impl Hello {
         let other_process = self.incarnation != other.incarnation;
         if self.versions.0 > other.versions.1 || other.versions.0 > self.versions.1 {
             let ((a, b), (c, d)) = (self.versions, other.versions);
-            Err(format!("{here} speaks versions {a} to {b} of the protocol between nodes, {there} speaks {c} to {d}: upgrade the older one"))
+            Err(format!(
+                "{here} speaks versions {a} to {b} of the protocol between nodes, {there} speaks {c} to {d}: upgrade the older one"
+            ))
         } else if both_belong && self.cluster_id != other.cluster_id {
             let (ours, theirs) = (&self.cluster_id, &other.cluster_id);
             Err(format!("{here} belongs to cluster {ours}, {there} to cluster {theirs}: check --join and --data-dir of both"))

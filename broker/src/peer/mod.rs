@@ -203,7 +203,9 @@ impl Peers {
         let serve = self.serving.borrow().get(&other.purpose).cloned();
         let answer = match serve {
             None => Err(format!("{} is starting or stopping", ours.address)),
-            Some(_) if Rc::strong_count(&self.links) > LINKS_MAX => Err(format!("{} has too many connections of other nodes", ours.address)),
+            Some(_) if Rc::strong_count(&self.links) > LINKS_MAX => {
+                Err(format!("{} has too many connections of other nodes", ours.address))
+            }
             Some(_) => Ok(ours),
         };
         if let (Ok(()), Ok(_), Some(serve)) = (send_first(&stream, &answer).await, &answer, serve) {

@@ -188,11 +188,18 @@ impl Cluster {
     pub(crate) fn stop(&mut self, node: usize) -> Duration {
         let began = Instant::now();
         self.signal(node, Signal::SIGTERM);
+        self.wait_for_exit(node);
+        began.elapsed()
+    }
+
+    /// Waits until a node has ended well.
+    pub(crate) fn wait_for_exit(&mut self, node: usize) {
+        let began = Instant::now();
         loop {
             if let Some(status) = self.nodes[node].process.as_mut().unwrap().try_wait().unwrap() {
                 assert!(status.success(), "node {node} stops with {status}");
                 self.nodes[node].process = None;
-                return began.elapsed();
+                return;
             }
             assert!(began.elapsed() < PATIENCE, "node {node} does not stop");
             sleep(Duration::from_millis(5));

@@ -189,7 +189,8 @@ bytes as arguments. Think: can the decision be separated from the doing, so that
 to the list.";
 
 /// Files and folders that may name glommio.
-const GLOMMIO_HOMES: &[&str] = &["storage/src/io/", "broker/src/net/", "broker/src/peer/sockets.rs", "broker/src/quorum/", "broker/src/runtime/", "broker/src/start/"];
+const GLOMMIO_HOMES: &[&str] =
+    &["storage/src/io/", "broker/src/net/", "broker/src/peer/sockets.rs", "broker/src/quorum/", "broker/src/runtime/", "broker/src/start/"];
 
 /// Checks who does I/O.
 pub(crate) fn io_homes(source: &Source) -> Vec<String> {

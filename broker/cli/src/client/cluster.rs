@@ -56,6 +56,8 @@ pub(crate) struct Cluster {
 
 /// Id for the bootstrap broker, whose real id is not known.
 const BOOTSTRAP: i32 = -1;
+/// Longest wait for a response that a command can do without.
+const BRIEF_ANSWER: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Connects to the first reachable address. There are no retries if all fail, because the address is most likely wrong. Later outages
@@ -99,6 +101,15 @@ impl Cluster {
     /// The same in milliseconds, for requests with a timeout field.
     pub(crate) fn timeout_ms(&self) -> i32 {
         i32::try_from(self.settings.timeout.as_millis()).unwrap_or(i32::MAX)
+    }
+
+    /// Runs requests that wait at most [`BRIEF_ANSWER`] for each response, because their receiver may hang.
+    pub(crate) fn briefly<T>(&mut self, run: impl FnOnce(&mut Cluster) -> T) -> T {
+        let usual = self.settings.answer;
+        self.settings.answer = usual.min(BRIEF_ANSWER);
+        let result = run(self);
+        self.settings.answer = usual;
+        result
     }
 
     /// The versions and features of a broker.
