@@ -34,6 +34,8 @@ mod member;
 mod namespaces;
 #[path = "cluster/nodes.rs"]
 mod nodes;
+#[path = "cluster/operate.rs"]
+mod operate;
 #[path = "cluster/requests.rs"]
 mod requests;
 #[path = "cluster/sockets.rs"]
