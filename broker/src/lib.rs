@@ -9,6 +9,7 @@
 //!
 //! Modules are listed one per line in alphabetical order, to avoid merge conflicts.
 
+pub mod cluster;
 pub mod config;
 pub mod controller;
 pub mod coordinator;
@@ -22,10 +23,12 @@ pub mod metadata;
 pub mod metrics;
 pub mod net;
 pub mod partition;
+pub mod peer;
 pub mod purgatory;
 pub mod quorum;
 pub mod quota;
 pub mod random;
+pub mod replication;
 pub mod request;
 pub mod runtime;
 pub mod shard;

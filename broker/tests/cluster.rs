@@ -22,6 +22,8 @@ mod growth;
 mod history;
 #[path = "cluster/history_test.rs"]
 mod history_test;
+#[path = "cluster/identity.rs"]
+mod identity;
 #[path = "cluster/links.rs"]
 mod links;
 #[path = "cluster/load.rs"]
@@ -32,6 +34,8 @@ mod member;
 mod namespaces;
 #[path = "cluster/nodes.rs"]
 mod nodes;
+#[path = "cluster/operate.rs"]
+mod operate;
 #[path = "cluster/requests.rs"]
 mod requests;
 #[path = "cluster/sockets.rs"]

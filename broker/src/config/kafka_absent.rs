@@ -56,7 +56,7 @@ pub fn matches(pattern: &str, name: &str) -> bool {
 }
 
 const NO_SECURITY: &str = "there is no TLS, SASL or authorization";
-const NOT_REPLICATED: &str = "there is no replication";
+const OWN_REPLICATION: &str = "replication has its own protocol and adjusts itself";
 
 /// Unsupported broker settings of Kafka 4.3.
 pub static ABSENT: &[Absent] = &[
@@ -66,14 +66,11 @@ pub static ABSENT: &[Absent] = &[
             "controller.quorum.*",
             "controller.socket.*",
             "metadata.*",
-            "broker.heartbeat.interval.ms",
-            "broker.session.timeout.ms",
             "initial.broker.registration.timeout.ms",
             "early.start.listeners",
-            "auto.leader.rebalance.enable",
             "leader.imbalance.*",
         ],
-        "the metadata quorum has one node and its own implementation",
+        "the metadata quorum has its own implementation; see cluster.join",
     ),
     passed_over(
         &[
@@ -87,7 +84,7 @@ pub static ABSENT: &[Absent] = &[
             "request.timeout.ms",
             "socket.connection.*",
         ],
-        NOT_REPLICATED,
+        OWN_REPLICATION,
     ),
     protects(
         &[

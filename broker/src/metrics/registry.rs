@@ -144,8 +144,22 @@ metrics! {
         CompactionBytesRead = "coreline_compaction_read_bytes_total",
         /// Bytes written by compaction.
         CompactionBytesWritten = "coreline_compaction_written_bytes_total",
+        /// Leaders of the metadata quorum that this node of a cluster has seen since its start.
+        QuorumElections = "coreline_quorum_elections_total",
         /// Records removed by compaction.
         RecordsCompacted = "coreline_compacted_records_total",
+        /// Changes that removed a replica from the ISR of a partition that this shard leads.
+        IsrShrinks = "coreline_isr_shrinks_total",
+        /// Changes that added a replica to the ISR of a partition that this shard leads.
+        IsrExpands = "coreline_isr_expands_total",
+        /// Bytes of record batches sent to followers.
+        ReplicaBytesSent = "coreline_replication_sent_bytes_total",
+        /// Bytes of record batches received from leaders.
+        ReplicaBytesReceived = "coreline_replication_received_bytes_total",
+        /// Logs of followers that were truncated or emptied to match their leader's.
+        ReplicaTruncations = "coreline_replica_truncations_total",
+        /// Times that copying a partition was interrupted by an error of the leader's or the follower's log; it is tried again.
+        ReplicaErrors = "coreline_replica_errors_total",
     }
 }
 
@@ -154,6 +168,10 @@ metrics! {
     pub enum Gauge: Gauge {
         /// Open client connections.
         Connections = "coreline_connections",
+        /// 1 if the metadata quorum has a leader that has answered this node within `broker.session.timeout.ms`.
+        QuorumHasLeader = "coreline_quorum_has_leader",
+        /// Entries of the metadata log that the leader had at this node's last heartbeat, and that this node has not applied.
+        QuorumLag = "coreline_quorum_lag_entries",
         /// Requests in progress.
         RequestsInFlight = "coreline_requests_in_flight",
         /// Bytes of requests in progress.
@@ -168,6 +186,14 @@ metrics! {
         Partitions = "coreline_partitions",
         /// Partitions with unusable files; requests for them fail with KAFKA_STORAGE_ERROR.
         FencedPartitions = "coreline_fenced_partitions",
+        /// Partitions that this shard leads and that have a replica outside the ISR.
+        UnderReplicated = "coreline_under_replicated_partitions",
+        /// Partitions that this shard leads and whose ISR is too small for acks=all.
+        BelowMinIsr = "coreline_under_min_isr_partitions",
+        /// Partitions of the whole cluster without a leader; reported by shard 0 of every node.
+        Leaderless = "coreline_leaderless_partitions",
+        /// Records that the slowest follower of a partition that this shard leads is behind.
+        ReplicaLagMax = "coreline_replica_lag_max_records",
         /// Free bytes in the data directory's file system when the shard last checked; 0 until its first write.
         DiskFreeBytes = "coreline_disk_free_bytes",
         /// 1 while produce requests are rejected because disk space is low.

@@ -188,15 +188,33 @@ impl Cluster {
     pub(crate) fn stop(&mut self, node: usize) -> Duration {
         let began = Instant::now();
         self.signal(node, Signal::SIGTERM);
+        self.wait_for_exit(node);
+        began.elapsed()
+    }
+
+    /// Waits until a node has ended well.
+    pub(crate) fn wait_for_exit(&mut self, node: usize) {
+        let began = Instant::now();
         loop {
             if let Some(status) = self.nodes[node].process.as_mut().unwrap().try_wait().unwrap() {
                 assert!(status.success(), "node {node} stops with {status}");
                 self.nodes[node].process = None;
-                return began.elapsed();
+                return;
             }
             assert!(began.elapsed() < PATIENCE, "node {node} does not stop");
             sleep(Duration::from_millis(5));
         }
+    }
+
+    /// Waits until a node ends by itself with an error that has this text.
+    pub(crate) fn wait_for_failure(&mut self, node: usize, part: &str) {
+        let began = Instant::now();
+        while self.nodes[node].process.as_mut().unwrap().try_wait().unwrap().is_none() {
+            assert!(began.elapsed() < PATIENCE, "node {node} does not end");
+            sleep(Duration::from_millis(5));
+        }
+        let status = self.nodes[node].process.take().unwrap().wait().unwrap();
+        assert!(status.code() == Some(1) && self.log(node).contains(part), "node {node} ends with {status}, expected: {part}");
     }
 
     /// Empties the disk of a node that is down.
