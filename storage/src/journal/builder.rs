@@ -93,6 +93,8 @@ pub(super) struct Sealed {
     pub(super) data_bytes: u64,
     /// The frame holds an entry that is acknowledged only when it is durable.
     pub(super) durable: bool,
+    /// Somebody waits until it is written.
+    pub(super) awaited: bool,
     pub(super) began: Duration,
 }
 
@@ -295,6 +297,7 @@ impl<D: Disk> FrameQueue<D> {
             entries: building.entries,
             data_bytes: building.data_bytes,
             durable: building.durable,
+            awaited: building.awaited,
             began: building.began,
         };
         Some((sealed, building.buffer))

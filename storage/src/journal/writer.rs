@@ -55,10 +55,16 @@ pub(super) async fn run<D: Disk>(inner: &Inner<D>, on_complete: impl FnMut(Ticke
     result
 }
 
-fn copy<D: Disk>(disk: &D, bytes: &[u8]) -> D::Buffer {
-    let mut buffer = disk.buffer_for_overwrite(bytes.len());
-    buffer.bytes_mut().copy_from_slice(bytes);
-    buffer
+/// The frame in a buffer that the shard's ring can write.
+fn for_ring<D: Disk>(disk: &D, frame: FrameBuffer<D>) -> D::Buffer {
+    match frame {
+        FrameBuffer::Own(buffer) => buffer,
+        FrameBuffer::Shared(piece) => {
+            let mut buffer = disk.buffer_for_overwrite(piece.len());
+            buffer.bytes_mut().copy_from_slice(piece.bytes());
+            buffer
+        }
+    }
 }
 
 /// Tells everybody that nothing completes any more, also when the writer's future is dropped.
@@ -87,12 +93,12 @@ struct Lent<D: Disk> {
     shared: Option<Rc<Piece>>,
 }
 
-/// A larger buffer is freed after its write, not with the next frame.
-const LENT_KEPT_BYTES: usize = 16 * 1024;
+/// A small frame costs less to copy than to hand to a write thread, and its buffer is kept until the next frame.
+const SMALL_FRAME_BYTES: usize = 64 * 1024;
 
 impl<D: Disk> Lent<D> {
     fn release(&mut self) {
-        self.own.take_if(|buffer| buffer.bytes().len() > LENT_KEPT_BYTES);
+        self.own.take_if(|buffer| buffer.bytes().len() > SMALL_FRAME_BYTES);
         match self.shared.as_mut().and_then(Rc::get_mut) {
             Some(piece) => piece.release(),
             None => self.shared = None,
@@ -197,11 +203,11 @@ impl<D: Disk> Inner<D> {
         let write = match (durable_by, buffer) {
             // One request to a device that is quick enough for the way to another thread to show.
             (DurableBy::Write, buffer) => {
-                let buffer = match buffer {
-                    FrameBuffer::Own(buffer) => buffer,
-                    FrameBuffer::Shared(piece) => copy(&self.disk, piece.bytes()),
-                };
-                file.frames.write_at(lend(&mut lent.own, buffer), position).await.map(|()| Duration::ZERO)
+                file.frames.write_at(lend(&mut lent.own, for_ring(&self.disk, buffer)), position).await.map(|()| Duration::ZERO)
+            }
+            // Nobody waits for it, and a write thread would take the CPU from the shard twice.
+            (DurableBy::Flush, buffer) if !frame.durable && !frame.awaited && len <= SMALL_FRAME_BYTES as u64 => {
+                file.plain.write_at(lend(&mut lent.own, for_ring(&self.disk, buffer)), position).await.map(|()| Duration::ZERO)
             }
             (_, FrameBuffer::Own(buffer)) => file.plain.write_now(lend(&mut lent.own, buffer), position, sync).await,
             (_, FrameBuffer::Shared(piece)) => file.plain.write_piece_now(lend(&mut lent.shared, piece), position, sync).await,
