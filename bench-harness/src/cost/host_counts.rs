@@ -9,7 +9,8 @@ use super::process::TICKS_PER_SECOND;
 /// Counters of the host at one time. `None` if not available.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostCounts {
-    busy_us: Option<u64>,
+    cpus: usize,
+    idle_us: Option<u64>,
     steal_us: Option<u64>,
     /// Microseconds that some task waited for CPU, I/O, memory.
     pressure_us: [Option<u64>; 3],
@@ -18,7 +19,7 @@ pub struct HostCounts {
 /// The difference of two samples.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HostLoad {
-    /// CPU seconds that were not idle, of all CPUs: user, nice, system, interrupts, without steal.
+    /// CPU seconds of all CPUs that were neither idle nor stolen.
     pub busy_cpu_s: Option<f64>,
     /// Steal time: CPU seconds that the hypervisor gave to others.
     pub steal_s: Option<f64>,
@@ -33,18 +34,22 @@ pub struct HostLoad {
 impl HostCounts {
     /// Reads them.
     pub fn read() -> HostCounts {
-        let (busy_us, steal_us) = fs::read_to_string("/proc/stat").ok().and_then(|text| cpu(&text)).unzip();
+        let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+        let (idle_us, steal_us) = cpu(&stat).unzip();
         let pressure = |what: &str| fs::read_to_string(format!("/proc/pressure/{what}")).ok().and_then(|text| stalled(&text));
-        HostCounts { busy_us, steal_us, pressure_us: ["cpu", "io", "memory"].map(pressure) }
+        HostCounts { cpus: cpu_count(&stat), idle_us, steal_us, pressure_us: ["cpu", "io", "memory"].map(pressure) }
     }
 
     /// The difference to `before`, `seconds` ago.
     pub fn since(&self, before: &HostCounts, seconds: f64) -> HostLoad {
         let spent = |now: Option<u64>, then: Option<u64>| Some(now?.saturating_sub(then?) as f64 / 1e6);
         let share = |i: usize| spent(self.pressure_us[i], before.pressure_us[i]).filter(|_| seconds > 0.0).map(|s| 100.0 * s / seconds);
+        let steal_s = spent(self.steal_us, before.steal_us);
+        // The kernel measures idle time, but only samples busy time at its ticks. A load at a fixed rate may miss or hit them all.
+        let busy = |idle_s: f64| (self.cpus as f64 * seconds - idle_s - steal_s.unwrap_or(0.0)).max(0.0);
         HostLoad {
-            busy_cpu_s: spent(self.busy_us, before.busy_us),
-            steal_s: spent(self.steal_us, before.steal_us),
+            busy_cpu_s: spent(self.idle_us, before.idle_us).map(busy),
+            steal_s,
             cpu_pressure_percent: share(0),
             io_pressure_percent: share(1),
             memory_pressure_percent: share(2),
@@ -65,14 +70,18 @@ fn stolen(stat: &str, cpus: &[usize]) -> Option<u64> {
     if cpus.is_empty() { of("cpu") } else { cpus.iter().map(|cpu| of(&format!("cpu{cpu}"))).sum() }
 }
 
-/// Busy and stolen time of all CPUs together, microseconds.
+fn cpu_count(stat: &str) -> usize {
+    stat.lines().filter(|line| line.starts_with("cpu") && !line.starts_with("cpu ")).count()
+}
+
+/// Idle and stolen time of all CPUs together, microseconds.
 fn cpu(stat: &str) -> Option<(u64, u64)> {
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let ticks: Vec<u64> = line.split_whitespace().map_while(|field| field.parse().ok()).collect();
     let at = |i: usize| ticks.get(i).copied().unwrap_or(0);
     let tick_us = 1_000_000 / TICKS_PER_SECOND;
     // user nice system idle iowait irq softirq steal
-    (ticks.len() >= 4).then(|| ((at(0) + at(1) + at(2) + at(5) + at(6)) * tick_us, at(7) * tick_us))
+    (ticks.len() >= 4).then(|| ((at(3) + at(4)) * tick_us, at(7) * tick_us))
 }
 
 /// `total` of the `some` line.
@@ -87,10 +96,11 @@ mod tests {
     #[test]
     fn recorded_counters_are_read() {
         let tick_us = 1_000_000 / TICKS_PER_SECOND;
-        assert_eq!(cpu("cpu  10 1 20 900 50 2 3 7 0 0\ncpu0 1 1 1 1\n"), Some((36 * tick_us, 7 * tick_us)));
+        assert_eq!(cpu("cpu  10 1 20 900 50 2 3 7 0 0\ncpu0 1 1 1 1\n"), Some((950 * tick_us, 7 * tick_us)));
         assert_eq!(cpu("intr 5\n"), None);
         let stat =
             "cpu  10 1 20 900 50 2 3 17 0 0\ncpu0 1 1 1 1 1 1 1 5 0 0\ncpu1 1 1 1 1 1 1 1 9 0 0\ncpu11 1 1 1 1 1 1 1 3 0 0\nintr 5\n";
+        assert_eq!(cpu_count(stat), 3);
         assert_eq!((stolen(stat, &[]), stolen(stat, &[1]), stolen(stat, &[0, 11])), (Some(17), Some(9), Some(8)));
         assert_eq!((stolen(stat, &[2]), stolen("cpu  1 2 3 4\n", &[])), (None, None), "no such CPU, no such column");
         assert_eq!(stalled("some avg10=2.03 avg60=1.51 avg300=2.87 total=5419243973\nfull avg10=0.00 total=0\n"), Some(5_419_243_973));
@@ -99,8 +109,8 @@ mod tests {
 
     #[test]
     fn differences_are_shares_of_the_time() {
-        let before = HostCounts { busy_us: Some(1_000_000), steal_us: None, pressure_us: [Some(0), None, Some(5)] };
-        let now = HostCounts { busy_us: Some(3_500_000), steal_us: Some(1), pressure_us: [Some(500_000), Some(1), Some(5)] };
+        let before = HostCounts { cpus: 2, idle_us: Some(1_000_000), steal_us: None, pressure_us: [Some(0), None, Some(5)] };
+        let now = HostCounts { cpus: 2, idle_us: Some(2_500_000), steal_us: Some(1), pressure_us: [Some(500_000), Some(1), Some(5)] };
         let load = now.since(&before, 2.0);
         assert_eq!((load.busy_cpu_s, load.steal_s, load.cpu_pressure_percent), (Some(2.5), None, Some(25.0)));
         assert_eq!((load.io_pressure_percent, load.memory_pressure_percent), (None, Some(0.0)));
