@@ -3,12 +3,15 @@
 //! A setting that Kafka has keeps Kafka's name, unit and default; "Diverges:" marks the few other defaults. "Accepted, has no effect:"
 //! marks a setting that is checked, stored and shown, and that nothing reads. Kafka's other settings are in `kafka_absent.rs`.
 
+use super::cluster::{check_address, check_addresses};
 use super::key::{Spec, Unit, settings};
 use super::listener::{check_host_port, check_listeners, check_overrides};
 use super::topic_keys::{CLEANUP_POLICIES, COMPRESSION_TYPES, DURABILITY_CLASSES, TIMESTAMP_TYPES, gzip_level};
 
 /// Server-side assignors, see `coordinator/group/consumer/assignor`.
 const CONSUMER_ASSIGNORS: &[&str] = &["uniform", "range"];
+/// See `replica.selector.class`.
+const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 /// See `group.consumer.migration.policy`.
 const MIGRATION_POLICIES: &[&str] = &["bidirectional", "downgrade", "upgrade", "disabled"];
 
@@ -18,7 +21,7 @@ pub const SEGMENT_BYTES_MIN: i64 = 1024 * 1024;
 settings! {
     /// The broker's settings, one typed field per key of [`BROKER_KEYS`].
     pub struct Settings from BROKER_KEYS {
-        /// ID of this node in its cluster. Belongs to the data directory.
+        /// ID of this node in its cluster. Belongs to the data directory. With `cluster.join` the cluster chooses it unless it is set.
         node_id: i32 = "node.id" => Spec::new("1").at_least(0);
         /// The data directory. Exactly one; created if it does not exist.
         log_dirs: String = "log.dirs" => Spec::new("./coreline-data").check(check_not_empty);
@@ -43,9 +46,25 @@ settings! {
         /// Rack of this broker, as clients see it in metadata.
         broker_rack: Option<String> = "broker.rack" => Spec::unset();
 
+        /// Makes this node part of a cluster: `HOST[:PORT],...` of nodes, port 9093 unless given. One that answers is enough to join. A new
+        /// cluster is founded by the first one when all of them answer and are empty. Coreline's own.
+        cluster_join: Option<Vec<String>> = "cluster.join" => Spec::unset().check(check_addresses);
+        /// Address of the port between nodes, `HOST[:PORT]`; by default port 9093 on the host of the first listener. It has neither
+        /// encryption nor authentication and belongs in a private network. A node that runs alone does not open it. Coreline's own.
+        cluster_listen: Option<String> = "cluster.listen" => Spec::unset().check(check_address);
+        /// Address at which other nodes reach `cluster.listen`; by default its own, or the host that clients are told if it binds all
+        /// addresses. Coreline's own.
+        cluster_advertise: Option<String> = "cluster.advertise" => Spec::unset().check(check_address);
+        /// A node that sends no heartbeat for this long is fenced, and other nodes lead its partitions. A process that has ended is noticed
+        /// at once. Diverges: Kafka's default is 9000.
+        broker_session_timeout_ms: i32 = "broker.session.timeout.ms" => Spec::new("3000").at_least(1).unit(Unit::Ms);
+        /// Time between two heartbeats of a node to the controller. Diverges: Kafka's default is 2000.
+        broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms" => Spec::new("500").at_least(1).unit(Unit::Ms);
+
         /// Partitions of a new topic if the request does not say how many, or if the topic is created automatically.
         num_partitions: i32 = "num.partitions" => Spec::new("1").at_least(1);
-        /// Replicas of a new topic if the request does not say how many.
+        /// Replicas of a new topic if the request does not say how many. Diverges: if it is not set, a cluster uses 3, or its number of
+        /// nodes if that is smaller.
         default_replication_factor: i32 = "default.replication.factor" => Spec::new("1").at_least(1);
         /// Create a missing topic when a client asks for its metadata and allows its creation.
         auto_create_topics_enable: bool = "auto.create.topics.enable" => Spec::new("true");
@@ -183,15 +202,24 @@ settings! {
         log_flush_interval_messages: i64 = "log.flush.interval.messages" => Spec::new("9223372036854775807").at_least(1).dynamic();
         /// Flush after this time; no limit if not set, 0 makes topics `durable`. See the topic's `flush.ms`.
         log_flush_interval_ms: Option<i64> = "log.flush.interval.ms" => Spec::unset().at_least(0).unit(Unit::Ms).dynamic();
-        /// In-sync replicas that a produce request with acks=all needs.
+        /// In-sync replicas that a produce request with acks=all needs. Diverges: if it is not set, partitions with three or more replicas
+        /// need 2. A cluster has one value for all nodes: that of the founding node, until it is changed for all brokers.
         min_insync_replicas: i32 = "min.insync.replicas" => Spec::new("1").at_least(1).dynamic();
-        /// Let a replica that is not in sync lead if no other is left. Accepted, has no effect: partitions have one replica.
+        /// Let a replica that is not in sync lead if no other is left, which loses acknowledged records. One value for all nodes.
         unclean_leader_election_enable: bool = "unclean.leader.election.enable" => Spec::new("false").dynamic();
+        /// A follower that has not caught up with its leader for this long leaves the ISR. Diverges: Kafka's default is 30 s, for which one
+        /// hung disk would stop acks=all.
+        replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms" => Spec::new("10000").at_least(100).unit(Unit::Ms);
+        /// With `org.apache.kafka.common.replica.RackAwareReplicaSelector`, a consumer whose `client.rack` is the `broker.rack` of a
+        /// follower in sync reads from that follower.
+        replica_selector_class: Option<String> = "replica.selector.class" => Spec::unset().one_of(&[RACK_AWARE_SELECTOR]);
+        /// Give the lead of a partition back to its first replica when that is in sync and its node has been live for 30 s.
+        auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable" => Spec::new("true");
         /// Bytes per second that leaders send to throttled replicas, see the topic's `leader.replication.throttled.replicas`. Reassignment
-        /// tools set and remove it; it is listed only while it is set. Accepted, has no effect: there is no replication.
+        /// tools set and remove it; it is listed only while it is set. Only replicas outside the ISR are throttled and counted.
         leader_replication_throttled_rate: Option<i64> =
             "leader.replication.throttled.rate" => Spec::unset().at_least(0).unit(Unit::Bytes).dynamic().only_when_set();
-        /// Bytes per second that throttled followers fetch; listed only while it is set. Accepted, has no effect: there is no replication.
+        /// Bytes per second that throttled followers fetch; listed only while it is set. Only replicas outside the ISR are throttled.
         follower_replication_throttled_rate: Option<i64> =
             "follower.replication.throttled.rate" => Spec::unset().at_least(0).unit(Unit::Bytes).dynamic().only_when_set();
         /// Bytes per second that replicas move between log directories; listed only while it is set. Accepted, has no effect: there is one
@@ -240,8 +268,8 @@ settings! {
             "group.consumer.migration.policy" => Spec::new("bidirectional").one_of_any_case(MIGRATION_POLICIES);
         /// Partitions of `__consumer_offsets`. Used when that topic is created.
         offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions" => Spec::new("50").range(1, 10_000);
-        /// Replicas of `__consumer_offsets`. Used when that topic is created. Diverges: Kafka's default is 3, which one node cannot
-        /// provide.
+        /// Replicas of `__consumer_offsets`. Diverges: if it is not set, the topic grows with the cluster up to 3 replicas; Kafka's
+        /// default is 3, which one node cannot provide.
         offsets_topic_replication_factor: i16 = "offsets.topic.replication.factor" => Spec::new("1").at_least(1);
         /// `segment.bytes` of `__consumer_offsets`. Used when that topic is created.
         offsets_topic_segment_bytes: i32 =

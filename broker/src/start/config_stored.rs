@@ -15,6 +15,7 @@ use coreline_storage::io::OfflineDisk;
 use coreline_storage::verify::Severity;
 use futures_lite::future::block_on;
 
+use crate::cluster::node_file::NodeFile;
 use crate::config::Config;
 use crate::config::registry;
 use crate::controller::config::alter_configs;
@@ -61,6 +62,10 @@ impl StoredSettings for MetadataLogs {
         let dir = DataDir::new(path);
         drop(dir.lock_existing().map_err(|error| refuse(path, &error))?);
         let node_id = node_of(&dir)?;
+        if !matches!(block_on(NodeFile::read(&OfflineDisk, &dir)), Ok(None)) {
+            let path = path.display();
+            return Err(Failure::Usage(format!("{path} belongs to a cluster: change settings through a running node, without --data-dir")));
+        }
         check_owner(path)?;
         let _lock: DataDirLock = dir.lock().map_err(|error| refuse(path, &error))?;
         let config = Config::with(&[&format!("node.id={node_id}")]).map_err(|error| Failure::Failed(error.to_string()))?;
@@ -125,7 +130,7 @@ fn stored(image: &MetadataImage, resource: &Resource) -> Result<Vec<ConfigRow>, 
 }
 
 /// The id of the node that a directory belongs to.
-fn node_of(dir: &DataDir) -> Result<i32, Failure> {
+pub(super) fn node_of(dir: &DataDir) -> Result<i32, Failure> {
     let path = dir.root().display();
     match block_on(dir.read_meta(&OfflineDisk)) {
         Ok(Some(meta)) => Ok(meta.node_id),
@@ -138,7 +143,7 @@ fn node_of(dir: &DataDir) -> Result<i32, Failure> {
 }
 
 /// The broker could not open files written by another user, including root.
-fn check_owner(path: &Path) -> Result<(), Failure> {
+pub(super) fn check_owner(path: &Path) -> Result<(), Failure> {
     let (owner, me) = (std::fs::metadata(path.join("quorum")).map(|quorum| quorum.uid()), nix::unistd::geteuid().as_raw());
     match owner {
         Ok(owner) if owner != me => Err(Failure::Usage(format!(

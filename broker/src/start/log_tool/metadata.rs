@@ -9,9 +9,10 @@ use coreline_storage::snapshot_file::SnapshotFile;
 use coreline_storage::verify::{Fate, Finding, Severity, damaged_copy};
 use coreline_wire::ids::{TopicId, TopicPartition};
 
+use crate::cluster::node_file::NodeFile;
 use crate::metadata::record::{MetadataRecord, decode_batch};
 use crate::metadata::replay::replay_batch;
-use crate::metadata::{MetadataDelta, MetadataImage};
+use crate::metadata::{ImagePosition, MetadataDelta, MetadataImage};
 use crate::quorum::driver::shorter_than_snapshot;
 use crate::quorum::frame::{self, ScanError};
 use crate::quorum::log_content::{FrameError, LogContent};
@@ -71,6 +72,9 @@ impl Found {
 pub(crate) async fn read(dir: &DataDir, found: &mut Found) {
     let (disk, quorum) = (OfflineDisk, dir.quorum());
     let owner = dir.read_meta(&disk).await.ok().flatten().and_then(|meta| u64::try_from(meta.node_id).ok());
+    // In a cluster the log has an id of its own.
+    let in_cluster = !matches!(NodeFile::read(&disk, dir).await, Ok(None));
+    let owner = owner.filter(|_| !in_cluster);
     let snapshot = snapshot(&disk, &quorum, found).await;
     let mark = mark(&disk, &quorum, found).await;
     let mut content = LogContent::default();
@@ -151,6 +155,9 @@ pub(crate) async fn read(dir: &DataDir, found: &mut Found) {
     found.is_empty = found.entries == 0 && in_snapshot.is_none();
     for (_, records) in std::mem::take(&mut found.records).iter().filter(|(index, _)| Some(*index) > in_snapshot) {
         replay_batch(&mut found.image, &mut MetadataDelta::default(), records);
+    }
+    if let Some(last) = content.last() {
+        found.image.position = found.image.position.max(ImagePosition { quorum_epoch: *last.leader_id, index: last.index });
     }
     found.whole_history = !lost && content.purged.is_none() && found.image.knows_all_removed();
 }
