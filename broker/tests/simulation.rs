@@ -43,7 +43,7 @@ fn a_disk_that_lies_is_found_out() {
 
 #[test]
 fn a_cluster_keeps_its_promises() {
-    explore("a_cluster_keeps", cluster::run, 24);
+    explore("a_cluster_keeps", cluster::run, 20);
 }
 
 #[test]

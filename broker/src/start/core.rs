@@ -199,6 +199,11 @@ impl<D: Disk> Core<D> {
         Rc::clone(&self.shard)
     }
 
+    /// The shard's partitions.
+    pub(super) fn partitions(&self) -> &Rc<PartitionManager<D>> {
+        &self.partitions
+    }
+
     /// Starts the background tasks. Returns when all cores are ready.
     pub(super) async fn serve(mut self) -> Result<Serving<D>, Fatal> {
         if let Some(metadata) = &self.metadata {

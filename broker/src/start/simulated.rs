@@ -22,6 +22,7 @@ use crate::net::connection;
 use crate::net::memory::MemorySocket;
 use crate::net::quota::{ConnectionLimits, ConnectionQuota};
 use crate::net::transport::Transport;
+use crate::partition::{Partition, PartitionManager};
 use crate::peer::memory::MemoryNetwork;
 use crate::peer::{Hello, Identity, Peers};
 use crate::quota::shard::ResolvedCell;
@@ -63,7 +64,11 @@ pub struct SimulatedBroker {
 struct ConnectedCore {
     shard: Rc<Shard>,
     net: Rc<Net>,
+    partitions: OpenedPartitions,
 }
+
+/// Set when a core has opened its partitions.
+type OpenedPartitions = Rc<OnceCell<Rc<PartitionManager<SimDisk>>>>;
 
 /// The main thread. It ends when the process would end, and returns the error that the process would report.
 pub type Main = Task<Result<(), Fatal>>;
@@ -149,14 +154,14 @@ impl SimulatedBroker {
         let supervisor = Supervisor::new(usize::from(shards), cluster.is_some());
         let main = task_queue::spawn(Queue::Background, "main", supervise(received, Arc::clone(&lifecycle), supervisor));
         let pulses = Pulse::for_shards(shards);
-        let mut cores: Vec<(Rc<OnceCell<Weak<Shard>>>, Rc<Net>)> = Vec::new();
+        let mut cores: Vec<(Rc<OnceCell<Weak<Shard>>>, Rc<Net>, OpenedPartitions)> = Vec::new();
         for (i, end) in mesh::ends::<ShardRequest, ShardReply>(&pulses).into_iter().enumerate() {
             let (process, disk, pulse) = (process.clone(), disk.clone(), Arc::clone(&pulses[i]));
             let id = ShardId(i as u16);
             let metrics = Rc::new(ShardMetrics::new(id.0));
             let net = Net::new(&process.config, Rc::clone(&metrics), Arc::clone(&quota));
-            let shard = Rc::default();
-            cores.push((Rc::clone(&shard), Rc::clone(&net)));
+            let (shard, partitions) = (Rc::default(), OpenedPartitions::default());
+            cores.push((Rc::clone(&shard), Rc::clone(&net), Rc::clone(&partitions)));
             let peers = peers.get(i).cloned();
             let life = async move {
                 let place = Place {
@@ -171,7 +176,7 @@ impl SimulatedBroker {
                     known: shard,
                 };
                 let lifecycle = Arc::clone(&process.lifecycle);
-                match live(process, place, disk, net).await {
+                match live(process, place, disk, net, partitions).await {
                     Ok(()) => lifecycle.report(Event::Ended(id)),
                     Err(fatal) => lifecycle.fail(fatal),
                 }
@@ -187,7 +192,7 @@ impl SimulatedBroker {
             async { Err((&mut main).await.err().unwrap_or_else(|| Fatal::new("ended before it was ready"))) },
         );
         ready.await?;
-        let cores = cores.into_iter().filter_map(|(shard, net)| Some(ConnectedCore { shard: shard.get()?.upgrade()?, net })).collect();
+        let cores = cores.into_iter().filter_map(|(shard, net, partitions)| Some(ConnectedCore { shard: shard.get()?.upgrade()?, net, partitions })).collect();
         Ok((SimulatedBroker { node: simulation::node(), lifecycle, quota, cores, connections: Cell::new(0) }, main))
     }
 
@@ -220,6 +225,11 @@ impl SimulatedBroker {
         self.cores.iter().map(|core| Rc::clone(&core.shard)).collect()
     }
 
+    /// The partitions of each shard, for a look at their logs.
+    pub fn partitions(&self) -> Vec<Vec<Rc<Partition<SimDisk>>>> {
+        self.cores.iter().map(|core| core.partitions.get().map_or_else(Vec::new, |partitions| partitions.all())).collect()
+    }
+
     /// Requests a clean stop, as SIGTERM does.
     pub fn stop(&self) {
         self.lifecycle.report(Event::Signal("SIGTERM"));
@@ -227,10 +237,11 @@ impl SimulatedBroker {
 }
 
 /// Runs a core from its start to its end.
-async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>) -> Result<(), Fatal> {
+async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>, partitions: OpenedPartitions) -> Result<(), Fatal> {
     let (id, mesh) = (place.id, place.mesh.clone());
     let drained_within = Duration::from_millis(u64::try_from(process.config.shutdown_drain_ms).unwrap_or(0));
     let core = Core::open(&process, place, disk).await?;
+    partitions.get_or_init(|| Rc::clone(core.partitions()));
     let serving = core.serve().await?;
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
     serving.until_stopped().await;

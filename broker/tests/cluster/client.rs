@@ -55,6 +55,8 @@ pub(crate) fn text(s: &str) -> StrBytes {
 #[derive(Default)]
 pub(crate) struct Routes {
     brokers: BTreeMap<i32, String>,
+    /// The id of each topic. A topic that is created again starts with new epochs.
+    ids: BTreeMap<String, [u8; 16]>,
     /// Leader and leader epoch.
     leaders: BTreeMap<(String, i32), (i32, i32)>,
 }
@@ -122,6 +124,9 @@ impl<N: Network> Client<N> {
         routes.brokers.extend(metadata.brokers.iter().map(|broker| (*broker.node_id, format!("{}:{}", &*broker.host, broker.port))));
         for topic in &metadata.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+            if routes.ids.insert(name.clone(), topic.topic_id.into_bytes()) != Some(topic.topic_id.into_bytes()) {
+                routes.leaders.retain(|(known, _), _| *known != name);
+            }
             for partition in &topic.partitions {
                 let (index, leader, epoch) = (partition.partition_index, *partition.leader_id, partition.leader_epoch);
                 let known = routes.leaders.entry((name.clone(), index)).or_insert((leader, epoch));

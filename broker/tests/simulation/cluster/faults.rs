@@ -67,7 +67,7 @@ impl Faults {
     }
 
     async fn wait_until_whole(&mut self) {
-        wait_until_whole(&self.nodes).await;
+        wait_until_whole(&self.nodes, &self.weak).await;
         (self.losses, self.may_wipe) = (0, true);
     }
 

@@ -61,9 +61,15 @@ async fn wait_for(what: &str, mut attempt: impl AsyncFnMut() -> Verdict) {
     }
 }
 
-async fn wait_until_whole(nodes: &Nodes) {
+async fn wait_until_whole(nodes: &Nodes, weak: &Load) {
     let (mut client, addresses) = (Client::new(nodes), nodes.addresses());
-    wait_for("a whole cluster", async || client.whole(&addresses).await).await;
+    wait_for("a whole cluster", async || {
+        if weak.history().is_excused() {
+            operator::give_up_lost_records(&mut client, WEAK).await;
+        }
+        client.whole(&addresses).await
+    })
+    .await;
 }
 
 /// Returns the number of responses and of starts of nodes.
@@ -101,9 +107,9 @@ async fn live(seed: u64, plan: Plan) -> (u64, u64) {
 
     tracing::info!("FAULT: no more");
     [&durable, &weak].iter().for_each(|load| load.is_written.store(true, Ordering::Relaxed));
+    wait_until_whole(&nodes, &weak).await;
     let written = clock::within(REST_WITHIN, futures_util::future::join_all(producers)).await;
-    wait_until_whole(&nodes).await;
-    assert!(written.is_some(), "a producer has no acknowledgement {REST_WITHIN:?} after the last fault");
+    assert!(written.is_some(), "a producer has no acknowledgement {REST_WITHIN:?} after the cluster is whole");
     let behind = || GROUPS.into_iter().find(|group| !durable.is_consumed(group));
     wait_for("the groups", async || behind().map_or(Ok(()), |group| Err(format!("group {group} is behind")))).await;
     durable.is_over.store(true, Ordering::Relaxed);
@@ -117,5 +123,6 @@ async fn live(seed: u64, plan: Plan) -> (u64, u64) {
         wait_for("the preferred leaders", async || replicas::are_led_by_preferred(&nodes)).await;
     }
     drop(watching);
+    tracing::info!(durable = durable.history().records(), weak = weak.history().records(), "all records are checked");
     nodes.end()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use coreline_storage::io::sim::Rng;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, DeleteTopicsRequest, ElectLeadersRequest,
 };
@@ -15,8 +16,20 @@ use super::client::{Client, Network, OFFSETS_TOPIC, TIMEOUT, text};
 use super::history::Verdict;
 use super::load::Load;
 use super::nodes::Nodes;
+use super::replicas::newest_image;
 
 const SHORT_LIVED: &str = "short-lived";
+
+/// Asks for an unclean election of partition 0, if it waits for one: no replica is eligible, and the disk of its last leader is gone.
+pub(super) async fn give_up_lost_records(client: &mut Client<Nodes>, topic: &str) {
+    let image = newest_image(&client.network);
+    let partition = image.as_ref().and_then(|image| image.topic_by_name(topic)?.partition(0));
+    if partition.is_some_and(|partition| partition.isr.is_empty() && partition.elr.is_empty() && partition.last_leader.get() < 0) {
+        let partitions = vec![TopicPartitions::default().with_topic(text(topic).into()).with_partitions(vec![0])];
+        let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(Some(partitions));
+        let _ = client.call_any(2, &request, TIMEOUT).await;
+    }
+}
 
 /// Runs until the producers end. Any of the requests may fail.
 pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict {
