@@ -139,9 +139,14 @@ impl<N: Network> Client<N> {
         Ok(metadata)
     }
 
-    /// Waits a moment and asks the next node for metadata, as clients do before they retry.
+    /// Waits a moment and asks for metadata, as clients do before they retry.
     pub(crate) async fn back_off(&mut self) {
         self.network.sleep(Duration::from_millis(20)).await;
+        self.refresh().await;
+    }
+
+    /// Asks the next node for metadata.
+    pub(crate) async fn refresh(&mut self) {
         self.coordinators.clear();
         let address = self.next_address();
         let _ = self.metadata(&address).await;

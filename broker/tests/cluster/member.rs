@@ -29,6 +29,8 @@ pub(crate) const GROUPS: [&str; 2] = [CLASSIC, "consumer"];
 const CLASSIC: &str = "classic";
 const SESSION_MS: i32 = 20_000;
 const REBALANCE: Duration = Duration::from_secs(10);
+/// `metadata.max.age.ms`. A leader that is cut off from the other nodes gives its readers no error, so only new metadata moves them.
+const METADATA_MAX_AGE: Duration = Duration::from_secs(2);
 
 /// Why a turn of a member ended early.
 enum Ended {
@@ -68,7 +70,12 @@ pub(crate) async fn consume<N: Network>(load: Arc<Load>, network: N, group: &'st
     let id = if group == CLASSIC { StrBytes::default() } else { text(&format!("member-{number}")) };
     let (owned, partitions, positions) = Default::default();
     let mut member = Member { load: Arc::clone(&load), client, group, id, generation: 0, owned, partitions, positions };
+    let mut refreshed = network.now();
     while !load.is_over.load(Ordering::Relaxed) {
+        if network.now() > refreshed + METADATA_MAX_AGE {
+            member.client.refresh().await;
+            refreshed = network.now();
+        }
         use ErrorCode::{FencedMemberEpoch, IllegalGeneration, MemberIdRequired, RebalanceInProgress, StaleMemberEpoch, UnknownMemberId};
         match member.turn().await {
             Ok(()) | Err(Ended::Failed(Failed::Refused(StaleMemberEpoch))) => network.sleep(pause).await,

@@ -13,7 +13,7 @@ pub(crate) fn rounds(default: u64) -> u64 {
 #[track_caller]
 pub(crate) fn judge(what: &str, mut times: Vec<Duration>, limit: Duration) {
     times.sort();
-    let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
+    let (median, worst) = ((times[(times.len() - 1) / 2] + times[times.len() / 2]) / 2, times[times.len() - 1]);
     report(&format!("{what}: median {} ms, worst {} ms of {}", median.as_millis(), worst.as_millis(), times.len()));
     let limit = limit * number("CORELINE_TIME_FACTOR").unwrap_or(5) as u32;
     assert!(worst <= limit, "{what}: {worst:?}, but the limit is {limit:?}");
