@@ -13,6 +13,8 @@ mod client;
 mod history;
 #[path = "simulation/load.rs"]
 mod load;
+#[path = "simulation/membership.rs"]
+mod membership;
 #[path = "simulation/world.rs"]
 mod world;
 

@@ -11,7 +11,7 @@ use super::sessions::Run;
 use super::{Member, Node, admission};
 use crate::controller::api::NodeRegistration;
 use crate::controller::{ControllerRequest, ControllerResponse};
-use crate::peer::{Link, Purpose};
+use crate::peer::{Hello, Link, Purpose};
 use crate::quorum::MetadataLog;
 use crate::time;
 
@@ -38,12 +38,12 @@ impl<D: Disk> Node<D> {
                 *beating = Some((id, epoch)).filter(|_| is_ours);
             }
             let reply =
-                if is_ours || matches!(call, Call::Ask | Call::Register { .. }) { self.reply(call).await } else { Reply::NotLeader };
+                if is_ours || matches!(call, Call::Ask | Call::Register { .. }) { self.reply(call, other).await } else { Reply::NotLeader };
             link.send(CONTROL, frame.request, &reply, &[]).await?;
         }
     }
 
-    pub(super) async fn reply(&self, call: Call) -> Reply {
+    pub(super) async fn reply(&self, call: Call, caller: &Hello) -> Reply {
         let member = self.member();
         if let Call::Heartbeat { id, epoch } = call {
             self.sessions.borrow_mut().heard((id, epoch), time::now());
@@ -51,7 +51,12 @@ impl<D: Disk> Node<D> {
         match (call, member.clone().filter(|_| self.leads())) {
             (Call::Ask, leading) => {
                 let leader = member.and_then(|member| self.address_of(member.quorum.leader()?.0));
-                Reply::Whereabouts(Whereabouts { first: self.first.get(), leads: leading.is_some(), leader })
+                Reply::Whereabouts(Whereabouts {
+                    first: self.first.get(),
+                    leads: leading.is_some(),
+                    asker_is_old_copy: self.is_old_copy(caller),
+                    leader,
+                })
             }
             (_, None) => Reply::NotLeader,
             (Call::Register { registration, old_log }, Some(member)) => Reply::Admission(self.admit(&member, *registration, old_log).await),

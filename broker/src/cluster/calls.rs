@@ -59,6 +59,8 @@ pub(super) struct Whereabouts {
     pub(super) first: Option<[u8; 16]>,
     /// It leads the quorum and has a majority.
     pub(super) leads: bool,
+    /// It knows a later run of the asking node than that node's data directory does.
+    pub(super) asker_is_old_copy: bool,
     /// The address of the leader that it knows.
     pub(super) leader: Option<String>,
 }

@@ -12,8 +12,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::calls::{Call, Reply, Whereabouts, exchange};
-use super::{Node, voters};
+use super::{Node, TICK, voters};
 use crate::peer::{Hello, Link, PeerError, Purpose};
+use crate::runtime::clock;
 
 /// Time for a reply that needs no entry in the log.
 pub(super) const REPLY_WITHIN: Duration = Duration::from_secs(1);
@@ -42,6 +43,13 @@ impl<D: Disk> Node<D> {
         }
     }
 
+    /// True if another node runs on a copy of its data directory from before its last run. Its log may have lost votes and entries.
+    pub(super) fn is_old_copy(&self, other: &Hello) -> bool {
+        let image = self.image();
+        let known = image.broker(other.node_id).filter(|broker| broker.node.as_ref().is_some_and(|node| node.directory == other.directory));
+        known.is_some_and(|broker| other.broker_epoch < broker.directory_epochs.served)
+    }
+
     pub(super) fn address_of(&self, member: u64) -> Option<String> {
         let heard = self.addresses.borrow().get(&member).cloned();
         heard.or_else(|| {
@@ -60,7 +68,7 @@ impl<D: Disk> Node<D> {
     pub(super) async fn dial_member(&self, member: u64, purpose: Purpose) -> io::Result<Link> {
         let address = self.address_of(member).ok_or_else(|| io::Error::other(format!("the address of member {member} is not known")))?;
         match self.dial(&address, purpose).await {
-            Ok(link) if link.other().member == Some(member) => Ok(link),
+            Ok(link) if link.other().member == Some(member) && !self.is_old_copy(link.other()) => Ok(link),
             Ok(_) => Err(io::Error::other(format!("{address} does not have the log of member {member}"))),
             Err(error) => Err(io::Error::other(format!("{address}: {error}"))),
         }
@@ -69,7 +77,14 @@ impl<D: Disk> Node<D> {
     /// Asks the node at an address where the cluster is. The error is a few words.
     pub(super) async fn ask(&self, address: &str) -> Result<(Link, Whereabouts), String> {
         let link = self.dial(address, Purpose::Control).await;
-        let link = link.map_err(|error| if error.nobody_listens() { "not running".to_owned() } else { error.to_string() })?;
+        let link = link.map_err(|error| match error {
+            _ if error.nobody_listens() => "not running".to_owned(),
+            PeerError::Refused(why) => {
+                self.peers.log_refusal(&why);
+                why
+            }
+            PeerError::Io(error) => error.to_string(),
+        })?;
         match exchange(&link, &Call::Ask, REPLY_WITHIN).await {
             Ok(Reply::Whereabouts(whereabouts)) => Ok((link, whereabouts)),
             Ok(_) => Err("an unexpected reply".to_owned()),
@@ -120,7 +135,7 @@ impl<D: Disk> Node<D> {
 
     async fn until_it_leads<T>(&self) -> Option<T> {
         while !self.leads() {
-            crate::runtime::clock::sleep(super::TICK).await;
+            clock::sleep(TICK).await;
         }
         None
     }

@@ -61,7 +61,7 @@ impl<D: Disk> Node<D> {
     pub(super) async fn call_leader(&self, member: &Member<D>, call: &Call) -> Option<Reply> {
         let leader = match member.quorum.leader() {
             None => return Some(Reply::NotLeader),
-            Some((_, true)) => return Some(self.reply(call.clone()).await),
+            Some((_, true)) => return Some(self.reply(call.clone(), &self.peers.identity().get()).await),
             Some((leader, false)) => leader,
         };
         let connecting = async { self.link_to(leader).await };

@@ -124,49 +124,45 @@ impl<D: Disk> Joining<D> {
             // It has run alone until now.
             let epoch = image.broker(self.node.peers.identity().get().node_id).map_or(-1, |broker| broker.epoch);
             self.file = Some(NodeFile { cluster_id: image.cluster_id.to_string(), generation: 0, epoch, clean: false });
-            self.introduce();
-            if !image.is_cluster() && self.cluster_exists().await {
-                tracing::warn!(
-                    "the data directory is a copy from before its cluster has grown; this node will copy the metadata from the others"
-                );
-                self.node.close_log().await;
-                self.set_log_aside().await?;
-            }
         } else if self.file.is_none() && !stored(dir.list_partitions(disk).await)?.is_empty() {
             let why = "there are partitions but no metadata log. Restore quorum/ from a copy, or start on an empty directory";
             return Err(judge_metadata_log(&StorageError::corrupt(&dir.quorum(), None, why)));
         }
-        let clean = stored(dir.take_clean_shutdown(disk).await)?.is_some();
-        if let Some(file) = &mut self.file {
-            file.clean |= clean;
-            if file.cluster_id.is_empty() {
-                file.cluster_id = image.cluster_id.to_string();
-            }
-            if !file.clean {
-                tracing::warn!("previous shutdown was not clean: recovering from the journals");
-            }
-            stored(file.write(disk, dir).await)?;
+        if let Some(file) = self.file.as_mut().filter(|file| file.cluster_id.is_empty()) {
+            file.cluster_id = image.cluster_id.to_string();
         }
         self.introduce();
-        Ok(())
+        let is_old_copy = self.is_old_copy(&image).await;
+        if is_old_copy {
+            tracing::warn!("the data directory is an older copy; this node will copy the metadata from the others");
+            self.node.close_log().await;
+        }
+        let clean = stored(dir.take_clean_shutdown(disk).await)?.is_some();
+        let Some(file) = &mut self.file else { return Ok(()) };
+        file.clean |= clean;
+        if is_old_copy {
+            // The copy may have run alone since, and so have counted epochs that the cluster has never given it.
+            file.epoch = 0;
+        }
+        if !file.clean {
+            tracing::warn!("previous shutdown was not clean: recovering from the journals");
+        }
+        stored(file.write(disk, dir).await)
     }
 
-    /// True if another node belongs to this node's cluster.
-    async fn cluster_exists(&self) -> bool {
-        let (own, addresses) = (self.node.peers.identity().get(), self.node.config.join_addresses());
-        let answers = join_all(addresses.iter().map(|address| self.node.peers.dial(address, Purpose::Control, 0))).await;
-        let mut exists = false;
-        for answer in answers {
-            match answer {
-                // A node that is only waiting to join has no metadata log yet.
-                Ok(link) => {
-                    exists |= !own.cluster_id.is_empty() && link.other().cluster_id == own.cluster_id && link.other().member.is_some()
-                }
-                Err(crate::peer::PeerError::Refused(why)) => tracing::warn!("{why}"),
-                Err(_) => {}
-            }
+    /// A log in which this node is the only voter needs nobody's consent, so the others are asked once whether they know better.
+    async fn is_old_copy(&self, image: &MetadataImage) -> bool {
+        let only_voter = |member: Rc<Member<D>>| member.quorum.status().voters == [[member.quorum.member()].into()];
+        let own = self.node.peers.identity().get();
+        if own.cluster_id.is_empty() || !self.node.member().is_some_and(only_voter) {
+            return false;
         }
-        exists
+        let addresses = self.node.known_addresses();
+        let answers = join_all(addresses.iter().map(|address| self.node.ask(address))).await;
+        answers.into_iter().flatten().any(|(link, found)| {
+            let has_joined = link.other().cluster_id == own.cluster_id && link.other().member.is_some();
+            found.asker_is_old_copy || has_joined && !image.is_cluster()
+        })
     }
 
     /// Puts what the directory says into the Hello.
@@ -177,6 +173,7 @@ impl<D: Disk> Joining<D> {
             }
             if let Some(file) = &self.file {
                 (hello.cluster_id, hello.generation) = (file.cluster_id.clone(), file.generation);
+                hello.broker_epoch = file.epoch;
             }
         });
     }
@@ -260,7 +257,7 @@ impl<D: Disk> Joining<D> {
         let (node, new_member, mut notice) = (Rc::clone(&self.node), new_member_id()?, Notice::new());
         let is_first = node.registered_at.replace(u64::MAX) == 0;
         let (id, file, index) = loop {
-            let mut admission = self.ask_to_register(new_member, &damaged).await;
+            let mut admission = self.ask_to_register(new_member, is_first, &damaged).await;
             if node.member().is_some() && node.newest_generation.get() > node.peers.identity().get().generation {
                 admission = Admission::NewLog("it is from before `coreline cluster recover`".to_owned());
             }
@@ -283,7 +280,6 @@ impl<D: Disk> Joining<D> {
             self.set_log_aside().await?;
         }
         stored(file.write(&self.disk, &self.dir).await)?;
-        node.peers.identity().change(|hello| hello.broker_epoch = file.epoch);
         let (epoch, cluster) = (file.epoch, file.cluster_id.clone());
         self.file = Some(file);
         self.introduce();
@@ -301,7 +297,7 @@ impl<D: Disk> Joining<D> {
         Ok(())
     }
 
-    async fn ask_to_register(&self, new_member: u64, damaged: &[TopicPartition]) -> Admission {
+    async fn ask_to_register(&self, new_member: u64, is_first: bool, damaged: &[TopicPartition]) -> Admission {
         let leader = match self.node.find_leader().await {
             Ok(leader) => leader,
             Err(why) => return Admission::Later(format!("waiting for the cluster: {why}")),
@@ -317,12 +313,12 @@ impl<D: Disk> Joining<D> {
             facts: NodeFacts { member, directory: own.directory, boot_id: self.presence.boot_id, address: own.address, shards: own.shards },
             last_epoch: self.file.as_ref().map_or(-1, |file| file.epoch),
             // A run that registers again has lost nothing since its first registration.
-            clean: own.broker_epoch >= 0 || self.file.as_ref().is_some_and(|file| file.clean),
+            clean: !is_first || self.file.as_ref().is_some_and(|file| file.clean),
             damaged: damaged.to_vec(),
         };
         let call = Call::Register { registration: Box::new(registration), old_log: own.member.map(|_| own.generation) };
         let reply = match leader {
-            Leader::Here => Ok(self.node.reply(call).await),
+            Leader::Here => Ok(self.node.reply(call, &self.node.peers.identity().get()).await),
             Leader::There(link) => exchange(&link, &call, REGISTERED_WITHIN).await,
         };
         match reply {

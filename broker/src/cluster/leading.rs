@@ -1,11 +1,13 @@
 //! What the leader of the quorum does without being asked: it fences nodes that are gone, changes the members, and lets the controller do
 //! what is due. The loops run on every node and act while it leads.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use coreline_storage::io::Disk;
 
+use super::describing::node_of;
 use super::sessions::{Run, Sessions};
 use super::{Member, Node, RETRY, TICK, voters};
 use crate::controller::ControllerRequest;
@@ -31,7 +33,9 @@ impl<D: Disk> Node<D> {
 
     /// The log and its state, if this node leads with a majority.
     fn leading(&self) -> Option<(Rc<Member<D>>, QuorumStatus)> {
-        self.member().map(|member| (member.quorum.status(), member)).filter(|(status, _)| voters::has_majority(status)).map(|(s, m)| (m, s))
+        let member = self.member()?;
+        let status = member.quorum.status();
+        voters::has_majority(&status).then_some((member, status))
     }
 
     /// Follows the state of the quorum, and on its leader the sessions.
@@ -46,7 +50,7 @@ impl<D: Disk> Node<D> {
                 Err(error) => return self.lifecycle.fail(Fatal::new(error.to_string())),
             }
             let (status, image) = (member.quorum.status(), member.quorum.image());
-            if let Some(leader) = status.leader.and_then(|leader| super::describing::node_of(&image, leader))
+            if let Some(leader) = status.leader.and_then(|leader| node_of(&image, leader))
                 && seen.replace(status.term) != Some(status.term)
             {
                 self.leaders_seen.set(self.leaders_seen.get() + 1);
@@ -102,8 +106,8 @@ impl<D: Disk> Node<D> {
             let is_current = image.position.quorum_epoch == status.term && !self.leaving.get();
             let Some(change) = voters::next_change(&status, &voters::candidates(&image)).filter(|_| is_current) else { continue };
             if let (Ok(()), MemberChange::Voters(voters)) = (member.quorum.change(&status, change.clone()).await, change) {
-                let nodes = voters.iter().filter_map(|voter| Some(super::describing::node_of(&image, *voter)?.id.get()));
-                let nodes: std::collections::BTreeSet<i32> = nodes.collect();
+                let nodes = voters.iter().filter_map(|voter| Some(node_of(&image, *voter)?.id.get()));
+                let nodes: BTreeSet<i32> = nodes.collect();
                 tracing::info!(?nodes, "the voters of the metadata quorum have changed");
             }
         }

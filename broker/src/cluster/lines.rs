@@ -82,7 +82,7 @@ impl<D: Disk> Node<D> {
     /// Answers another member on the log that this node has named in its Hello.
     pub(super) fn accept_line(self: &Rc<Self>, link: Link) {
         self.met(link.other());
-        if let Some(quorum) = self.member().map(|member| member.quorum.clone()) {
+        if let Some(quorum) = self.member().filter(|_| !self.is_old_copy(link.other())).map(|member| member.quorum.clone()) {
             self.spawn(async move |_| drop(answer(&quorum, &link).await));
         }
     }

@@ -83,7 +83,7 @@ impl<D: Disk> Node<D> {
         }
         let reply = match link {
             Some(link) => exchange(link, call, REPLY_WITHIN).await.map_err(|error| format!("{}: {error}", link.other().address))?,
-            None => self.reply(call.clone()).await,
+            None => self.reply(call.clone(), &self.peers.identity().get()).await,
         };
         match reply {
             Reply::Standing { epoch, index } => Ok((epoch, index)),

@@ -27,7 +27,6 @@ pub struct Hello {
     /// 0, or the number that the last `coreline cluster recover` gave the metadata log.
     pub generation: u64,
     /// Its node id; `NONE` while it has none.
-    #[serde(with = "number")]
     pub node_id: BrokerId,
     /// The member id of its metadata log; `None` while that is not open.
     pub member: Option<u64>,
@@ -35,7 +34,7 @@ pub struct Hello {
     pub directory: [u8; 16],
     /// Random id of this run of the process.
     pub incarnation: [u8; 16],
-    /// Its broker epoch; -1 before it has registered.
+    /// Its broker epoch. Until it has registered, the last one that its data directory has saved, or -1.
     pub broker_epoch: i64,
     /// Where other nodes reach it.
     pub address: String,
@@ -99,19 +98,6 @@ impl Hello {
         } else {
             Ok(())
         }
-    }
-}
-
-mod number {
-    use coreline_wire::ids::BrokerId;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(id: &BrokerId, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_i32(id.get())
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BrokerId, D::Error> {
-        i32::deserialize(deserializer).map(BrokerId::new)
     }
 }
 

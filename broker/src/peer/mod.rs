@@ -213,10 +213,11 @@ impl Peers {
         }
     }
 
-    fn log_refusal(&self, why: &str) {
+    /// Logs why a connection was refused, unless that was done a moment ago.
+    pub fn log_refusal(&self, why: &str) {
         if self.refusal_logged_at.get().is_none_or(|at| time::now() - at >= REFUSALS_LOGGED_EVERY) {
             self.refusal_logged_at.set(Some(time::now()));
-            tracing::warn!("refused a connection to cluster.listen: {why}");
+            tracing::warn!("a connection between nodes was refused: {why}");
         }
     }
 }

@@ -348,6 +348,8 @@ pub(super) fn library_config(config: &QuorumConfig, clustered: bool) -> Result<o
         election_timeout_min: 300,
         election_timeout_max: 500,
         backoff: "20ms 40ms ...200ms".to_owned(),
+        // A leader that hears nobody falls silent, so that those who still hear it elect another.
+        quorum_loss_probe_interval: Some(1_500),
         // The commit position reaches the disk late, so a leader that restarts must be elected again.
         enable_leader_restore: Some(false),
         // A member that was restored from a copy must not stop the leader. It gets a new id when it registers.

@@ -76,6 +76,7 @@ fn recover(path: &Path) -> Result<String, Failure> {
         "Node {node} is now the only voter. Its metadata have {topics} topics, as of entry {entry}; the old log is in {OLD_LOG}.\n\
          Later changes of topics, settings and in-sync replicas are lost, and so may be records that this node had not copied.\n\
          Stop all other nodes now: those that cannot reach this one go on serving. Then start this node, and then the others.\n\
+         Partitions take acks=all and show all their records when they have min.insync.replicas again.\n\
          `coreline cluster health` lists partitions without a leader; `coreline cluster elect --unclean` gives them one.\n"
     ))
 }

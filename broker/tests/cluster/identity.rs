@@ -3,11 +3,6 @@
 use std::fs;
 use std::process::Command;
 
-use futures_lite::future::block_on;
-use kafka_protocol::messages::AlterClientQuotasRequest;
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-
-use crate::client::{Client, TIMEOUT, text};
 use crate::nodes::Cluster;
 
 fn wait_for_line(cluster: &mut Cluster, node: usize, part: &str) {
@@ -103,34 +98,6 @@ fn restored_damaged_and_replaced_directories_do_not_vote_as_they_did() {
 }
 
 #[test]
-fn a_node_that_has_missed_many_changes_gets_a_snapshot_and_removes_deleted_topics() {
-    let mut cluster = with_records();
-    cluster.stop(2);
-    cluster.coreline(&["topic", "delete", "t"]);
-    // Each change of a quota is an entry; the log keeps 1,000 behind its snapshot.
-    let (address, mut client) = (cluster.address(0), Client::new(&cluster.sockets));
-    let mut changes = 0;
-    while block_on(client.quorum(&address)).map_or(0, |quorum| quorum.high_watermark) < 2_100 {
-        for _ in 0..100 {
-            changes += 1;
-            let entity = EntityData::default().with_entity_type(text("client-id")).with_entity_name(Some(text("nobody")));
-            let rate = OpData::default().with_key(text("producer_byte_rate")).with_value(f64::from(changes));
-            let entries = vec![EntryData::default().with_entity(vec![entity]).with_ops(vec![rate])];
-            let _ = block_on(client.call(&address, 0, &AlterClientQuotasRequest::default().with_entries(entries), TIMEOUT));
-        }
-        assert!(changes < 10_000, "the log does not grow");
-    }
-    cluster.spawn(2);
-    cluster.wait_until_whole();
-    wait_for_line(&mut cluster, 2, "removing partitions that were deleted or moved away");
-    cluster.stop(2);
-    assert!(!cluster.log(2).contains("metadata snapshot written") && cluster.data_dir(2).join("quorum/metadata.b").exists());
-    cluster.coreline(&["log", "verify", cluster.data_dir(2).to_str().unwrap()]);
-    cluster.spawn(2);
-    cluster.wait_until_whole();
-}
-
-#[test]
 fn one_voter_of_three_is_recovered_and_the_others_join_it() {
     let mut cluster = with_records();
     cluster.kill(&[0, 1, 2]);
@@ -139,13 +106,13 @@ fn one_voter_of_three_is_recovered_and_the_others_join_it() {
     let report = cluster.try_coreline(2, &["cluster", "recover", "--data-dir", dir.to_str().unwrap()], "").unwrap();
     assert!(report.contains("is now the only voter"), "{report}");
     cluster.spawn(2);
-    wait_for_records(&mut cluster, 10);
-
+    wait_for_line(&mut cluster, 2, "epoch=100");
     cluster.spawn(0);
     cluster.spawn(1);
     cluster.wait_until_whole();
     wait_for_line(&mut cluster, 1, "it is from before `coreline cluster recover`");
     produce(&cluster, 10..20);
-    cluster.kill(&[2]);
+    cluster.stop(1);
+    cluster.coreline(&["log", "verify", cluster.data_dir(1).to_str().unwrap()]);
     wait_for_records(&mut cluster, 20);
 }

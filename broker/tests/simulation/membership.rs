@@ -1,0 +1,147 @@
+//! Histories of a cluster's membership that take too long on real processes, or need addresses and copies that are easier to make here.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coreline_broker::config::Config;
+use coreline_broker::controller::{ControllerRequest, NewTopic, TopicSelector};
+use coreline_broker::metadata::MetadataImage;
+use coreline_broker::peer::memory::MemoryNetwork;
+use coreline_broker::runtime::clock;
+use coreline_broker::runtime::simulation::{self, Simulation, spawn_on};
+use coreline_broker::start::simulated::{Main, SimulatedBroker};
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::io::SimDisk;
+use coreline_storage::io::sim::CrashMode;
+use futures_util::future::join_all;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Three machines; each may run a node.
+struct Machines {
+    network: MemoryNetwork,
+    disks: Vec<SimDisk>,
+    nodes: Vec<Option<(SimulatedBroker, Main)>>,
+    /// The first letter of the host names.
+    prefix: &'static str,
+}
+
+fn simulate(history: impl AsyncFnOnce(Machines) + 'static) {
+    let simulation = Simulation::new(1);
+    let main = spawn_on(0, async {
+        let (network, disks) = (MemoryNetwork::new(Duration::from_micros(200)), (0..3).map(SimDisk::new).collect());
+        history(Machines { network, disks, nodes: vec![None, None, None], prefix: "a" }).await;
+    });
+    assert_eq!(simulation.run(main), Some(()));
+}
+
+impl Machines {
+    /// Starts these nodes side by side and waits until they are ready.
+    async fn start(&mut self, which: &[usize], joins: bool) {
+        let starts = which.iter().map(|i| {
+            let (host, join) = (format!("listeners={}{i}:9092", self.prefix), format!("cluster.join={0}0,{0}1,{0}2", self.prefix));
+            let settings =
+                ["log.dirs=/data", "journal.file.bytes=65536", "journal.memory.bytes=524288", "journal.max.bytes=1048576", &host, &join];
+            let config = Config::with(&settings[..settings.len() - usize::from(!joins)]).unwrap();
+            let (disk, network) = (self.disks[*i].clone(), self.network.clone());
+            spawn_on(*i as u32 + 1, async move {
+                match joins {
+                    true => SimulatedBroker::start_node(config, &disk, 2, &network, [1; 16]).await,
+                    false => SimulatedBroker::start(config, &disk, 2).await,
+                }
+            })
+        });
+        let started = clock::within(PATIENCE, join_all(starts.collect::<Vec<_>>())).await.expect("the nodes get ready");
+        which.iter().zip(started).for_each(|(i, node)| self.nodes[*i] = Some(node.unwrap().unwrap()));
+    }
+
+    fn kill(&mut self, i: usize) {
+        self.nodes[i] = None;
+        simulation::kill(i as u32 + 1);
+        self.disks[i] = self.disks[i].kill(0, CrashMode::Mixed);
+    }
+
+    fn image(&self, i: usize) -> Arc<MetadataImage> {
+        self.nodes[i].as_ref().unwrap().0.shards()[1].image()
+    }
+
+    async fn submit(&self, i: usize, request: ControllerRequest) {
+        self.nodes[i].as_ref().unwrap().0.shards()[1].controller.submit(request).await.unwrap();
+    }
+
+    /// Creates a topic through a node, which then knows it at once.
+    async fn create(&self, i: usize, name: &str) {
+        self.submit(i, ControllerRequest::CreateTopics { topics: vec![NewTopic::with_defaults(name)], validate_only: false }).await;
+        assert!(self.image(i).topic_id(name).is_some());
+    }
+
+    async fn agree(&self) {
+        clock::sleep(Duration::from_secs(5)).await;
+        assert!((0..3).all(|i| self.image(i) == self.image(0) && self.image(i).live_brokers().count() == 3));
+    }
+}
+
+#[test]
+fn a_node_that_has_missed_many_changes_gets_a_snapshot_and_removes_deleted_topics() {
+    simulate(async |mut machines| {
+        machines.start(&[0, 1, 2], true).await;
+        machines.create(2, "gone").await;
+        machines.kill(2);
+        machines.submit(1, ControllerRequest::DeleteTopics { topics: vec![TopicSelector::Name("gone".into())] }).await;
+        // The log keeps 1,000 entries behind a snapshot, and has one after each 1,000.
+        for _ in 0..2_100 {
+            machines.submit(1, ControllerRequest::AllocateProducerIds { broker: 1.into() }).await;
+        }
+        let dir = DataDir::new("/data");
+        assert_eq!(dir.list_partitions(&machines.disks[2]).await.unwrap().len(), 1);
+        for _ in 0..2 {
+            machines.start(&[2], true).await;
+            machines.agree().await;
+            assert!(!machines.image(2).knows_all_removed(), "it has got a snapshot");
+            assert_eq!(dir.list_partitions(&machines.disks[2]).await.unwrap(), []);
+            machines.kill(2);
+        }
+    });
+}
+
+#[test]
+fn all_nodes_change_their_addresses_at_once() {
+    simulate(async |mut machines| {
+        machines.start(&[0, 1, 2], true).await;
+        machines.create(1, "t").await;
+        (0..3).for_each(|i| machines.kill(i));
+        // The old addresses lead nowhere, and each node takes the place of another in the list.
+        machines.prefix = "b";
+        machines.disks.rotate_left(1);
+        machines.start(&[0, 1, 2], true).await;
+        machines.create(2, "u").await;
+        machines.agree().await;
+        assert_eq!((machines.image(0).topic_count(), machines.image(0).brokers().count()), (2, 3));
+    });
+}
+
+#[test]
+fn a_copy_from_the_time_of_one_voter_does_not_lead_by_itself() {
+    for copy_has_joined in [false, true] {
+        simulate(async move |mut machines| {
+            machines.start(&[0], false).await;
+            machines.create(0, "old").await;
+            machines.kill(0);
+            if copy_has_joined {
+                machines.start(&[0], true).await;
+                machines.kill(0);
+            }
+            let copy = machines.disks[0].kill(1, CrashMode::Mixed);
+            machines.disks[0] = copy.kill(2, CrashMode::Mixed);
+            let copy = copy.kill(3, CrashMode::Mixed);
+            machines.start(&[0, 1, 2], true).await;
+            machines.create(2, "new").await;
+            machines.agree().await;
+            machines.kill(0);
+            machines.disks[0] = copy;
+            machines.start(&[0], true).await;
+            machines.agree().await;
+            assert_eq!(machines.image(0).topic_count(), 2);
+        });
+    }
+}
