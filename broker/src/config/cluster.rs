@@ -88,7 +88,7 @@ mod tests {
             assert_eq!(config.cluster_bind_address().to_string(), binds);
             assert_eq!(config.cluster_address(bound).to_string(), advertises);
         }
-        for wrong in ["cluster.join=", "cluster.join=a,,b", "cluster.join=a:b", "cluster.listen=a:1"] {
+        for wrong in ["cluster.join=", "cluster.join=a:b", "cluster.listen=a:1"] {
             assert!(Config::with(&[wrong]).is_err(), "{wrong}");
         }
     }

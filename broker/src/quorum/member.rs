@@ -103,11 +103,17 @@ impl<D: Disk> QuorumHandle<D> {
         state.name_controller_by(log.clone());
         let settings = Arc::new(library_config(&config, true)?);
         let raft = Raft::new(member, settings, Members(Some(network)), store, machine).await.map_err(fatal)?;
-        if founds && members.is_none() {
+        let has_members = members.is_some();
+        if founds && !has_members {
             let members = BTreeMap::from([(member, BasicNode::default())]);
             raft.initialize(members).await.map_err(|error| QuorumError::Failed(error.to_string()))?;
         } else if members.is_some_and(|members| members.voter_ids().eq([member])) {
             raft.trigger().elect(false).await.map_err(fatal)?;
+        }
+        if has_members {
+            // Until the library has run once, its state names no members.
+            let known = raft.wait(None).metrics(|metrics| metrics.membership_config.log_id().is_some(), "the members are known").await;
+            known.map_err(|error| QuorumError::Failed(error.to_string()))?;
         }
         let (bytes_at_snapshot, deciding_in) = (Rc::default(), Some(Rc::default()));
         Ok(QuorumHandle {

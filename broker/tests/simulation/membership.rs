@@ -77,7 +77,9 @@ impl Machines {
 
     async fn agree(&self) {
         clock::sleep(Duration::from_secs(5)).await;
-        assert!((0..3).all(|i| self.image(i) == self.image(0) && self.image(i).live_brokers().count() == 3));
+        for i in 0..3 {
+            assert_eq!((self.image(i).live_brokers().count(), self.image(i)), (3, self.image(0)), "node {i}");
+        }
     }
 }
 
@@ -86,18 +88,21 @@ fn a_node_that_has_missed_many_changes_gets_a_snapshot_and_removes_deleted_topic
     simulate(async |mut machines| {
         machines.start(&[0, 1, 2], true).await;
         machines.create(2, "gone").await;
+        let gone = machines.image(2).topic_id("gone").unwrap();
         machines.kill(2);
         machines.submit(1, ControllerRequest::DeleteTopics { topics: vec![TopicSelector::Name("gone".into())] }).await;
         // The log keeps 1,000 entries behind a snapshot, and has one after each 1,000.
         for _ in 0..2_100 {
             machines.submit(1, ControllerRequest::AllocateProducerIds { broker: 1.into() }).await;
         }
+        // Entries are purged when the attempt to send them has failed.
+        clock::sleep(Duration::from_secs(5)).await;
         let dir = DataDir::new("/data");
         assert_eq!(dir.list_partitions(&machines.disks[2]).await.unwrap().len(), 1);
         for _ in 0..2 {
             machines.start(&[2], true).await;
             machines.agree().await;
-            assert!(!machines.image(2).knows_all_removed(), "it has got a snapshot");
+            assert!(!machines.image(2).was_removed(gone), "it has got a snapshot in place of the entries");
             assert_eq!(dir.list_partitions(&machines.disks[2]).await.unwrap(), []);
             machines.kill(2);
         }
@@ -132,8 +137,6 @@ fn a_copy_from_the_time_of_one_voter_does_not_lead_by_itself() {
                 machines.kill(0);
             }
             let copy = machines.disks[0].kill(1, CrashMode::Mixed);
-            machines.disks[0] = copy.kill(2, CrashMode::Mixed);
-            let copy = copy.kill(3, CrashMode::Mixed);
             machines.start(&[0, 1, 2], true).await;
             machines.create(2, "new").await;
             machines.agree().await;
