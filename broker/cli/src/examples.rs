@@ -99,7 +99,10 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("topic delete", &["coreline topic delete orders", "coreline topic delete 'pri*'", "coreline topic delete 'pri*' --execute"]),
     ("config", &["coreline config", "coreline config --set num.partitions=3 | grep num.partitions", "coreline config --docs"]),
     ("serve", &["coreline serve", "coreline serve --data-dir /var/lib/coreline --listen 0.0.0.0:9092 --advertise broker.example.com:9092"]),
-    ("cluster recover", &["coreline cluster recover --data-dir /var/lib/coreline"]),
+    (
+        "cluster recover",
+        &["coreline cluster recover --data-dir /var/lib/coreline", "coreline cluster recover --data-dir /var/lib/coreline --execute"],
+    ),
     ("log verify", &["coreline log verify coreline-data"]),
     ("log dump", &["coreline log dump coreline-data --topic payments --records"]),
 ];

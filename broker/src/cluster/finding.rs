@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use coreline_storage::io::Disk;
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::calls::{Call, Reply, Whereabouts, exchange};
 use super::{Node, TICK, voters};
-use crate::peer::{Hello, Link, PeerError, Purpose};
+use crate::peer::{Hello, Link, PeerError, Peers, Purpose};
 use crate::runtime::clock;
 
 /// Time for a reply that needs no entry in the log.
@@ -139,4 +140,13 @@ impl<D: Disk> Node<D> {
         }
         None
     }
+}
+
+/// The first of these addresses at which a node answers that it leads the quorum. For a tool, which is no node itself.
+pub async fn leader_among(peers: &Peers, addresses: Vec<String>) -> Option<String> {
+    let ask = async |address: String| {
+        let link = peers.dial(&address, Purpose::Control, 0).await.ok()?;
+        matches!(exchange(&link, &Call::Ask, REPLY_WITHIN).await, Ok(Reply::Whereabouts(found)) if found.leads).then_some(address)
+    };
+    join_all(addresses.into_iter().map(ask)).await.into_iter().flatten().next()
 }

@@ -41,6 +41,7 @@ use crate::purgatory::Watermark;
 use crate::quorum::{MetadataLog, QuorumHandle};
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::shard::lifecycle::Lifecycle;
+pub use finding::leader_among;
 use sessions::Sessions;
 
 /// Time between two looks at the state of the quorum.

@@ -49,6 +49,11 @@ impl Inbox {
 }
 
 impl Sockets {
+    /// A network that only makes connections.
+    pub fn without_port() -> Sockets {
+        Sockets { shard: 0, inboxes: Arc::new([Inbox::default()]), port: RefCell::new(None) }
+    }
+
     /// The parts of all shards, around a bound socket.
     pub fn of_shards(port: Socket, shards: u16) -> Vec<Sockets> {
         let inboxes: Arc<[Inbox]> = (0..shards).map(|_| Inbox::default()).collect();

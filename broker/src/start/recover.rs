@@ -4,6 +4,7 @@
 //! can have used. The log gets a new generation, by which the other nodes know that they must give up theirs.
 
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use clap::Args;
@@ -18,6 +19,7 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use super::config_stored::{check_owner, node_of};
 use super::log_tool::metadata::{self, Found};
 use crate::cluster::joining::{OLD_LOG, new_member_id};
+use crate::cluster::leader_among;
 use crate::cluster::node_file::NodeFile;
 use crate::controller::decide::decide;
 use crate::controller::decision::Env;
@@ -27,7 +29,10 @@ use crate::error::{Fatal, judge_storage};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionImage};
+use crate::peer::sockets::Sockets;
+use crate::peer::{Hello, Identity, Peers};
 use crate::quorum::offline;
+use crate::runtime::ShardId;
 use crate::time;
 
 /// The jump of leader epochs, partition epochs and the quorum epoch.
@@ -43,17 +48,20 @@ pub struct RecoverCommand {
     /// The data directory of the stopped node that has followed the cluster longest.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// Do it; without this option the command only shows what it would do.
+    #[arg(long)]
+    execute: bool,
 }
 
 /// Runs the command and returns its exit code.
 pub fn run(command: &RecoverCommand) -> i32 {
-    match recover(&command.data_dir) {
+    match recover(&command.data_dir, command.execute) {
         Ok(report) => coreline_cli::print(&report),
         Err(failure) => coreline_cli::exit_code(Err(failure)),
     }
 }
 
-fn recover(path: &Path) -> Result<String, Failure> {
+fn recover(path: &Path, execute: bool) -> Result<String, Failure> {
     let (dir, shown) = (DataDir::new(path), path.display());
     let node = BrokerId::new(node_of(&dir)?);
     check_owner(path)?;
@@ -69,16 +77,36 @@ fn recover(path: &Path) -> Result<String, Failure> {
     if found.image.broker(node).is_none_or(|broker| broker.node.is_none()) {
         return Err(Failure::Failed(format!("the metadata in {shown} end before this node has joined; recover another node")));
     }
+    refuse_if_led(&dir, &found.image).map_err(|fatal| Failure::Failed(fatal.sentence))?;
     let (entry, topics) = (found.image.position.index, found.image.topic_count());
+    let loss = format!(
+        "Its metadata have {topics} topics, as of entry {entry}. Later changes of topics, settings and in-sync replicas are lost,\n\
+         and so may be records that this node has not copied.\n"
+    );
+    if !execute {
+        return Ok(format!("Node {node} would become the only voter.\n{loss}Nothing was changed: add --execute to do it.\n"));
+    }
     let file = NodeFile { generation: (file.generation + 1).max(time::now_ms().unsigned_abs()), ..file };
     replace_log(&dir, &leap(found.image, node), &file).map_err(|fatal| Failure::Failed(format!("{fatal}; run the command again")))?;
     Ok(format!(
-        "Node {node} is now the only voter. Its metadata have {topics} topics, as of entry {entry}; the old log is in {OLD_LOG}.\n\
-         Later changes of topics, settings and in-sync replicas are lost, and so may be records that this node had not copied.\n\
+        "Node {node} is now the only voter; its old log is in {OLD_LOG}.\n{loss}\
          Stop all other nodes now: those that cannot reach this one go on serving. Then start this node, and then the others.\n\
          Partitions take acks=all and show all their records when they have min.insync.replicas again.\n\
          `coreline cluster health` lists partitions without a leader; `coreline cluster elect --unclean` gives them one.\n"
     ))
+}
+
+/// Asks the registered nodes. A quorum that has a leader needs no recovery, and would be stopped by it.
+fn refuse_if_led(dir: &DataDir, image: &MetadataImage) -> Result<(), Fatal> {
+    let addresses = image.brokers().filter_map(|broker| Some(broker.node.as_ref()?.address.clone())).collect();
+    let hello = Hello { cluster_id: image.cluster_id.to_string(), ..Hello::new("`coreline cluster recover`".to_owned(), [0; 16], 1) };
+    offline::on_disk(dir, async |_| {
+        let peers = Peers::new(ShardId::METADATA, Identity::new(hello), Rc::new(Sockets::without_port()));
+        match leader_among(&peers, addresses).await {
+            Some(leader) => Err(Fatal::new(format!("{leader} leads the metadata quorum, so there is nothing to recover: start this node"))),
+            None => Ok(()),
+        }
+    })
 }
 
 /// The image of the new log. The other nodes are fenced, so that the replicas of `node` that are in sync stay eligible as leaders.

@@ -3,6 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use nix::sys::signal::Signal;
+
 use crate::nodes::Cluster;
 
 fn wait_for_line(cluster: &mut Cluster, node: usize, part: &str) {
@@ -36,6 +38,7 @@ fn with_records() -> Cluster {
 #[test]
 fn no_directory_begins_a_second_history() {
     let mut cluster = with_records();
+    (0..3).for_each(|node| cluster.signal(node, Signal::SIGTERM));
     (0..3).for_each(|node| _ = cluster.stop(node));
     cluster.set_join(1, &[]);
     cluster.spawn(1);
@@ -100,10 +103,17 @@ fn restored_damaged_and_replaced_directories_do_not_vote_as_they_did() {
 #[test]
 fn one_voter_of_three_is_recovered_and_the_others_join_it() {
     let mut cluster = with_records();
-    cluster.kill(&[0, 1, 2]);
-    cluster.wipe(0);
     let dir = cluster.data_dir(2);
-    let report = cluster.try_coreline(2, &["cluster", "recover", "--data-dir", dir.to_str().unwrap()], "").unwrap();
+    let recover = ["cluster", "recover", "--data-dir", dir.to_str().unwrap(), "--execute"];
+    cluster.kill(&[2]);
+    cluster.wait_for("a refusal", |cluster| match cluster.try_coreline(2, &recover[..4], "") {
+        Err(refusal) if refusal.contains("nothing to recover") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    cluster.kill(&[0, 1]);
+    cluster.wipe(0);
+    assert!(cluster.try_coreline(2, &recover[..4], "").unwrap().contains("Nothing was changed") && !dir.join("quorum.old").exists());
+    let report = cluster.try_coreline(2, &recover, "").unwrap();
     assert!(report.contains("is now the only voter"), "{report}");
     cluster.spawn(2);
     wait_for_line(&mut cluster, 2, "epoch=100");
