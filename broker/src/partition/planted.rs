@@ -60,8 +60,6 @@ pub(crate) mod bugs {
         TruncatedAtWatermark,
         /// A follower's high watermark is the leader's, whatever its own log has.
         FollowerWatermarkUnbounded,
-        /// A follower keeps its subscription when the leader epoch changes.
-        SubscriptionOutlivesEpoch,
     }
 
     thread_local! {

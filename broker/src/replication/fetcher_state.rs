@@ -69,10 +69,7 @@ impl FetcherState {
 
     /// Subscribes a partition with the next fetch, unless it is subscribed in this epoch.
     pub(super) fn follow(&mut self, id: TopicPartition, epoch: LeaderEpoch) {
-        if let Some(known @ Followed { phase: Phase::Subscribed { .. }, .. }) = self.partitions.get_mut(&id)
-            && (known.epoch == epoch || planted!(SubscriptionOutlivesEpoch))
-        {
-            known.epoch = epoch;
+        if self.partitions.get(&id).is_some_and(|known| known.epoch == epoch && matches!(known.phase, Phase::Subscribed { .. })) {
             return;
         }
         self.unfollow(id);

@@ -25,6 +25,25 @@ const LAG_MAX_US: u64 = 1_500_000;
 /// So large that a few records fill an answer.
 const RECORD_BYTES: u32 = 400_000;
 
+#[derive(Clone, Copy)]
+enum Fault {
+    Crash,
+    Fence,
+    Elect,
+    /// The lead returns to a node that has not noticed its loss.
+    ElectAgain,
+    Disconnect,
+    DeleteRecords,
+    Stall,
+    StallMetadata,
+    Resume,
+}
+
+const FAULTS: [Fault; 9] = {
+    use Fault::*;
+    [Crash, Fence, Elect, ElectAgain, Disconnect, DeleteRecords, Stall, StallMetadata, Resume]
+};
+
 type Checked = Result<(), String>;
 
 /// What a run has exercised.
@@ -113,10 +132,13 @@ pub(super) fn run(seed: u64) -> Result<Seen, String> {
         seen: Seen::default(),
     };
     (0..3).for_each(|n| world.apply(n, 0));
-    let steps_per_fault = 8 << world.below(4);
+    // Each run has its own mix, so that rare sequences of a few kinds of faults are frequent in some runs.
+    let (steps_per_fault, mix) = (8 << world.below(3), FAULTS.map(|fault| vec![fault; world.below(3).pow(2)]).concat());
+    let mix = [mix, vec![Fault::Resume; 2]].concat();
     for step in 0..STEPS_WITH_FAULTS {
         if world.below(steps_per_fault) == 0 {
-            world.fault();
+            let fault = mix[world.below(mix.len())];
+            world.fault(fault);
         }
         world.step(true).and_then(|()| world.check()).map_err(|violation| format!("step {step}: {violation}"))?;
     }
@@ -143,17 +165,22 @@ impl World {
         low + self.below((high - low).max(0) as usize + 1) as i64
     }
 
-    fn fault(&mut self) {
+    fn fault(&mut self, fault: Fault) {
         let n = self.below(3);
-        match self.below(16) {
-            0 => self.crash(n),
-            1 => self.metadata.fence(n),
-            2..6 => self.metadata.elect(n),
-            6 => {
+        match fault {
+            Fault::Crash => self.crash(n),
+            Fault::Fence => self.metadata.fence(n),
+            Fault::Elect => self.metadata.elect(n),
+            Fault::ElectAgain if self.processes[n].node.role.borrow().leader().is_none() => {}
+            Fault::ElectAgain => {
+                self.metadata.elect(n);
+                self.apply(n, self.metadata.0.len() - 1);
+            }
+            Fault::Disconnect => {
                 self.connections.iter_mut().for_each(|connection| connection.is_fetching &= connection.follower != n);
                 self.processes[n].fetchers.iter_mut().for_each(FetcherState::disconnected);
             }
-            7 => {
+            Fault::DeleteRecords => {
                 let node = &self.processes[n].node;
                 if self.processes[n].is_up && node.role.borrow().leader().is_some() {
                     let start = self.between(self.processes[n].node.log.start, self.processes[n].node.high_watermark.get());
@@ -162,8 +189,9 @@ impl World {
                     self.processes[n].node.tell_watchers();
                 }
             }
-            8..12 => self.processes[n].stalled |= 1 << self.below(8),
-            _ => self.processes[n].stalled = 0,
+            Fault::StallMetadata => self.processes[n].stalled |= 1,
+            Fault::Stall => self.processes[n].stalled |= 1 << self.below(8),
+            Fault::Resume => self.processes[n].stalled = 0,
         }
     }
 
