@@ -177,6 +177,16 @@ impl<D: Disk> Store<D> {
         Ok(())
     }
 
+    /// Opens an empty log in place of whatever an earlier log of this partition has left, durably: recovery will use neither its checkpoint
+    /// nor its journal entries. Needs `run_flusher`.
+    pub async fn renew_log(&self, tp: TopicPartition, config: LogConfig) -> Result<Log<D>, StorageError> {
+        self.delete_log(tp).await?;
+        self.0.cleaner.wait_removed(tp).await?;
+        let log = self.open_log_unloaded(tp, config).await?;
+        log.reset(Offset::ZERO).await?;
+        Ok(log)
+    }
+
     /// Moves the start of a log up to `before` and returns the log start once that is durable. Never moves back; beyond the durable end is
     /// `OffsetOutOfRange`. Segments wholly below it are removed in the background.
     pub async fn delete_records(&self, log: &Log<D>, before: Offset) -> Result<Offset, ReadError> {

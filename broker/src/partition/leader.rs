@@ -105,9 +105,6 @@ impl LeaderState {
             self.proposal = None;
         }
         (self.partition_epoch, self.isr, self.min_isr) = (image.partition_epoch, Arc::clone(&image.isr), min_isr);
-        if planted!(ProgressOutlivesEpoch) {
-            self.epoch = image.leader_epoch;
-        }
         self.followers.retain(|follower| image.replicas.contains(&follower.id));
         for &id in image.replicas.iter() {
             if id != self.id && self.followers.iter().all(|follower| follower.id != id) {

@@ -4,6 +4,7 @@
 //! produce to a new topic at once. Every request looks up its partitions here.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
@@ -65,22 +66,24 @@ impl TopicConfigs<'_> {
 pub struct PartitionManager<D: Disk> {
     shard: ShardId,
     shards: u16,
-    broker: BrokerId,
+    pub(super) broker: BrokerId,
     store: Store<D>,
-    resolve: ResolveConfig,
+    pub(super) resolve: ResolveConfig,
     metrics: Rc<ShardMetrics>,
     partitions: RefCell<HashMap<TopicPartition, Rc<Partition<D>>>>,
     /// Partitions whose files cannot be used. This does not affect other partitions.
-    fenced: RefCell<HashSet<TopicPartition>>,
+    pub(super) fenced: RefCell<HashSet<TopicPartition>>,
     /// Fenced partitions that could not be created because the disk was full.
-    roomless: RefCell<HashSet<TopicPartition>>,
+    pub(super) roomless: RefCell<HashSet<TopicPartition>>,
+    /// Replicas that have come to this node or left it, and are not open; see `moves.rs`.
+    pub(super) moved: RefCell<BTreeSet<TopicPartition>>,
     /// The newest image, which the partitions match or are being changed to.
     image: RefCell<Arc<MetadataImage>>,
     replicator: RefCell<Option<Weak<dyn Replicator<D>>>>,
     /// Until this time, appends to partitions with followers wait for the next leader, because this node is stopping.
     pub held_until: Cell<Option<Instant>>,
     /// Locked while partitions are opened, changed or deleted.
-    changes: Mutex<()>,
+    pub(super) changes: Mutex<()>,
     /// Lets one request at a time place its batches.
     pub appends: AppendQueue,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
@@ -107,6 +110,7 @@ impl<D: Disk> PartitionManager<D> {
             partitions: RefCell::new(HashMap::new()),
             fenced: RefCell::default(),
             roomless: RefCell::default(),
+            moved: RefCell::default(),
             image: RefCell::new(Arc::new(MetadataImage::empty())),
             replicator: RefCell::default(),
             held_until: Cell::new(None),
@@ -217,13 +221,20 @@ impl<D: Disk> PartitionManager<D> {
                 self.change(&partition, changed, config);
                 pace.steps(STEPS_OF_A_SETTING).await;
             }
-            if !changed.replicas.contains(&self.broker) {
-                self.delete(id).await?;
+            let has_moved = match changed.replicas.contains(&self.broker) {
+                true => !self.partitions.borrow().contains_key(&id) && !self.fenced.borrow().contains(&id),
+                false => self.remove(id),
+            };
+            if has_moved {
+                self.moved.borrow_mut().insert(id);
             }
         }
         for topic in delta.topics_deleted.values() {
             for index in 0..topic.partitions.len() as i32 {
-                self.delete(TopicPartition { topic: topic.id, partition: index }).await?;
+                let id = TopicPartition { topic: topic.id, partition: index };
+                if self.remove(id) {
+                    self.store.delete_log(id).await?;
+                }
                 pace.steps(STEPS_OF_A_DELETION).await;
             }
         }
@@ -234,6 +245,7 @@ impl<D: Disk> PartitionManager<D> {
                 && let Some(topic) = image.topic(id.topic)
                 && topic.partition(id.partition).is_some_and(|partition| partition.replicas.contains(&self.broker))
                 && !self.partitions.borrow().contains_key(&id)
+                && (delta.partitions_created.contains(&id) || self.fenced.borrow().contains(&id))
             {
                 wanted.push((id, topic.clone()));
             }
@@ -284,7 +296,7 @@ impl<D: Disk> PartitionManager<D> {
         }
     }
 
-    async fn open(&self, id: TopicPartition, topic: &Arc<TopicImage>, config: Rc<PartitionConfig>) -> Result<(), StorageError> {
+    pub(super) async fn open(&self, id: TopicPartition, topic: &Arc<TopicImage>, config: Rc<PartitionConfig>) -> Result<(), StorageError> {
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
         let log = match self.store.open_log_unloaded(id, config.log.clone()).await {
             Ok(log) => log,
@@ -333,16 +345,14 @@ impl<D: Disk> PartitionManager<D> {
         Ok(())
     }
 
-    async fn delete(&self, id: TopicPartition) -> Result<(), StorageError> {
+    /// Closes a partition. True if this shard had it, usable or not.
+    fn remove(&self, id: TopicPartition) -> bool {
         let gone = self.partitions.borrow_mut().remove(&id);
         if let Some(partition) = &gone {
             partition.close();
             self.assigned(partition);
         }
-        if self.fenced.borrow_mut().remove(&id) || gone.is_some() {
-            self.store.delete_log(id).await?;
-        }
-        Ok(())
+        self.fenced.borrow_mut().remove(&id) || gone.is_some()
     }
 
     /// Ends every wait, because the shard is stopping or its log directory accepts no more writes.

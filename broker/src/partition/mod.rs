@@ -16,6 +16,7 @@ pub mod leading;
 pub mod lookup;
 pub mod manager;
 pub mod messages;
+mod moves;
 pub(crate) mod planted;
 pub mod recode;
 pub mod role;

@@ -48,8 +48,6 @@ pub(crate) mod bugs {
         DivergingCounts,
         /// A subscription of another leader epoch is accepted.
         OldSubscriptionAccepted,
-        /// A new epoch of the same leader keeps what the followers reported in the earlier one.
-        ProgressOutlivesEpoch,
         /// A replica is admitted with its current broker epoch, not with that of its subscription.
         StaleBrokerEpochAdmits,
         /// A replica is admitted at the high watermark, although that is below the start of the epoch.

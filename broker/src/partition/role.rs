@@ -51,7 +51,7 @@ impl Role {
         let (leads, same_epoch) = (image.leader == broker, self.epoch() == image.leader_epoch);
         match self {
             Role::Closed { .. } => {}
-            Role::Leader(leader) if leads && (same_epoch || planted!(ProgressOutlivesEpoch)) => leader.apply(image, min_isr, now_us),
+            Role::Leader(leader) if leads && same_epoch => leader.apply(image, min_isr, now_us),
             _ if leads => *self = Role::Leader(LeaderState::new(image, min_isr, own, high_watermark, now_us)),
             Role::Follower(_) if same_epoch => {}
             _ => *self = Role::follower(image.leader_epoch),

@@ -59,7 +59,8 @@ const HELD_POLL: Duration = Duration::from_millis(1);
 pub struct Replication {
     replicas: Rc<dyn Running>,
     keeping: Task<()>,
-    repairing: Task<()>,
+    /// They change logs, and are never cancelled.
+    changing: [Task<()>; 2],
 }
 
 impl Replication {
@@ -78,6 +79,7 @@ impl Replication {
             stopped: Watermark::new(0),
         });
         replicas.set_rates();
+        partitions.give_up_damaged();
         partitions.replicate_with(Rc::downgrade(&replicas) as _);
         let mut all = partitions.all();
         all.sort_unstable_by_key(|partition| partition.id);
@@ -92,7 +94,10 @@ impl Replication {
         replicas.peers.on_accept(Purpose::Replica, Rc::new(serve));
         Replication {
             keeping: task_queue::spawn(Queue::Background, "isr", isr_keeper::run(Rc::clone(&replicas))),
-            repairing: task_queue::spawn(Queue::Background, "replica_repair", repairs::run(Rc::clone(&replicas))),
+            changing: [
+                task_queue::spawn(Queue::Background, "replica_repair", repairs::run(Rc::clone(&replicas))),
+                task_queue::spawn(Queue::Background, "replica_moves", repairs::settle_moved(Rc::clone(&replicas))),
+            ],
             replicas,
         }
     }
@@ -107,7 +112,9 @@ impl Replication {
     pub async fn stop(self) {
         self.replicas.stop();
         self.keeping.cancel().await;
-        self.repairing.await;
+        for task in self.changing {
+            task.await;
+        }
     }
 }
 
@@ -193,6 +200,8 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
         if delta.configs_changed.iter().any(|resource| resource.kind == ConfigResourceKind::Broker) {
             self.set_rates();
         }
+        self.partitions.give_up_damaged();
+        self.repairs.moves.wake();
         // Replicas of a node that is no longer fenced may join.
         if !delta.brokers_changed.is_empty() {
             self.keeper.look_at_all();

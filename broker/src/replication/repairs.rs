@@ -1,6 +1,7 @@
 //! `Repairs`: truncates the logs of followers and moves their log start offsets, apart from the connections, which do not wait for it.
 //!
 //! One task does both, so they never overlap on one log. Many logs share one write. Each partition is queued at most once for each.
+//! A second task creates and removes the logs of replicas that move.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
@@ -22,7 +23,7 @@ use crate::runtime::credits::WakerCell;
 
 /// Most logs that are truncated at the same time, which limits open files and memory.
 const TRUNCATIONS_MAX: usize = 128;
-/// Pause after log start offsets could not be written.
+/// Pause after an error of the disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 type Truncation<D> = (Rc<Partition<D>>, LeaderEpoch, Mismatch);
@@ -32,11 +33,13 @@ pub(super) struct Repairs<D: Disk> {
     truncations: RefCell<VecDeque<Truncation<D>>>,
     starts: RefCell<BTreeSet<TopicPartition>>,
     task: WakerCell,
+    /// The task of [`settle_moved`].
+    pub(super) moves: WakerCell,
 }
 
 impl<D: Disk> Repairs<D> {
     pub(super) fn new() -> Repairs<D> {
-        Repairs { truncations: RefCell::default(), starts: RefCell::default(), task: WakerCell::default() }
+        Repairs { truncations: RefCell::default(), starts: RefCell::default(), task: WakerCell::default(), moves: WakerCell::default() }
     }
 
     /// Repairs a log as the leader of `epoch` requires, and subscribes the partition again afterwards.
@@ -65,6 +68,22 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
         let truncations: Vec<_> = repairs.truncations.borrow_mut().drain(..count).collect();
         join_all(truncations.into_iter().map(|truncation| truncate(&replicas, truncation))).await;
         move_starts(&replicas).await;
+    }
+}
+
+/// Runs until replication ends, like [`run`].
+pub(super) async fn settle_moved<D: Disk>(replicas: Rc<Replicas<D>>) {
+    let mut is_logged = false;
+    while replicas.unless_stopped(replicas.repairs.moves.wait_until(|| replicas.partitions.has_moved())).await.is_some() {
+        let Err(error) = replicas.partitions.settle_moved().await else {
+            is_logged = false;
+            continue;
+        };
+        replicas.shard.metrics.inc(Counter::ReplicaErrors);
+        if !std::mem::replace(&mut is_logged, true) {
+            tracing::error!(%error, "cannot create or remove the log of a replica that has moved, trying again");
+        }
+        replicas.unless_stopped(clock::sleep(RETRY_AFTER)).await;
     }
 }
 

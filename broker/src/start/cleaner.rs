@@ -40,7 +40,9 @@ async fn stops_within(shard: &Shard, ms: i64) -> bool {
 }
 
 async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>, removed: Vec<TopicPartition>) {
-    for id in removed {
+    // A replica may have come back to this node since the start.
+    let is_back = |id| store.log(id).is_some() || shard.image().partition(id).is_some_and(|now| now.replicas.contains(&shard.node_id()));
+    for id in removed.into_iter().filter(|id| !is_back(*id)) {
         if let Err(error) = store.delete_log(id).await {
             tracing::error!(partition = %id, %error, "cannot remove the files of a deleted partition");
         }

@@ -25,6 +25,8 @@ pub(crate) struct Cleaner<D: Disk> {
     stats: Cleaned,
     /// Logs that were deleted and whose directories are to be removed.
     deleted: RefCell<Vec<TopicPartition>>,
+    /// The one whose directory is being removed.
+    removing: Cell<Option<TopicPartition>>,
     /// The log that is being compacted: its directory stays and it is not cut until that is over.
     compacting: Cell<Option<TopicPartition>>,
     /// Logs that compaction has looked at since all that were due had a turn.
@@ -40,6 +42,7 @@ impl<D: Disk> Cleaner<D> {
             checkpoints,
             stats: Cleaned::default(),
             deleted: RefCell::default(),
+            removing: Cell::new(None),
             compacting: Cell::new(None),
             had_their_turn: RefCell::default(),
             stopped: Cell::new(false),

@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use coreline_wire::ids::TopicPartition;
 use futures_util::future::select;
 
 use super::Cleaner;
@@ -21,7 +22,8 @@ impl<D: Disk> Cleaner<D> {
             store.poison.check()?;
             // The one that is being compacted waits for the end of that.
             let next = self.deleted.borrow().iter().position(|tp| self.compacting.get() != Some(*tp));
-            let Some(tp) = next.map(|at| self.deleted.borrow_mut().swap_remove(at)) else {
+            self.removing.set(next.map(|at| self.deleted.borrow_mut().swap_remove(at)));
+            let Some(tp) = self.removing.get() else {
                 select(pin!(store.work().changed(since)), pin!(store.disk.sleep(CHECK_EVERY))).await;
                 continue;
             };
@@ -39,7 +41,21 @@ impl<D: Disk> Cleaner<D> {
             self.stats.update(|stats| stats.logs_removed += 1);
         }
     }
+
+    /// Waits until the directory of a deleted log is removed, or that has failed.
+    pub(crate) async fn wait_removed(&self, tp: TopicPartition) -> Result<(), StorageError> {
+        while self.removing.get() == Some(tp) || self.deleted.borrow().contains(&tp) {
+            self.logs.poison.check()?;
+            if self.logs.is_closing() {
+                return Err(StorageError::Closed);
+            }
+            self.logs.disk.sleep(REMOVED_POLL).await;
+        }
+        Ok(())
+    }
 }
 
+/// Interval for noticing that a directory is removed.
+const REMOVED_POLL: Duration = Duration::from_millis(5);
 /// Interval for noticing that a compaction has ended; deletions wake the task.
 const CHECK_EVERY: Duration = Duration::from_millis(250);

@@ -37,6 +37,8 @@ pub struct Pass {
     pub delete_retention_ms: i64,
     /// Last offset that each producer with state has written.
     pub last_of_producer: HashMap<ProducerId, Offset>,
+    /// The log end offset. The batch before it stays, empty if necessary, so that followers and consumers reach that offset.
+    pub log_end: Offset,
     /// Aborted transactions; `None` before the log was searched for transactions.
     pub aborted: Option<Vec<Aborted>>,
     /// Producers of whose transaction a batch was met since its last marker.
@@ -155,7 +157,7 @@ impl Pass {
             self.open_transactions.insert(ProducerId::new(header.producer_id));
             discard = self.is_aborted(&header);
         }
-        let is_last = self.last_of_producer.get(&ProducerId::new(header.producer_id)) == Some(&Offset::new(header.last_offset()));
+        let is_last = self.last_of_producer.get(&ProducerId::new(header.producer_id)) == Some(&Offset::new(header.last_offset())) || Offset::new(header.next_offset()) == self.log_end;
         let verdicts = payload.and_then(|payload| self.judge_records(&header, payload, discard, passed));
         let written = match (&verdicts, payload) {
             (Some(verdicts), Some(payload)) => {

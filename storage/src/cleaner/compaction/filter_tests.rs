@@ -33,6 +33,7 @@ fn marker(offset: i64, producer_id: i64, committed: bool) -> Vec<u8> {
 
 fn pass(now_ms: i64) -> Pass {
     Pass {
+        log_end: Offset::MAX,
         keys: KeyMap::new(1 << 16, 0.9, 1000),
         now_ms,
         delete_retention_ms: DAY,

@@ -47,6 +47,7 @@ pub(super) async fn run<D: Disk>(
             now_ms,
             delete_retention_ms: log.config.borrow().delete_retention_ms,
             last_of_producer: log.state.borrow().producers.last_offsets().collect(),
+            log_end: log.state.borrow().log_end(),
             aborted: aborted.take(),
             open_transactions: HashSet::new(),
             scratch: Vec::new(),

@@ -1,0 +1,69 @@
+//! Replicas that come to this node, leave it, or are damaged: empties their logs in the background, and opens those that are wanted.
+//!
+//! Unlike the partitions of a deleted topic, such a partition can return. Its log is therefore reset durably before it is removed and before
+//! it is used again, so that recovery never applies journal entries or a checkpoint of one copy to another. Caller: `replication/`.
+
+use std::rc::Rc;
+
+use coreline_storage::StorageError;
+use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::{BrokerId, Offset};
+use futures_util::future::join_all;
+
+use super::PartitionManager;
+
+/// Most logs that are emptied at the same time. They share one checkpoint.
+const MOVES_MAX: usize = 64;
+
+impl<D: Disk> PartitionManager<D> {
+    /// True if [`PartitionManager::settle_moved`] has work.
+    pub fn has_moved(&self) -> bool {
+        !self.moved.borrow().is_empty()
+    }
+
+    /// Gives up the damaged replicas that no election can need any more, because another node leads and has everything acknowledged.
+    pub fn give_up_damaged(&self) {
+        let image = self.image();
+        self.fenced.borrow_mut().retain(|id| {
+            let Some(partition) = image.partition(*id).filter(|_| !self.roomless.borrow().contains(id)) else { return true };
+            let is_needed = partition.isr.contains(&self.broker) || partition.elr.contains(&self.broker) || partition.leader == BrokerId::NONE;
+            if !is_needed {
+                let topic = image.topic_name(id.topic).map_or("", |name| name);
+                tracing::warn!(partition = %id, topic, leader = %partition.leader, "removing a damaged replica to copy it from the leader");
+                self.moved.borrow_mut().insert(*id);
+            }
+            is_needed
+        });
+    }
+
+    /// Handles some of the replicas that have come or left. Those with an error wait for the next call. Must not be cancelled.
+    pub async fn settle_moved(&self) -> Result<(), StorageError> {
+        let ids: Vec<TopicPartition> = std::iter::from_fn(|| self.moved.borrow_mut().pop_first()).take(MOVES_MAX).collect();
+        let settle = async |id| self.settle(id).await.inspect_err(|_| drop(self.moved.borrow_mut().insert(id)));
+        join_all(ids.into_iter().map(settle)).await.into_iter().collect()
+    }
+
+    async fn settle(&self, id: TopicPartition) -> Result<(), StorageError> {
+        // A change during the previous call has queued it again.
+        if self.get(id).is_ok() {
+            return Ok(());
+        }
+        if let Some(log) = self.store().log(id) {
+            log.reset(Offset::ZERO).await?;
+        }
+        let wanted = || {
+            let image = self.image();
+            let topic = image.topic(id.topic).filter(|topic| topic.partition(id.partition).is_some_and(|p| p.replicas.contains(&self.broker)))?;
+            Some((topic.clone(), Rc::new((self.resolve)(&image, &topic.name))))
+        };
+        if let Some((_, config)) = wanted() {
+            self.store().renew_log(id, config.log.clone()).await?;
+            let _changes = self.changes.lock().await;
+            if let Some((topic, config)) = wanted() {
+                return self.open(id, &topic, config).await;
+            }
+        }
+        self.store().delete_log(id).await
+    }
+}
