@@ -220,7 +220,7 @@ impl<D: Disk> Store<D> {
         result
     }
 
-    /// The flusher, the checkpoints, cuts and the removal of deleted logs: spawn it once. Ends after `shutdown`, or with the device's error.
+    /// The flusher, checkpoints, cuts and the removal of deleted logs: spawn it once. Ends after `shutdown`, or with the device's error.
     pub async fn run_flusher(&self) -> Result<(), StorageError> {
         let cleaner = &self.0.cleaner;
         let result = try_join3(cycle::run(&self.0.checkpoints), cleaner.remove_deleted(), cleaner.run_cuts()).await.map(|_| ());

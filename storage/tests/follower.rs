@@ -193,6 +193,30 @@ fn the_log_start_may_lie_inside_a_batch_or_a_gap() {
     });
 }
 
+/// Segments below the log start are removed without the checkpoint lock, and a reset brings one of their names back.
+#[test]
+fn a_reset_to_a_lower_offset_keeps_its_new_segment() {
+    let disk = disk();
+    live(&disk, async |store, log| {
+        // The files of the other log go first, which takes a while.
+        let other = store.open_log(tp(1), LogConfig { segment_bytes: 1024, ..LogConfig::default() }).await.unwrap();
+        fill(store, &other, 400, 800).await;
+        fill(store, &log, 2, 200_000).await;
+        let reset = async {
+            while log.log_start_offset() < at(12) {
+                yield_now().await;
+            }
+            log.reset(at(0)).await.unwrap();
+            append(&log, 0, 1, 100);
+            at_rest(store).await;
+        };
+        zip(store.delete_records_of_many(&[(&other, at(3992)), (&log, at(12))]), reset).await.0.unwrap();
+    });
+    live(&disk.crash(1, CrashMode::KeepAll), async |_, log| {
+        assert_eq!(log.read(at(0), 1000, Offset::MAX, true).await.unwrap().next_offset, at(2));
+    });
+}
+
 #[test]
 fn a_producer_whose_remembered_batches_are_all_cut_is_found_in_the_log() {
     let disk = disk();

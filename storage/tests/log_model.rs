@@ -36,6 +36,7 @@ fn tp(partition: i32) -> TopicPartition {
 }
 
 /// A batch as the model remembers it.
+#[derive(Clone)]
 struct ModelBatch {
     base_offset: i64,
     next_offset: i64,
@@ -45,7 +46,7 @@ struct ModelBatch {
     /// Producer id and the sequence of the last record.
     producer: Option<(i64, i32)>,
     /// After a cut the log need not recognize a retry of it.
-    forgotten: Cell<bool>,
+    forgotten: bool,
     raw: ValidBatch,
 }
 
@@ -253,7 +254,7 @@ async fn check_retries(world: &World, log: &Log<SimDisk>, model: &ModelLog) {
     log.load().await.expect("the end is there");
     for &producer in model.next_sequence.keys() {
         let of_producer = model.batches.iter().rev().filter(|b| b.producer.is_some_and(|(id, _)| id == producer));
-        for batch in of_producer.take(5).filter(|b| !b.forgotten.get() && b.bytes.len() <= world.log_config.segment_bytes as usize) {
+        for batch in of_producer.take(5).filter(|b| !b.forgotten && b.bytes.len() <= world.log_config.segment_bytes as usize) {
             let appended = log.append(&batch.raw, world.context()).expect("a retry");
             assert!(appended.duplicate, "producer {producer} at offset {}: not found as a retry", batch.base_offset);
             assert_eq!((appended.base_offset.get(), appended.last_offset.get() + 1), (batch.base_offset, batch.next_offset));
@@ -335,7 +336,7 @@ async fn append(world: &World, life: &Life, p: i32) {
         base_offset: appended.base_offset.get(),
         next_offset,
         epoch,
-        forgotten: Cell::new(false),
+        forgotten: false,
         bytes,
         timestamps,
         producer,

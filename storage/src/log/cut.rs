@@ -1,7 +1,7 @@
 //! `Log::truncate` and `Log::reset`, both called a cut: the request, its queue, and what others see of a log while it is cut.
 //!
-//! A log takes no appends from the request to the answer. `cleaner/cut/` executes all waiting requests together, in the flusher's task, so a
-//! caller that gives up interrupts nothing.
+//! A log takes no appends from the request to the answer. `cleaner/cut/` executes all waiting requests together, in the flusher's task, so
+//! a caller that gives up interrupts nothing.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

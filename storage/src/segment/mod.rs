@@ -387,4 +387,28 @@ mod tests {
         s.flushed = s.size;
         assert_eq!(s.send_mark(4096), 10_000);
     }
+
+    #[test]
+    fn an_index_that_is_cut_has_the_times_of_the_batches_that_stay() {
+        let times = [5, 7, 7, 3, 9, 9, 9, 2, 11, 4, 12, 12];
+        let add = |index: &mut SegmentIndex, batches: std::ops::Range<u32>, interval| {
+            for n in batches {
+                index.add_batch(
+                    OffsetEntry { relative_offset: n, position: 10 * n },
+                    10,
+                    Offset::new(n.into()),
+                    times[n as usize],
+                    interval,
+                );
+            }
+        };
+        for (interval, kept) in [0, 20, 30].into_iter().flat_map(|interval| (1..12).map(move |kept| (interval, kept))) {
+            let (mut whole, mut expected) = (SegmentIndex::default(), SegmentIndex::default());
+            add(&mut whole, 0..12, interval);
+            add(&mut expected, 0..kept, interval);
+            let (mut cut, resume) = whole.cut(10 * kept, Offset::new(kept.into()));
+            add(&mut cut, resume / 10..kept, interval);
+            assert_eq!((cut.offsets, cut.times, cut.max_timestamp), (expected.offsets, expected.times, expected.max_timestamp), "{kept}");
+        }
+    }
 }

@@ -41,11 +41,12 @@ fn truncated(model: &ModelLog, offset: i64) -> ModelLog {
         cut.floor = cut.log_start;
     }
     // A producer's five newest batches are remembered; if all are cut, the last one that stays is found in the log.
-    for id in model.next_sequence.keys() {
-        let of_producer = model.batches.iter().rev().filter(|b| b.producer.is_some_and(|(of, _)| of == *id));
-        for (rank, (age, batch)) in of_producer.enumerate().filter(|(_, b)| b.next_offset <= offset).enumerate() {
-            let is_found = rank == 0 && batch.next_offset > model.log_start;
-            batch.forgotten.set((batch.forgotten.get() || age >= 5) && !is_found);
+    for (index, batch) in cut.batches.iter_mut().enumerate().filter(|(_, b)| b.producer.is_some()) {
+        let later = || model.batches[index + 1..].iter().filter(|b| b.producer.map(|p| p.0) == batch.producer.map(|p| p.0));
+        let is_found = later().all(|b| b.next_offset > offset) && batch.next_offset > model.log_start;
+        let forgotten = (batch.forgotten || later().nth(4).is_some()) && !is_found;
+        if forgotten != batch.forgotten {
+            Rc::make_mut(batch).forgotten = forgotten;
         }
     }
     (cut.log_start_asked, cut.acked_end) = (cut.log_start, cut.end());

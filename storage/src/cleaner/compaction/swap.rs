@@ -375,8 +375,8 @@ pub(super) async fn discard<D: Disk>(cleaner: &Cleaner<D>, log: &LogInner<D>) ->
     Ok(())
 }
 
-/// Prepares the file `compaction` for a cut after which the log ends at `end`, in the segment `base`. New records are not compacted yet, and
-/// a new segment must not count as a replaced one with the same base offset. The result is also right for the log before the cut.
+/// Prepares the file `compaction` for a cut after which the log ends at `end`, in the segment `base`. New records are not compacted yet,
+/// and a new segment must not count as a replaced one with the same base offset. The result is also right for the log before the cut.
 pub(crate) async fn forget_from<D: Disk>(store: &ShardLogs<D>, dir: &Path, base: Offset, end: Offset) -> Result<(), StorageError> {
     let SwapFile { mut file, content, .. } = SwapFile::open(&store.disk, dir).await?;
     let is_replaced = |old: &Offset| *old >= base && content.new.binary_search(old).is_err();

@@ -155,3 +155,6 @@ async fn finish<D: Disk>(store: &ShardLogs<D>, request: CutRequest<D>, cut: Prep
     request.answer(Ok(entry.point.offset));
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

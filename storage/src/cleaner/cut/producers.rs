@@ -1,7 +1,7 @@
 //! The producers of a log after a cut: each has the epoch and the sequence of its last batch that stays.
 //!
-//! Most keep one of their remembered batches. The others are searched backwards from the cut, for a bounded number of bytes. A producer that
-//! is not found counts as expired: it may continue with any sequence.
+//! Most keep one of their remembered batches. The others are searched backwards from the cut, for a bounded number of bytes. A producer
+//! that is not found counts as expired: it may continue with any sequence.
 
 use std::collections::BTreeSet;
 
