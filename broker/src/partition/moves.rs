@@ -27,7 +27,8 @@ impl<D: Disk> PartitionManager<D> {
         let image = self.image();
         self.fenced.borrow_mut().retain(|id| {
             let Some(partition) = image.partition(*id).filter(|_| !self.roomless.borrow().contains(id)) else { return true };
-            let is_needed = partition.isr.contains(&self.broker) || partition.elr.contains(&self.broker) || partition.leader == BrokerId::NONE;
+            let is_needed =
+                partition.isr.contains(&self.broker) || partition.elr.contains(&self.broker) || partition.leader == BrokerId::NONE;
             if !is_needed {
                 let topic = image.topic_name(id.topic).map_or("", |name| name);
                 tracing::warn!(partition = %id, topic, leader = %partition.leader, "removing a damaged replica to copy it from the leader");
@@ -40,7 +41,7 @@ impl<D: Disk> PartitionManager<D> {
     /// Handles some of the replicas that have come or left. Those with an error wait for the next call. Must not be cancelled.
     pub async fn settle_moved(&self) -> Result<(), StorageError> {
         let ids: Vec<TopicPartition> = std::iter::from_fn(|| self.moved.borrow_mut().pop_first()).take(MOVES_MAX).collect();
-        let settle = async |id| self.settle(id).await.inspect_err(|_| drop(self.moved.borrow_mut().insert(id)));
+        let settle = async |id| self.settle(id).await.inspect_err(|_| self.moved.borrow_mut().extend([id]));
         join_all(ids.into_iter().map(settle)).await.into_iter().collect()
     }
 
@@ -54,7 +55,8 @@ impl<D: Disk> PartitionManager<D> {
         }
         let wanted = || {
             let image = self.image();
-            let topic = image.topic(id.topic).filter(|topic| topic.partition(id.partition).is_some_and(|p| p.replicas.contains(&self.broker)))?;
+            let topic =
+                image.topic(id.topic).filter(|topic| topic.partition(id.partition).is_some_and(|p| p.replicas.contains(&self.broker)))?;
             Some((topic.clone(), Rc::new((self.resolve)(&image, &topic.name))))
         };
         if let Some((_, config)) = wanted() {

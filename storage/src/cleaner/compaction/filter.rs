@@ -157,7 +157,8 @@ impl Pass {
             self.open_transactions.insert(ProducerId::new(header.producer_id));
             discard = self.is_aborted(&header);
         }
-        let is_last = self.last_of_producer.get(&ProducerId::new(header.producer_id)) == Some(&Offset::new(header.last_offset())) || Offset::new(header.next_offset()) == self.log_end;
+        let is_last = self.last_of_producer.get(&ProducerId::new(header.producer_id)) == Some(&Offset::new(header.last_offset()))
+            || Offset::new(header.next_offset()) == self.log_end;
         let verdicts = payload.and_then(|payload| self.judge_records(&header, payload, discard, passed));
         let written = match (&verdicts, payload) {
             (Some(verdicts), Some(payload)) => {
