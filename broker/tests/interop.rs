@@ -1,5 +1,6 @@
 //! Real clients against the real process: every client family creates topics, produces and consumes (plain and in a group) with
-//! every codec it has, over restarts and kills of the broker, on one and on two shards; contents are compared byte by byte.
+//! every codec it has, over restarts and kills of the broker, on one shard, on two, and on three nodes with three replicas;
+//! contents are compared byte by byte.
 //!
 //! One test per client and number of shards, and one where every client reads what every other wrote. The client programs live in
 //! `broker/tests/clients/` and are built by the test (`interop/toolchain.rs`).
@@ -9,6 +10,7 @@
 //! | `CORELINE_INTEROP_SEED=SEED:BASE` | repeats the records of a failed run, which prints it; the default seed is 1, `clock` picks one |
 //! | `CORELINE_INTEROP_TARGET=kafka`, `KAFKA_LIBS=DIR` | the control: the same suite against Apache Kafka, DIR holds its jars |
 //! | `CORELINE_INTEROP_BINARY=PATH` | another build of the broker: an optimized one, or an older one |
+//! | `CORELINE_INTEROP_NODES=3` | runs every test, also those of `groups.rs`, against a cluster |
 //! | `CORELINE_INTEROP_VERBOSE=1` | prints every step as it is done |
 //! | `CORELINE_INTEROP_KEEP=1` | keeps data folder and log of the broker |
 //! | `CI=true` | a missing toolchain is a failure instead of a printed skip |
@@ -93,6 +95,11 @@ fn java_on_one_shard() {
 }
 
 #[test]
+fn java_on_three_nodes() {
+    check_nodes("java_on_three_nodes", &JAVA, 3, TWO_SHARDS);
+}
+
+#[test]
 fn java_on_two_shards() {
     check("java_on_two_shards", &JAVA, TWO_SHARDS);
 }
@@ -100,6 +107,11 @@ fn java_on_two_shards() {
 #[test]
 fn franz_go_on_one_shard() {
     check("franz_go_on_one_shard", &FRANZ, ONE_SHARD);
+}
+
+#[test]
+fn franz_go_on_three_nodes() {
+    check_nodes("franz_go_on_three_nodes", &FRANZ, 3, TWO_SHARDS);
 }
 
 #[test]
@@ -113,6 +125,11 @@ fn kafka_python_on_one_shard() {
 }
 
 #[test]
+fn kafka_python_on_three_nodes() {
+    check_nodes("kafka_python_on_three_nodes", &PYTHON, 3, TWO_SHARDS);
+}
+
+#[test]
 fn kafka_python_on_two_shards() {
     check("kafka_python_on_two_shards", &PYTHON, TWO_SHARDS);
 }
@@ -120,6 +137,11 @@ fn kafka_python_on_two_shards() {
 #[test]
 fn kafkajs_on_one_shard() {
     check("kafkajs_on_one_shard", &NODE, ONE_SHARD);
+}
+
+#[test]
+fn kafkajs_on_three_nodes() {
+    check_nodes("kafkajs_on_three_nodes", &NODE, 3, TWO_SHARDS);
 }
 
 #[test]
@@ -133,6 +155,11 @@ fn platformatic_on_one_shard() {
 }
 
 #[test]
+fn platformatic_on_three_nodes() {
+    check_nodes("platformatic_on_three_nodes", &PLATFORMATIC, 3, TWO_SHARDS);
+}
+
+#[test]
 fn platformatic_on_two_shards() {
     check("platformatic_on_two_shards", &PLATFORMATIC, TWO_SHARDS);
 }
@@ -143,6 +170,11 @@ fn librdkafka_on_one_shard() {
 }
 
 #[test]
+fn librdkafka_on_three_nodes() {
+    check_nodes("librdkafka_on_three_nodes", &LIBRDKAFKA, 3, TWO_SHARDS);
+}
+
+#[test]
 fn librdkafka_on_two_shards() {
     check("librdkafka_on_two_shards", &LIBRDKAFKA, TWO_SHARDS);
 }
@@ -150,6 +182,11 @@ fn librdkafka_on_two_shards() {
 #[test]
 fn kcat_on_one_shard() {
     check("kcat_on_one_shard", &KCAT, ONE_SHARD);
+}
+
+#[test]
+fn kcat_on_three_nodes() {
+    check_nodes("kcat_on_three_nodes", &KCAT, 3, TWO_SHARDS);
 }
 
 #[test]
@@ -176,18 +213,22 @@ fn nothing_is_lost_or_doubled_when_the_broker_is_killed_again_and_again() {
     let rounds = std::env::var("CORELINE_KILL_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(5);
     let Some(client) = Client::prepare(&LIBRDKAFKA) else { return };
     let start = Instant::now();
-    match Scenario::start(&client, 1, seed).and_then(|scenario| scenario.kill_again_and_again(rounds)) {
+    match Scenario::start(&client, harness::nodes_from_env(), 1, seed).and_then(|scenario| scenario.kill_again_and_again(rounds)) {
         Ok(log) => tell(test, start, &log),
         Err(reason) => fail(test, seed, &reason),
     }
 }
 
 fn check(test: &str, family: &'static Family, plan: Plan) {
+    check_nodes(test, family, harness::nodes_from_env(), plan);
+}
+
+fn check_nodes(test: &str, family: &'static Family, nodes: usize, plan: Plan) {
     let seed = Seed::from_env();
     let Some(client) = Client::prepare(family) else { return };
     let start = Instant::now();
     let done = client.version().and_then(|version| {
-        let log = Scenario::start(&client, plan[0], seed)?.run(plan)?;
+        let log = Scenario::start(&client, nodes, plan[0], seed)?.run(plan)?;
         Ok([vec![version], log].concat())
     });
     match done {

@@ -66,12 +66,11 @@ pub(super) fn recipe(
     chosen.push(("heap".into(), heap.into()));
     Ok(Recipe {
         argv: java(&server_options, "kafka.Kafka", &[&properties]),
-        environment: Vec::new(),
         version: Some(version),
         sha256: probe::sha256_of_jars(&libs, flag),
         settings: chosen,
-        admin: None,
         format: Some(java(&format_options, "kafka.tools.StorageTool", &format_arguments)),
+        ..Recipe::default()
     })
 }
 

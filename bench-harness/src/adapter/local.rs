@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use super::supervise::{Launch, Supervisor};
-use super::{Spec, Surroundings, kafka};
+use super::{Spec, Surroundings, cluster, kafka};
 use crate::cost::{Cgroup, MemoryGroup};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag, LOOK};
@@ -49,6 +49,7 @@ pub struct Place {
 }
 
 /// How an adapter describes its server.
+#[derive(Default)]
 pub(super) struct Recipe {
     /// How it is started.
     pub(super) argv: Vec<String>,
@@ -64,6 +65,8 @@ pub(super) struct Recipe {
     pub(super) admin: Option<String>,
     /// Run on the empty data directory before the first start.
     pub(super) format: Option<Vec<String>>,
+    /// Ports for clients of the other nodes of a cluster.
+    pub(super) other_ports: Vec<u16>,
 }
 
 /// Access to a server during a run; survives restarts of the server.
@@ -110,14 +113,17 @@ impl Local {
         let name = spec.to_string();
         let dir = tempfile::Builder::new().prefix("coreline-bench-").tempdir_in(&around.data_root);
         let dir = dir.map_err(|error| BenchError::host(format!("making a directory in {}", around.data_root.display()), error))?;
-        let [port, second_port] = free_ports()?;
+        let ports = free_ports(2, &[])?;
+        let (port, second_port) = (ports[0], ports[1]);
         let place = Place { dir: dir.path().to_path_buf(), data: dir.path().join("data"), port, second_port };
         let mut bootstrap = format!("127.0.0.1:{port}");
         let mut recipe = match spec {
-            Spec::Coreline { path, settings } => coreline(path.as_deref(), settings, &place, around)?,
-            Spec::Kafka { libs, settings, heap, durable } => {
-                kafka::recipe(libs.as_deref().or(around.kafka_libs.as_deref()), settings, heap, *durable, &place, &around.flag)?
+            Spec::Coreline { path, settings } => {
+                cluster::recipe(settings, &place, cluster::coreline, |settings, place| coreline(path.as_deref(), settings, place, around))?
             }
+            Spec::Kafka { libs, settings, heap, durable } => cluster::recipe(settings, &place, cluster::kafka, |settings, place| {
+                kafka::recipe(libs.as_deref().or(around.kafka_libs.as_deref()), settings, heap, *durable, place, &around.flag)
+            })?,
             Spec::Command { command, address } => {
                 bootstrap = address.clone().unwrap_or(bootstrap);
                 shell(command, &place, &around.flag)
@@ -174,13 +180,16 @@ impl Local {
         self.watch.clone()
     }
 
-    /// Waits until the Kafka listener accepts a connection.
+    /// Waits until the Kafka listener of every node accepts a connection.
     pub fn wait_until_it_serves(&mut self) -> Result<(), BenchError> {
         let begun = Instant::now();
         let address = resolve(&self.bootstrap).ok_or_else(|| BenchError::target(&self.name, "its address does not resolve"))?;
+        let mut silent: Vec<SocketAddr> = self.recipe.other_ports.iter().map(|port| SocketAddr::new(address.ip(), *port)).collect();
+        silent.push(address);
         loop {
             interrupt::check(&self.flag)?;
-            if TcpStream::connect_timeout(&address, CONNECT_TIME_MAX).is_ok() {
+            silent.retain(|address| TcpStream::connect_timeout(address, CONNECT_TIME_MAX).is_err());
+            if silent.is_empty() {
                 return Ok(());
             }
             if let Some(status) = self.ended(LOOK_AGAIN) {
@@ -340,14 +349,14 @@ fn coreline(path: Option<&Path>, settings: &[(String, String)], place: &Place, a
     for (key, value) in &settings {
         argv.extend(["--set".into(), format!("{key}={value}")]);
     }
-    Ok(Recipe { argv, environment: Vec::new(), version, sha256, settings, admin: Some(admin), format: None })
+    Ok(Recipe { argv, version, sha256, settings, admin: Some(admin), ..Recipe::default() })
 }
 
 fn shell(command: &str, place: &Place, flag: &Flag) -> Recipe {
     let sha256 = program_of(command).and_then(|path| probe::sha256(path, flag));
     let command = command.replace("{port}", &place.port.to_string()).replace("{dir}", &place.data.display().to_string());
     let argv = vec!["/bin/sh".into(), "-c".into(), command];
-    Recipe { argv, environment: Vec::new(), version: None, sha256, settings: Vec::new(), admin: None, format: None }
+    Recipe { argv, sha256, ..Recipe::default() }
 }
 
 /// The executable of a command that begins with a path; unknown for other commands.
@@ -359,11 +368,12 @@ fn program_of(command: &str) -> Option<&Path> {
         .filter(|path| path.is_file())
 }
 
-/// Two free ports. If another program takes one before the server starts, the server fails and the run ends.
-fn free_ports() -> Result<[u16; 2], BenchError> {
-    let free = || TcpListener::bind(("127.0.0.1", 0));
-    let ports = free().and_then(|a| free().map(|b| (a, b))).and_then(|(a, b)| Ok([a.local_addr()?.port(), b.local_addr()?.port()]));
-    ports.map_err(|error| BenchError::host("looking for a free port", error))
+/// Free ports that are not among `taken`. If another program takes one before the server starts, the server fails and the run ends.
+pub(super) fn free_ports(count: usize, taken: &[u16]) -> Result<Vec<u16>, BenchError> {
+    let held: std::io::Result<Vec<TcpListener>> = (0..count + taken.len()).map(|_| TcpListener::bind(("127.0.0.1", 0))).collect();
+    let ports = held.and_then(|held| held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect());
+    let ports: Vec<u16> = ports.map_err(|error| BenchError::host("looking for a free port", error))?;
+    Ok(ports.into_iter().filter(|port| !taken.contains(port)).take(count).collect())
 }
 
 fn resolve(address: &str) -> Option<SocketAddr> {

@@ -6,12 +6,14 @@
 //! | `kafka[:DIR][,KEY=VALUE...]` | Apache Kafka 4.3.1 with the jars in DIR, or downloaded ones; settings go to `server.properties` |
 //! | `kafka,durable` | the same with a flush before each acknowledgement (`log.flush.interval.messages=1`), like Coreline by default |
 //! | `kafka,heap=2g` | the same with another heap (default 1g, as Kafka's own start script) |
+//! | `coreline,nodes=3`, `kafka,nodes=3` | a cluster of that many nodes on this host |
 //! | `cmd:COMMAND` | any command for `/bin/sh`; `{port}` and `{dir}` in it are replaced by a free port and an empty directory |
 //! | `cmd@HOST:PORT:COMMAND` | the same for a server with a fixed port |
 //! | `HOST:PORT` | a running server; never started, stopped or wiped, and without figures of its cost |
 //!
 //! A server that this program starts has its data in a temporary directory and always ends with this program (`supervise.rs`).
 
+mod cluster;
 mod fetch;
 mod kafka;
 mod local;

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use super::cluster::{NODES, NODES_MAX};
+
 /// A server as given on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Spec {
@@ -65,6 +67,10 @@ impl Spec {
             return Err(fail(format!("nothing after `{kind}:`")));
         }
         let options = options.map_or(Ok(Vec::new()), pairs).map_err(fail)?;
+        let is_count = |text: &str| text.parse().is_ok_and(|count| (1..=NODES_MAX).contains(&count));
+        if options.iter().any(|(key, value)| key == NODES && !value.as_deref().is_some_and(is_count)) {
+            return Err(fail(format!("{NODES} must be a number from 1 to {NODES_MAX}, such as {NODES}=3")));
+        }
         match kind {
             "coreline" => match options.iter().find(|(_, value)| value.is_none()) {
                 Some((name, _)) => Err(fail(format!("`{name}` is not a setting; settings are KEY=VALUE"))),
@@ -207,6 +213,8 @@ mod tests {
             ("coreline,shards", "not a setting"),
             ("coreline,", "empty setting"),
             ("coreline,=1", "no key"),
+            ("coreline,nodes=0", "from 1 to 9"),
+            ("kafka,nodes", "from 1 to 9"),
             ("kafka,fast", "unknown option"),
             ("kafka,heap=lots", "must be a number"),
             ("host:port", "not a port"),

@@ -1,7 +1,8 @@
 //! Starts and stops the broker under test: the coreline binary of this build, or Apache Kafka as the control.
 //!
 //! `CORELINE_INTEROP_TARGET=kafka KAFKA_LIBS=DIR` runs the same suite against Apache Kafka (DIR holds its jars): what fails there is
-//! wrong in the suite or beyond the client. Kafka knows no shards, so the number is ignored.
+//! wrong in the suite or beyond the client. Kafka knows no shards, so the number is ignored. `CORELINE_INTEROP_NODES=3` runs
+//! it against a cluster of Coreline: a stop then ends all nodes at once, and a kill one node, each time another.
 
 use crate::probe::{admin_ready, answers_api_versions, free_port};
 use nix::sys::signal::{Signal, kill};
@@ -39,73 +40,111 @@ impl Target {
     }
 }
 
-/// One broker on one data directory; it may be stopped, killed and started again. Dropped, it is killed and its data removed.
+/// One broker or a cluster, with its data; it may be stopped, killed and started again. Dropped, it is killed and its data removed.
 pub(crate) struct Broker {
     target: Target,
+    nodes: Vec<Node>,
+    kills: usize,
+    folder: tempfile::TempDir,
+    settings: Vec<String>,
+}
+
+struct Node {
     port: u16,
     second_port: u16,
-    folder: tempfile::TempDir,
+    cluster_port: u16,
     child: Option<Child>,
-    settings: Vec<String>,
+}
+
+/// The number of nodes of a test that does not choose it.
+pub(crate) fn nodes_from_env() -> usize {
+    std::env::var("CORELINE_INTEROP_NODES").map_or(1, |count| count.parse().expect("CORELINE_INTEROP_NODES is a number"))
 }
 
 impl Broker {
     /// With `settings`, each `KEY=VALUE`, beside the usual ones.
     pub(crate) fn start_with(target: Target, shards: u16, settings: &[&str]) -> Result<Broker, String> {
+        Broker::start_nodes(target, nodes_from_env(), shards, settings)
+    }
+
+    /// The same with this many nodes. Apache Kafka always has one.
+    pub(crate) fn start_nodes(target: Target, count: usize, shards: u16, settings: &[&str]) -> Result<Broker, String> {
         // Beside the build, on a real disk: the system's temporary folder may be memory.
         let folder = tempfile::Builder::new().prefix("interop-").tempdir_in(env!("CARGO_TARGET_TMPDIR"));
         let folder = folder.map_err(|error| format!("no temporary folder: {error}"))?;
         let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let mut broker = Broker { target, port: free_port(), second_port: free_port(), folder, child: None, settings };
+        let count = if matches!(target, Target::Coreline) { count } else { 1 };
+        let nodes = (0..count).map(|_| Node { port: free_port(), second_port: free_port(), cluster_port: free_port(), child: None });
+        let mut broker = Broker { target, nodes: nodes.collect(), kills: 0, folder, settings };
         broker.start_again(shards).map_err(|reason| format!("{reason}; its last lines:\n{}", broker.log_tail()))?;
         Ok(broker)
     }
 
-    /// Starts the stopped broker on its old data directory and ports and waits until it serves.
+    /// Starts what is stopped on its old data directory and ports, and waits until it serves.
     pub(crate) fn start_again(&mut self, shards: u16) -> Result<(), String> {
-        assert!(self.child.is_none(), "the broker still runs");
-        let mut command = match &self.target {
-            Target::Coreline => self.coreline(shards),
-            Target::Kafka { libs } => self.kafka(&libs.clone())?,
-        };
-        let log = OpenOptions::new().create(true).append(true).open(self.log()).map_err(|error| format!("broker log: {error}"))?;
-        let also = log.try_clone().map_err(|error| format!("broker log: {error}"))?;
-        let child = command.stdin(Stdio::null()).stdout(log).stderr(also).spawn();
-        self.child = Some(child.map_err(|error| format!("cannot start {command:?}: {error}"))?);
-        self.wait_ready()
+        let stopped: Vec<usize> = (0..self.nodes.len()).filter(|node| self.nodes[*node].child.is_none()).collect();
+        assert!(!stopped.is_empty(), "the broker still runs");
+        for &node in &stopped {
+            let mut command = match &self.target {
+                Target::Coreline => self.coreline(node, shards),
+                Target::Kafka { libs } => self.kafka(&libs.clone())?,
+            };
+            let log = OpenOptions::new().create(true).append(true).open(self.log(node)).map_err(|error| format!("broker log: {error}"))?;
+            let also = log.try_clone().map_err(|error| format!("broker log: {error}"))?;
+            let child = command.stdin(Stdio::null()).stdout(log).stderr(also).spawn();
+            self.nodes[node].child = Some(child.map_err(|error| format!("cannot start {command:?}: {error}"))?);
+        }
+        stopped.into_iter().try_for_each(|node| self.wait_ready(node))?;
+        if self.nodes.len() > 1 { self.wait_healthy() } else { Ok(()) }
     }
 
     /// SIGTERM; the broker has to end by itself, with status 0 (Apache Kafka's JVM ends with 143).
     pub(crate) fn stop(&mut self) -> Result<(), String> {
-        let status = self.end(Signal::SIGTERM)?;
-        let clean = match self.target {
-            Target::Coreline => status.code() == Some(0),
-            Target::Kafka { .. } => matches!(status.code(), Some(0 | 143)),
-        };
-        if clean { Ok(()) } else { Err(format!("the broker ended with {status} after SIGTERM")) }
+        (0..self.nodes.len()).for_each(|node| self.signal(node, Signal::SIGTERM));
+        for node in 0..self.nodes.len() {
+            let status = self.wait_ended(node)?;
+            let clean = match self.target {
+                Target::Coreline => status.code() == Some(0),
+                Target::Kafka { .. } => matches!(status.code(), Some(0 | 143)),
+            };
+            if !clean {
+                return Err(format!("the broker ended with {status} after SIGTERM"));
+            }
+        }
+        Ok(())
     }
 
-    /// kill -9.
+    /// kill -9 of one node.
     pub(crate) fn kill(&mut self) -> Result<(), String> {
-        self.end(Signal::SIGKILL).map(drop)
+        let node = self.kills % self.nodes.len();
+        self.kills += 1;
+        self.signal(node, Signal::SIGKILL);
+        self.wait_ended(node).map(drop)
     }
 
+    /// The address of the first node.
     pub(crate) fn bootstrap(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        format!("127.0.0.1:{}", self.nodes[0].port)
     }
 
-    /// The last lines that the broker wrote, for a failure's message.
+    /// The last lines that each node wrote, for a failure's message.
     pub(crate) fn log_tail(&self) -> String {
-        let text = fs::read(self.log()).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
-        let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(40)..].join("\n")
+        let tail = |node| {
+            let text = fs::read(self.log(node)).unwrap_or_default();
+            let text = String::from_utf8_lossy(&text);
+            let lines: Vec<&str> = text.lines().collect();
+            lines[lines.len().saturating_sub(40)..].join("\n")
+        };
+        (0..self.nodes.len()).map(tail).collect::<Vec<_>>().join("\n\nthe next node:\n")
     }
 
-    fn end(&mut self, signal: Signal) -> Result<ExitStatus, String> {
-        let mut child = self.child.take().expect("the broker runs");
+    fn signal(&self, node: usize, signal: Signal) {
         // A broker that already died shows in its exit status.
-        let _ = kill(Pid::from_raw(child.id() as i32), signal);
+        let _ = kill(Pid::from_raw(self.nodes[node].child.as_ref().expect("the broker runs").id() as i32), signal);
+    }
+
+    fn wait_ended(&mut self, node: usize) -> Result<ExitStatus, String> {
+        let mut child = self.nodes[node].child.take().expect("the broker runs");
         let deadline = Instant::now() + STOP_WITHIN;
         while Instant::now() < deadline {
             match child.try_wait() {
@@ -116,14 +155,29 @@ impl Broker {
         }
         let _ = child.kill();
         let _ = child.wait();
-        Err(format!("the broker still ran {STOP_WITHIN:?} after {signal}"))
+        Err(format!("the broker still ran {STOP_WITHIN:?} after the signal"))
     }
 
-    fn coreline(&self, shards: u16) -> Command {
-        let built = std::env::var_os("CORELINE_INTEROP_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_coreline").into());
-        let mut command = Command::new(built);
-        command.arg("serve").arg("--data-dir").arg(self.data());
-        command.args(["--listen", &self.bootstrap(), "--admin-listen", &format!("127.0.0.1:{}", self.second_port)]);
+    /// Waits until all replicas are in sync and the preferred ones lead, so that a kill of any node moves leaders.
+    fn wait_healthy(&self) -> Result<(), String> {
+        for arguments in [&["cluster", "health", "--wait=60s"][..], &["cluster", "elect"]] {
+            let done = binary().args(arguments).args(["-b", &self.bootstrap()]).output().map_err(|error| error.to_string())?;
+            if !done.status.success() {
+                return Err(format!("{arguments:?}: {}{}", String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr)));
+            }
+        }
+        Ok(())
+    }
+
+    fn coreline(&self, node: usize, shards: u16) -> Command {
+        let (mut command, address) = (binary(), |port: u16| format!("127.0.0.1:{port}"));
+        let Node { port, second_port, cluster_port, .. } = self.nodes[node];
+        command.arg("serve").arg("--data-dir").arg(if node == 0 { self.data() } else { self.folder.path().join(format!("data-{node}")) });
+        command.args(["--listen", &address(port), "--admin-listen", &address(second_port)]);
+        if self.nodes.len() > 1 {
+            let all: Vec<String> = self.nodes.iter().map(|node| address(node.cluster_port)).collect();
+            command.args(["--cluster-listen", &address(cluster_port), "--join", &all.join(",")]);
+        }
         command.args(["--shards", &shards.to_string()]);
         for setting in [format!("num.partitions={PARTITIONS}"), "group.initial.rebalance.delay.ms=0".to_owned()] {
             command.args(["--set", &setting]);
@@ -135,7 +189,7 @@ impl Broker {
     }
 
     fn kafka(&self, libs: &Path) -> Result<Command, String> {
-        let (port, controller, data) = (self.port, self.second_port, self.data());
+        let (port, controller, data) = (self.nodes[0].port, self.nodes[0].second_port, self.data());
         let properties = self.folder.path().join("server.properties");
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
@@ -164,19 +218,20 @@ impl Broker {
         Ok(command)
     }
 
-    fn wait_ready(&mut self) -> Result<(), String> {
+    fn wait_ready(&mut self, node: usize) -> Result<(), String> {
+        let node = &mut self.nodes[node];
         let deadline = Instant::now() + READY_WITHIN;
         while Instant::now() < deadline {
-            let child = self.child.as_mut().expect("just started");
+            let child = node.child.as_mut().expect("just started");
             if let Ok(Some(status)) = child.try_wait() {
-                self.child = None;
+                node.child = None;
                 return Err(format!("the broker ended at its start with {status}"));
             }
             let admin = match self.target {
-                Target::Coreline => admin_ready(self.second_port),
+                Target::Coreline => admin_ready(node.second_port),
                 Target::Kafka { .. } => true,
             };
-            if admin && answers_api_versions(self.port) {
+            if admin && answers_api_versions(node.port) {
                 return Ok(());
             }
             thread::sleep(Duration::from_millis(10));
@@ -184,19 +239,23 @@ impl Broker {
         Err(format!("the broker was not ready after {READY_WITHIN:?}"))
     }
 
-    /// The data directory.
+    /// The data directory of the first node.
     pub(crate) fn data(&self) -> PathBuf {
         self.folder.path().join("data")
     }
 
-    fn log(&self) -> PathBuf {
-        self.folder.path().join("broker.log")
+    fn log(&self, node: usize) -> PathBuf {
+        self.folder.path().join(format!("broker-{node}.log"))
     }
+}
+
+fn binary() -> Command {
+    Command::new(std::env::var_os("CORELINE_INTEROP_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_coreline").into()))
 }
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
+        for mut child in self.nodes.iter_mut().filter_map(|node| node.child.take()) {
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -34,8 +34,8 @@ pub(crate) struct Scenario<'a> {
 }
 
 impl<'a> Scenario<'a> {
-    pub(crate) fn start(client: &'a Client, shards: u16, seed: Seed) -> Result<Scenario<'a>, String> {
-        let broker = Broker::start_with(Target::from_env(), shards, &[])?;
+    pub(crate) fn start(client: &'a Client, nodes: usize, shards: u16, seed: Seed) -> Result<Scenario<'a>, String> {
+        let broker = Broker::start_nodes(Target::from_env(), nodes, shards, &[])?;
         Ok(Scenario { client, broker, seed, contents: Contents::new(), log: Vec::new(), start: Instant::now() })
     }
 

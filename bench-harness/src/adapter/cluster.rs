@@ -1,0 +1,114 @@
+//! Several nodes of a server on this host as one target (`nodes=N`). They share a process group, so signals and costs cover them all.
+
+use std::fs;
+
+use super::local::{Place, Recipe, free_ports};
+use crate::error::BenchError;
+
+/// The option of a target that gives its number of nodes.
+pub(super) const NODES: &str = "nodes";
+/// Most nodes of a target.
+pub(super) const NODES_MAX: usize = 9;
+
+type Settings = Vec<(String, String)>;
+
+/// Makes the settings of a node from its index, its place, and the addresses at which the nodes reach each other.
+pub(super) type Membership = fn(usize, &Place, &[String]) -> Settings;
+
+/// The settings of a Coreline node.
+pub(super) fn coreline(index: usize, _: &Place, addresses: &[String]) -> Settings {
+    vec![("cluster.listen".into(), addresses[index].clone()), ("cluster.join".into(), addresses.join(","))]
+}
+
+/// The settings of a Kafka node that is broker and controller. Topics get as many replicas as Coreline gives them.
+pub(super) fn kafka(index: usize, place: &Place, addresses: &[String]) -> Settings {
+    let voters: Vec<String> = (1..).zip(addresses).map(|(id, address)| format!("{id}@{address}")).collect();
+    let replicas = addresses.len().min(3);
+    let settings = [
+        ("node.id", (index + 1).to_string()),
+        ("listeners", format!("PLAINTEXT://127.0.0.1:{},CONTROLLER://{}", place.port, addresses[index])),
+        ("controller.quorum.voters", voters.join(",")),
+        ("default.replication.factor", replicas.to_string()),
+        ("offsets.topic.replication.factor", replicas.to_string()),
+        ("min.insync.replicas", (replicas - 1).to_string()),
+    ];
+    settings.map(|(key, value)| (key.to_string(), value)).into()
+}
+
+/// The recipe of a target. `node` makes that of one node from its place and its settings.
+pub(super) fn recipe(
+    settings: &[(String, String)],
+    place: &Place,
+    membership: Membership,
+    node: impl Fn(&[(String, String)], &Place) -> Result<Recipe, BenchError>,
+) -> Result<Recipe, BenchError> {
+    let (option, settings): (Settings, Settings) = settings.iter().cloned().partition(|(key, _)| key == NODES);
+    let count = option.last().and_then(|(_, count)| count.parse().ok()).unwrap_or(1);
+    if count == 1 {
+        return node(&settings, place);
+    }
+    let ports = free_ports(3 * count, &[place.port, place.second_port])?;
+    let place_of = |index: usize| Place {
+        dir: place.dir.join(format!("node-{index}")),
+        data: place.data.join(format!("node-{index}")),
+        port: if index == 0 { place.port } else { ports[3 * index] },
+        second_port: ports[3 * index + 1],
+    };
+    let addresses: Vec<String> = (0..count).map(|index| format!("127.0.0.1:{}", ports[3 * index + 2])).collect();
+    let mut recipes = Vec::new();
+    for index in 0..count {
+        let place = place_of(index);
+        fs::create_dir_all(&place.dir).map_err(|error| BenchError::host(format!("making {}", place.dir.display()), error))?;
+        let own = membership(index, &place, &addresses);
+        let mut recipe = node(&[own.clone(), settings.clone()].concat(), &place)?;
+        recipe.settings.retain(|setting| !own.contains(setting));
+        recipes.push(recipe);
+    }
+    let formats: Option<Vec<String>> = recipes.iter().map(|recipe| recipe.format.as_deref().map(line)).collect();
+    let starts: String = recipes.iter().map(|recipe| format!("{} & ", line(&recipe.argv))).collect();
+    let mut all = recipes.swap_remove(0);
+    // SIGTERM interrupts the first `wait`, and the nodes get it too.
+    all.argv = shell(format!("trap : TERM; {starts}wait; wait"));
+    all.format = formats.map(|formats| shell(formats.join(" && ")));
+    all.other_ports = (1..count).map(|index| place_of(index).port).collect();
+    all.settings.extend(option);
+    Ok(all)
+}
+
+fn shell(command: String) -> Vec<String> {
+    vec!["/bin/sh".into(), "-c".into(), command]
+}
+
+/// The arguments as a line for the shell.
+fn line(arguments: &[String]) -> String {
+    arguments.iter().map(|argument| format!("'{}'", argument.replace('\'', r"'\''"))).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_node_gets_its_own_place_and_the_addresses_of_all() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let place = Place { dir: dir.path().into(), data: dir.path().join("it's $data"), port: 1, second_port: 2 };
+        let node = |settings: &[(String, String)], place: &Place| {
+            let words: Vec<String> = settings.iter().map(|(_, value)| value.clone()).collect();
+            let argv = vec!["echo".into(), format!("{}|{}", place.data.display(), words.join("|"))];
+            Ok(Recipe { argv, settings: settings.to_vec(), ..Recipe::default() })
+        };
+        let settings = [("shards".to_string(), "1".to_string()), (NODES.to_string(), "3".to_string())];
+        let all = recipe(&settings, &place, coreline, node).expect("a recipe");
+        assert_eq!((&all.settings[..], all.other_ports.len()), (&settings[..], 2));
+        let printed = std::process::Command::new(&all.argv[0]).args(&all.argv[1..]).output().expect("a shell").stdout;
+        let printed = String::from_utf8(printed).expect("text");
+        let mut lines: Vec<Vec<&str>> = printed.lines().map(|line| line.split('|').collect()).collect();
+        lines.sort();
+        let addresses = lines.iter().map(|words| words[1]).collect::<Vec<_>>().join(",");
+        assert_eq!(lines.len(), 3);
+        for (index, words) in lines.iter().enumerate() {
+            assert!(words[0].ends_with(&format!("it's $data/node-{index}")), "{words:?}");
+            assert_eq!(words[2..], [addresses.as_str(), "1"]);
+        }
+    }
+}
