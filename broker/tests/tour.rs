@@ -10,8 +10,9 @@
 //! - ```` ```text tour ````: directly behind a `sh tour` block, what that block prints on stdout, exactly; `...` stands for anything within
 //!   its line, and a line that is only `...` for any number of lines.
 //!
-//! `coreline` is on the path, as the page asks for. Ports are replaced only if those of the pages (9092 and 9644) are taken on this
-//! machine. Only these: `cargo test -p coreline-broker --test tour`. Without kcat it is a printed skip, with `CI=true` a failure.
+//! `coreline` is on the path, as the page asks for. Ports are replaced only if they are taken on this machine, or if outgoing connections
+//! may take them. Processes named in `*.pid` files are killed at the end.
+//! Only these: `cargo test -p coreline-broker --test tour`. Without kcat it is a printed skip, with `CI=true` a failure.
 
 #![allow(clippy::disallowed_methods, reason = "a test process has no shards: it polls child processes and sleeps between")]
 
@@ -27,12 +28,15 @@ use nix::unistd::Pid;
 use process::Ended;
 use std::fs::{self, File};
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const KAFKA_PORT: u16 = 9092;
 const ADMIN_PORT: u16 = 9644;
+/// Ports of the tour of a cluster.
+const NODE_PORTS: [u16; 6] = [19092, 19093, 29092, 29093, 39092, 39093];
+const EPHEMERAL_FROM: u16 = 32768;
 const BLOCK_WITHIN: Duration = Duration::from_secs(60);
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
@@ -70,6 +74,7 @@ struct Tour {
     folder: tempfile::TempDir,
     broker: Option<Ended>,
     ports: [u16; 2],
+    node_ports: [u16; 6],
     printed: Option<String>,
 }
 
@@ -79,9 +84,8 @@ impl Tour {
         for name in ["broker", "shell"] {
             fs::create_dir(folder.path().join(name)).expect("an empty temporary folder");
         }
-        let ports =
-            [KAFKA_PORT, ADMIN_PORT].map(|port| if TcpListener::bind(("127.0.0.1", port)).is_ok() { port } else { probe::free_port() });
-        Tour { folder, broker: None, ports, printed: None }
+        let usable = |port| if port < EPHEMERAL_FROM && TcpListener::bind(("127.0.0.1", port)).is_ok() { port } else { probe::free_port() };
+        Tour { folder, broker: None, ports: [KAFKA_PORT, ADMIN_PORT].map(usable), node_ports: NODE_PORTS.map(usable), printed: None }
     }
 
     fn run(&mut self, block: &Block) -> Result<(), String> {
@@ -155,12 +159,30 @@ impl Tour {
     }
 
     fn with_ports(&self, text: &str) -> String {
-        let text = text.replace(&format!(":{KAFKA_PORT}"), &format!(":{}", self.ports[0]));
-        text.replace(&format!(":{ADMIN_PORT}"), &format!(":{}", self.ports[1]))
+        let ports = [KAFKA_PORT, ADMIN_PORT].iter().zip(self.ports).chain(NODE_PORTS.iter().zip(self.node_ports));
+        ports.fold(text.to_owned(), |text, (written, used)| text.replace(&format!(":{written}"), &format!(":{used}")))
     }
 
     fn broker_log(&self) -> String {
-        process::tail(&fs::read(self.folder.path().join("broker.log")).unwrap_or_default())
+        let logs = [self.folder.path().join("broker.log")].into_iter().chain(self.files_of_nodes("log"));
+        logs.map(|log| process::tail(&fs::read(log).unwrap_or_default())).collect::<Vec<_>>().join("\n\n")
+    }
+
+    fn files_of_nodes(&self, extension: &str) -> impl Iterator<Item = PathBuf> {
+        let files = fs::read_dir(self.folder.path().join("shell")).into_iter().flatten().flatten();
+        files.map(|file| file.path()).filter(move |path| path.extension().is_some_and(|found| found == extension))
+    }
+}
+
+impl Drop for Tour {
+    fn drop(&mut self) {
+        let shell = fs::canonicalize(self.folder.path().join("shell")).ok();
+        for pid in self.files_of_nodes("pid").filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()) {
+            // The number of a node that has ended may belong to another process by now.
+            if fs::read_link(format!("/proc/{pid}/cwd")).ok() == shell {
+                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            }
+        }
     }
 }
 
