@@ -48,8 +48,6 @@ pub(crate) mod bugs {
         DivergingCounts,
         /// A subscription of another leader epoch is accepted.
         OldSubscriptionAccepted,
-        /// A new epoch of the same leader keeps what the followers reported in the earlier one.
-        ProgressOutlivesEpoch,
         /// A replica is admitted with its current broker epoch, not with that of its subscription.
         StaleBrokerEpochAdmits,
         /// A replica is admitted at the high watermark, although that is below the start of the epoch.
@@ -60,8 +58,6 @@ pub(crate) mod bugs {
         TruncatedAtWatermark,
         /// A follower's high watermark is the leader's, whatever its own log has.
         FollowerWatermarkUnbounded,
-        /// A follower keeps its subscription when the leader epoch changes.
-        SubscriptionOutlivesEpoch,
     }
 
     thread_local! {
