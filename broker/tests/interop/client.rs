@@ -1,5 +1,6 @@
 //! The clients under test behind one interface: the programs of `broker/tests/clients/`, and kcat.
 
+use crate::harness::Broker;
 use crate::kcat;
 use crate::probe;
 use crate::process::{self, Ended};
@@ -123,10 +124,14 @@ impl Client {
         self.run(Some(bootstrap), &["delete", &topics.join(",")]).map(drop)
     }
 
-    /// The partitions of the topic that have a leader.
-    pub(crate) fn describe(&self, bootstrap: &str, topic: &str) -> Result<Vec<i32>, String> {
+    /// The partitions of the topic that have a leader and all their replicas in sync: one on each node, at most three.
+    pub(crate) fn describe(&self, broker: &Broker, topic: &str) -> Result<Vec<i32>, String> {
+        let bootstrap = &broker.bootstrap();
         let lines = if self.is_kcat() { kcat::describe(bootstrap, topic)? } else { self.run(Some(bootstrap), &["describe", topic])? };
-        let led = |line: &&Value| line["topic"] == topic && line["leader"] == 1 && line["replicas"] == line["isr"] && line["isr"][0] == 1;
+        let is_whole = |line: &Value, isr: &Vec<Value>| isr.len() == broker.nodes().min(3) && isr.contains(&line["leader"]);
+        let led = |line: &&Value| {
+            line["topic"] == topic && line["replicas"] == line["isr"] && line["isr"].as_array().is_some_and(|isr| is_whole(line, isr))
+        };
         Ok(lines.iter().filter(led).filter_map(|line| line["partition"].as_i64()).map(|partition| partition as i32).collect())
     }
 

@@ -122,6 +122,10 @@ impl Broker {
         self.wait_ended(node).map(drop)
     }
 
+    pub(crate) fn nodes(&self) -> usize {
+        self.nodes.len()
+    }
+
     /// The address of the first node.
     pub(crate) fn bootstrap(&self) -> String {
         format!("127.0.0.1:{}", self.nodes[0].port)

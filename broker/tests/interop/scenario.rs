@@ -62,7 +62,7 @@ impl<'a> Scenario<'a> {
 
         self.step("create", |scenario| {
             client.create(&scenario.broker.bootstrap(), &[topics.clone(), bulk.clone()].concat())?;
-            expect_partitions(client.describe(&scenario.broker.bootstrap(), &topics[0])?)
+            expect_partitions(client.describe(&scenario.broker, &topics[0])?)
         })?;
         for (codec, topic) in codecs.iter().zip(&topics) {
             self.step(&format!("produce {codec}"), |scenario| {
@@ -126,9 +126,9 @@ impl<'a> Scenario<'a> {
         if client.family.able.deletes {
             self.step("delete", |scenario| {
                 client.delete(&scenario.broker.bootstrap(), &topics[..1])?;
-                match client.describe(&scenario.broker.bootstrap(), &topics[0]) {
+                match client.describe(&scenario.broker, &topics[0]) {
                     Ok(partitions) if !partitions.is_empty() => Err(format!("{} still has partitions {partitions:?}", topics[0])),
-                    _ => expect_partitions(client.describe(&scenario.broker.bootstrap(), &topics[1])?),
+                    _ => expect_partitions(client.describe(&scenario.broker, &topics[1])?),
                 }
             })?;
         }

@@ -84,7 +84,7 @@ func (a *args) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	created, err := kadm.NewClient(client).CreateTopics(ctx, int32(partitions), 1, nil, a.topics()...)
+	created, err := kadm.NewClient(client).CreateTopics(ctx, int32(partitions), -1, nil, a.topics()...)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ async function calls(args) {
 // Topics
 
 async function create(args) {
-  await withAdmin(args, (admin) => admin.createTopics({ topics: args.topics, partitions: Number(args.words[2]), replicas: 1 }))
+  await withAdmin(args, (admin) => admin.createTopics({ topics: args.topics, partitions: Number(args.words[2]), replicas: -1 }))
 }
 
 async function remove(args) {

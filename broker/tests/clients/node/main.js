@@ -30,7 +30,7 @@ async function version() {
 async function create(args) {
   const numPartitions = Number(args.words[2])
   await withAdmin(args, (admin) =>
-    admin.createTopics({ topics: args.topics.map((topic) => ({ topic, numPartitions, replicationFactor: 1 })) }))
+    admin.createTopics({ topics: args.topics.map((topic) => ({ topic, numPartitions, replicationFactor: -1 })) }))
 }
 
 async function remove(args) {

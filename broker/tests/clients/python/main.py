@@ -41,7 +41,7 @@ def version(_args):
 
 def create(args):
     with KafkaAdminClient(**args.client) as admin:
-        admin.create_topics({topic: {"num_partitions": int(args.words[2]), "replication_factor": 1} for topic in args.topics})
+        admin.create_topics({topic: {"num_partitions": int(args.words[2]), "replication_factor": -1} for topic in args.topics})
 
 
 def delete(args):

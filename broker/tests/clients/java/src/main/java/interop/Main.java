@@ -101,7 +101,7 @@ public final class Main {
     private void create() throws Exception {
         try (Admin admin = Admin.create(properties())) {
             int partitions = Integer.parseInt(words.get(2));
-            admin.createTopics(topics().stream().map(name -> new NewTopic(name, partitions, (short) 1)).toList())
+            admin.createTopics(topics().stream().map(name -> new NewTopic(name, partitions, (short) -1)).toList())
                     .all().get(timeout(), TimeUnit.SECONDS);
         }
     }
