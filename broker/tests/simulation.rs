@@ -55,7 +55,8 @@ fn one_seed_twice_gives_the_same_cluster() {
 }
 
 #[test]
-fn disks_that_lie_in_a_cluster_are_found_out() {
-    let found = (0..100).find(|seed| outcome(cluster::run, *seed, Plan { lies: true }).is_err());
-    assert!(found.is_some(), "disks that ignore flushes lose acknowledged records, but no seed detected it");
+fn records_that_only_the_leader_has_are_found_lost() {
+    let is_loss = |error: String| error.contains(" lost") || error.contains("OutOfOrderSequenceNumber");
+    let found = (0..100).find(|seed| outcome(cluster::run, *seed, Plan { lies: true }).is_err_and(is_loss));
+    assert!(found.is_some(), "a failover loses records that were acknowledged with acks=1, but no seed detected it");
 }

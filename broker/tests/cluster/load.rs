@@ -16,6 +16,7 @@ use super::requests::{EARLIEST, LATEST};
 pub(crate) struct Load {
     pub(crate) topic: &'static str,
     pub(crate) partitions: i32,
+    acks: i16,
     /// Shared by all readers. Each producer has routes of its own, so that some write to old leaders.
     pub(crate) routes: Arc<Mutex<Routes>>,
     history: Mutex<History>,
@@ -31,8 +32,13 @@ pub(crate) struct Load {
 
 impl Load {
     pub(crate) fn new(topic: &'static str, partitions: i32) -> Arc<Load> {
+        Load::with_acks(topic, partitions, -1)
+    }
+
+    /// The checks are those for acks=all, whatever the producers ask for.
+    pub(crate) fn with_acks(topic: &'static str, partitions: i32, acks: i16) -> Arc<Load> {
         let (routes, history, acknowledgements, generations, is_written, is_over) = Default::default();
-        Arc::new(Load { topic, partitions, routes, history, acknowledgements, generations, is_written, is_over })
+        Arc::new(Load { topic, partitions, acks, routes, history, acknowledgements, generations, is_written, is_over })
     }
 
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
@@ -72,7 +78,7 @@ impl Load {
                     continue;
                 };
                 let sent = network.now();
-                match client.produce(self.topic, partition, *producer, &values).await {
+                match client.produce(self.topic, partition, self.acks, *producer, &values).await {
                     Ok(base_offset) => {
                         self.history().acknowledged(partition, base_offset, &records)?;
                         self.acknowledgements.lock().unwrap().entry(id).or_default().push((sent, network.now()));

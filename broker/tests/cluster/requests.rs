@@ -58,14 +58,21 @@ impl<N: Network> Client<N> {
         checked(response.error_code).map(|()| Producer { id: *response.producer_id, epoch: response.producer_epoch, sequence: 0 })
     }
 
-    /// Produces a batch with acks=all and returns its base offset.
-    pub(crate) async fn produce(&mut self, topic: &str, partition: i32, producer: Producer, values: &[Vec<u8>]) -> Result<i64, Failed> {
+    /// Produces a batch and returns its base offset.
+    pub(crate) async fn produce(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        acks: i16,
+        producer: Producer,
+        values: &[Vec<u8>],
+    ) -> Result<i64, Failed> {
         let (leader, _) = self.leader(topic, partition)?;
         let mut batch = BatchBuilder::new().producer(producer.id, producer.epoch, producer.sequence);
         values.iter().for_each(|value| batch.push(coreline_broker::time::now_ms(), None, Some(value), &[]));
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.build().unwrap()));
         let topic = TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data]);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT.as_millis() as i32).with_topic_data(vec![topic]);
+        let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(TIMEOUT.as_millis() as i32).with_topic_data(vec![topic]);
         let response = self.call(&leader, 9, &request, TIMEOUT + TIMEOUT / 4).await?;
         let response = &response.responses[0].partition_responses[0];
         checked(response.error_code).map(|()| response.base_offset)

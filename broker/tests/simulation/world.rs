@@ -17,7 +17,7 @@ use crate::load::{self, DURABLE, Load, PARTITIONS, WEAK};
 /// Options of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Plan {
-    /// The disk ignores flushes.
+    /// Acknowledgements promise less than the checks assume: a single broker's disk ignores flushes, a cluster's producers use acks=1.
     pub(crate) lies: bool,
 }
 

@@ -75,8 +75,8 @@ async fn wait_until_whole(nodes: &Nodes, weak: &Load) {
 /// Returns the number of responses and of starts of nodes.
 async fn live(seed: u64, plan: Plan) -> (u64, u64) {
     let mut rng = Rng::new(seed);
-    let nodes = Nodes::new(&mut rng, plan);
-    let (durable, weak) = (Load::new(DURABLE, 3), Load::new(WEAK, 1));
+    let nodes = Nodes::new(&mut rng);
+    let (durable, weak) = (Load::with_acks(DURABLE, 3, if plan.lies { 1 } else { -1 }), Load::new(WEAK, 1));
     let watching = spawn_on(0, invariants::watch(nodes.clone(), Arc::clone(&weak)));
     let mut faults = Faults::new(&nodes, &weak, rng.next_u64());
     faults.found().await;

@@ -16,7 +16,7 @@ use coreline_storage::io::sim::{CrashMode, Rng};
 
 use super::client::{Failed, Network};
 use crate::client::Connection;
-use crate::world::{Plan, SETTINGS};
+use crate::world::SETTINGS;
 
 /// How long a client's request is on its way.
 const LATENCY: Duration = Duration::from_micros(200);
@@ -54,7 +54,6 @@ struct Shared {
     machines: Vec<Machine>,
     network: MemoryNetwork,
     settings: Vec<String>,
-    plan: Plan,
     rng: RefCell<Rng>,
     answers: Cell<u64>,
 }
@@ -79,7 +78,7 @@ pub(super) fn number(node: usize) -> simulation::Node {
 
 impl Nodes {
     /// Three to five machines with empty disks. None is started.
-    pub(super) fn new(rng: &mut Rng, plan: Plan) -> Nodes {
+    pub(super) fn new(rng: &mut Rng) -> Nodes {
         let machine = |rng: &mut Rng| Machine {
             disk: RefCell::new(SimDisk::new(rng.next_u64())),
             boot_id: Cell::new(1),
@@ -97,7 +96,7 @@ impl Nodes {
             settings.push("log.roll.ms=2000".to_owned());
         }
         let network = MemoryNetwork::new(Duration::from_micros([100, 1_000, 5_000, 20_000][rng.below(4) as usize]));
-        Nodes(Rc::new(Shared { machines, network, settings, plan, rng: RefCell::new(Rng::new(rng.next_u64())), answers: Cell::new(0) }))
+        Nodes(Rc::new(Shared { machines, network, settings, rng: RefCell::new(Rng::new(rng.next_u64())), answers: Cell::new(0) }))
     }
 
     pub(super) fn all(&self) -> std::ops::Range<usize> {
@@ -134,9 +133,6 @@ impl Nodes {
         let listeners = format!("listeners={}:9092", host(node));
         let config = Config::with(&self.0.settings.iter().chain([&listeners]).map(String::as_str).collect::<Vec<_>>()).unwrap();
         let (disk, shards, nodes) = (machine.disk.borrow().clone(), 1 + (self.random() % 3) as u16, self.clone());
-        if self.0.plan.lies {
-            disk.lie_about_flushes();
-        }
         let mut boot_id = [machine.boot_id.get(); 16];
         boot_id[0] = node as u8;
         let life = async move {
