@@ -53,27 +53,24 @@ impl History {
             let promise = Promise::of(&after, after.topic_name(tp.topic).expect("its topic"));
             let context = || format!("{request:?}\nbefore {:?}\nafter {now:?}", before.partition(tp));
             if let Some(was) = before.partition(tp) {
-                self.check_change(tp, was, now, asked_unclean || promise.unclean_election, &context);
+                let has_restarted = |id: &BrokerId| before.broker(*id).map(|node| node.epoch) != after.broker(*id).map(|node| node.epoch);
+                let is_last_resort = was.last_leader == now.leader && was.elr.iter().all(has_restarted);
+                if now.unclean_epoch != was.unclean_epoch {
+                    assert!(asked_unclean || promise.unclean_election || is_last_resort, "an unclean election by itself: {}", context());
+                    self.seen.insert(if is_last_resort { "last leader" } else { "unclean" });
+                }
+                self.check_change(tp, was, now, &context);
             }
             self.check_state(tp, now, promise, &context);
         }
         answer
     }
 
-    fn check_change(
-        &mut self,
-        tp: TopicPartition,
-        was: &PartitionImage,
-        now: &PartitionImage,
-        may_lose: bool,
-        context: &dyn Fn() -> String,
-    ) {
+    fn check_change(&mut self, tp: TopicPartition, was: &PartitionImage, now: &PartitionImage, context: &dyn Fn() -> String) {
         assert!(now == was || now.partition_epoch > was.partition_epoch, "{}", context());
         let needs_epoch = now.leader != was.leader || was.replicas.iter().any(|id| !now.replicas.contains(id));
         assert!(now.leader_epoch.get() >= was.leader_epoch.get() + i32::from(needs_epoch), "{}", context());
         if now.unclean_epoch != was.unclean_epoch {
-            assert!(may_lose || was.elr.is_empty() && was.last_leader == now.leader, "an unclean election by itself: {}", context());
-            self.seen.insert(if may_lose { "unclean" } else { "last leader" });
             // The new leader's log is the truth from now on.
             self.complete.retain(|(of, id), _| *of != tp || *id == now.leader);
             self.complete.entry((tp, now.leader)).or_default();
