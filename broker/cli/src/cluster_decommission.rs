@@ -67,6 +67,9 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     }
     if was_leaving == args.cancel {
         switch(session, &state, id, LEAVING, !args.cancel)?;
+        if !args.cancel && state.nodes.iter().filter(|node| !node.leaving).count() == 3 {
+            eprintln!("coreline: two nodes will remain, and only three survive the loss of any one; --cancel keeps node {id}");
+        }
     }
     let (mut wait, mut samples) = (args.wait.start(), VecDeque::new());
     let progress = loop {
@@ -77,8 +80,10 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
         }
         let Some(wait) = wait.as_mut().filter(|_| progress.status == "leaving") else { break progress };
         samples.retain(|(at, _): &(Instant, i64)| at.elapsed() < RATE_WINDOW);
-        let rate =
-            samples.front().map(|(at, bytes)| (bytes - progress.bytes) as f64 / at.elapsed().as_secs_f64()).filter(|rate| *rate >= 1.0);
+        let rate = samples
+            .front()
+            .map(|(at, bytes)| (bytes - progress.bytes) as f64 / at.elapsed().as_secs_f64())
+            .filter(|rate| *rate >= 1.0 && progress.bytes > 0 && progress.blocked.is_none());
         samples.push_back((Instant::now(), progress.bytes));
         let speed = rate.map(|rate| format!(", {}/s, about {:.0} s to go", show_bytes(rate as i64), progress.bytes as f64 / rate));
         wait.pause(&(progress.sentence() + &speed.unwrap_or_default()))?;

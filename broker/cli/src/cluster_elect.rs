@@ -62,7 +62,7 @@ pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failu
     let rows = due.iter().map(|p| {
         let status = match codes.get(&p.name) {
             None if only_shown && state.nodes.iter().any(|node| !node.fenced && p.is_on(node.id)) => Ok("would lose records".to_string()),
-            None if only_shown => Ok("no replica is live".to_string()),
+            None if only_shown => Ok("needs `coreline cluster replace` first: no replica is live".to_string()),
             Some(ErrorCode::None) => Ok("elected".to_string()),
             Some(ErrorCode::ElectionNotNeeded) => Ok("not needed".to_string()),
             Some(ErrorCode::PreferredLeaderNotAvailable) => Err("first replica is out of sync or drained".to_string()),

@@ -160,7 +160,10 @@ fn of_quorum(facts: &Facts, controller: Option<i32>) -> Option<Finding> {
         (voters.iter().filter(|id| facts.state.is_live(**id)).count(), facts.state.nodes.iter().filter(|node| node.takes_replicas()));
     (live < 3 && staying.count() >= 3).then(|| {
         let what = format!("the metadata quorum has {} of 3 and would not survive the loss of a node", count(live, "live voter"));
-        finding(what, "wait: a node gets a vote when it has caught up; `coreline cluster quorum` shows its lag")
+        match voters.iter().find(|id| facts.state.find(**id).is_some_and(|node| node.fenced && !node.leaving)) {
+            Some(id) => finding(what, format!("start node {id}; its vote goes to another node only if it is decommissioned")),
+            None => finding(what, "wait: a node gets a vote when it has caught up; `coreline cluster quorum` shows its lag"),
+        }
     })
 }
 
@@ -244,9 +247,12 @@ fn notes(state: &State) -> Vec<Finding> {
     }
     let single: Vec<&Placed> = state.partitions.iter().filter(|p| p.target().len() == 1).collect();
     let staying = state.nodes.iter().filter(|node| !node.leaving).count();
+    if staying == 2 && state.is_coreline {
+        notes.push(finding("with two nodes, the cluster does not survive the loss of the one that votes", "add a third node"));
+    }
     if staying > 1 && !single.is_empty() {
         let next = format!("`coreline topic replicas --all {}` copies every topic to more nodes", staying.min(3));
-        notes.push(finding(format!("only one replica of {}: they depend on one node", some_of(&single)), next));
+        notes.push(finding(format!("only one replica of {}", some_of(&single)), next));
     }
     notes
 }

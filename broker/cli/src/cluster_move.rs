@@ -157,12 +157,9 @@ pub(crate) fn replace(session: &mut Session, args: &ReplaceArgs) -> Result<(), F
     let plan = held.into_iter().map(|p| (p, p.target().iter().map(|id| if *id == old { new } else { *id }).collect())).collect();
     carry_out(session, &state, plan, args.plan.action(), &args.plan)?;
     if !both.is_empty() {
-        let both = some_of(&both);
-        return Err(Failure::Failed(format!(
-            "node {new} already has {both}; `coreline cluster decommission {old}` moves them to other nodes"
-        )));
-    }
-    if !args.plan.dry_run {
+        let both = harmless(&some_of(&both));
+        eprintln!("coreline: node {new} already has {both}; `coreline cluster decommission {old}` moves these to other nodes");
+    } else if !args.plan.dry_run {
         eprintln!("coreline: node {old} stays in the cluster until `coreline cluster decommission {old}`");
     }
     Ok(())

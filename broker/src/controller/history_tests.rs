@@ -77,7 +77,7 @@ impl History {
         } else if now.leader != was.leader && was.elr.contains(&now.leader) {
             self.seen.insert("from the ELR");
         }
-        if was.is_moving() && !now.is_moving() && *now.replicas == was.target() {
+        if was.is_moving() && !now.is_moving() && *now.replicas == *was.target() {
             self.seen.insert("moved");
         }
     }
@@ -91,6 +91,7 @@ impl History {
         check(trusted().chain(&*now.adding).chain(&*now.removing).all(|id| now.replicas.contains(id)), "only replicas have a role");
         check(trusted().collect::<BTreeSet<_>>().len() == trusted().count(), "ISR and ELR are disjoint");
         check(now.replicas.iter().all(|id| image.broker(*id).is_some()), "replicas are on registered nodes");
+        check(now.replicas.ends_with(&now.removing), "removed replicas come last");
         check(!now.origin().is_empty() && !now.target().is_empty(), "there are replicas before and after a move");
         check(now.isr.iter().all(|id| image.broker(*id).is_some_and(|broker| !broker.fenced)), "a fenced node is in no ISR");
         check(now.elr.is_empty() || now.isr.len() < now.min_isr(promise.min_insync_replicas), "no ELR while the high watermark moves");

@@ -83,7 +83,7 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
         if topic.replace(tp.topic) != Some(tp.topic) {
             spread.begin(image, tp.topic);
         }
-        let mut target = partition.target();
+        let mut target = partition.target().to_vec();
         while let Some(place) = target.iter().position(|id| leaving.contains(id)) {
             match spread.one_more(&target) {
                 Some(other) => target[place] = other,

@@ -39,7 +39,7 @@ impl Spread {
         });
         let mut spread = Spread { nodes: nodes.collect(), start: 0 };
         if spread.nodes.len() > 1 {
-            image.partitions().for_each(|(_, partition)| spread.count(&partition.target(), 1..2));
+            image.partitions().for_each(|(_, partition)| spread.count(partition.target(), 1..2));
         }
         spread
     }
@@ -54,7 +54,7 @@ impl Spread {
         self.start = usize::from(u16::from_le_bytes([topic.0[0], topic.0[1]]));
         self.nodes.iter_mut().for_each(|node| (node.replicas[0], node.leaders[0]) = (0, 0));
         if let Some(topic) = image.topic(topic).filter(|_| self.nodes.len() > 1) {
-            topic.partitions.iter().for_each(|partition| self.count(&partition.target(), 0..1));
+            topic.partitions.iter().for_each(|partition| self.count(partition.target(), 0..1));
         }
     }
 

@@ -47,7 +47,7 @@ fn ongoing(partition: &PartitionImage) -> Option<OngoingPartitionReassignment> {
     let (origin, target) = (partition.origin(), partition.target());
     let adding: Vec<_> = target.iter().copied().filter(|id| !origin.contains(id)).collect();
     let removing: Vec<_> = origin.into_iter().filter(|id| !target.contains(id)).collect();
-    let listed = OngoingPartitionReassignment::default().with_replicas(protocol_ids(&[&target[..], &removing].concat()));
+    let listed = OngoingPartitionReassignment::default().with_replicas(protocol_ids(&[target, &removing].concat()));
     Some(listed.with_adding_replicas(protocol_ids(&adding)).with_removing_replicas(protocol_ids(&removing)))
 }
 

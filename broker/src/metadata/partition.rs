@@ -33,7 +33,7 @@ pub struct PartitionImage {
     /// Replicas that a reassignment adds.
     #[serde(with = "stored_arc")]
     pub adding: Arc<[BrokerId]>,
-    /// Replicas that a reassignment removes when the added ones are in sync.
+    /// Replicas that a reassignment removes when the added ones are in sync; they are the last of `replicas`.
     #[serde(with = "stored_arc")]
     pub removing: Arc<[BrokerId]>,
     /// The target of a reassignment that waits for its turn; otherwise empty.
@@ -80,10 +80,10 @@ impl PartitionImage {
     }
 
     /// The replicas after the reassignment, whether it runs or waits; the present ones if there is none.
-    pub fn target(&self) -> Vec<BrokerId> {
+    pub fn target(&self) -> &[BrokerId] {
         match self.planned.is_empty() {
-            true => self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect(),
-            false => self.planned.to_vec(),
+            true => &self.replicas[..self.replicas.len().saturating_sub(self.removing.len())],
+            false => &self.planned,
         }
     }
 
