@@ -26,7 +26,7 @@ pub struct Promise {
     /// The durability class in force.
     pub class: DurabilityClass,
     /// A replica that lacks acknowledged records may be elected without an operator.
-    pub unclean_election: bool,
+    pub unclean_leader_election_enable: bool,
 }
 
 impl Promise {
@@ -44,7 +44,7 @@ impl Promise {
         Promise {
             min_insync_replicas: number(MIN_ISR_KEY).and_then(|number| i32::try_from(number).ok()).unwrap_or(MIN_ISR_BY_REPLICAS),
             class: durability::of(topic, &class, number("flush.messages") == Some(1) || number("flush.ms") == Some(0)),
-            unclean_election: value("unclean.leader.election.enable") == Some(Value::Bool(true)),
+            unclean_leader_election_enable: value("unclean.leader.election.enable") == Some(Value::Bool(true)),
         }
     }
 }
@@ -89,7 +89,7 @@ mod tests {
                 let seen = Promise {
                     min_insync_replicas: settings.min_insync_replicas,
                     class: durability::in_force("t", &settings),
-                    unclean_election: settings.unclean_leader_election_enable,
+                    unclean_leader_election_enable: settings.unclean_leader_election_enable,
                 };
                 assert_eq!(seen, promise, "{key}");
             }

@@ -56,7 +56,11 @@ impl History {
                 let has_restarted = |id: &BrokerId| before.broker(*id).map(|node| node.epoch) != after.broker(*id).map(|node| node.epoch);
                 let is_last_resort = was.last_leader == now.leader && was.elr.iter().all(has_restarted);
                 if now.unclean_epoch != was.unclean_epoch {
-                    assert!(asked_unclean || promise.unclean_election || is_last_resort, "an unclean election by itself: {}", context());
+                    assert!(
+                        asked_unclean || promise.unclean_leader_election_enable || is_last_resort,
+                        "an unclean election by itself: {}",
+                        context()
+                    );
                     self.seen.insert(if is_last_resort { "last leader" } else { "unclean" });
                 }
                 self.check_change(tp, was, now, &context);

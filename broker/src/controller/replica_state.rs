@@ -169,7 +169,7 @@ impl<'a> ReplicaState<'a> {
 
     /// Applies the rules that follow every change, and raises the leader epoch where needed. The partition epoch is the caller's.
     pub(super) fn finish(mut self) -> PartitionImage {
-        self.elect(self.promise.unclean_election);
+        self.elect(self.promise.unclean_leader_election_enable);
         self.complete_move();
         self.elect(false);
         if self.now.isr.len() >= self.now.min_isr(self.promise.min_insync_replicas) {

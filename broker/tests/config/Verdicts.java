@@ -24,7 +24,8 @@ import org.apache.kafka.storage.internals.log.LogConfig;
 public class Verdicts {
     static final String TOPIC = "edges";
     /** Where and who a broker is belongs to each broker. */
-    static final Set<String> OWN = Set.of("node.id", "log.dirs", "listeners", "advertised.listeners", "listener.security.protocol.map", "cordoned.log.dirs");
+    static final Set<String> OWN = Set.of("node.id", "log.dirs", "listeners", "advertised.listeners", "listener.security.protocol.map", "cordoned.log.dirs",
+        "controller.listener.names", "inter.broker.listener.name");
     static final Map<String, List<String>> rows = new LinkedHashMap<>();
 
     public static void main(String[] args) throws Exception {
@@ -48,7 +49,7 @@ public class Verdicts {
             dynamics(admin, "broker", ConfigResource.Type.BROKER, "1", ours.get("Broker settings"), broker);
             dynamics(admin, "brokers", ConfigResource.Type.BROKER, "", ours.get("Broker settings"), broker);
             dynamics(admin, "group", ConfigResource.Type.GROUP, "g", ours.get("Group settings"), GroupConfig.CONFIG_DEF);
-            var metrics = ours.get("Settings of client metrics subscriptions");
+            var metrics = ours.get("Client metrics subscriptions");
             dynamics(admin, "client-metrics", ConfigResource.Type.CLIENT_METRICS, "m", metrics, ClientMetricsConfigs.configDef());
         }
         rows.entrySet().removeIf(row -> row.getKey().startsWith("brokers\t") && row.getValue().equals(rows.get(row.getKey().replace("brokers\t", "broker\t"))));
@@ -61,7 +62,7 @@ public class Verdicts {
         Map<String, List<String>> names = new HashMap<>();
         String section = "";
         for (String line : Files.readAllLines(document)) {
-            if (line.startsWith("### ")) section = line.substring(4);
+            if (line.startsWith("## ")) section = line.substring(3);
             Matcher row = Pattern.compile("^\\| `([^`]+)` \\|.*").matcher(line);
             if (row.matches()) names.computeIfAbsent(section, s -> new ArrayList<>()).add(row.group(1));
         }

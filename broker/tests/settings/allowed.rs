@@ -43,6 +43,8 @@ const fn row(
 }
 
 pub(crate) const ALLOWED: &[Allowed] = &[
+    row(&["broker.session.timeout.ms", "broker.heartbeat.interval.ms"], &[], &["-2", "-1", "0"], TAKEN, REFUSED, "no node could stay live"),
+    row(&["replica.selector.class"], &[], &[], "any class", "only the selector by rack", "there are no Java plug-ins"),
     row(
         &["max.connections", "max.connection.creation.rate"],
         &["static"],
