@@ -57,7 +57,7 @@ pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failu
     let leaderless: Vec<&Placed> = due.iter().copied().filter(|p| p.leader.is_none()).collect();
     let mut awaited = cluster_state::awaited(&mut session.cluster, &leaderless)?;
     let only_shown = args.unclean && !args.execute;
-    let codes = if only_shown || due.is_empty() { BTreeMap::new() } else { hold(session, &due, args.unclean)? };
+    let codes = if only_shown || due.is_empty() { BTreeMap::new() } else { hold(session, &state.receiver(), &due, args.unclean)? };
     let mut failed = Vec::new();
     let rows = due.iter().map(|p| {
         let status = match codes.get(&p.name) {
@@ -98,13 +98,13 @@ pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failu
     if failed.is_empty() { Ok(()) } else { Err(Failure::Failed(format!("no election for {}: {next}", some_of(&failed)))) }
 }
 
-fn hold(session: &mut Session, partitions: &[&Placed], unclean: bool) -> Result<BTreeMap<Partition, ErrorCode>, ClientError> {
+fn hold(session: &mut Session, to: &To, partitions: &[&Placed], unclean: bool) -> Result<BTreeMap<Partition, ErrorCode>, ClientError> {
     let names: Vec<Partition> = partitions.iter().map(|p| p.name.clone()).collect();
     let topics = by_topic(&names, |p| p.1, |name, all| TopicPartitions::default().with_topic(topic_name(name)).with_partitions(all));
     let request = ElectLeadersRequest::default().with_election_type(i8::from(unclean)).with_topic_partitions(Some(topics));
     let request = request.with_timeout_ms(session.cluster.timeout_ms());
     session.cluster.ask(
-        &To::Controller,
+        to,
         |_| request.clone(),
         |answer| {
             ClientError::check(answer.error_code, None, || "election".into())?;

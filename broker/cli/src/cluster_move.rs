@@ -224,7 +224,7 @@ fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Actio
         return Err(Failure::Failed(format!("nothing was moved: node {id} {why}")));
     }
     if matches!(action, Action::Start | Action::Cancel) {
-        rows.chunks_mut(PARTITIONS_AT_ONCE).try_for_each(|some| submit(session, some, action == Action::Cancel))?;
+        rows.chunks_mut(PARTITIONS_AT_ONCE).try_for_each(|some| submit(session, &state.receiver(), some, action == Action::Cancel))?;
     }
     let waited = if action == Action::Show("would move") { Ok(()) } else { follow(session, &mut rows, args) };
     if rows.is_empty() && !session.out.json {
@@ -240,7 +240,7 @@ fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Actio
 }
 
 /// Sends reassignments, and notes those that are refused.
-fn submit(session: &mut Session, rows: &mut [MoveRow], cancel: bool) -> Result<(), ClientError> {
+fn submit(session: &mut Session, to: &To, rows: &mut [MoveRow], cancel: bool) -> Result<(), ClientError> {
     let mut rows: BTreeMap<Partition, &mut MoveRow> = rows.iter_mut().map(|row| ((row.topic.clone(), row.partition), row)).collect();
     let one = |p: &Partition| {
         let replicas = (!cancel).then(|| rows[p].to.iter().copied().map(BrokerId).collect());
@@ -250,7 +250,7 @@ fn submit(session: &mut Session, rows: &mut [MoveRow], cancel: bool) -> Result<(
     let topics = by_topic(&names, one, |name, all| ReassignableTopic::default().with_name(topic_name(name)).with_partitions(all));
     let request = AlterPartitionReassignmentsRequest::default().with_topics(topics).with_timeout_ms(session.cluster.timeout_ms());
     let topics = session.cluster.ask(
-        &To::Controller,
+        to,
         |_| request.clone(),
         |answer| {
             ClientError::check(answer.error_code, answer.error_message.as_deref(), || "reassignment".into()).map(|()| answer.responses)

@@ -118,6 +118,9 @@ pub(crate) fn drain(session: &mut Session, id: i32) -> Result<(), Failure> {
             )));
         }
     }
+    if let Some(other) = state.nodes.iter().find(|node| node.id != id && node.drained && !node.fenced) {
+        eprintln!("coreline: node {} is drained too, and this check counts on it: stop only one of them at a time", other.id);
+    }
     report(&mut session.out, "node", &[Outcome::done(&id.to_string(), "drained, safe to stop")])
 }
 

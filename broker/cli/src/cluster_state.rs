@@ -128,6 +128,11 @@ impl State {
         self.find(id).ok_or_else(|| Failure::Failed(format!("there is no node {id}; `coreline cluster nodes` lists them")))
     }
 
+    /// The receiver of changes. Coreline's nodes answer when they show the change themselves, so the next look sees it.
+    pub(crate) fn receiver(&self) -> To {
+        if self.is_coreline { To::Any } else { To::Controller }
+    }
+
     pub(crate) fn is_live(&self, id: i32) -> bool {
         self.find(id).is_some_and(|node| !node.fenced)
     }

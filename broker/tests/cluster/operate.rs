@@ -85,8 +85,8 @@ fn commands_name_the_next_step_and_give_up_no_records_unasked() {
     let mut cluster = numbered(3);
     ok(&cluster, "topic create safe -p 3");
     ok(&cluster, "topic create single -r 1");
-    ok(&cluster, "cluster move single --to 3 --wait");
     cluster.try_coreline(0, &["produce", "single"], "only here\n").unwrap();
+    ok(&cluster, "cluster move single --to 3 --wait");
     ok(&cluster, "cluster health --wait");
     fails(&cluster, "cluster move safe --to 1", "safe:0 has 3 replicas, but --to names 1 node");
     fails(&cluster, "topic replicas safe 1", "add --execute to delete replicas of 3 partitions");
@@ -99,7 +99,7 @@ fn commands_name_the_next_step_and_give_up_no_records_unasked() {
     cluster.kill(&[2]);
     wait_for_problem(&mut cluster, "no leader for 1 partition (single:0): nobody can read or write there\n  next: start node 3;");
     assert_eq!(rows(&cluster, "cluster nodes")[2]["state"], "fenced");
-    fails(&cluster, "cluster drain 2 --timeout 3s", "would have too few replicas in sync");
+    fails(&cluster, "cluster drain 2 --timeout 5s", "would have too few replicas in sync");
     ok(&cluster, "cluster resume 2");
     fails(&cluster, "cluster balance", "node 3 is down");
     assert_eq!(rows(&cluster, "cluster elect --unclean")[0]["waits_for"][0], 3);
