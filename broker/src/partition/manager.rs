@@ -198,7 +198,12 @@ impl<D: Disk> PartitionManager<D> {
 
     /// All partitions, in no particular order.
     pub fn all(&self) -> Vec<Rc<Partition<D>>> {
-        self.partitions.borrow().values().cloned().collect()
+        let mut all: Vec<_> = self.partitions.borrow().values().cloned().collect();
+        // The order of the table differs from run to run, and a seed must repeat its run.
+        if crate::runtime::simulation::is_running() {
+            all.sort_unstable_by_key(|partition| partition.id);
+        }
+        all
     }
 
     /// Changes the partitions of this shard to match `image`, and checks only those in `delta`. It yields to other tasks in between. Until

@@ -123,8 +123,9 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let mut woken = self.woken.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if !woken.contains(&self.task) {
-            woken.push(self.task);
+        // Sorted, because some code wakes tasks in the order of a hash table, which differs from run to run.
+        if let Err(place) = woken.binary_search(&self.task) {
+            woken.insert(place, self.task);
         }
     }
 }

@@ -34,7 +34,6 @@ pub(super) fn replicas(nodes: &Nodes, node: usize) -> Vec<Replica> {
         let (node_id, image) = (shard.node_id(), shard.image());
         all.extend(partitions.into_iter().map(|partition| Replica { node_id, image: image.partition(partition.id).cloned(), partition }));
     }
-    all.sort_by_key(|replica| replica.partition.id);
     all
 }
 
