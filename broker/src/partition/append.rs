@@ -193,6 +193,9 @@ async fn place<D: Disk>(
             clock::within(left, partition.high_watermark.at_least(Offset::MAX)).await;
             continue;
         }
+        if origin == AppendOrigin::Client && partition.is_cut_off() {
+            return Err(refuse(ErrorCode::NotLeaderOrFollower));
+        }
         check_min_isr(&partition, acks)?;
         let context = AppendContext { now_ms: time::now_ms(), leader_epoch: partition.leader_epoch(), origin };
         match partition.log.append(&batch, context) {

@@ -102,7 +102,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
         return answer;
     }
     if want.fetch_offset >= high_watermark {
-        return answer;
+        return if partition.is_cut_off() { Fetched::failed(ErrorCode::NotLeaderOrFollower) } else { answer };
     }
     let most = budget.min(want.max_bytes.max(0)) as u32;
     if most == 0 && !at_least_one {

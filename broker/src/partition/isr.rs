@@ -10,6 +10,9 @@ use super::leader::{Follower, LeaderState};
 use super::planted::planted;
 use crate::controller::IsrChange;
 
+/// A leader counts as cut off when its request to shrink the ISR is open for this long, longer than the election of a controller takes.
+const CUT_OFF_AFTER_US: u64 = 3_000_000;
+
 /// A registered node as the metadata show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Registration {
@@ -38,10 +41,17 @@ impl LeaderState {
         registration: impl Fn(BrokerId) -> Option<Registration>,
     ) -> Option<IsrChange> {
         if self.proposal.is_none() {
-            self.proposal = self.propose(log_end, limit, registration);
+            let isr = self.propose(log_end, limit, registration)?;
+            let shrinks = self.isr.iter().any(|id| isr.iter().all(|(member, _)| member != id));
+            (self.proposal, self.shrinking_since_us) = (Some(isr), shrinks.then_some(limit.now_us));
         }
         let isr = self.proposal.clone()?;
         Some(IsrChange { partition, leader_epoch: self.epoch(), partition_epoch: self.partition_epoch, isr })
+    }
+
+    /// True if neither a replica in sync nor the controller responds. Another node may lead by now, and here the high watermark stands still.
+    pub fn is_cut_off(&self, now_us: impl FnOnce() -> u64) -> bool {
+        self.shrinking_since_us.is_some_and(|since_us| now_us().saturating_sub(since_us) >= CUT_OFF_AFTER_US)
     }
 
     /// True if a replica outside the ISR has the records that it needs to join.

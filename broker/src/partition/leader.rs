@@ -78,6 +78,8 @@ pub struct LeaderState {
     pub(super) followers: Vec<Follower>,
     /// The ISR that was requested for this partition epoch, with broker epochs. The controller may accept it until that epoch has passed.
     pub(super) proposal: Option<Vec<(BrokerId, i64)>>,
+    /// When the proposal was made, if it removes a replica.
+    pub(super) shrinking_since_us: Option<u64>,
 }
 
 impl LeaderState {
@@ -94,6 +96,7 @@ impl LeaderState {
             min_isr,
             followers: Vec::new(),
             proposal: None,
+            shrinking_since_us: None,
         };
         state.apply(image, min_isr, now_us);
         state
@@ -102,7 +105,7 @@ impl LeaderState {
     /// Applies a change of the ISR, the replicas or the minimum within the epoch. `image` and `min_isr` must come from one metadata image.
     pub fn apply(&mut self, image: &PartitionImage, min_isr: usize, now_us: u64) {
         if image.partition_epoch != self.partition_epoch {
-            self.proposal = None;
+            (self.proposal, self.shrinking_since_us) = (None, None);
         }
         (self.partition_epoch, self.isr, self.min_isr) = (image.partition_epoch, Arc::clone(&image.isr), min_isr);
         self.followers.retain(|follower| image.replicas.contains(&follower.id));

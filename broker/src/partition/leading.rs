@@ -46,6 +46,11 @@ impl<D: Disk> Partition<D> {
         self.as_leader(|leader| leader.partition_epoch)
     }
 
+    /// True if this leader should send clients away, so that they ask for metadata and find its successor if there is one.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.as_leader(|leader| leader.is_cut_off(monotonic_us)) == Some(true)
+    }
+
     /// Starts a follower's subscription, which `changes` is told about from now on. Returns the offset from which it needs records.
     pub fn subscribe(&self, who: Subscriber, epoch: LeaderEpoch, position: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal> {
         let from = self.lead(|leader| leader.subscribe(who, epoch, position, &self.log, monotonic_us())).ok_or(Refusal::NotLeader)??;

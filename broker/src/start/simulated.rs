@@ -192,7 +192,10 @@ impl SimulatedBroker {
             async { Err((&mut main).await.err().unwrap_or_else(|| Fatal::new("ended before it was ready"))) },
         );
         ready.await?;
-        let cores = cores.into_iter().filter_map(|(shard, net, partitions)| Some(ConnectedCore { shard: shard.get()?.upgrade()?, net, partitions })).collect();
+        let cores = cores
+            .into_iter()
+            .filter_map(|(shard, net, partitions)| Some(ConnectedCore { shard: shard.get()?.upgrade()?, net, partitions }))
+            .collect();
         Ok((SimulatedBroker { node: simulation::node(), lifecycle, quota, cores, connections: Cell::new(0) }, main))
     }
 

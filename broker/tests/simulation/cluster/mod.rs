@@ -15,8 +15,10 @@ mod member;
 mod nodes;
 mod operator;
 mod replicas;
+mod replication;
 #[path = "../../cluster/requests.rs"]
 mod requests;
+mod scene;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

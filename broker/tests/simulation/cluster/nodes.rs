@@ -50,6 +50,13 @@ struct Machine {
     lives: Cell<u64>,
 }
 
+impl Machine {
+    fn new(rng: &mut Rng) -> Machine {
+        let (disk, state) = (RefCell::new(SimDisk::new(rng.next_u64())), Cell::new(State::Down));
+        Machine { disk, boot_id: Cell::new(1), state, broker: RefCell::default(), lives: Cell::new(0) }
+    }
+}
+
 struct Shared {
     machines: Vec<Machine>,
     network: MemoryNetwork,
@@ -80,14 +87,7 @@ pub(super) fn number(node: usize) -> simulation::Node {
 impl Nodes {
     /// Three to five machines with empty disks. None is started.
     pub(super) fn new(rng: &mut Rng, plan: Plan) -> Nodes {
-        let machine = |rng: &mut Rng| Machine {
-            disk: RefCell::new(SimDisk::new(rng.next_u64())),
-            boot_id: Cell::new(1),
-            state: Cell::new(State::Down),
-            broker: RefCell::default(),
-            lives: Cell::new(0),
-        };
-        let machines = (0..[3, 3, 4, 5][rng.below(4) as usize]).map(|_| machine(rng)).collect();
+        let machines = (0..[3, 3, 4, 5][rng.below(4) as usize]).map(|_| Machine::new(rng)).collect();
         let mut settings: Vec<String> = SETTINGS.iter().map(|setting| (*setting).to_owned()).collect();
         settings.extend(["cluster.join=n1,n2,n3".to_owned(), "group.initial.rebalance.delay.ms=0".to_owned()]);
         // With a short lag time the leader shrinks the ISR before the controller fences a node.
@@ -98,6 +98,15 @@ impl Nodes {
         }
         let network = MemoryNetwork::new(Duration::from_micros([100, 1_000, 5_000, 20_000][rng.below(4) as usize]));
         Nodes(Rc::new(Shared { machines, network, settings, plan, rng: RefCell::new(Rng::new(rng.next_u64())), answers: Cell::new(0) }))
+    }
+
+    /// Machines whose `node.id` is their index, with further settings. `{n}` in a setting stands for that index.
+    pub(super) fn fixed(count: usize, more: &[&str], seed: u64) -> Nodes {
+        let mut rng = Rng::new(seed);
+        let machines = (0..count).map(|_| Machine::new(&mut rng)).collect();
+        let settings = [SETTINGS, &["cluster.join=n1,n2,n3", "node.id={n}"], more].concat().into_iter().map(str::to_owned).collect();
+        let network = MemoryNetwork::new(Duration::from_millis(1));
+        Nodes(Rc::new(Shared { machines, network, settings, plan: Plan::default(), rng: RefCell::new(rng), answers: Cell::new(0) }))
     }
 
     pub(super) fn all(&self) -> std::ops::Range<usize> {
@@ -132,7 +141,9 @@ impl Nodes {
         assert_eq!(machine.state.replace(State::Starting), State::Down);
         machine.lives.set(machine.lives.get() + 1);
         let listeners = format!("listeners={}:9092", host(node));
-        let config = Config::with(&self.0.settings.iter().chain([&listeners]).map(String::as_str).collect::<Vec<_>>()).unwrap();
+        let settings: Vec<String> =
+            self.0.settings.iter().chain([&listeners]).map(|setting| setting.replace("{n}", &node.to_string())).collect();
+        let config = Config::with(&settings.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
         let (disk, shards, nodes) = (machine.disk.borrow().clone(), 1 + (self.random() % 3) as u16, self.clone());
         if self.0.plan.lies {
             disk.lie_about_flushes();

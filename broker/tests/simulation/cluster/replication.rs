@@ -1,0 +1,297 @@
+//! Situations of replication, each played step by step: what clients are told, and what the replicas have afterwards.
+
+use coreline_broker::metrics::{Counter, Gauge};
+use coreline_broker::runtime::simulation::{pause, resume};
+use coreline_broker::time;
+use coreline_wire::ErrorCode;
+use kafka_protocol::messages::DeleteRecordsRequest;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+
+use super::client::{Client, Failed, Network, text};
+use super::nodes::{Loss, State, address, number};
+use super::requests::LATEST;
+use super::scene::{Scene, TOPIC, play, produced, sleep_ms};
+
+const ALL: i16 = -1;
+/// The controller fences no silent node, so that only leaders shrink the ISR.
+const NO_FENCING: &[&str] = &["broker.session.timeout.ms=600000", "replica.lag.time.max.ms=2000"];
+
+/// Cuts both directions between a node and others.
+fn cut(scene: &Scene, node: usize, others: &[usize]) {
+    for other in others {
+        scene.nodes.network().cut(&address(node), &address(*other));
+        scene.nodes.network().cut(&address(*other), &address(node));
+    }
+}
+
+async fn latest(scene: &Scene, leader: usize) -> Result<i64, Failed> {
+    let mut client = Client::new(&scene.nodes);
+    sleep_ms(10).await;
+    client.metadata(&scene.nodes.addresses()[leader]).await?;
+    client.offset_of(TOPIC, 0, LATEST).await
+}
+
+async fn delete_records(scene: &Scene, leader: usize, before: i64, timeout_ms: i32) -> ErrorCode {
+    let topic = DeleteRecordsTopic::default().with_name(text(TOPIC).into());
+    let topic = topic.with_partitions(vec![DeleteRecordsPartition::default().with_offset(before)]);
+    let deleted = scene.call(leader, 2, DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms)).await;
+    ErrorCode::from_code(deleted.topics[0].partitions[0].error_code)
+}
+
+#[test]
+fn silent_followers_leave_the_isr_and_below_its_minimum_nothing_is_acknowledged_or_shown() {
+    play(NO_FENCING, &[], async |scene| {
+        let [leader, second, third] = scene.replicas;
+        assert_eq!(scene.produce(leader, ALL, 10).await, Ok(0));
+        pause(number(second));
+        let began = time::now();
+        assert_eq!(scene.produce(leader, ALL, 10).await, Ok(1));
+        assert!((2000..3000).contains(&(time::now() - began).as_millis()), "it waits for replica.lag.time.max.ms");
+        pause(number(third));
+        assert_eq!(scene.produce(leader, ALL, 10).await, Err(ErrorCode::NotEnoughReplicasAfterAppend));
+        assert_eq!(scene.produce(leader, ALL, 10).await, Err(ErrorCode::NotEnoughReplicas));
+        assert_eq!((scene.produce(leader, 1, 10).await, latest(&scene, leader).await), (Ok(3), Ok(2)));
+        let gauges = || [Gauge::UnderReplicated, Gauge::BelowMinIsr, Gauge::ReplicaLagMax].map(|gauge| scene.gauge(leader, gauge));
+        assert_eq!((gauges(), scene.counter(leader, Counter::IsrShrinks)), ([1, 1, 3], 2));
+        // Longer than a connection may be silent.
+        sleep_ms(6000).await;
+        [second, third].map(number).into_iter().for_each(resume);
+        scene.come_to_rest().await;
+        assert_eq!((latest(&scene, leader).await, gauges()), (Ok(4), [0, 0, 0]));
+        assert!(scene.counter(leader, Counter::IsrExpands) > 0 && scene.counter(second, Counter::ReplicaBytesReceived) > 4 * 61);
+    });
+}
+
+#[test]
+fn a_leader_that_was_cut_off_names_its_successor_and_gives_up_what_only_it_has() {
+    play(&[], &[], async |scene| {
+        let [old, second, third] = scene.replicas;
+        assert_eq!(scene.produce(old, ALL, 10).await, Ok(0));
+        cut(&scene, old, &scene.nodes.all().filter(|node| *node != old).collect::<Vec<_>>());
+        let (waiting, parked) = (scene.send_batch(old, ALL, &[("lost", None)]), scene.send_fetch(old, 1, ""));
+        let new = scene.wait_for_isr(&[second, third]).await;
+        // The high watermark passes the offset of the waiting record, with another record.
+        assert_eq!((scene.produce(new, ALL, 10).await, scene.produce(new, ALL, 10).await), (Ok(1), Ok(2)));
+        scene.nodes.network().heal();
+        let healed = time::now();
+        let responses = [waiting.await.unwrap(), scene.send_batch(scene.outsider, ALL, &[("astray", None)]).await.unwrap()];
+        for response in responses {
+            let (named, endpoint) = (&response.responses[0].partition_responses[0].current_leader, &response.node_endpoints[0]);
+            assert_eq!((produced(&response), *named.leader_id as usize), (Err(ErrorCode::NotLeaderOrFollower), new));
+            assert_eq!(format!("{}:{}", &*endpoint.host, endpoint.port), scene.nodes.addresses()[new]);
+        }
+        let fetched = parked.await.unwrap();
+        let part = &fetched.responses[0].partitions[0];
+        assert_eq!((part.error_code, *part.current_leader.leader_id as usize), (ErrorCode::NotLeaderOrFollower.code(), new));
+        assert!(*fetched.node_endpoints[0].node_id as usize == new && (time::now() - healed).as_secs() < 10);
+        scene.come_to_rest().await;
+        assert_eq!(scene.counter(old, Counter::ReplicaTruncations), 1);
+    });
+}
+
+#[test]
+fn a_leader_that_reaches_no_other_node_sends_its_clients_away_and_still_serves_old_records() {
+    play(NO_FENCING, &[], async |scene| {
+        let leader = scene.replicas[0];
+        assert_eq!(scene.produce(leader, ALL, 10).await, Ok(0));
+        cut(&scene, leader, &scene.nodes.all().filter(|node| *node != leader).collect::<Vec<_>>());
+        assert_eq!(scene.produce(leader, 1, 10).await, Ok(1));
+        sleep_ms(6000).await;
+        let fetch =
+            async |offset| ErrorCode::from_code(scene.send_fetch(leader, offset, "").await.unwrap().responses[0].partitions[0].error_code);
+        assert_eq!((fetch(0).await, fetch(1).await), (ErrorCode::None, ErrorCode::NotLeaderOrFollower));
+        assert_eq!(scene.produce(leader, 1, 10).await, Err(ErrorCode::NotLeaderOrFollower));
+        scene.nodes.network().heal();
+        scene.come_to_rest().await;
+        assert_eq!(scene.produce(scene.wait_for_isr(&scene.replicas).await, ALL, 10).await, Ok(2));
+    });
+}
+
+#[test]
+fn a_replica_that_leaves_and_returns_around_a_crash_has_the_leaders_records() {
+    play(&[], &[], async |scene| {
+        let [leader, second, mover] = scene.replicas;
+        for (round, pause_ms) in [0, 3, 10, 30, 100, 1000, 3000].into_iter().enumerate() {
+            let end = scene.produce(leader, ALL, 1000).await.unwrap() + 1;
+            scene.reassign(&[leader, second]).await;
+            // The next copy has its batches at other positions.
+            assert_eq!(delete_records(&scene, leader, end, 1000).await, ErrorCode::None);
+            scene.produce(leader, ALL, 100).await.unwrap();
+            if round % 3 != 1 {
+                scene.reassign(&scene.replicas).await;
+            }
+            sleep_ms(pause_ms).await;
+            scene.nodes.kill(mover, Loss::Power);
+            scene.nodes.start(mover);
+            scene.come_to_rest().await;
+            scene.reassign(&scene.replicas).await;
+            scene.wait_for_isr(&scene.replicas).await;
+            scene.come_to_rest().await;
+        }
+    });
+}
+
+#[test]
+fn a_new_leader_gives_no_latest_offset_below_that_of_its_predecessor() {
+    play(&[], &[("min.insync.replicas", "3")], async |scene| {
+        let [old, second, third] = scene.replicas;
+        assert_eq!(scene.produce(old, ALL, 10).await, Ok(0));
+        scene.nodes.kill(old, Loss::Process);
+        let new = scene.wait_for_isr(&[second, third]).await;
+        assert_eq!(latest(&scene, new).await, Err(Failed::Refused(ErrorCode::OffsetNotAvailable)));
+        scene.nodes.start(old);
+        assert_eq!(latest(&scene, scene.wait_for_isr(&scene.replicas).await).await, Ok(1));
+    });
+}
+
+#[test]
+fn after_an_unclean_election_the_other_replicas_give_up_acknowledged_records() {
+    play(&[], &[("unclean.leader.election.enable", "true")], async |scene| {
+        let [first, second, third] = scene.replicas;
+        assert_eq!(scene.produce(first, ALL, 10).await, Ok(0));
+        scene.nodes.kill(third, Loss::Process);
+        assert_eq!((scene.produce(first, ALL, 10).await, scene.produce(first, ALL, 10).await), (Ok(1), Ok(2)));
+        sleep_ms(1000).await;
+        [first, second].map(number).into_iter().for_each(pause);
+        sleep_ms(5000).await;
+        assert_eq!(scene.gauge(scene.outsider, Gauge::Leaderless), 1);
+        scene.nodes.start(third);
+        scene.wait_for_isr(&[third]).await;
+        sleep_ms(100).await;
+        assert_eq!(scene.produce(third, 1, 10).await, Ok(1));
+        [first, second].map(number).into_iter().for_each(resume);
+        scene.come_to_rest().await;
+        assert_eq!(scene.replica(first).unwrap().high_watermark.get().get(), 2);
+    });
+}
+
+#[test]
+fn records_are_deleted_on_all_live_replicas_and_a_new_one_begins_inside_a_batch() {
+    play(NO_FENCING, &[], async |scene| {
+        let [leader, second, third] = scene.replicas;
+        for _ in 0..3 {
+            scene.send_batch(leader, ALL, &[("key", None); 10]).await;
+        }
+        let start = |node| scene.replica(node).unwrap().log.log_start_offset().get();
+        assert_eq!((delete_records(&scene, leader, 5, 1000).await, scene.replicas.map(start)), (ErrorCode::None, [5; 3]));
+        pause(number(second));
+        assert_eq!(delete_records(&scene, leader, 6, 1000).await, ErrorCode::RequestTimedOut);
+        scene.nodes.kill(second, Loss::Process);
+        for _ in 0..2 {
+            scene.send_batch(leader, ALL, &[("key", None); 10]).await;
+        }
+        assert_eq!((delete_records(&scene, leader, 35, 1000).await, start(third)), (ErrorCode::None, 35));
+        // One has only deleted records, the other one none at all.
+        scene.nodes.start(second);
+        scene.reassign(&[leader, second, scene.outsider]).await;
+        scene.wait_for_isr(&[leader, second, scene.outsider]).await;
+        assert_eq!([second, scene.outsider].map(start), [35; 2]);
+        scene.come_to_rest().await;
+        // A replica that was here before comes back to a log without records.
+        assert_eq!(delete_records(&scene, leader, 50, 1000).await, ErrorCode::None);
+        scene.reassign(&scene.replicas).await;
+        scene.wait_for_isr(&scene.replicas).await;
+        assert_eq!((start(third), scene.produce(leader, ALL, 10).await), (50, Ok(50)));
+        scene.come_to_rest().await;
+    });
+}
+
+#[test]
+fn a_new_replica_reaches_the_end_of_a_log_whose_last_records_are_compacted_away() {
+    const CONFIGS: &[(&str, &str)] = &[
+        ("cleanup.policy", "compact"),
+        ("delete.retention.ms", "0"),
+        ("max.compaction.lag.ms", "100"),
+        ("min.cleanable.dirty.ratio", "0"),
+    ];
+    play(&[], CONFIGS, async |scene| {
+        let [leader, second, _] = scene.replicas;
+        for record in [("gone", Some(&b"1"[..])), ("kept", Some(b"2")), ("gone", Some(b"3")), ("gone", None)] {
+            scene.send_batch(leader, ALL, &[record]).await;
+        }
+        sleep_ms(10_000).await;
+        assert_eq!(scene.counter(leader, Counter::RecordsCompacted), 3);
+        scene.reassign(&[leader, second, scene.outsider]).await;
+        scene.wait_for_isr(&[leader, second, scene.outsider]).await;
+        assert_eq!(scene.produce(leader, ALL, 10).await, Ok(4));
+    });
+}
+
+#[test]
+fn each_throttle_slows_down_a_new_replica_and_none_that_is_in_sync() {
+    play(&[], &[], async |scene| {
+        let [leader, second, third] = scene.replicas;
+        for (side, node, new) in [("leader", leader, scene.outsider), ("follower", third, third)] {
+            scene.set_config(Some(node), &format!("{side}.replication.throttled.rate"), "200000").await;
+            scene.set_config(None, &format!("{side}.replication.throttled.replicas"), &format!("0:{node}")).await;
+            let began = time::now();
+            while scene.replica(leader).unwrap().log.size_bytes() < 4_000_000 {
+                scene.produce(leader, ALL, 50_000).await.unwrap();
+            }
+            assert!((time::now() - began).as_secs() < 5, "replicas in sync are not throttled");
+            let began = time::now();
+            scene.reassign(&[leader, second, new]).await;
+            sleep_ms(3000).await;
+            let lag = scene.replica(new).unwrap().offset_lag();
+            assert!((40..80).contains(&lag), "{side}: {lag} of 80 records are missing");
+            scene.wait_for_isr(&[leader, second, new]).await;
+            assert!((14..24).contains(&(time::now() - began).as_secs()), "{side}: 4 MB in {:?}", time::now() - began);
+            scene.set_config(None, &format!("{side}.replication.throttled.replicas"), "").await;
+            scene.come_to_rest().await;
+        }
+    });
+}
+
+#[test]
+fn a_consumer_reads_from_the_follower_in_its_rack_while_that_is_in_sync() {
+    play(&["broker.rack=rack{n}", "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"], &[], async |scene| {
+        let [leader, near, third] = scene.replicas;
+        let rack = format!("rack{near}");
+        // The error, the preferred replica, and whether there are records.
+        let fetch = async |node, offset, rack: &str| {
+            let part = scene.send_fetch(node, offset, rack).await.unwrap().responses.remove(0).partitions.remove(0);
+            (ErrorCode::from_code(part.error_code), *part.preferred_read_replica, part.records.is_some_and(|records| !records.is_empty()))
+        };
+        scene.produce(leader, ALL, 10).await.unwrap();
+        assert_eq!(fetch(leader, 0, &rack).await, (ErrorCode::None, near as i32, false));
+        assert_eq!(fetch(near, 0, &rack).await, (ErrorCode::None, -1, true));
+        assert_eq!(fetch(leader, 0, "elsewhere").await, (ErrorCode::None, -1, true));
+        assert_eq!(
+            (fetch(near, 0, "").await.0, fetch(near, 2, &rack).await.0),
+            (ErrorCode::NotLeaderOrFollower, ErrorCode::NotLeaderOrFollower)
+        );
+        for offset in 1..4 {
+            let parked = scene.send_fetch(near, offset, &rack);
+            scene.produce(leader, ALL, 10).await.unwrap();
+            let acknowledged = time::now();
+            assert_eq!(parked.await.unwrap().responses[0].partitions[0].high_watermark, offset + 1);
+            assert!((time::now() - acknowledged).as_millis() < 20, "the follower hears of the high watermark at once");
+        }
+        cut(&scene, near, &[leader]);
+        scene.produce(leader, 1, 10).await.unwrap();
+        let parked = scene.send_fetch(near, 4, &rack);
+        scene.wait_for_isr(&[leader, third]).await;
+        assert_eq!(parked.await.unwrap().responses[0].partitions[0].error_code, ErrorCode::NotLeaderOrFollower.code());
+        assert_eq!(fetch(leader, 4, &rack).await, (ErrorCode::None, -1, true));
+    });
+}
+
+#[test]
+fn a_controlled_stop_loses_no_record_that_only_the_leader_has_acknowledged() {
+    play(&[], &[("durability.class", "replicated")], async |scene| {
+        let [old, second, third] = scene.replicas;
+        scene.nodes.network().set_latency(std::time::Duration::from_millis(10));
+        let mut acknowledged = 0;
+        while let Ok(offset) = scene.produce(old, 1, 10).await {
+            acknowledged = offset + 1;
+            if acknowledged == 100 {
+                scene.nodes.stop(old);
+            }
+        }
+        let new = scene.wait_for_isr(&[second, third]).await;
+        assert_eq!(scene.produce(new, ALL, 10).await, Ok(acknowledged));
+        while scene.nodes.state(old) != State::Down {
+            sleep_ms(10).await;
+        }
+    });
+}
