@@ -117,6 +117,10 @@ impl Nodes {
         &self.0.network
     }
 
+    pub(super) fn disk(&self, node: usize) -> SimDisk {
+        self.0.machines[node].disk.borrow().clone()
+    }
+
     pub(super) fn state(&self, node: usize) -> State {
         self.0.machines[node].state.get()
     }

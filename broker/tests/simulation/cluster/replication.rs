@@ -3,7 +3,12 @@
 use coreline_broker::metrics::{Counter, Gauge};
 use coreline_broker::runtime::simulation::{pause, resume};
 use coreline_broker::time;
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::io::Disk;
+use coreline_storage::segment::name::log_file;
 use coreline_wire::ErrorCode;
+use coreline_wire::ids::Offset;
+use coreline_wire::record::Batches;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 
@@ -197,23 +202,37 @@ fn records_are_deleted_on_all_live_replicas_and_a_new_one_begins_inside_a_batch(
 }
 
 #[test]
-fn a_new_replica_reaches_the_end_of_a_log_whose_last_records_are_compacted_away() {
-    const CONFIGS: &[(&str, &str)] = &[
-        ("cleanup.policy", "compact"),
-        ("delete.retention.ms", "0"),
-        ("max.compaction.lag.ms", "100"),
-        ("min.cleanable.dirty.ratio", "0"),
-    ];
+fn a_new_replica_copies_a_compacted_log_and_leads_it() {
+    const CONFIGS: &[(&str, &str)] = &[("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0")];
     play(&[], CONFIGS, async |scene| {
         let [leader, second, _] = scene.replicas;
-        for record in [("gone", Some(&b"1"[..])), ("kept", Some(b"2")), ("gone", Some(b"3")), ("gone", None)] {
-            scene.send_batch(leader, ALL, &[record]).await;
+        for key in ["a", "b", "a", "a", "c"] {
+            scene.send_batch(leader, ALL, &[(key, Some(b"value"))]).await;
+            sleep_ms(200).await;
         }
         sleep_ms(10_000).await;
-        assert_eq!(scene.counter(leader, Counter::RecordsCompacted), 3);
-        scene.reassign(&[leader, second, scene.outsider]).await;
-        scene.wait_for_isr(&[leader, second, scene.outsider]).await;
-        assert_eq!(scene.produce(leader, ALL, 10).await, Ok(4));
+        assert_eq!([leader, second].map(|node| scene.counter(node, Counter::RecordsCompacted)), [2, 2]);
+        scene.reassign(&[scene.outsider]).await;
+        assert_eq!(scene.produce(scene.wait_for_isr(&[scene.outsider]).await, ALL, 10).await, Ok(5));
+        let records = scene.send_fetch(scene.outsider, 0, "").await.unwrap().responses[0].partitions[0].records.clone().unwrap();
+        assert_eq!(Batches::new(records).map(|batch| batch.unwrap().0.base_offset).take(2).collect::<Vec<_>>(), [1, 3]);
+    });
+}
+
+#[test]
+fn a_damaged_replica_is_copied_again() {
+    play(&[], &[], async |scene| {
+        let [leader, damaged, _] = scene.replicas;
+        scene.produce(leader, ALL, 10_000).await.unwrap();
+        let directory = DataDir::new("/data").partition(scene.replica(damaged).unwrap().id);
+        scene.nodes.stop(damaged);
+        while scene.nodes.state(damaged) != State::Down {
+            sleep_ms(10).await;
+        }
+        scene.nodes.disk(damaged).remove_file(&directory.join(log_file(Offset::ZERO))).await.unwrap();
+        scene.nodes.start(damaged);
+        scene.come_to_rest().await;
+        assert!(scene.counter(damaged, Counter::ReplicaBytesReceived) > 10_000 && scene.gauge(damaged, Gauge::FencedPartitions) == 0);
     });
 }
 
