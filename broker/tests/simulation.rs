@@ -15,6 +15,8 @@ mod cluster;
 mod history;
 #[path = "simulation/load.rs"]
 mod load;
+#[path = "simulation/membership.rs"]
+mod membership;
 #[path = "simulation/seeds.rs"]
 mod seeds;
 #[path = "simulation/world.rs"]

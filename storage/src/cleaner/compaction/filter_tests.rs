@@ -145,6 +145,13 @@ fn the_last_batch_of_a_producer_stays_without_its_records() {
 }
 
 #[test]
+fn the_last_batch_of_a_log_stays_without_its_records() {
+    let log = [data(0, None, false, &[("a", Some("1"))]), data(1, None, false, &[("a", None)])];
+    let at = |now_ms| Pass { delete_retention_ms: 0, log_end: Offset::new(2), ..pass(now_ms) };
+    assert_eq!(shown(&compact(at(NOW + 1), &[compact(at(NOW), &log)])), ["[1..1]"]);
+}
+
+#[test]
 fn of_an_aborted_transaction_nothing_stays_and_its_marker_goes_last() {
     let log = [
         data(0, Some((1, 0)), true, &[("a", Some("committed"))]),
