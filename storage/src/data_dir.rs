@@ -238,7 +238,7 @@ impl DataDir {
         let bytes = wanted.encode()?;
         file.write(disk, FORMAT_VERSION, &bytes).await?;
         file.write(disk, FORMAT_VERSION, &bytes).await?;
-        tracing::info!(path = %self.root.display(), node = wanted.node_id, cluster = wanted.cluster_id, "data directory formatted");
+        tracing::info!(path = %self.root.display(), node = wanted.node_id, "data directory formatted");
         Ok(wanted.clone())
     }
 

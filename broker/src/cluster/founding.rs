@@ -10,6 +10,8 @@ pub(super) struct Neighbour {
     pub(super) incarnation: [u8; 16],
     /// Empty if it belongs to no cluster.
     pub(super) cluster_id: String,
+    /// It has a node id.
+    pub(super) numbered: bool,
     /// The process at the first address of its own list, if that has answered it.
     pub(super) first: Option<[u8; 16]>,
 }
@@ -59,6 +61,11 @@ pub(super) fn decide(own: [u8; 16], answers: &[(String, Result<Neighbour, String
     }
 }
 
+/// True if all nodes before this one in the list that answer have their node id, so that ids follow the order of `--join`.
+pub(super) fn is_next(own: [u8; 16], answers: &[(String, Result<Neighbour, String>)]) -> bool {
+    answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).take_while(|node| node.incarnation != own).all(|node| node.numbered)
+}
+
 /// The number of different nodes that have answered.
 pub(super) fn count(answers: &[(String, Result<Neighbour, String>)]) -> usize {
     answers.iter().filter_map(|(_, answer)| Some(answer.as_ref().ok()?.incarnation)).collect::<BTreeSet<_>>().len()
@@ -70,7 +77,7 @@ mod tests {
 
     /// Node `id` of `cluster` that names `first`.
     fn node(id: u8, cluster: &str, first: u8) -> (String, Result<Neighbour, String>) {
-        (format!("n{id}"), Ok(Neighbour { incarnation: [id; 16], cluster_id: cluster.into(), first: Some([first; 16]) }))
+        (format!("n{id}"), Ok(Neighbour { incarnation: [id; 16], cluster_id: cluster.into(), numbered: !cluster.is_empty(), first: Some([first; 16]) }))
     }
 
     fn silent(id: u8) -> (String, Result<Neighbour, String>) {
@@ -96,6 +103,12 @@ mod tests {
     #[test]
     fn one_member_is_enough_to_join() {
         assert_eq!(decide([1; 16], &[node(1, "", 1), silent(2), node(3, "c", 1)]), Step::Join("c".into()));
+    }
+
+    #[test]
+    fn nodes_register_in_the_order_of_the_list() {
+        let answers = [node(1, "c", 1), silent(2), node(3, "", 1), node(4, "", 1)];
+        assert_eq!([3, 4].map(|own| is_next([own; 16], &answers)), [true, false]);
     }
 
     #[test]

@@ -41,6 +41,8 @@ use crate::time;
 
 /// Time for the reply to a registration. Then it is sent again, which changes nothing if it was made.
 const REGISTERED_WITHIN: Duration = Duration::from_secs(10);
+/// An empty node waits this long for those before it in `--join` to get their ids.
+const TURN_WITHIN: Duration = Duration::from_secs(3);
 /// The directory of a metadata log that was replaced, in the data directory.
 pub const OLD_LOG: &str = "quorum.old";
 
@@ -216,15 +218,20 @@ impl<D: Disk> Joining<D> {
             let answer = node.ask(address).await.map(|(link, found)| Neighbour {
                 incarnation: link.other().incarnation,
                 cluster_id: link.other().cluster_id.clone(),
+                numbered: link.other().node_id != BrokerId::NONE,
                 first: found.first,
             });
             (address.clone(), answer)
         };
+        let mut turn_by = None;
         loop {
             let answers = join_all(addresses.iter().map(ask)).await;
             node.first.set(answers.first().and_then(|(_, answer)| Some(answer.as_ref().ok()?.incarnation)));
             self.neighbours = founding::count(&answers);
             match founding::decide(own, &answers) {
+                Step::Join(_) if !founding::is_next(own, &answers) && time::now() < *turn_by.get_or_insert(time::now() + TURN_WITHIN) => {
+                    clock::sleep(TICK / 2).await;
+                }
                 Step::Join(cluster_id) => {
                     self.file = Some(NodeFile { cluster_id, generation: 0, epoch: -1, clean: false });
                     self.introduce();

@@ -1,7 +1,7 @@
 //! The start-up steps of the metadata shard on a node of a cluster: the journals are recovered first, then the node registers.
 //!
-//! Nodes therefore come back from a common power cut side by side. The local metadata may be old at that time, so recovery keeps the records
-//! of every topic that is not known as deleted; the metadata decide what stays when they have caught up.
+//! Nodes therefore come back from a common power cut side by side. The local metadata may be old at that time, so recovery keeps the
+//! records of every topic that is not known as deleted; the metadata decide what stays when they have caught up.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

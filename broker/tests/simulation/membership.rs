@@ -113,6 +113,8 @@ fn a_node_that_has_missed_many_changes_gets_a_snapshot_and_removes_deleted_topic
 fn all_nodes_change_their_addresses_at_once() {
     simulate(async |mut machines| {
         machines.start(&[0, 1, 2], true).await;
+        let address = |id: i32| machines.image(0).broker(id.into()).unwrap().node.clone().unwrap().address;
+        assert_eq!([1, 2, 3].map(address), ["a0:9093", "a1:9093", "a2:9093"], "ids follow the order of --join");
         machines.create(1, "t").await;
         (0..3).for_each(|i| machines.kill(i));
         // The old addresses lead nowhere, and each node takes the place of another in the list.
