@@ -77,7 +77,10 @@ mod tests {
 
     /// Node `id` of `cluster` that names `first`.
     fn node(id: u8, cluster: &str, first: u8) -> (String, Result<Neighbour, String>) {
-        (format!("n{id}"), Ok(Neighbour { incarnation: [id; 16], cluster_id: cluster.into(), numbered: !cluster.is_empty(), first: Some([first; 16]) }))
+        (
+            format!("n{id}"),
+            Ok(Neighbour { incarnation: [id; 16], cluster_id: cluster.into(), numbered: !cluster.is_empty(), first: Some([first; 16]) }),
+        )
     }
 
     fn silent(id: u8) -> (String, Result<Neighbour, String>) {

@@ -1,7 +1,8 @@
 //! Replicas that come to this node, leave it, or are damaged: empties their logs in the background, and opens those that are wanted.
 //!
-//! Unlike the partitions of a deleted topic, such a partition can return. Its log is therefore reset durably before it is removed and before
-//! it is used again, so that recovery never applies journal entries or a checkpoint of one copy to another. Caller: `replication/`.
+//! Unlike the partitions of a deleted topic, such a partition can return. Its log is therefore reset durably before it is removed and
+//! before it is used again, so that recovery never applies journal entries or a checkpoint of one copy to another. Caller:
+//! `replication/`.
 
 use std::rc::Rc;
 

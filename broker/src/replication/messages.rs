@@ -1,7 +1,7 @@
 //! The two messages of a replica connection. Their order of fields and variants is the format between nodes.
 //!
-//! Both sides send whenever they have something to say, and at least every [`HEARTBEAT_US`]. The leader does not wait for a fetch after each
-//! answer, so a follower's flush never delays the next records.
+//! Both sides send whenever they have something to say, and at least every [`HEARTBEAT_US`]. The leader does not wait for a fetch after
+//! each answer, so a follower's flush never delays the next records.
 
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};

@@ -12,8 +12,6 @@ mod fetcher;
 mod fetcher_state;
 mod isr_keeper;
 mod messages;
-#[cfg(test)]
-mod model_test;
 mod repairs;
 mod session;
 mod session_state;
@@ -251,3 +249,6 @@ impl<D: Disk> Running for Replicas<D> {
         self.stopped.advance(1);
     }
 }
+
+#[cfg(test)]
+mod model_test;

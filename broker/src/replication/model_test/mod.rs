@@ -1,7 +1,7 @@
 //! A seeded model of one partition on three nodes: the pure states of leader, session and fetcher over a perfect metadata log.
 //!
-//! Messages, flushes, metadata and requests to the controller are delayed at will; nodes crash, lose their disk and are fenced. Every step is
-//! followed by the invariants of `world.rs`. `CORELINE_SEEDS` sets the number of seeds.
+//! Messages, flushes, metadata and requests to the controller are delayed at will; nodes crash, lose their disk and are fenced. Every step
+//! is followed by the invariants of `world.rs`. `CORELINE_SEEDS` sets the number of seeds.
 
 mod metadata;
 mod node;
