@@ -25,7 +25,7 @@ const ADDRESSES_MAX: usize = 4096;
 /// The leader of the quorum.
 pub(super) enum Leader {
     Here,
-    There(Link),
+    There(Box<Link>),
 }
 
 impl<D: Disk> Node<D> {
@@ -117,7 +117,7 @@ impl<D: Disk> Node<D> {
             let Some((answer, address)) = futures_lite::future::or(asking.next(), self.until_it_leads()).await else { break };
             match answer {
                 Ok((link, found)) if found.leads && link.other().generation >= self.newest_generation.get() => {
-                    return Ok(Leader::There(link));
+                    return Ok(Leader::There(Box::new(link)));
                 }
                 Ok((_, found)) => {
                     let named = found.leader.filter(|leader| addresses.len() < ADDRESSES_MAX && addresses.insert(leader.clone()));

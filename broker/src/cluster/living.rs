@@ -79,7 +79,7 @@ impl<D: Disk> Node<D> {
         if link.is_none()
             && let Leader::There(found) = self.find_leader().await?
         {
-            *link = Some(found);
+            *link = Some(*found);
         }
         let reply = match link {
             Some(link) => exchange(link, call, REPLY_WITHIN).await.map_err(|error| format!("{}: {error}", link.other().address))?,

@@ -142,7 +142,7 @@ struct Arguments {
 #[derive(Subcommand, Debug)]
 enum Action {
     /// Run the broker.
-    Serve(Options),
+    Serve(Box<Options>),
     /// Inspect the data directory of a stopped broker.
     Log {
         #[command(subcommand)]
@@ -169,7 +169,7 @@ enum Action {
         #[command(subcommand)]
         command: Option<ConfigCommand>,
         #[command(flatten)]
-        options: Options,
+        options: Box<Options>,
         /// Print JSON.
         #[arg(long)]
         json: bool,
