@@ -49,7 +49,7 @@ impl LeaderState {
         Some(IsrChange { partition, leader_epoch: self.epoch(), partition_epoch: self.partition_epoch, isr })
     }
 
-    /// True if neither a replica in sync nor the controller responds. Another node may lead by now, and here the high watermark stands still.
+    /// True if neither a replica in sync nor the controller responds. Another node may lead by now; here the high watermark stands still.
     pub fn is_cut_off(&self, now_us: impl FnOnce() -> u64) -> bool {
         self.shrinking_since_us.is_some_and(|since_us| now_us().saturating_sub(since_us) >= CUT_OFF_AFTER_US)
     }

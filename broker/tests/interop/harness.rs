@@ -122,6 +122,7 @@ impl Broker {
         self.wait_ended(node).map(drop)
     }
 
+    #[allow(dead_code, reason = "not every test binary that includes this file starts a cluster")]
     pub(crate) fn nodes(&self) -> usize {
         self.nodes.len()
     }
