@@ -35,7 +35,7 @@ fn trial() {
     let first = cluster.rng.below(2);
     for round in 0..rounds(3) {
         let (fault, deaf, mute) = faults[round as usize % 3];
-        let node = if (first + round) % 2 == 0 { plain_leader(&mut cluster) } else { cluster.controller() };
+        let node = if (first + round).is_multiple_of(2) { plain_leader(&mut cluster) } else { cluster.controller() };
         cluster.note(node, fault);
         for other in (0..3).filter(|other| *other != node) {
             let links = [deaf.then_some((other, node)), mute.then_some((node, other))];

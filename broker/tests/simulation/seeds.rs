@@ -75,6 +75,6 @@ pub(crate) fn explore(test: &str, run: fn(u64, Plan) -> Ran, default: u64) {
     let sum = |part: fn(&Ran) -> u64| ran.iter().map(part).sum::<u64>();
     let (answers, lives, seconds) = (sum(|ran| ran.answers), sum(|ran| ran.lives), sum(|ran| ran.time.as_secs()));
     let per_minute = count as f64 * 60.0 / began.elapsed().as_secs_f64();
-    println!("{count} seeds, {seconds} virtual seconds, {lives} starts of a broker, {answers} answers, {per_minute:.0} seeds per minute");
+    eprintln!("{count} seeds, {seconds} virtual seconds, {lives} starts of a broker, {answers} answers, {per_minute:.0} seeds per minute");
     assert!(answers > 100 * count && lives > count, "there are answers and restarts");
 }
