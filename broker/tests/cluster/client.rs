@@ -68,8 +68,8 @@ pub(crate) struct Client<N: Network> {
     connections: BTreeMap<String, N::Connection>,
     /// The broker that each group's last FindCoordinator has named.
     coordinators: BTreeMap<String, i32>,
-    /// Counts the requests that any broker may answer, so that each gets some.
-    turn: usize,
+    /// Counts the requests that any broker may answer, for each API by itself: a loop of several could always end at the same silent node.
+    turns: BTreeMap<i16, usize>,
     correlation: i32,
 }
 
@@ -81,8 +81,8 @@ impl<N: Network> Client<N> {
 
     /// A client that never uses an older leader than the other clients of these routes.
     pub(crate) fn sharing(network: &N, routes: &Arc<Mutex<Routes>>) -> Client<N> {
-        let (connections, coordinators) = Default::default();
-        Client { network: network.clone(), routes: Arc::clone(routes), connections, coordinators, turn: 0, correlation: 0 }
+        let (connections, coordinators, turns) = Default::default();
+        Client { network: network.clone(), routes: Arc::clone(routes), connections, coordinators, turns, correlation: 0 }
     }
 
     pub(crate) async fn call<R: Request>(&mut self, to: &str, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
@@ -107,14 +107,15 @@ impl<N: Network> Client<N> {
 
     /// Sends a request to the next node in turn.
     pub(crate) async fn call_any<R: Request>(&mut self, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
-        let address = self.next_address();
+        let address = self.next_address(R::KEY);
         self.call(&address, version, request, timeout).await
     }
 
-    fn next_address(&mut self) -> String {
+    fn next_address(&mut self, api: i16) -> String {
         let mut addresses = self.network.addresses();
-        self.turn += 1;
-        addresses.swap_remove(self.turn % addresses.len())
+        let turn = self.turns.entry(api).or_default();
+        *turn += 1;
+        addresses.swap_remove(*turn % addresses.len())
     }
 
     /// Asks one node for all metadata, and learns the routes from them.
@@ -142,13 +143,13 @@ impl<N: Network> Client<N> {
     /// Waits a moment and asks for metadata, as clients do before they retry.
     pub(crate) async fn back_off(&mut self) {
         self.network.sleep(Duration::from_millis(20)).await;
+        self.coordinators.clear();
         self.refresh().await;
     }
 
     /// Asks the next node for metadata.
     pub(crate) async fn refresh(&mut self) {
-        self.coordinators.clear();
-        let address = self.next_address();
+        let address = self.next_address(MetadataRequest::KEY);
         let _ = self.metadata(&address).await;
     }
 
