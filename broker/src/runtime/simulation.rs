@@ -374,7 +374,7 @@ mod tests {
                             noted.borrow_mut().push(n);
                             task_queue::reactor_turn().await;
                         }
-                        clock::sleep(Duration::from_secs(3600 * n)).await;
+                        clock::sleep(Duration::from_secs(3600 * (n + 1))).await;
                         noted.borrow_mut().push(10 + n);
                     })
                 })
@@ -389,7 +389,7 @@ mod tests {
     fn one_seed_gives_one_run_and_others_give_others() {
         let first = run(7);
         assert_eq!(first, run(7));
-        assert_eq!(first.1, Duration::from_secs(7200));
+        assert_eq!(first.1, Duration::from_secs(3 * 3600));
         assert_eq!(first.0[9..], [10, 11, 12]);
         assert!((0..20).any(|seed| run(seed).0 != first.0), "the order depends on the seed");
     }
@@ -404,7 +404,7 @@ mod tests {
             resume(1);
         })
         .detach();
-        assert_eq!((simulation.run(node), simulation.since_begin()), (Some(()), Duration::from_secs(6)));
+        assert_eq!((simulation.run(node), simulation.since_begin()), (Some(()), Duration::from_secs(5)), "its timer was due in the pause");
     }
 
     #[test]
