@@ -1,4 +1,4 @@
-//! Apache Kafka as a target: one KRaft node with the defaults of its distribution, except for what a single node on loopback needs.
+//! A KRaft node of Apache Kafka with the defaults of its distribution, except for what loopback needs. `cluster.rs` combines several.
 
 use std::fs;
 use std::path::Path;
