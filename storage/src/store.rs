@@ -5,6 +5,7 @@
 //! held across an await.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -291,6 +292,17 @@ impl<D: Disk> Store<D> {
     /// True if reads from files are copied to memory, because the disk has no `sendfile`.
     pub fn copies_reads(&self) -> bool {
         !self.0.logs.open.send_supported()
+    }
+
+    /// The logs in which a reader or the scrubber has met damage. A log stays among them until it is deleted or renewed.
+    pub fn damaged_logs(&self) -> BTreeSet<TopicPartition> {
+        self.0.logs.damage.logs()
+    }
+
+    /// True if half of the journal or of the memory waits for the flusher, so that appends may soon have to wait.
+    pub fn is_pressed(&self) -> bool {
+        let (logs, journal) = (&self.0.logs, self.0.logs.journal.usage());
+        journal.bytes_used >= journal.bytes_limit / 2 || logs.memory.unflushed() >= logs.config.tail_budget_bytes as u64 / 2
     }
 
     /// Counters and gauges.

@@ -34,7 +34,7 @@ impl<D: Disk> Node<D> {
             let frame = link.receive().await?;
             let (call, own, other) = (frame.decode::<Call>()?, self.peers.identity().get(), link.other());
             let is_ours = other.cluster_id == own.cluster_id && other.generation == own.generation;
-            if let Call::Heartbeat { id, epoch } = call {
+            if let Call::Heartbeat { id, epoch } | Call::HeartbeatOfFull { id, epoch } = call {
                 *beating = Some((id, epoch)).filter(|_| is_ours);
             }
             let reply =
@@ -45,8 +45,8 @@ impl<D: Disk> Node<D> {
 
     pub(super) async fn reply(&self, call: Call, caller: &Hello) -> Reply {
         let member = self.member();
-        if let Call::Heartbeat { id, epoch } = call {
-            self.sessions.borrow_mut().heard((id, epoch), time::now());
+        if let Call::Heartbeat { id, epoch } | Call::HeartbeatOfFull { id, epoch } = call {
+            self.sessions.borrow_mut().beat((id, epoch), matches!(call, Call::HeartbeatOfFull { .. }), time::now());
         }
         match (call, member.clone().filter(|_| self.leads())) {
             (Call::Ask, leading) => {
@@ -60,7 +60,7 @@ impl<D: Disk> Node<D> {
             }
             (_, None) => Reply::NotLeader,
             (Call::Register { registration, old_log }, Some(member)) => Reply::Admission(self.admit(&member, *registration, old_log).await),
-            (Call::Heartbeat { id, .. }, Some(member)) => {
+            (Call::Heartbeat { id, .. } | Call::HeartbeatOfFull { id, .. }, Some(member)) => {
                 let image = member.quorum.image();
                 Reply::Standing { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
             }

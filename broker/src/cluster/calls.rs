@@ -33,6 +33,11 @@ pub(super) enum Call {
     },
     Submit(ControllerRequest),
     DescribeQuorum,
+    /// The heartbeat of a node whose disk is full. It is no request of its own, because such a node may be unable to follow the metadata.
+    HeartbeatOfFull {
+        id: BrokerId,
+        epoch: i64,
+    },
 }
 
 /// The reply to a [`Call`].

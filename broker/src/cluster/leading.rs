@@ -68,6 +68,10 @@ impl<D: Disk> Node<D> {
                     self.sessions.borrow_mut().heard(run, time::now());
                     self.spawn(async move |node| node.fence(run, "it has sent no heartbeat for broker.session.timeout.ms").await);
                 }
+                let reports = self.sessions.borrow_mut().take_reports();
+                for (run, full) in reports.into_iter().filter(|((id, _), full)| image.is_full(*id) != *full) {
+                    self.spawn(async move |node| node.report_room(run, full).await);
+                }
             }
         }
     }
@@ -97,6 +101,16 @@ impl<D: Disk> Node<D> {
         }
     }
 
+    /// If this fails, the next heartbeat repeats it.
+    async fn report_room(&self, (id, epoch): Run, full: bool) {
+        let Some(member) = self.member() else { return };
+        match member.controller.client().submit(ControllerRequest::ReportRoom { id, epoch, full }).await {
+            Ok(_) if full => tracing::warn!("the disk of node {id} is full: replicas with room go on without it"),
+            Ok(_) => tracing::info!("node {id} has room again"),
+            Err(_) => {}
+        }
+    }
+
     async fn change_members(&self) {
         loop {
             clock::sleep(TICK / 2).await;
@@ -113,13 +127,18 @@ impl<D: Disk> Node<D> {
         }
     }
 
+    /// A round reads all partitions. It is left out if the last one had the same input, and so has found nothing to do.
     async fn maintain(&self) {
+        let mut done = None;
         loop {
             clock::sleep(MAINTAINED_EVERY).await;
             let Some((member, status)) = self.leading() else { continue };
             let (steady, voters) = (self.sessions.borrow().steady(time::now()), status.voters.into_iter().flatten().collect());
+            let input = (member.quorum.image().position, ControllerRequest::Maintain { steady, voters });
             // What is not done now is due in the next round.
-            let _ = member.controller.client().submit(ControllerRequest::Maintain { steady, voters }).await;
+            if done.as_ref() != Some(&input) && member.controller.client().submit(input.1.clone()).await.is_ok() {
+                done = Some(input);
+            }
         }
     }
 }

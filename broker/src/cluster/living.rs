@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_storage::Claims;
 use coreline_storage::io::Disk;
 
 use super::calls::{Call, Reply, exchange};
@@ -37,7 +38,10 @@ impl<D: Disk> Node<D> {
                 let why = "another node was recovered with `coreline cluster recover`: start this node again to join it";
                 return self.lifecycle.fail(Fatal::new(why));
             }
-            match self.heartbeat(&mut link, &Call::Heartbeat { id: own.node_id, epoch: own.broker_epoch }).await {
+            let (id, epoch) = (own.node_id, own.broker_epoch);
+            let is_full = self.room.get().map_or_else(|| self.image().is_full(id), Claims::is_short);
+            let call = if is_full { Call::HeartbeatOfFull { id, epoch } } else { Call::Heartbeat { id, epoch } };
+            match self.heartbeat(&mut link, &call).await {
                 Ok((epoch, index)) => {
                     self.last_answer.set(Some((time::now(), index)));
                     if std::mem::take(&mut lost) {
@@ -98,8 +102,10 @@ impl<D: Disk> Node<D> {
     }
 
     /// Has this node unfenced, now and whenever it is fenced while it runs. Returns when its shards know it, and when the cluster has as
-    /// many live nodes as `expected`, so that the first topics of a new cluster get all their replicas.
-    pub async fn go_live(self: &Rc<Self>, expected: usize) {
+    /// many live nodes as `expected`, so that the first topics of a new cluster get all their replicas. From now on its heartbeats say
+    /// whether `room` is short.
+    pub async fn go_live(self: &Rc<Self>, expected: usize, room: Claims) {
+        self.room.get_or_init(|| room);
         while self.unfence().await {
             clock::sleep(RETRY).await;
         }

@@ -25,12 +25,13 @@ pub mod node_file;
 mod sessions;
 mod voters;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_storage::Claims;
 use coreline_storage::io::Disk;
 
 use crate::config::Config;
@@ -69,6 +70,8 @@ pub struct Node<D: Disk> {
     leaders_seen: Cell<u64>,
     /// The controlled stop has begun.
     leaving: Cell<bool>,
+    /// The room on the disk, once the stores are open.
+    room: OnceCell<Claims>,
     /// Only on the leader.
     sessions: RefCell<Sessions>,
     /// Connections to the leader that no request uses.
@@ -100,6 +103,7 @@ impl<D: Disk> Node<D> {
             last_answer: Cell::new(None),
             leaders_seen: Cell::new(0),
             leaving: Cell::new(false),
+            room: OnceCell::new(),
             sessions: RefCell::default(),
             idle: RefCell::default(),
             forwarded: Rc::default(),

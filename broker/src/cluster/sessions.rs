@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use coreline_wire::ids::BrokerId;
 
-/// A node that is live for this long gets its preferred partitions back.
+/// A node that is live and has room for this long gets its preferred partitions back.
 const STEADY_AFTER: Duration = Duration::from_secs(30);
 
 /// One run of a node: its id and its broker epoch.
@@ -22,10 +22,24 @@ pub(super) struct Sessions {
 struct Session {
     since: Instant,
     heard_at: Instant,
+    /// Whether its disk is full, from a heartbeat since the last [`Sessions::take_reports`].
+    full: Option<bool>,
 }
 
 impl Sessions {
-    /// Notes a heartbeat. One with an old broker epoch has no effect.
+    /// Notes a heartbeat, which says whether the node's disk is full. One with an old broker epoch has no effect.
+    pub(super) fn beat(&mut self, run: Run, full: bool, now: Instant) {
+        if let Some(session) = self.live.get_mut(&run) {
+            *session = Session { since: if full { now } else { session.since }, heard_at: now, full: Some(full) };
+        }
+    }
+
+    /// The nodes that have sent a heartbeat since the last call, each with whether its disk is full.
+    pub(super) fn take_reports(&mut self) -> Vec<(Run, bool)> {
+        self.live.iter_mut().filter_map(|(run, session)| Some((*run, session.full.take()?))).collect()
+    }
+
+    /// Gives a node a whole session again.
     pub(super) fn heard(&mut self, run: Run, now: Instant) {
         if let Some(session) = self.live.get_mut(&run) {
             session.heard_at = now;
@@ -36,7 +50,7 @@ impl Sessions {
     /// whole session. So do all if this call is late, because their heartbeats may then be unread.
     pub(super) fn review(&mut self, live: impl Iterator<Item = Run>, now: Instant, timeout: Duration) -> Vec<Run> {
         let late = self.reviewed_at.replace(now).is_some_and(|before| now - before > (timeout / 2).max(Duration::from_millis(500)));
-        let known = |run: Run| (run, self.live.get(&run).copied().unwrap_or(Session { since: now, heard_at: now }));
+        let known = |run: Run| (run, self.live.get(&run).copied().unwrap_or(Session { since: now, heard_at: now, full: None }));
         self.live = live.map(known).collect();
         if late {
             self.live.values_mut().for_each(|session| session.heard_at = now);
@@ -64,13 +78,23 @@ mod tests {
         let (mut sessions, start) = (Sessions::default(), time::now());
         for second in 0..=30 {
             let now = start + Duration::from_secs(second);
-            sessions.heard(A, now);
-            sessions.heard((B.0, B.1 - 1), now);
+            sessions.beat(A, false, now);
+            sessions.beat((B.0, B.1 - 1), false, now);
             let live = if second == 4 { &[A][..] } else { &[A, B] };
             let expired = sessions.review(live.iter().copied(), now, TIMEOUT);
             assert_eq!(expired, if second == 3 || second >= 8 { vec![B] } else { vec![] }, "second {second}");
             assert_eq!(sessions.steady(now), if second == 30 { vec![A.0] } else { vec![] });
         }
+    }
+
+    #[test]
+    fn a_node_is_steady_only_a_while_after_its_disk_was_full() {
+        let (mut sessions, start) = (Sessions::default(), time::now());
+        sessions.review([A].into_iter(), start, TIMEOUT);
+        sessions.beat(A, true, start + STEADY_AFTER);
+        assert_eq!((sessions.take_reports(), sessions.take_reports()), (vec![(A, true)], vec![]));
+        sessions.beat(A, false, start + STEADY_AFTER + TIMEOUT);
+        assert_eq!((sessions.steady(start + STEADY_AFTER + TIMEOUT), sessions.steady(start + 2 * STEADY_AFTER)), (vec![], vec![A.0]));
     }
 
     #[test]

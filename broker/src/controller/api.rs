@@ -120,6 +120,26 @@ pub enum ControllerRequest {
         /// The members of the quorum that vote.
         voters: Vec<u64>,
     },
+    /// Note whether a node's disk is full, and move its leaders if it is.
+    ReportRoom {
+        /// Its node id.
+        id: BrokerId,
+        /// The broker epoch from its registration. A request with another epoch changes nothing.
+        epoch: i64,
+        /// It refuses records for lack of room.
+        full: bool,
+    },
+    /// Note which replicas of a node cannot be read completely, and move their leaders.
+    ReportDamage {
+        /// Its node id.
+        id: BrokerId,
+        /// The broker epoch from its registration. A request with another epoch changes nothing.
+        epoch: i64,
+        /// Replicas in which it has found damage.
+        damaged: Vec<TopicPartition>,
+        /// Replicas that it has reported before, and has emptied or removed since.
+        mended: Vec<TopicPartition>,
+    },
 }
 
 /// The answer to a [`ControllerRequest`].
@@ -170,6 +190,8 @@ pub enum ControllerResponse {
     AlterPartitions(Vec<Result<(), ApiError>>),
     /// To `Maintain`.
     Maintained,
+    /// To `ReportRoom` and `ReportDamage`.
+    DiskReported,
 }
 
 /// A topic to create.

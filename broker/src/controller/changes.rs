@@ -37,7 +37,7 @@ impl<'a> Changes<'a> {
         };
         self.promise = Some((tp.topic, promise));
         let before = self.get(tp)?;
-        let mut state = ReplicaState::new(before, promise, self.nodes);
+        let mut state = ReplicaState::new(tp, before, promise, self.nodes);
         let result = change(&mut state);
         let after = state.finish();
         if after != *before {

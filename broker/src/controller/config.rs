@@ -13,10 +13,14 @@ use super::registration::highest_epoch;
 use super::replica_state::Nodes;
 use crate::config::promise::{CLUSTER_WIDE_KEYS, Promise};
 use crate::controller::api::{ApiError, ConfigAlteration};
+use crate::metadata::disks::{DAMAGED_KEY, FULL_KEY};
 use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage};
+
+/// The settings of a node that hold its own reports. No client changes them.
+const REPORTED_KEYS: [&str; 2] = [FULL_KEY, DAMAGED_KEY];
 
 /// Returns one result per resource. A refused resource does not affect the others.
 pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], validate_only: bool) -> Decision<Vec<Result<(), ApiError>>> {
@@ -46,6 +50,12 @@ fn check_node(image: &MetadataImage, alteration: &ConfigAlteration) -> Result<()
         return Ok(());
     };
     let refuse = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    let stored = |key: &str| image.config(resource).and_then(|settings| settings.get(key)).map(|value| &**value);
+    if let Some((key, _)) =
+        alteration.entries.iter().find(|(key, value)| REPORTED_KEYS.contains(&&**key) && stored(key) != value.as_deref())
+    {
+        return refuse(format!("{key} is reported by the node and cannot be changed; see `coreline cluster health`."));
+    }
     for (key, value) in alteration.entries.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))) {
         match key {
             DRAINED_KEY | DECOMMISSION_KEY if value == "true" && !image.is_cluster() => {
@@ -119,7 +129,9 @@ fn alter_resource(image: &MetadataImage, alteration: &ConfigAlteration, records:
         });
     };
     if let Some(before) = before.filter(|_| alteration.replace_all) {
-        for key in before.keys().filter(|key| !alteration.entries.iter().any(|(name, _)| **name == ***key)) {
+        for key in
+            before.keys().filter(|key| !REPORTED_KEYS.contains(&&***key) && !alteration.entries.iter().any(|(name, _)| **name == ***key))
+        {
             record(key, None);
         }
     }

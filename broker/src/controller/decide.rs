@@ -5,7 +5,8 @@
 
 use super::decision::{Decision, Env};
 use super::{
-    broker, client_quota, config, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration, topic,
+    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration,
+    topic,
 };
 use crate::controller::api::{ControllerRequest, ControllerResponse};
 use crate::metadata::MetadataImage;
@@ -37,6 +38,8 @@ pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<
             isr::alter_partitions(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
         }
         ControllerRequest::Maintain { steady, voters } => maintain::maintain(image, steady, voters, env.limits),
+        ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),
+        ControllerRequest::ReportDamage { id, epoch, damaged, mended } => disks::report_damage(image, (*id, *epoch), damaged, mended),
         ControllerRequest::ElectLeaders { kind, topics } => {
             election::elect_leaders(image, *kind, topics.as_deref()).map(ControllerResponse::ElectLeaders)
         }

@@ -48,7 +48,7 @@ fn elect(changes: &mut Changes<'_>, kind: ElectionType, name: &str, index: Parti
         _ if partition.leader != BrokerId::NONE && (partition.leader == preferred || kind == ElectionType::Unclean) => {
             return Err(ApiError::new(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition."));
         }
-        ElectionType::Preferred if partition.isr.contains(&preferred) && nodes.is_active(preferred) && !nodes.is_drained(preferred) => {
+        ElectionType::Preferred if nodes.is_welcome(tp, partition, preferred) => {
             changes.edit(tp, |state| state.lead(preferred));
         }
         ElectionType::Unclean if partition.replicas.iter().any(|id| nodes.is_active(*id)) => {

@@ -10,6 +10,7 @@ use super::changes::Changes;
 use super::decision::Decision;
 use super::replica_state::Nodes;
 use crate::controller::api::{ApiError, IsrChange};
+use crate::metadata::disks::Disks;
 use crate::metadata::{MetadataImage, PartitionImage};
 
 /// Returns one result per change, in order.
@@ -23,7 +24,7 @@ pub(super) fn alter_partitions(
     let mut changes = Changes::new(image, &nodes);
     let one = |change: &IsrChange| {
         let result = changes.edit(change.partition, |state| {
-            let checked = check(image, &state.now, (broker, broker_epoch), change);
+            let checked = check(image, &nodes.disks, &state.now, (broker, broker_epoch), change);
             if change.partition_epoch == state.now.partition_epoch {
                 state.now.partition_epoch += 1;
             }
@@ -36,7 +37,13 @@ pub(super) fn alter_partitions(
 }
 
 /// Returns the new ISR.
-fn check(image: &MetadataImage, now: &PartitionImage, sender: (BrokerId, i64), change: &IsrChange) -> Result<Vec<BrokerId>, ApiError> {
+fn check(
+    image: &MetadataImage,
+    disks: &Disks,
+    now: &PartitionImage,
+    sender: (BrokerId, i64),
+    change: &IsrChange,
+) -> Result<Vec<BrokerId>, ApiError> {
     let refuse = |code, message: String| Err(ApiError::new(code, message));
     let is_current = |(id, epoch): (BrokerId, i64)| image.broker(id).is_some_and(|broker| broker.epoch == epoch);
     if !is_current(sender) {
@@ -53,9 +60,11 @@ fn check(image: &MetadataImage, now: &PartitionImage, sender: (BrokerId, i64), c
         return refuse(ErrorCode::InvalidRequest, format!("The ISR must have the leader and distinct replicas of {:?}.", now.replicas));
     }
     // A member that stays needs no check: fencing or a new registration would have moved the partition epoch.
-    let is_ineligible = |member: &&(BrokerId, i64)| !(now.isr.contains(&member.0) || image.is_active(member.0) && is_current(**member));
+    // A damaged replica that is out of the ISR may be emptied at any time.
+    let may_join = |(id, epoch)| image.is_active(id) && is_current((id, epoch)) && !disks.damaged.contains(&(id, change.partition));
+    let is_ineligible = |member: &&(BrokerId, i64)| !(now.isr.contains(&member.0) || may_join(**member));
     match change.isr.iter().find(is_ineligible) {
-        Some((id, _)) => refuse(ErrorCode::IneligibleReplica, format!("Node {id} is fenced, is stopping or has restarted.")),
+        Some((id, _)) => refuse(ErrorCode::IneligibleReplica, format!("Node {id} is fenced, is stopping, has restarted or is damaged.")),
         None => Ok(isr),
     }
 }

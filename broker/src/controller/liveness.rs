@@ -11,7 +11,8 @@ use crate::controller::api::ControllerResponse;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::{BrokerImage, MetadataImage};
 
-fn current(image: &MetadataImage, id: BrokerId, epoch: i64) -> Option<&BrokerImage> {
+/// A node, if this is its broker epoch.
+pub(super) fn current(image: &MetadataImage, id: BrokerId, epoch: i64) -> Option<&BrokerImage> {
     image.broker(id).map(AsRef::as_ref).filter(|broker| broker.epoch == epoch)
 }
 

@@ -1,5 +1,5 @@
-//! Decides the work that is due without a request: leaders return or leave drained nodes, waiting reassignments start, decommissioned nodes
-//! are emptied and forgotten, and `__consumer_offsets` grows with the cluster.
+//! Decides the work that is due without a request: leaders return or leave drained nodes and bad disks, waiting reassignments start,
+//! decommissioned nodes are emptied and forgotten, and `__consumer_offsets` grows with the cluster.
 //!
 //! One round reads all partitions and changes a bounded number of them; the rest waits for the next round.
 
@@ -8,6 +8,7 @@ use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 use super::broker::forget;
 use super::changes::Changes;
 use super::decision::{ControllerLimits, Decision};
+use super::disks::avoid_bad_disks;
 use super::reassign::Moves;
 use super::replica_state::Nodes;
 use super::spread::Spread;
@@ -31,6 +32,7 @@ pub(super) fn maintain(
         let mut changes = Changes::new(image, &nodes);
         let leaving: Vec<BrokerId> = image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect();
         move_leaders(&mut changes, if limits.leaders_return { steady } else { &[] });
+        avoid_bad_disks(&mut changes);
         move_replicas(&mut changes, &leaving, limits);
         records = changes.into_records();
         let votes =
@@ -44,16 +46,11 @@ pub(super) fn maintain(
 
 fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId]) {
     let (image, nodes) = (changes.image, changes.nodes);
-    let is_welcome = |id: BrokerId| nodes.is_active(id) && !nodes.is_drained(id);
-    let better = |partition: &PartitionImage| {
-        let mut in_sync = partition.replicas.iter().copied().filter(|id| partition.isr.contains(id) && is_welcome(*id));
-        match partition.replicas.first() {
-            _ if nodes.is_drained(partition.leader) => in_sync.next(),
-            Some(first) if *first != partition.leader && steady.contains(first) => in_sync.next().filter(|id| id == first),
-            _ => None,
-        }
+    let better = |tp: TopicPartition, partition: &PartitionImage| {
+        let first = partition.replicas.first().copied().filter(|id| *id != partition.leader && steady.contains(id));
+        nodes.relief(tp, partition).or(first.filter(|id| nodes.is_welcome(tp, partition, *id)))
     };
-    for (tp, leader) in image.partitions().filter_map(|(tp, partition)| Some((tp, better(partition)?))).take(CHANGES_PER_ROUND_MAX) {
+    for (tp, leader) in image.partitions().filter_map(|(tp, partition)| Some((tp, better(tp, partition)?))).take(CHANGES_PER_ROUND_MAX) {
         changes.edit(tp, |state| state.lead(leader));
     }
 }

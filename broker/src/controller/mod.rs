@@ -3,8 +3,8 @@
 //! `api` has the requests and answers. `decide` and the files it calls are pure functions of image, request, limits and randomness.
 //! `driver` runs them on the metadata shard, and every shard sends its requests through `client`.
 //!
-//! In a cluster, `registration`, `liveness`, `isr`, `election`, `reassign` and `maintain` change partitions. They all do so through
-//! `changes`, by the rules of `replica_state`.
+//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `reassign` and `maintain` change partitions. They all do so
+//! through `changes`, by the rules of `replica_state`.
 
 pub mod api;
 pub mod broker;
@@ -16,6 +16,9 @@ pub mod decide;
 #[cfg(test)]
 mod decide_tests;
 pub mod decision;
+#[cfg(test)]
+mod disk_tests;
+mod disks;
 pub mod driver;
 pub mod election;
 pub mod features;

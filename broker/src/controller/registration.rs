@@ -6,6 +6,7 @@
 //! | stopped uncleanly | have them in class `durable`, and in class `replicated` if the machine has not booted since |
 //! | is a restored copy, or calls a replica damaged | may lack records |
 //! | replaces a lost one | are empty |
+//! | returns after another one had its place | may lack records; it leads again where it led last and nobody has since |
 //!
 //! A registration ends the node's previous run: it leaves every ISR, and what it led gets a new leader epoch. Only replicas that have all
 //! records stay eligible as leaders.
@@ -19,12 +20,18 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 use super::broker::found_cluster;
 use super::changes::Changes;
 use super::decision::{ControllerLimits, Decision, Env};
+use super::disks;
 use super::replica_state::Nodes;
 use crate::config::promise::CLUSTER_WIDE_KEYS;
 use crate::controller::api::{ApiError, NodeRegistration};
+use crate::metadata::disks::DAMAGED_KEY;
+use crate::metadata::partition::directory_mark;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
+
+/// In a directory's mark: a copy of any age will do.
+const ANY_EPOCH: i64 = -2;
 
 /// Registers a node and answers with its id and broker epoch.
 pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut Env<'_>) -> Decision<Result<(BrokerId, i64), ApiError>> {
@@ -45,6 +52,8 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
         let mut image = image.clone();
         replay_batch(&mut image, &mut MetadataDelta::default(), &records);
         records.extend(end_previous_run(&image, previous, node));
+        // The files may have been repaired. The new broker epoch voids what leaders know of the node.
+        records.extend(disks::set(&image, id, DAMAGED_KEY, None));
     }
     let epoch = (highest_epoch(image) + 1).max(image.position.index as i64 + 1);
     let (endpoints, rack, facts) = (node.endpoints.clone(), node.rack.clone(), Box::new(node.facts.clone()));
@@ -90,8 +99,14 @@ fn identify(image: &MetadataImage, node: &NodeRegistration) -> Result<BrokerId, 
         None if node.last_epoch >= 0 => {
             refuse(ErrorCode::BrokerIdNotRegistered, format!("node {id} was taken out of the cluster, and {NEXT_STEP}"))
         }
-        Some(_) if node.last_epoch >= 0 => {
-            refuse(ErrorCode::InvalidRequest, format!("another data directory has replaced this one as node {id}, and {NEXT_STEP}"))
+        // At the same address it is a volume that was not mounted. Elsewhere it is an old machine that must not push out its successor.
+        Some(known) if node.last_epoch >= 0 && known.node.as_ref().is_none_or(|now| now.address != node.facts.address) => {
+            let address = known.node.as_ref().map_or("another address", |now| &now.address);
+            let way_back = format!("To go back to this directory instead, stop node {id} and start it at {address} with this one");
+            refuse(
+                ErrorCode::InvalidRequest,
+                format!("another data directory has replaced this one as node {id}, and {NEXT_STEP}. {way_back}"),
+            )
         }
         Some(known) if !known.fenced => {
             let message = format!("node {id} still runs with another data directory; this one takes its place when it has stopped");
@@ -136,9 +151,17 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
     let damaged: BTreeSet<TopicPartition> = node.damaged.iter().copied().collect();
     let nodes = Nodes::of(image).without(id);
     let mut changes = Changes::new(image, &nodes);
-    let counts_on_it =
-        |partition: &PartitionImage| partition.isr.contains(&id) || partition.elr.contains(&id) || partition.last_leader == id;
+    // Any copy of the only replica is better than none. Among several, only the directory as it was last seen is known to be the best.
+    let marks = [ANY_EPOCH, node.last_epoch].map(|epoch| directory_mark(node.facts.directory, epoch));
+    let counts_on_it = |partition: &PartitionImage| {
+        partition.isr.contains(&id) || partition.elr.contains(&id) || partition.last_leader == id || marks.contains(&partition.last_leader)
+    };
     changes.edit_where(counts_on_it, |tp, state| {
+        if marks.contains(&state.now.last_leader) {
+            let is_best = state.now.replicas.contains(&id) && (!damaged.contains(&tp) || state.now.origin().len() == 1);
+            state.now.last_leader = if is_best { id } else { BrokerId::NONE };
+            return;
+        }
         let former = image.former_durability.get(&tp.topic).filter(|former| previous.epoch <= former.until_epoch);
         let spoiled = replaced || restored || damaged.contains(&tp);
         if !spoiled && survives(state.promise.class) && former.is_none_or(|former| survives(former.class())) {
@@ -147,7 +170,9 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
         state.distrust(id);
         // Other replicas may have more than this one now, and an operator may find the lost disk: it must not return as leader by itself.
         if state.now.last_leader == id && (replaced || spoiled && state.now.replicas.len() > 1) {
-            state.now.last_leader = BrokerId::NONE;
+            let epoch = if state.now.origin().len() == 1 { ANY_EPOCH } else { previous.epoch };
+            let absent = previous.node.as_ref().filter(|_| replaced);
+            state.now.last_leader = absent.map_or(BrokerId::NONE, |was| directory_mark(was.directory, epoch));
         }
     });
     changes.into_records()

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use coreline_wire::ids::BrokerId;
+use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use crate::config::promise::Promise;
+use crate::metadata::disks::Disks;
 use crate::metadata::partition::min_isr;
 use crate::metadata::{MetadataImage, PartitionImage};
 
@@ -17,12 +18,23 @@ pub(super) struct Nodes {
     active: Vec<(BrokerId, i64)>,
     /// The nodes that lead only if no other can.
     drained: Vec<BrokerId>,
+    pub(super) disks: Disks,
+}
+
+/// How well a replica can lead, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fitness {
+    Welcome,
+    Drained,
+    Damaged,
+    Full,
 }
 
 impl Nodes {
     pub(super) fn of(image: &MetadataImage) -> Nodes {
         let active = image.brokers().filter(|broker| broker.is_active()).map(|broker| (broker.id, broker.directory_epochs.first));
-        Nodes { active: active.collect(), drained: image.brokers().map(|broker| broker.id).filter(|id| image.is_drained(*id)).collect() }
+        let drained = image.brokers().map(|broker| broker.id).filter(|id| image.is_drained(*id));
+        Nodes { active: active.collect(), drained: drained.collect(), disks: Disks::of(image) }
     }
 
     pub(super) fn without(mut self, id: BrokerId) -> Nodes {
@@ -39,8 +51,30 @@ impl Nodes {
         self.first_epoch(id).is_some()
     }
 
-    pub(super) fn is_drained(&self, id: BrokerId) -> bool {
-        self.drained.contains(&id)
+    pub(super) fn fitness(&self, tp: TopicPartition, id: BrokerId) -> Fitness {
+        match id {
+            _ if self.disks.full.contains(&id) => Fitness::Full,
+            _ if self.disks.damaged.contains(&(id, tp)) => Fitness::Damaged,
+            _ if self.drained.contains(&id) => Fitness::Drained,
+            _ => Fitness::Welcome,
+        }
+    }
+
+    /// True if the replica is in sync and nothing speaks against its lead.
+    pub(super) fn is_welcome(&self, tp: TopicPartition, partition: &PartitionImage, id: BrokerId) -> bool {
+        partition.isr.contains(&id) && self.is_active(id) && self.fitness(tp, id) == Fitness::Welcome
+    }
+
+    /// A replica in sync that is fitter than the leader.
+    pub(super) fn relief(&self, tp: TopicPartition, partition: &PartitionImage) -> Option<BrokerId> {
+        let present = Some(self.fitness(tp, partition.leader)).filter(|fitness| *fitness != Fitness::Welcome)?;
+        self.best(tp, partition, &partition.isr).filter(|id| self.fitness(tp, *id) < present)
+    }
+
+    /// The best leader among `candidates`: the first of the fittest active ones in the order of the replicas.
+    fn best(&self, tp: TopicPartition, partition: &PartitionImage, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let able = partition.replicas.iter().copied().filter(|id| candidates.contains(id) && self.is_active(*id));
+        able.min_by_key(|id| self.fitness(tp, *id))
     }
 
     fn first_epoch(&self, id: BrokerId) -> Option<i64> {
@@ -50,6 +84,7 @@ impl Nodes {
 
 /// A partition while a decision changes it.
 pub(super) struct ReplicaState<'a> {
+    pub(super) id: TopicPartition,
     pub(super) now: PartitionImage,
     pub(super) promise: Promise,
     pub(super) nodes: &'a Nodes,
@@ -59,8 +94,8 @@ pub(super) struct ReplicaState<'a> {
 }
 
 impl<'a> ReplicaState<'a> {
-    pub(super) fn new(before: &PartitionImage, promise: Promise, nodes: &'a Nodes) -> ReplicaState<'a> {
-        ReplicaState { now: before.clone(), promise, nodes, new_epoch: false, unclean: false }
+    pub(super) fn new(id: TopicPartition, before: &PartitionImage, promise: Promise, nodes: &'a Nodes) -> ReplicaState<'a> {
+        ReplicaState { id, now: before.clone(), promise, nodes, new_epoch: false, unclean: false }
     }
 
     /// Replaces the ISR. Those who leave it stay eligible, unless [`ReplicaState::finish`] finds it large enough.
@@ -86,10 +121,8 @@ impl<'a> ReplicaState<'a> {
         self.now.elr = select(&self.now.elr, |member| member != id);
     }
 
-    /// The best leader among `candidates`: the first active one in the order of the replicas, a drained one only as a last resort.
-    pub(super) fn best(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
-        let able = self.now.replicas.iter().copied().filter(|id| candidates.contains(id) && self.nodes.is_active(*id));
-        able.min_by_key(|id| self.nodes.is_drained(*id))
+    fn best(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
+        self.nodes.best(self.id, &self.now, candidates)
     }
 
     /// Makes a member of the ISR the leader.
@@ -129,7 +162,7 @@ impl<'a> ReplicaState<'a> {
         let removing = select(&origin, |id| !target.contains(&id));
         let replicas: Arc<[BrokerId]> = target.iter().chain(&*removing).copied().collect();
         let complete: &[BrokerId] = match (&*self.now.isr, &*self.now.elr) {
-            ([], []) if self.now.last_leader == BrokerId::NONE => &[],
+            ([], []) if self.now.last_holder().is_none() => &[],
             ([], []) => &[self.now.last_leader],
             ([], elr) => elr,
             (isr, _) => isr,
@@ -162,7 +195,7 @@ impl<'a> ReplicaState<'a> {
         self.new_epoch |= self.now.replicas.iter().any(|id| !replicas.contains(id));
         self.now.replicas = replicas;
         self.set_isr(&select(&self.now.isr, |id| self.now.replicas.contains(&id)));
-        if !self.now.replicas.contains(&self.now.last_leader) {
+        if self.now.last_holder().is_some_and(|id| !self.now.replicas.contains(&id)) {
             self.now.last_leader = BrokerId::NONE;
         }
     }

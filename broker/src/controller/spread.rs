@@ -20,6 +20,7 @@ struct Load {
     id: BrokerId,
     rack: Option<Arc<str>>,
     active: bool,
+    full: bool,
     /// Replicas of the current topic, and of all topics.
     replicas: [usize; 2],
     /// Partitions that prefer it as leader, of the current topic and of all topics.
@@ -34,6 +35,7 @@ impl Spread {
             id: broker.id,
             rack: broker.rack.clone(),
             active: broker.is_active(),
+            full: image.is_full(broker.id),
             replicas: [0; 2],
             leaders: [0; 2],
         });
@@ -61,7 +63,7 @@ impl Spread {
     /// The replicas of a new partition, at most one per node. Fenced nodes come last. Returns `None` if no node is active.
     pub(super) fn partition(&mut self, factor: usize) -> Option<Vec<BrokerId>> {
         let active = self.in_turn(self.start).filter(|node| node.active);
-        let leader = active.min_by_key(|node| (node.leaders[0], node.replicas[0], node.leaders[1]))?;
+        let leader = active.min_by_key(|node| (node.full, node.leaders[0], node.replicas[0], node.leaders[1]))?;
         let (mut replicas, round) = (vec![leader.id], leader.leaders[1]);
         while replicas.len() < factor
             && let Some(next) = self.best(&replicas, self.start + round)
@@ -87,7 +89,9 @@ impl Spread {
     fn best(&self, taken: &[BrokerId], start: usize) -> Option<&Load> {
         let racks: Vec<&Arc<str>> = taken.iter().filter_map(|id| self.nodes[self.find(*id)?].rack.as_ref()).collect();
         let in_rack = |node: &Load| racks.iter().filter(|rack| Some(**rack) == node.rack.as_ref()).count();
-        self.in_turn(start).filter(|node| !taken.contains(&node.id)).min_by_key(|node| (!node.active, in_rack(node), node.replicas))
+        self.in_turn(start)
+            .filter(|node| !taken.contains(&node.id))
+            .min_by_key(|node| (!node.active, in_rack(node), node.full, node.replicas))
     }
 
     fn in_turn(&self, start: usize) -> impl Iterator<Item = &Load> {

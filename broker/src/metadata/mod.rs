@@ -6,6 +6,7 @@
 
 pub mod client_quota;
 pub mod delta;
+pub mod disks;
 pub mod image;
 pub mod node;
 pub mod partition;

@@ -77,6 +77,11 @@ impl MetadataImage {
         self.is_set(id, DECOMMISSION_KEY)
     }
 
+    /// True if the node has reported that its disk is full.
+    pub fn is_full(&self, id: BrokerId) -> bool {
+        self.is_set(id, super::disks::FULL_KEY)
+    }
+
     fn is_set(&self, id: BrokerId, key: &str) -> bool {
         self.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(key)).is_some_and(|value| &**value == "true")
     }

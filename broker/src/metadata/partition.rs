@@ -41,7 +41,8 @@ pub struct PartitionImage {
     pub planned: Arc<[BrokerId]>,
     /// Leader epoch of the last unclean election; -1 if there was none.
     pub unclean_epoch: LeaderEpoch,
-    /// While there is no leader: the last one, unless it has lost its copy. Otherwise -1.
+    /// While there is no leader: the last one, unless it has lost its copy. Otherwise -1, or the [`directory_mark`] of the last leader's
+    /// data directory while another one has its place.
     pub last_leader: BrokerId,
 }
 
@@ -74,6 +75,11 @@ impl PartitionImage {
         min_isr(configured, self.replicas.len().saturating_sub(self.adding.len()))
     }
 
+    /// The last leader of a partition without a leader, if it still has its copy.
+    pub fn last_holder(&self) -> Option<BrokerId> {
+        Some(self.last_leader).filter(|id| id.get() >= 0)
+    }
+
     /// True while a reassignment copies or removes replicas.
     pub fn is_moving(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
@@ -91,6 +97,12 @@ impl PartitionImage {
     pub fn origin(&self) -> Vec<BrokerId> {
         self.replicas.iter().copied().filter(|id| !self.adding.contains(id)).collect()
     }
+}
+
+/// A number below -1 that stands for a data directory as it was in one broker epoch.
+pub fn directory_mark(directory: [u8; 16], epoch: i64) -> BrokerId {
+    let hash = super::shared_map::fnv1a(&[&directory[..], &epoch.to_le_bytes()].concat());
+    BrokerId::new(-2 - ((hash ^ hash >> 32) & 0x3fff_ffff) as i32)
 }
 
 /// The min ISR of a partition with this number of replicas.

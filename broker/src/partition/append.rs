@@ -23,10 +23,10 @@ use crate::error::{append_error_code, storage_error_code};
 use crate::partition::messages::{Acks, Appender, ProducePart, Produced};
 use crate::purgatory::Watermark;
 use crate::runtime::blocking::compute;
-use crate::runtime::clock;
 use crate::runtime::planted_delay::planted;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::yield_budget::Pace;
+use crate::runtime::{clock, credits};
 use crate::spare::List;
 use crate::stage::{Stage, StageStamps};
 use crate::time::{self, monotonic_us};
@@ -81,11 +81,18 @@ pub async fn produce<D: Disk>(
     drop(inside);
     stamps.mark(Stage::Validate, monotonic_us());
     planted(Stage::Validate, stamps).await;
+    let replicator = partitions.replicator();
+    if replicator.is_some() && acks == Acks::All {
+        credits::waits_for_nodes();
+    }
     if clock::within(deadline, wait_all(&placed, acks, appender)).await.is_some() && acks != Acks::None {
         charge_wait(stamps, partitions.frame_cost.get());
         for stage in [Stage::JournalWait, Stage::DeviceWrite, Stage::Flush] {
             planted(stage, stamps).await;
         }
+    }
+    if let (Some(replicator), Appender::Client { .. }) = (replicator, appender) {
+        replicator.produced(began_us);
     }
     let mut produced = List::default();
     for outcome in placed {
@@ -202,7 +209,8 @@ async fn place<D: Disk>(
             Ok(appended) => {
                 if !appended.duplicate {
                     partitions.metrics().appended(unplaced.partition.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
-                    partition.appended(appended.base_offset);
+                    partition.appended(appended.base_offset, batch.size_bytes());
+                    partitions.replicator().inspect(|replicator| replicator.appended(&partition));
                 }
                 return Ok(Placed { lost_leads: partition.lost_leads.get().count, partition, appended });
             }

@@ -80,6 +80,7 @@ async fn followers_follow<D: Disk>(partition: &Partition<D>, before: Offset, dea
         if time::now() >= deadline {
             return Err(ErrorCode::RequestTimedOut);
         }
+        crate::runtime::credits::waits_for_nodes();
         clock::sleep(FOLLOWERS_EVERY).await;
     }
     Ok(())

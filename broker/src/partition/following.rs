@@ -65,7 +65,8 @@ impl<D: Disk> Partition<D> {
     /// Appends a batch of the leader of `epoch`; `None` if this replica no longer follows it.
     pub fn append_from_leader(&self, epoch: LeaderEpoch, batch: &ValidBatch) -> Option<Result<(), AppendError>> {
         self.following(epoch)?;
-        let context = AppendContext { now_ms: time::now_ms(), leader_epoch: epoch, origin: AppendOrigin::Replica };
+        let origin = if self.uses_reserve() { AppendOrigin::ReplicaOfCoordinator } else { AppendOrigin::Replica };
+        let context = AppendContext { now_ms: time::now_ms(), leader_epoch: epoch, origin };
         Some(self.log.append(batch, context).map(drop))
     }
 

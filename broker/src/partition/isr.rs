@@ -18,7 +18,7 @@ const CUT_OFF_AFTER_US: u64 = 3_000_000;
 pub struct Registration {
     /// Its broker epoch.
     pub epoch: i64,
-    /// False while it is fenced or stopping (KIP-841).
+    /// False while it is fenced or stopping (KIP-841), or its disk keeps it out.
     pub may_join: bool,
 }
 
@@ -57,6 +57,12 @@ impl LeaderState {
     /// True if a replica outside the ISR has the records that it needs to join.
     pub fn has_candidate(&self) -> bool {
         self.proposal.is_none() && self.followers.iter().any(|follower| !self.isr.contains(&follower.id) && self.is_complete(follower))
+    }
+
+    /// True if time alone cannot change the ISR: no request is open or due, and all followers in sync have every record.
+    pub fn is_at_rest(&self, log_end: Offset) -> bool {
+        let is_level = |follower: &Follower| !self.isr.contains(&follower.id) || follower.is_level(log_end);
+        self.proposal.is_none() && !self.has_candidate() && self.followers.iter().all(is_level)
     }
 
     fn propose(
@@ -113,7 +119,9 @@ mod tests {
         let mut state = leader(&[1, 2]);
         subscribe(&mut state, who(2), 100, 0).unwrap();
         assert_eq!(proposed(&mut state, 100, 1000, LIVE), None);
+        assert!(state.is_at_rest(100.into()) && !state.is_at_rest(101.into()));
         state.unsubscribe(who(2), 100.into(), 1000);
+        assert!(!state.is_at_rest(100.into()));
         assert_eq!(proposed(&mut state, 100, 1010, LIVE), None);
         assert_eq!(proposed(&mut state, 100, 1011, LIVE), Some(vec![1]));
     }

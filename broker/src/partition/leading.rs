@@ -22,7 +22,9 @@ pub struct Standing {
     pub high_watermark: Offset,
     /// Its log end offset.
     pub log_end: Offset,
-    /// The high watermark waits for this follower.
+    /// Bytes that the leader has appended so far.
+    pub appended_bytes: u64,
+    /// Producers wait for this follower: it counts for the high watermark, or the ISR is too small without it and no throttle applies.
     pub in_sync: bool,
     /// The topic's settings throttle this leader or this follower.
     pub throttled: bool,
@@ -73,13 +75,15 @@ impl<D: Disk> Partition<D> {
 
     /// `None` if the subscription has ended.
     pub fn standing(&self, who: Subscriber) -> Option<Standing> {
-        let in_sync = self.as_leader(|leader| leader.is_subscribed(who).then(|| leader.counts(who.replica)))??;
+        let counts = self.as_leader(|leader| leader.is_subscribed(who).then(|| leader.counts(who.replica)))??;
+        let throttled = !counts && (self.is_throttled_leader() || self.is_throttled_follower(who.replica));
         Some(Standing {
             log_start: self.log.log_start_offset(),
             high_watermark: self.high_watermark.get(),
             log_end: self.log.log_end_offset(),
-            in_sync,
-            throttled: !in_sync && (self.is_throttled_leader() || self.is_throttled_follower(who.replica)),
+            appended_bytes: self.appended_bytes.get(),
+            in_sync: counts || !throttled && self.below_min_isr().is_some(),
+            throttled,
         })
     }
 
@@ -94,10 +98,11 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Offers the records that were appended at `before` to the followers, without waiting for this node's own disk.
-    pub(super) fn appended(&self, before: Offset) {
+    pub(super) fn appended(&self, before: Offset, bytes: usize) {
         if self.watchers.borrow().is_empty() {
             return;
         }
+        self.appended_bytes.set(self.appended_bytes.get() + bytes as u64);
         self.lead(|leader| leader.appended(before, self.log.log_end_offset(), monotonic_us()));
         self.tell_watchers();
     }

@@ -35,6 +35,10 @@ pub type ResolveConfig = Rc<dyn Fn(&MetadataImage, &str) -> PartitionConfig>;
 pub trait Replicator<D: Disk> {
     /// A partition was opened or closed, or its leader, ISR or replicas have changed.
     fn assigned(&self, partition: &Partition<D>);
+    /// A leader has appended records.
+    fn appended(&self, partition: &Partition<D>);
+    /// A client's produce request that came at this time has its answer.
+    fn produced(&self, began_us: u64);
     /// All partitions match a new image.
     fn published(&self, delta: &MetadataDelta);
     /// Updates the metrics of replication before they are read.
@@ -351,7 +355,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// Closes a partition. True if this shard had it, usable or not.
-    fn remove(&self, id: TopicPartition) -> bool {
+    pub(super) fn remove(&self, id: TopicPartition) -> bool {
         let gone = self.partitions.borrow_mut().remove(&id);
         if let Some(partition) = &gone {
             partition.close();

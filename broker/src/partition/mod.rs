@@ -133,6 +133,10 @@ pub struct Partition<D: Disk> {
     /// Records below this offset satisfy the topic's durability class on this node (flushed, unless the topic requires less). acks=1 waits
     /// for this offset.
     pub ack_end: Watermark,
+    /// The next round of `replication/isr_keeper.rs` looks at it.
+    pub is_watched: Cell<bool>,
+    /// Bytes that it has appended as a leader with followers.
+    appended_bytes: Cell<u64>,
     broker: BrokerId,
     role: RefCell<Role>,
     /// The partition in the newest metadata.
@@ -167,6 +171,8 @@ impl<D: Disk> Partition<D> {
             topic,
             high_watermark: Watermark::new(high_watermark),
             ack_end: Watermark::new(log.ack_end_offset()),
+            is_watched: Cell::new(false),
+            appended_bytes: Cell::new(0),
             broker,
             role: RefCell::new(Role::follower(LeaderEpoch::NONE)),
             assigned: RefCell::new(image.clone()),
@@ -288,6 +294,11 @@ impl<D: Disk> Partition<D> {
     /// The published ISR.
     pub fn isr(&self) -> Arc<[BrokerId]> {
         Arc::clone(&self.assigned.borrow().isr)
+    }
+
+    /// True if coordinators write this log. It may use the reserve of a full disk.
+    pub fn uses_reserve(&self) -> bool {
+        *self.topic == *GROUP_OFFSETS_TOPIC
     }
 
     /// The size of the ISR and its minimum, if this node leads and the ISR is too small for acks=all.

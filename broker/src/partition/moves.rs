@@ -13,6 +13,7 @@ use coreline_wire::ids::{BrokerId, Offset};
 use futures_util::future::join_all;
 
 use super::PartitionManager;
+use crate::metadata::PartitionImage;
 
 /// Most logs that are emptied at the same time. They share one checkpoint.
 const MOVES_MAX: usize = 64;
@@ -28,8 +29,7 @@ impl<D: Disk> PartitionManager<D> {
         let image = self.image();
         self.fenced.borrow_mut().retain(|id| {
             let Some(partition) = image.partition(*id).filter(|_| !self.roomless.borrow().contains(id)) else { return true };
-            let is_needed =
-                partition.isr.contains(&self.broker) || partition.elr.contains(&self.broker) || partition.leader == BrokerId::NONE;
+            let is_needed = self.is_needed(partition);
             if !is_needed {
                 let topic = image.topic_name(id.topic).map_or("", |name| name);
                 tracing::warn!(partition = %id, topic, leader = %partition.leader, "removing a damaged replica to copy it from the leader");
@@ -37,6 +37,20 @@ impl<D: Disk> PartitionManager<D> {
             }
             is_needed
         });
+    }
+
+    /// Closes a damaged replica that no election can need any more. It is emptied and opened again like one that has just come.
+    pub fn give_up(&self, id: TopicPartition) {
+        let (image, Ok(replica)) = (self.image(), self.get(id)) else { return };
+        if let Some(partition) = image.partition(id).filter(|partition| !self.is_needed(partition)) {
+            tracing::warn!(partition = %id, topic = %replica.topic, leader = %partition.leader, "removing a damaged replica to copy it from the leader");
+            self.remove(id);
+            self.moved.borrow_mut().insert(id);
+        }
+    }
+
+    fn is_needed(&self, partition: &PartitionImage) -> bool {
+        partition.isr.contains(&self.broker) || partition.elr.contains(&self.broker) || partition.leader == BrokerId::NONE
     }
 
     /// Handles some of the replicas that have come or left. Those with an error wait for the next call. Must not be cancelled.

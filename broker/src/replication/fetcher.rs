@@ -37,6 +37,8 @@ const RECONNECT: (Duration, Duration) = (Duration::from_millis(10), Duration::fr
 const UNREACHABLE_LOGGED_AFTER: Duration = Duration::from_secs(5);
 /// Longest time that the other partitions wait for one log to load before its first append.
 const LOADING_MAX: Duration = Duration::from_millis(100);
+/// After an answer, catching up pauses this long if the flusher is behind, so that replicas in sync find room in journal and memory.
+const PRESSED_PAUSE: Duration = Duration::from_millis(10);
 /// An append takes about as long as this number of lookups, and one more for each of so many bytes.
 const STEPS_OF_AN_APPEND: usize = 4;
 const BYTES_PER_STEP: usize = 2048;
@@ -46,6 +48,8 @@ const BYTES_PER_STEP: usize = 2048;
 pub(super) struct LeaderShard {
     pub(super) node: BrokerId,
     pub(super) shard: ShardId,
+    /// The connection for replicas outside the ISR.
+    pub(super) catches_up: bool,
 }
 
 /// Why the records of a partition were not appended.
@@ -70,7 +74,7 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>, leader: LeaderShard,
             let ended = match connect(&replicas, leader).await {
                 Ok(link) => {
                     let began = time::now();
-                    let ended = or(take_answers(&replicas, &link, &state), send_fetches(&replicas, &link, &state)).await;
+                    let ended = or(take_answers(&replicas, &link, &state, leader.catches_up), send_fetches(&replicas, &link, &state)).await;
                     link.close();
                     state.borrow_mut().disconnected();
                     if time::now() - began > RECONNECT.1 {
@@ -122,7 +126,7 @@ async fn send_fetches<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
     Ok(())
 }
 
-async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefCell<FetcherState>) -> io::Result<()> {
+async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefCell<FetcherState>, gives_way: bool) -> io::Result<()> {
     let mut pace = Pace::new();
     loop {
         let (answer, mut raw) = receive::<Vec<News>>(link, ANSWER).await?;
@@ -139,6 +143,9 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
         }
         follower.shard.metrics.add(Counter::ReplicaBytesReceived, bytes as u64);
         state.borrow_mut().took_answer(bytes);
+        if gives_way && bytes > 0 && follower.partitions.store().is_pressed() {
+            clock::sleep(PRESSED_PAUSE).await;
+        }
         pace.steps(STEPS_OF_AN_APPEND).await;
     }
 }
@@ -157,7 +164,9 @@ async fn take_records<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherSt
     if partition.is_throttled_follower(follower.shard.node_id()) {
         follower.throttles.received(records.bytes, monotonic_us());
     }
-    match append_all(follower, &partition, epoch, records.from, batches, pace).await {
+    // The partition may pass to the other connection during a wait, in the same leader epoch.
+    let epoch_now = || Ok(state.borrow().resolve(records.number).ok_or(Failure::NotNow)?.1);
+    match append_all(follower, &partition, &epoch_now, records.from, batches, pace).await {
         Ok(()) => {
             partition.learn(FollowerState { epoch, high_watermark: records.high_watermark, log_start: records.log_start });
             follower.repairs.follow_log_start(&partition);
@@ -179,12 +188,12 @@ async fn take_records<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherSt
 async fn append_all<D: Disk>(
     follower: &Replicas<D>,
     partition: &Rc<Partition<D>>,
-    epoch: LeaderEpoch,
+    epoch: &impl Fn() -> Result<LeaderEpoch, Failure>,
     from: Offset,
     batches: Bytes,
     pace: &mut Pace,
 ) -> Result<(), Failure> {
-    let own = partition.follower_position(epoch).ok_or(Failure::NotNow)?;
+    let own = partition.follower_position(epoch()?).ok_or(Failure::NotNow)?;
     let mut is_empty = own.start == own.end;
     // The log accepts gaps, which compaction leaves, so it would not notice lost records. Only an empty one may skip to the leader's start.
     if from < own.end || (from > own.end && !is_empty) {
@@ -195,7 +204,7 @@ async fn append_all<D: Disk>(
         let base_offset = Offset::new(batch.header().base_offset);
         if std::mem::take(&mut is_empty) && base_offset < own.end {
             // The log was begun at an offset inside this batch.
-            follower.repairs.repair(Rc::clone(partition), epoch, Mismatch::StartAt(base_offset));
+            follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::StartAt(base_offset));
             return Err(Failure::NotNow);
         }
         append(follower, partition, epoch, &batch).await?;
@@ -204,9 +213,14 @@ async fn append_all<D: Disk>(
     Ok(())
 }
 
-async fn append<D: Disk>(follower: &Replicas<D>, partition: &Partition<D>, epoch: LeaderEpoch, batch: &ValidBatch) -> Result<(), Failure> {
+async fn append<D: Disk>(
+    follower: &Replicas<D>,
+    partition: &Partition<D>,
+    epoch: &impl Fn() -> Result<LeaderEpoch, Failure>,
+    batch: &ValidBatch,
+) -> Result<(), Failure> {
     loop {
-        match partition.append_from_leader(epoch, batch).ok_or(Failure::NotNow)? {
+        match partition.append_from_leader(epoch()?, batch).ok_or(Failure::NotNow)? {
             Err(AppendError::Backpressure) => {
                 follower.partitions.store().wait_space(batch.size_bytes()).await.map_err(AppendError::Storage)?;
                 // Producers that wait for the same space go first.

@@ -1,7 +1,7 @@
 //! `IsrKeeper`: asks the controller for the ISR changes that `partition/isr.rs` proposes, with one request of a shard at a time.
 //!
-//! Replicas that are ready to join are handled at once. Lag is found by a round over all partitions, which also repeats open requests. The
-//! result is never taken from the answer, only from the published metadata.
+//! Replicas that are ready to join are handled at once. Lag is found by a round over the partitions that are not at rest, which also
+//! repeats open requests. The result is never taken from the answer, only from the published metadata.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -30,10 +30,12 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// Pause after a failure or a refusal, each of which may be a record in the metadata log.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// The partitions to look at before the next round.
+/// The partitions to look at.
 #[derive(Default)]
 pub(super) struct IsrKeeper {
     candidates: RefCell<BTreeSet<TopicPartition>>,
+    /// The partitions of the next round, each at most once.
+    watched: RefCell<Vec<TopicPartition>>,
     wants_round: Cell<bool>,
     task: WakerCell,
 }
@@ -42,6 +44,13 @@ impl IsrKeeper {
     pub(super) fn look_at(&self, id: TopicPartition) {
         self.candidates.borrow_mut().insert(id);
         self.task.wake();
+    }
+
+    /// Puts a partition into the rounds until it is at rest.
+    pub(super) fn watch<D: Disk>(&self, partition: &Partition<D>) {
+        if partition.replica_count() > 1 && !partition.is_watched.replace(true) {
+            self.watched.borrow_mut().push(partition.id);
+        }
     }
 
     pub(super) fn look_at_all(&self) {
@@ -58,17 +67,25 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
     loop {
         let has_work = || keeper.wants_round.get() || !keeper.candidates.borrow().is_empty();
         clock::within(round_at.saturating_duration_since(time::now()), keeper.task.wait_until(has_work)).await;
-        let candidates = keeper.candidates.take();
-        let partitions = if keeper.wants_round.take() || time::now() >= round_at {
+        let mut ids = keeper.candidates.take();
+        if time::now() >= round_at {
             round_at = time::now() + ROUND_EVERY.min(lag_max / 4);
-            replicas.partitions.all()
-        } else {
-            candidates.into_iter().filter_map(|id| replicas.partitions.get(id).ok()).collect()
+            for id in keeper.watched.borrow_mut().drain(..) {
+                ids.extend(replicas.partitions.get(id).inspect(|partition| partition.is_watched.set(false)).map(|_| id));
+            }
+        }
+        let partitions = match keeper.wants_round.take() {
+            true => replicas.partitions.all(),
+            false => ids.into_iter().filter_map(|id| replicas.partitions.get(id).ok()).collect(),
         };
         let (mut changes, mut lagging) = (Vec::new(), BTreeSet::new());
         for partition in partitions {
             pace.step().await;
-            let Some(change) = propose(&replicas, &partition, lag_max) else { continue };
+            let change = propose(&replicas, &partition, lag_max);
+            if partition.as_leader(|leader| leader.is_at_rest(partition.log.log_end_offset())) == Some(false) {
+                keeper.watch(&partition);
+            }
+            let Some(change) = change else { continue };
             lagging.extend(partition.isr().iter().copied().filter(|id| change.isr.iter().all(|(member, _)| member != id)));
             changes.push(change);
         }
@@ -87,9 +104,12 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
 }
 
 fn propose<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>, lag_max: Duration) -> Option<IsrChange> {
-    partition.as_leader(|_| ())?;
-    let image = replicas.partitions.image();
-    let registration = |id: BrokerId| image.broker(id).map(|broker| Registration { epoch: broker.epoch, may_join: broker.is_active() });
+    let min_isr = partition.as_leader(|leader| leader.min_isr())?;
+    let (image, disks, isr) = (replicas.partitions.image(), replicas.disks.borrow(), partition.isr());
+    let needed = if partition.uses_reserve() { min_isr } else { 1 };
+    let is_barred = |id: BrokerId| disks.lacks_room(id, &isr, needed) || disks.damaged.contains(&(id, partition.id));
+    let registration =
+        |id: BrokerId| image.broker(id).map(|broker| Registration { epoch: broker.epoch, may_join: broker.is_active() && !is_barred(id) });
     let limit = LagLimit { now_us: monotonic_us(), max_us: u64::try_from(lag_max.as_micros()).unwrap_or(u64::MAX) };
     let change = partition.lead(|leader| leader.isr_change(partition.id, partition.log.log_end_offset(), limit, registration))??;
     // A replica that counts from now on must not wait among those that catch up.

@@ -4,14 +4,18 @@
 //!  follower's shard                                     leader's shard
 //!  fetcher (fetcher_state)  -- Fetch: what changed -->  session (session_state) --> partition/leader.rs: high watermark
 //!     |                     <-- records, offsets -----                          --> isr_keeper --> controller
-//!  repairs: truncation, log start
+//!  repairs: truncation, log start                       pace, throttles: how fast replicas catch up
+//!  damage: replicas that cannot be read
 //! ```
-//! There is one connection for each pair of shards that share partitions, so records never cross the mesh.
+//! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
+//! catch up, so that those in sync never wait behind old records.
 
+mod damage;
 mod fetcher;
 mod fetcher_state;
 mod isr_keeper;
 mod messages;
+mod pace;
 mod repairs;
 mod session;
 mod session_state;
@@ -31,6 +35,7 @@ use futures_util::future::LocalBoxFuture;
 use hashbrown::HashMap;
 
 use crate::config::effective;
+use crate::metadata::disks::Disks;
 use crate::metadata::{ConfigResourceKind, MetadataDelta};
 use crate::metrics::Gauge;
 use crate::partition::manager::Replicator;
@@ -56,7 +61,7 @@ const HELD_POLL: Duration = Duration::from_millis(1);
 /// The replication of one shard.
 pub struct Replication {
     replicas: Rc<dyn Running>,
-    keeping: Task<()>,
+    keeping: [Task<()>; 2],
     /// They change logs, and are never cancelled.
     changing: [Task<()>; 2],
 }
@@ -71,6 +76,7 @@ impl Replication {
             peers,
             fetchers: RefCell::default(),
             followed: RefCell::default(),
+            disks: RefCell::new(Disks::of(&partitions.image())),
             keeper: IsrKeeper::default(),
             repairs: Repairs::new(),
             throttles: Throttles::new(shard.quotas.catch_up()),
@@ -91,7 +97,10 @@ impl Replication {
         };
         replicas.peers.on_accept(Purpose::Replica, Rc::new(serve));
         Replication {
-            keeping: task_queue::spawn(Queue::Background, "isr", isr_keeper::run(Rc::clone(&replicas))),
+            keeping: [
+                task_queue::spawn(Queue::Background, "isr", isr_keeper::run(Rc::clone(&replicas))),
+                task_queue::spawn(Queue::Background, "replica_damage", damage::run(Rc::clone(&replicas))),
+            ],
             changing: [
                 task_queue::spawn(Queue::Background, "replica_repair", repairs::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "replica_moves", repairs::settle_moved(Rc::clone(&replicas))),
@@ -109,7 +118,9 @@ impl Replication {
     /// Closes all connections. Returns when no log is being changed any more.
     pub async fn stop(self) {
         self.replicas.stop();
-        self.keeping.cancel().await;
+        for task in self.keeping {
+            task.cancel().await;
+        }
         for task in self.changing {
             task.await;
         }
@@ -132,6 +143,8 @@ struct Replicas<D: Disk> {
     fetchers: RefCell<BTreeMap<LeaderShard, Rc<RefCell<FetcherState>>>>,
     /// The fetcher of each followed partition.
     followed: RefCell<HashMap<TopicPartition, LeaderShard>>,
+    /// As of the last publication.
+    disks: RefCell<Disks>,
     keeper: IsrKeeper,
     repairs: Repairs<D>,
     throttles: Throttles,
@@ -153,9 +166,10 @@ impl<D: Disk> Replicas<D> {
         self.throttles.set_rates(&effective::broker_settings(&self.shard.config, &self.partitions.image()));
     }
 
-    fn leader_shard(&self, id: TopicPartition, node: BrokerId) -> Option<LeaderShard> {
+    fn leader_shard(&self, partition: &Partition<D>, node: BrokerId) -> Option<LeaderShard> {
         let shards = self.partitions.image().broker(node)?.node.as_ref()?.shards;
-        Some(LeaderShard { node, shard: owner_shard(id, shards.max(1)) })
+        let catches_up = !partition.isr().contains(&self.shard.node_id());
+        Some(LeaderShard { node, shard: owner_shard(partition.id, shards.max(1)), catches_up })
     }
 
     fn fetcher(&self, leader: LeaderShard) -> Rc<RefCell<FetcherState>> {
@@ -171,7 +185,7 @@ impl<D: Disk> Replicas<D> {
                     fetcher::run(replicas, leader, own).await;
                 }
             };
-            task_queue::spawn(Queue::Produce, "replica_fetcher", fetching).detach();
+            task_queue::spawn(if leader.catches_up { Queue::Background } else { Queue::Produce }, "replica_fetcher", fetching).detach();
             state
         })
     }
@@ -180,7 +194,7 @@ impl<D: Disk> Replicas<D> {
 impl<D: Disk> Replicator<D> for Replicas<D> {
     fn assigned(&self, partition: &Partition<D>) {
         let id = partition.id;
-        let wanted = partition.leader_to_follow().and_then(|(node, epoch)| Some((self.leader_shard(id, node)?, epoch)));
+        let wanted = partition.leader_to_follow().and_then(|(node, epoch)| Some((self.leader_shard(partition, node)?, epoch)));
         let before = match wanted {
             Some((leader, _)) => self.followed.borrow_mut().insert(id, leader).filter(|before| *before != leader),
             None => self.followed.borrow_mut().remove(&id),
@@ -194,9 +208,26 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
         }
     }
 
+    fn appended(&self, partition: &Partition<D>) {
+        self.keeper.watch(partition);
+    }
+
+    fn produced(&self, began_us: u64) {
+        let now_us = time::monotonic_us();
+        self.throttles.produced(now_us - began_us, now_us);
+    }
+
     fn published(&self, delta: &MetadataDelta) {
         if delta.configs_changed.iter().any(|resource| resource.kind == ConfigResourceKind::Broker) {
             self.set_rates();
+        }
+        if !delta.configs_changed.is_empty() || !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty() {
+            let before = self.disks.replace(Disks::of(&self.partitions.image()));
+            if before != *self.disks.borrow() {
+                // Replicas that have room again get records, and may join.
+                self.partitions.all().iter().for_each(|partition| partition.tell_watchers());
+                self.keeper.look_at_all();
+            }
         }
         self.partitions.give_up_damaged();
         self.repairs.moves.wake();

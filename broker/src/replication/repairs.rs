@@ -99,6 +99,8 @@ async fn truncate<D: Disk>(replicas: &Replicas<D>, (partition, epoch, mismatch):
         }
         // Its fetcher subscribes it again after a pause, and gets the same answer.
         Err(error) => {
+            // It may have been elected meanwhile.
+            replicas.keeper.watch(&partition);
             replicas.shard.metrics.inc(Counter::ReplicaErrors);
             if partition.should_log_error() {
                 tracing::error!(partition = %partition.id, topic = %partition.topic, %error, "cannot truncate a follower's log");

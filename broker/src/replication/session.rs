@@ -75,8 +75,10 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
     let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
     loop {
         until_due(&changes, || state.borrow().answer_due_us(allowed_us())).await;
+        let now_us = monotonic_us();
+        state.borrow_mut().set_pace(|| leader.throttles.pace(now_us), now_us);
         // Asked also without a waiting replica, because this answer may find one.
-        state.borrow_mut().begin_answer(leader.throttles.sending_allowed_us(monotonic_us()), monotonic_us());
+        state.borrow_mut().begin_answer(leader.throttles.sending_allowed_us(now_us), now_us);
         while let Some(step) = { state.borrow_mut().step(leader) } {
             news.push(match step {
                 Step::Tell(news) => news,
@@ -162,17 +164,24 @@ impl<D: Disk> LedPartitions for Replicas<D> {
     fn unsubscribe(&self, id: TopicPartition, who: Subscriber) {
         if let Ok(partition) = self.partitions.get(id) {
             partition.unsubscribe(who);
+            self.keeper.watch(&partition);
         }
     }
 
     fn standing(&self, id: TopicPartition, who: Subscriber) -> Option<Standing> {
-        self.partitions.get(id).ok()?.standing(who)
+        let partition = self.partitions.get(id).ok()?;
+        let standing = partition.standing(who)?;
+        // A full disk would refuse records. It still has to learn the log start offset, which makes room.
+        let is_full = self.disks.borrow().full.contains(&who.replica) && !partition.uses_reserve();
+        let is_spared = is_full && partition.as_leader(|leader| leader.counts(who.replica)) == Some(false);
+        Some(if is_spared { Standing { log_end: standing.log_start, ..standing } } else { standing })
     }
 }
 
 impl<D: Disk> Replicas<D> {
-    /// Lets the ISR keeper look at a partition if one of its replicas is ready to join.
+    /// Lets the ISR keeper look at a partition in its next round, or at once if one of its replicas is ready to join.
     pub(super) fn look_for_candidate(&self, partition: &Partition<D>) {
+        self.keeper.watch(partition);
         if partition.as_leader(LeaderState::has_candidate) == Some(true) {
             self.keeper.look_at(partition.id);
         }

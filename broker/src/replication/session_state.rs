@@ -1,7 +1,7 @@
 //! `SessionState`: the leader's side of one replica connection. It decides what the next answer contains, and when it is due. Pure.
 //!
 //! Only partitions that have reported a change are looked at, round robin. Answers for replicas in sync alternate with answers for replicas
-//! that catch up, which are smaller and may use only half of the unconfirmed answers. Caller: `session.rs`.
+//! that catch up, which are smaller, keep a pace (`pace.rs`) and may use only half of the unconfirmed answers. Caller: `session.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -10,6 +10,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::messages::{ANSWERS_AHEAD_MAX, Change, ENTRIES_MAX, HEARTBEAT_US, News, Records};
+use super::pace::Allowance;
 use crate::partition::changes::{Changes, Number, NumberQueue};
 use crate::partition::divergence::LogPosition;
 use crate::partition::leader::{Refusal, Subscriber};
@@ -45,6 +46,8 @@ struct Subscription {
     next: Offset,
     /// The high watermark and the log start offset that the follower knows.
     told: (Offset, Offset),
+    /// [`Standing::appended_bytes`] at the last read.
+    appended_bytes: Option<u64>,
 }
 
 /// The next part of an answer.
@@ -89,6 +92,7 @@ pub(super) struct SessionState {
     throttled: NumberQueue,
     /// The follower's throttle allows nothing before this time.
     paused_until_us: u64,
+    allowance: Allowance,
     sent: u64,
     taken: u64,
     heartbeat_us: u64,
@@ -107,6 +111,7 @@ impl SessionState {
             behind: NumberQueue::default(),
             throttled: NumberQueue::default(),
             paused_until_us: 0,
+            allowance: Allowance::default(),
             sent: 0,
             taken: 0,
             heartbeat_us: now_us + HEARTBEAT_US,
@@ -144,7 +149,8 @@ impl SessionState {
                 }
                 match leader.subscribe(partition, self.who(number), epoch, position, &self.changes) {
                     Ok(next) => {
-                        self.subscriptions.insert(number, Subscription { partition, next, told: (Offset::NONE, Offset::NONE) });
+                        self.subscriptions
+                            .insert(number, Subscription { partition, next, told: (Offset::NONE, Offset::NONE), appended_bytes: None });
                         self.changes.push(number);
                     }
                     Err(why) => {
@@ -178,6 +184,13 @@ impl SessionState {
         !self.throttled.is_empty()
     }
 
+    /// Limits catching up to `rate` bytes per second, if any replica waits for that.
+    pub(super) fn set_pace(&mut self, rate: impl FnOnce() -> Option<u64>, now_us: u64) {
+        if !self.behind.is_empty() || !self.throttled.is_empty() {
+            self.allowance.set_rate(rate(), now_us);
+        }
+    }
+
     /// When to begin the next answer; `None` until the follower confirms one. The leader's throttle allows nothing before `allowed_us`.
     pub(super) fn answer_due_us(&self, allowed_us: u64) -> Option<u64> {
         let due_us = if self.has_urgent() { 0 } else { self.heartbeat_us.min(self.catch_up_due_us(allowed_us)) };
@@ -193,7 +206,7 @@ impl SessionState {
         }
         let catches_up = self.catch_up_due_us(allowed_us) <= now_us && !(self.has_urgent() && self.draft.catches_up);
         let throttled_bytes_left = if allowed_us.max(self.paused_until_us) <= now_us { THROTTLED_BYTES } else { 0 };
-        let bytes_left = if catches_up { PIECE_BYTES } else { ANSWER_BYTES };
+        let bytes_left = if catches_up { self.allowance.piece(PIECE_BYTES) } else { ANSWER_BYTES };
         self.draft = Draft { catches_up, is_heartbeat, bytes_left, throttled_bytes_left, entries: 0 };
     }
 
@@ -233,6 +246,10 @@ impl SessionState {
         let Some((next, bytes)) = found else { return self.refuse(number, Refusal::Unreadable, leader) };
         if bytes > 0 {
             subscription.next = next;
+        }
+        let before = subscription.appended_bytes.replace(standing.appended_bytes);
+        if !standing.in_sync {
+            self.allowance.spend(bytes, before.map_or(0, |before| standing.appended_bytes.saturating_sub(before)));
         }
         let (has_more, news) = (subscription.next < standing.log_end, subscription.tell(number, read.from, bytes, standing));
         self.draft.bytes_left = self.draft.bytes_left.saturating_sub(bytes);
@@ -294,8 +311,8 @@ impl SessionState {
     fn catch_up_due_us(&self, allowed_us: u64) -> u64 {
         match (self.behind.is_empty(), self.throttled.is_empty()) {
             _ if self.sent - self.taken >= ANSWERS_AHEAD_MAX / 2 => u64::MAX,
-            (false, _) => 0,
-            (true, false) => allowed_us.max(self.paused_until_us),
+            (false, _) => self.allowance.due_us(),
+            (true, false) => allowed_us.max(self.paused_until_us).max(self.allowance.due_us()),
             (true, true) => u64::MAX,
         }
     }
@@ -331,8 +348,14 @@ mod tests {
     use super::*;
 
     const RECORD_BYTES: u32 = 1024;
-    const IDLE: Standing =
-        Standing { log_start: Offset::ZERO, high_watermark: Offset::ZERO, log_end: Offset::ZERO, in_sync: true, throttled: false };
+    const IDLE: Standing = Standing {
+        log_start: Offset::ZERO,
+        high_watermark: Offset::ZERO,
+        log_end: Offset::ZERO,
+        appended_bytes: 0,
+        in_sync: true,
+        throttled: false,
+    };
     const EMPTY: LogPosition = LogPosition { start: Offset::ZERO, ack_end: Offset::ZERO, end: Offset::ZERO, last_epoch: LeaderEpoch::NONE };
 
     /// Partitions by their number, which is that of their subscription too.
@@ -427,6 +450,22 @@ mod tests {
         session.confirm(5, 50, 100).unwrap();
         assert!(answers(&mut session, &leader, 100, 149).is_empty(), "the follower's throttle");
         assert_eq!(answers(&mut session, &leader, 100, 150), [[(1, 256)]; 4]);
+    }
+
+    #[test]
+    fn the_pace_holds_back_only_replicas_that_catch_up() {
+        let behind = Standing { log_end: Offset::new(1 << 30), in_sync: false, ..IDLE };
+        let (mut session, leader) = session(vec![IDLE, behind]);
+        answers(&mut session, &leader, 0, 0);
+        session.confirm(4, 0, 0).unwrap();
+        let mut at = |now_us, changed| {
+            session.changes().push(changed);
+            session.set_pace(|| Some(1280 << 10), now_us);
+            answers(&mut session, &leader, 0, now_us)
+        };
+        leader.standings.borrow_mut()[0].log_end = Offset::new(500);
+        assert_eq!((at(1, 0), at(100_000, 1)), (vec![vec![(0, 500)]], vec![]));
+        assert_eq!(at(100_010, 1), [[(1, 128)]]);
     }
 
     #[test]

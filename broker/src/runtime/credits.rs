@@ -7,6 +7,17 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
+/// What a request of the mesh may wait for. Each kind has its own credits, so that requests of one kind never block those of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// CPU time of the other shard, or its disk.
+    Ordinary,
+    /// Space for the appended records.
+    Append,
+    /// An external event (a long poll). This kind has the most credits.
+    Parked,
+}
+
 /// Counted permits, granted in order.
 pub(crate) struct Credits {
     available: Cell<usize>,
@@ -79,6 +90,29 @@ impl Drop for CreditGuard<'_> {
             self.credits.give();
         }
     }
+}
+
+thread_local! {
+    static WAITS_FOR_NODES: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Says that the request of the mesh that is running will only wait for other nodes from now on, so that it need not keep its credit. A
+/// node that hangs would otherwise stop all requests between two shards.
+pub fn waits_for_nodes() {
+    WAITS_FOR_NODES.set(true);
+}
+
+/// Calls `then` once if `request` waits after [`waits_for_nodes`], and keeps the result for as long as the request runs.
+pub(crate) fn on_waiting_for_nodes<F: Future + Unpin, T>(mut request: F, then: impl Fn() -> T) -> impl Future<Output = F::Output> {
+    let mut kept = None;
+    std::future::poll_fn(move |cx| {
+        WAITS_FOR_NODES.set(false);
+        let polled = std::pin::Pin::new(&mut request).poll(cx);
+        if polled.is_pending() && WAITS_FOR_NODES.get() {
+            kept.get_or_insert_with(&then);
+        }
+        polled
+    })
 }
 
 /// A slot for one waiting task of this shard.

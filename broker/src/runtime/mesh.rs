@@ -3,7 +3,8 @@
 //! One lane (a single-producer single-consumer ring) per ordered pair of shards carries requests, cancellations and responses. The requests
 //! of a lane start in the order in which they were sent: each runs up to its first wait before the next one starts, then they run
 //! concurrently. Dropping a call cancels its request. A caller needs a credit to open a request, so a shard queues at most its own credits
-//! plus the other shard's open requests, and responses never have to wait for space.
+//! plus the other shard's open requests, and responses never have to wait for space. A request that waits for other nodes may return its
+//! credit early (`credits::waits_for_nodes`); the limits of the connections bound their number.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -21,7 +22,8 @@ use hashbrown::HashMap;
 use crate::error::HandlerError;
 use crate::limits;
 use crate::runtime::ShardId;
-use crate::runtime::credits::{Credits, WakerCell};
+pub use crate::runtime::credits::Kind;
+use crate::runtime::credits::{self, Credits, WakerCell};
 use crate::runtime::link::{self, NotSent, Receiver, ReceiverEnd, Sender, SenderEnd};
 use crate::runtime::parked::parked;
 use crate::runtime::stall;
@@ -45,17 +47,6 @@ impl From<MeshError> for HandlerError {
     fn from(_: MeshError) -> Self {
         HandlerError::Stopping
     }
-}
-
-/// What a request may wait for. Each kind has its own credits, so that requests of one kind never block those of another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// CPU time of the other shard, or its disk.
-    Ordinary,
-    /// Space for the appended records.
-    Append,
-    /// An external event (a long poll). This kind has the most credits.
-    Parked,
 }
 
 /// A request between shards.
@@ -269,6 +260,10 @@ enum Envelope<Q: 'static, R: 'static> {
     Cancel {
         id: u64,
     },
+    /// The request goes on without its credit.
+    Release {
+        id: u64,
+    },
     Reply {
         id: u64,
         reply: Option<HeapList<R>>,
@@ -280,14 +275,15 @@ enum Envelope<Q: 'static, R: 'static> {
 enum CallState<R> {
     Waiting {
         waker: Option<Waker>,
-        kind: Kind,
+        /// `None` once the credit is returned.
+        kind: Option<Kind>,
         /// The account that is charged for the other shard's work.
         account: Option<Rc<dyn Account>>,
     },
     Answered(Result<R, MeshError>),
     /// The caller dropped the call; the entry stays until the response arrives, because it holds the credit.
     Abandoned {
-        kind: Kind,
+        kind: Option<Kind>,
     },
 }
 
@@ -309,6 +305,8 @@ struct Lane<Q: MeshRequest, R: Send + 'static> {
     parked: Credits,
     /// Requests from the other shard that run here.
     running: RefCell<HashMap<u64, Task<()>>>,
+    /// Each of them that waits for other nodes and keeps its credit holds a clone.
+    lingering: Rc<()>,
     serving: WakerCell,
     gone: Cell<bool>,
 }
@@ -328,6 +326,7 @@ impl<Q: MeshRequest, R: Send + 'static> Lane<Q, R> {
             appends: Credits::new(limits::MESH_CREDITS),
             parked: Credits::new(limits::MESH_PARKED_CREDITS),
             running: RefCell::default(),
+            lingering: Rc::default(),
             serving: WakerCell::default(),
             gone: Cell::new(false),
         }
@@ -351,7 +350,7 @@ impl<Q: MeshRequest, R: Send + 'static> Lane<Q, R> {
         self.next_id.set(id + 1);
         let account = work::current();
         let timed = account.is_some();
-        self.calls.borrow_mut().insert(id, CallState::Waiting { waker: None, kind, account });
+        self.calls.borrow_mut().insert(id, CallState::Waiting { waker: None, kind: Some(kind), account });
         self.post(Envelope::Request { id, request: HeapList::of(request), timed });
         Ok(id)
     }
@@ -425,11 +424,11 @@ impl<Q: MeshRequest, R: Send + 'static> Lane<Q, R> {
                     if let CallState::Waiting { waker, kind, account } = std::mem::replace(state, CallState::Answered(reply)) {
                         account.iter().for_each(|account| account.charge(worked_ns));
                         woken = waker;
-                        over = Some(kind);
+                        over = kind;
                     }
                 }
                 Some(CallState::Abandoned { kind }) => {
-                    over = Some(*kind);
+                    over = *kind;
                     calls.remove(&id);
                 }
                 Some(CallState::Answered(_)) | None => debug_assert!(false, "two answers to call {id}"),
@@ -441,6 +440,23 @@ impl<Q: MeshRequest, R: Send + 'static> Lane<Q, R> {
         if let Some(waker) = woken {
             waker.wake();
         }
+    }
+
+    fn released(&self, id: u64) {
+        let kind = match self.calls.borrow_mut().get_mut(&id) {
+            Some(CallState::Waiting { kind, .. } | CallState::Abandoned { kind }) => kind.take(),
+            _ => None,
+        };
+        kind.into_iter().for_each(|kind| self.credits(kind).give());
+    }
+
+    /// A request has begun to wait for other nodes. Up to half of the credits stay with such requests, which saves a message for each.
+    fn linger(&self, id: u64) -> Option<Rc<()>> {
+        let keeps_credit = Rc::strong_count(&self.lingering) <= limits::MESH_CREDITS / 2;
+        if !keeps_credit {
+            self.post(Envelope::Release { id });
+        }
+        keeps_credit.then(|| Rc::clone(&self.lingering))
     }
 
     /// Ends all open calls and waits for credits after the other shard is gone.
@@ -494,6 +510,7 @@ async fn receive<Q: MeshRequest, R: Send + 'static>(
             Envelope::Reply { id, reply, worked_ns } => {
                 lane.answered(id, reply.and_then(|mut reply| reply.next()).ok_or(MeshError::Panicked), worked_ns);
             }
+            Envelope::Release { id } => lane.released(id),
             Envelope::Cancel { id } => {
                 let cancelled = lane.running.borrow_mut().remove(&id);
                 if cancelled.is_some() {
@@ -546,7 +563,9 @@ async fn start_request<Q: MeshRequest, R: Send + 'static>(
         let time = time.clone();
         move || time.as_ref().map_or(0, |time| time.get())
     };
-    let mut future = AssertUnwindSafe(work::measured(time, future)).catch_unwind();
+    let owner = Rc::downgrade(lane);
+    let future = credits::on_waiting_for_nodes(work::measured(time, future), move || owner.upgrade()?.linger(id));
+    let mut future = AssertUnwindSafe(future).catch_unwind();
     // Poll once here, so that the ordered part is complete before the next request starts and a request without waits needs no task. The
     // task polls it again and registers its own waker.
     match futures_util::poll!(&mut future) {

@@ -16,9 +16,9 @@ use crate::metadata::Publication;
 use crate::metrics::ShardSnapshot;
 use crate::metrics::topics::TopicShare;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
-use crate::runtime::ShardId;
 use crate::runtime::mesh::{self, Kind, MeshRequest};
 use crate::runtime::task_queue::Queue;
+use crate::runtime::{ShardId, credits};
 use crate::spare::BoxedFuture;
 use crate::sys;
 
@@ -105,7 +105,12 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
     BoxedFuture::new(async move {
         match request {
             ShardRequest::Controller(request) => ShardReply::Controller(shard.controller.submit(*request).await),
-            ShardRequest::Group(request) => ShardReply::Group(shard.groups.call(request).await),
+            ShardRequest::Group(request) => {
+                if shard.quorum.is_some() {
+                    credits::waits_for_nodes();
+                }
+                ShardReply::Group(shard.groups.call(request).await)
+            }
             ShardRequest::Partition(request) => Rc::clone(&shard.partitions).serve(request).await,
             ShardRequest::Publish(publication) => {
                 let followed = AssertUnwindSafe(shard.publish(&publication)).catch_unwind().await;

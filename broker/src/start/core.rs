@@ -215,8 +215,8 @@ impl<D: Disk> Core<D> {
         let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
-        if let Some(Metadata::Cluster(joined)) = &self.metadata {
-            joined.node().go_live(joined.neighbours()).await;
+        if let (Some(Metadata::Cluster(joined)), Some(boot)) = (&self.metadata, self.boot.get()) {
+            joined.node().go_live(joined.neighbours(), boot.claims.clone()).await;
         }
         sys::give_back_memory();
         enter(self.shard.id, &self.shard.lifecycle, Phase::Serving).await;

@@ -52,6 +52,9 @@ impl<D: Disk> Cleaner<D> {
                     Ok(false) => return Ok(report),
                     Err(error) if error.is_of_one_log() => {
                         report.damaged += 1;
+                        if error.is_unreadable() {
+                            store.damage.note_log(tp);
+                        }
                         tracing::error!(partition = %log.tp, segment = base.get(), %error, "scrubber cannot read the rest of the segment");
                     }
                     Err(error) => return Err(error),

@@ -61,7 +61,7 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
     let config = view.config;
     let from_client = ctx.origin == AppendOrigin::Client;
     // The leader may have a larger `segment.bytes`: such a batch gets a segment of its own.
-    if bytes > config.segment_bytes as usize && ctx.origin != AppendOrigin::Replica {
+    if bytes > config.segment_bytes as usize && !ctx.origin.is_replica() {
         return Err(AppendError::LargerThanSegment { bytes, bytes_max: config.segment_bytes as usize });
     }
     if from_client && bytes > config.max_message_bytes as usize {
@@ -78,7 +78,9 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
     let end = view.active.next_offset;
     let (base_offset, leader_epoch) = match ctx.origin {
         AppendOrigin::Client | AppendOrigin::Coordinator => (end, ctx.leader_epoch),
-        AppendOrigin::Replica => (Offset::new(header.base_offset), LeaderEpoch::new(header.partition_leader_epoch)),
+        AppendOrigin::Replica | AppendOrigin::ReplicaOfCoordinator => {
+            (Offset::new(header.base_offset), LeaderEpoch::new(header.partition_leader_epoch))
+        }
     };
     // A leader that has compacted its log sends batches with gaps between them.
     if base_offset < end {
@@ -94,7 +96,7 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
     if from_client {
         check_timestamps(config, header, ctx.now_ms)?;
     }
-    let stamped = config.timestamp_type == TimestampType::LogAppendTime && ctx.origin != AppendOrigin::Replica;
+    let stamped = config.timestamp_type == TimestampType::LogAppendTime && !ctx.origin.is_replica();
     let log_append_time_ms = stamped.then_some(ctx.now_ms);
     let max_timestamp_ms = log_append_time_ms.unwrap_or(header.max_timestamp);
     let place = RollQuestion { bytes, next_offset, max_timestamp_ms, now_ms: ctx.now_ms };
@@ -186,6 +188,16 @@ fn refused(producer_id: ProducerId, error: ProducerError) -> AppendError {
     match error {
         ProducerError::OutOfOrderSequence { expected, found } => AppendError::OutOfOrderSequence { producer_id, expected, found },
         ProducerError::InvalidProducerEpoch { current, found } => AppendError::InvalidProducerEpoch { producer_id, current, found },
+    }
+}
+
+impl AppendOrigin {
+    pub(super) fn is_replica(self) -> bool {
+        matches!(self, AppendOrigin::Replica | AppendOrigin::ReplicaOfCoordinator)
+    }
+
+    pub(super) fn uses_reserve(self) -> bool {
+        matches!(self, AppendOrigin::Coordinator | AppendOrigin::ReplicaOfCoordinator)
     }
 }
 

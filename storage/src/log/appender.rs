@@ -11,7 +11,7 @@ use coreline_wire::record::batch::{HEADER_BYTES, patch_base_offset, patch_leader
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
 use super::state::LogState;
 use super::tail::{NoRoom, TailBatch};
-use super::{AppendContext, AppendError, AppendOrigin, Appended, LogInner};
+use super::{AppendContext, AppendError, Appended, LogInner};
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
 use crate::io::Disk;
@@ -89,10 +89,10 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         AppendPlan::Append(place) => place,
     };
     let bytes = batch.size_bytes();
-    if ctx.origin != AppendOrigin::Coordinator && !store.space.admits(bytes as u64, store.memory.unflushed()) {
+    if !ctx.origin.uses_reserve() && !store.space.admits(bytes as u64, store.memory.unflushed()) {
         return Err(AppendError::DiskFull { free_bytes: store.space.free_bytes() }.into());
     }
-    if ctx.origin == AppendOrigin::Coordinator && store.space.is_exhausted() {
+    if ctx.origin.uses_reserve() && store.space.is_exhausted() {
         return Err(AppendError::DiskFull { free_bytes: store.space.free_bytes() }.into());
     }
     if !store.journal.try_reserve(store.journal_bytes(bytes)) {

@@ -58,6 +58,8 @@ pub enum AppendOrigin {
     /// A leader: offsets and epochs are kept and must not go back. Gaps and batches above `segment.bytes` are accepted, sequences are
     /// not checked.
     Replica,
+    /// The same for what a coordinator has written, which may use the reserve of the disk on every replica.
+    ReplicaOfCoordinator,
 }
 
 /// Parameters of an append besides the batch.
@@ -342,7 +344,7 @@ impl<D: Disk> Log<D> {
     pub async fn load(&self) -> Result<(), StorageError> {
         self.wait_for_cut().await;
         let store = self.0.store()?;
-        load::load(&store, &self.0).await
+        load::load(&store, &self.0).await.inspect_err(|error| self.note_failed_read(error))
     }
 
     /// First offset a client may read.
@@ -407,7 +409,11 @@ impl<D: Disk> Log<D> {
     /// Whole batches from the one that contains `offset` on, below `upper` (exclusive), at most `max_bytes`; with `at_least_one` the first
     /// batch is taken whatever its size. Empty when `offset` is at or above `upper` but not above the log end.
     pub async fn read(&self, offset: Offset, max_bytes: u32, upper: Offset, at_least_one: bool) -> Result<ReadPlan, ReadError> {
-        reader::read(&self.0, ReadRequest { offset, max_bytes, upper, at_least_one }).await
+        let read = reader::read(&self.0, ReadRequest { offset, max_bytes, upper, at_least_one }).await;
+        if let Err(ReadError::Storage(error)) = &read {
+            self.note_failed_read(error);
+        }
+        read
     }
 
     /// As `read` for records in memory, without waiting or allocating: passes their bytes to `found` and returns the offset after them.

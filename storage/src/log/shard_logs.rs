@@ -116,6 +116,7 @@ impl<D: Disk> ShardLogs<D> {
             self.memory.flushed(unflushed);
         }
         self.dirty.borrow_mut().remove(&tp);
+        self.damage.forget_log(tp);
         self.open.forget_log(tp, bases.into_iter());
     }
 

@@ -19,15 +19,27 @@ struct Pool {
     /// Taken and not written, bytes.
     claimed: AtomicU64,
     stores: AtomicU64,
+    /// Stores that have refused appends and not found room since.
+    short: AtomicU64,
 }
 
 impl Default for Pool {
     fn default() -> Self {
-        Pool { left: AtomicU64::new(UNBOUNDED), claimed: AtomicU64::default(), stores: AtomicU64::default() }
+        Pool { left: AtomicU64::new(UNBOUNDED), claimed: AtomicU64::default(), stores: AtomicU64::default(), short: AtomicU64::default() }
     }
 }
 
 impl Claims {
+    /// True from the first append that a store refuses for lack of room until as much is free as lets clients resume.
+    pub fn is_short(&self) -> bool {
+        self.0.short.load(Relaxed) > 0
+    }
+
+    /// A store that was short of room or not, `before`, is so `now`.
+    pub(crate) fn note_short(&self, before: bool, now: bool) {
+        self.0.short.fetch_add(u64::from(now).wrapping_sub(u64::from(before)), Relaxed);
+    }
+
     /// One store more shares what is left.
     pub(crate) fn join(&self) {
         self.0.stores.fetch_add(1, Relaxed);

@@ -67,6 +67,8 @@ pub(crate) struct SpaceGuard {
     budget_before: Cell<u64>,
     /// An append was refused because nothing was left to take.
     starved: Cell<bool>,
+    /// One of the two has happened, and the upper mark was not reached since.
+    short: Cell<bool>,
     /// A write failed for lack of space, and this was logged.
     full_told: Cell<bool>,
     /// None has succeeded since, whatever the file system says of its space: there are quotas, and inodes.
@@ -109,6 +111,9 @@ impl SpaceGuard {
         }
         let taken = self.claims.take_share(bytes - budget, BUDGET_BYTES);
         self.starved.set(taken == 0);
+        if taken == 0 {
+            self.set_short(true);
+        }
         self.budget.set(budget + taken);
         self.publish(unflushed);
         taken > 0
@@ -122,6 +127,10 @@ impl SpaceGuard {
     /// Whether this many bytes may be reserved for a segment before they are needed.
     pub(crate) fn may_reserve(&self, bytes: u64) -> bool {
         !self.is_low() && self.claims.take(bytes, 3 * bytes)
+    }
+
+    fn set_short(&self, short: bool) {
+        self.claims.note_short(self.short.replace(short), short);
     }
 
     fn publish(&self, unflushed: u64) {
@@ -152,6 +161,7 @@ impl SpaceGuard {
     pub(crate) fn note_full(&self, error: &StorageError) {
         self.refused.set(true);
         self.full.set(true);
+        self.set_short(true);
         if !self.full_told.replace(true) {
             tracing::error!(%error, "disk full: produce requests are rejected until space is freed; acknowledged records are kept in the journal");
         }
@@ -171,6 +181,7 @@ impl SpaceGuard {
             None => true,
             Some(since) if self.refused.get() => since >= CHECK_WHILE_LOW,
             Some(since) if self.starved.get() => since >= CHECK_WHEN_STARVED,
+            Some(since) if self.short.get() && since >= CHECK_WHILE_LOW => true,
             Some(since) => grown >= CHECK_BYTES || ((grown > 0 || before.waited_for) && since >= CHECK_EVERY),
         };
         if !due {
@@ -203,6 +214,7 @@ impl SpaceGuard {
             self.note_written();
         }
         let refused = self.full.get() || marks.refuses(self.refused.get(), free);
+        self.set_short(refused || marks.refuses(self.short.get(), free));
         if refused && !self.refused.replace(true) {
             tracing::warn!(
                 free_bytes = free,
@@ -234,6 +246,7 @@ impl SpaceGuard {
 
 impl Drop for SpaceGuard {
     fn drop(&mut self) {
+        self.set_short(false);
         self.claims.leave(self.claimed.get());
     }
 }

@@ -141,6 +141,7 @@ impl LedPartitions for Node {
             log_start: self.log.start,
             high_watermark: self.high_watermark.get(),
             log_end: self.log.end,
+            appended_bytes: 0,
             in_sync,
             throttled: false,
         })
