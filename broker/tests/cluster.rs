@@ -6,6 +6,8 @@
 //! | `CORELINE_SEED` | chooses nodes and records; a failure prints it |
 //! | `CORELINE_TIME_FACTOR` | multiplies the time limits, 5 by default; losses are never tolerated |
 //! | `CORELINE_KEEP` | keeps logs and data of a failed trial |
+//! | `CORELINE_INTEROP_BINARY` | another build of the broker: an optimized one, or an older one |
+//! | `CORELINE_INTEROP_TARGET=kafka`, `KAFKA_LIBS=DIR` | the control: `failover` and `links` against Apache Kafka; times are only printed |
 //!
 //! The simulation uses `client`, `requests`, `load`, `member` and `history` too.
 #![allow(clippy::unwrap_used)]
@@ -14,6 +16,8 @@
 mod client;
 #[path = "cluster/commands.rs"]
 mod commands;
+#[path = "cluster/disks.rs"]
+mod disks;
 #[path = "cluster/failover.rs"]
 mod failover;
 #[path = "cluster/growth.rs"]
@@ -24,6 +28,8 @@ mod history;
 mod history_test;
 #[path = "cluster/identity.rs"]
 mod identity;
+#[path = "cluster/kafka.rs"]
+mod kafka;
 #[path = "cluster/links.rs"]
 mod links;
 #[path = "cluster/load.rs"]

@@ -55,6 +55,8 @@ pub(crate) struct History {
     commits: BTreeMap<(String, i32), Commits>,
     /// Set after faults that the topic's durability class does not survive. Records are not checked from then on.
     is_excused: bool,
+    /// If set, committed offsets that go back are counted here and are no error.
+    pub(crate) old_offsets: Option<u64>,
 }
 
 impl History {
@@ -189,6 +191,8 @@ impl History {
             commits.floor = commits.floor.max(offset);
         } else if offset.is_some_and(|offset| commits.late.contains(&offset)) {
             commits.floor = offset;
+        } else if let Some(count) = &mut self.old_offsets {
+            *count += 1;
         } else {
             return Err(format!("group {group}, partition {partition}: the committed offset goes back from {floor:?} to {offset:?}"));
         }

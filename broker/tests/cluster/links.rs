@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::client::Network;
 use crate::failover::plain_leader;
-use crate::namespaces::Namespaces;
+use crate::namespaces::{Namespaces, on_own_thread};
 use crate::nodes::{Cluster, missing, report};
 use crate::times::{judge, rounds};
 use crate::traffic::Traffic;
@@ -15,11 +15,7 @@ fn a_leader_that_is_deaf_mute_or_cut_off_loses_nothing() {
     if let Some(tool) = ["ip", "nft", "nsenter", "unshare"].into_iter().find(|tool| Command::new(tool).arg("-V").output().is_err()) {
         return missing(tool);
     }
-    // The thread of a test may run further tests, so it stays in the machine's network.
-    let name = std::thread::current().name().unwrap_or_default().to_owned();
-    if let Err(panic) = std::thread::Builder::new().name(name).spawn(trial).unwrap().join() {
-        std::panic::resume_unwind(panic);
-    }
+    on_own_thread(trial);
 }
 
 fn trial() {

@@ -15,7 +15,15 @@ pub(crate) fn host(node: usize) -> String {
 /// One idle process per node, which holds its namespace until its input is closed.
 pub(crate) struct Namespaces(Vec<Child>);
 
-fn run(command: &mut Command) -> Result<(), String> {
+/// Runs a trial that enters namespaces. The thread of a test may run further tests, so it stays where it is.
+pub(crate) fn on_own_thread(trial: fn()) {
+    let name = std::thread::current().name().unwrap_or_default().to_owned();
+    if let Err(panic) = std::thread::Builder::new().name(name).spawn(trial).unwrap().join() {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     if output.status.success() { Ok(()) } else { Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr))) }
 }

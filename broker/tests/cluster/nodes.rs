@@ -21,6 +21,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::client::{Client, Network};
+use crate::kafka;
 use crate::namespaces::{Namespaces, host};
 use crate::sockets::{Sockets, sleep};
 
@@ -34,6 +35,11 @@ const SETTINGS: [&str; 3] = ["journal.file.bytes=4194304", "offsets.topic.num.pa
 /// A number from the environment.
 pub(crate) fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
+}
+
+/// The program of the nodes.
+fn program() -> String {
+    std::env::var("CORELINE_INTEROP_BINARY").unwrap_or_else(|_| env!("CARGO_BIN_EXE_coreline").to_owned())
 }
 
 /// Prints a result, also if the test harness captures the output.
@@ -145,15 +151,19 @@ impl Cluster {
         let Node { listen, cluster_listen, admin_listen, join, process } = &self.nodes[node];
         assert!(process.is_none(), "node {node} is running");
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let program = env!("CARGO_BIN_EXE_coreline");
-        let mut command = self.namespaces.as_ref().map_or_else(|| Command::new(program), |namespaces| namespaces.command(node, program));
-        command.args(["serve", "--listen", listen, "--admin-listen", admin_listen, "--data-dir"]).arg(self.data_dir(node));
-        command.args(["--shards", &(1 + node % 2).min(cores).to_string()]);
-        if !join.is_empty() {
-            command.args(["--join", &join.join(",")]);
-            command.args(["--cluster-listen", cluster_listen].iter().filter(|_| self.namespaces.is_none()));
+        let run = |program: &str| self.namespaces.as_ref().map_or_else(|| Command::new(program), |spaces| spaces.command(node, program));
+        let mut command = run(&if kafka::is_target() { "java".to_owned() } else { program() });
+        if kafka::is_target() {
+            command.args(kafka::prepare(node, &self.data_dir(node), listen, join));
+        } else {
+            command.args(["serve", "--listen", listen, "--admin-listen", admin_listen, "--data-dir"]).arg(self.data_dir(node));
+            command.args(["--shards", &(1 + node % 2).min(cores).to_string()]);
+            if !join.is_empty() {
+                command.args(["--join", &join.join(",")]);
+                command.args(["--cluster-listen", cluster_listen].iter().filter(|_| self.namespaces.is_none()));
+            }
+            command.args(SETTINGS.iter().flat_map(|setting| ["--set", setting])).args(&self.arguments);
         }
-        command.args(SETTINGS.iter().flat_map(|setting| ["--set", setting])).args(&self.arguments);
         let mut addresses = self.sockets.addresses.lock().unwrap();
         if !addresses.contains(listen) {
             addresses.push(listen.clone());
@@ -197,7 +207,8 @@ impl Cluster {
         let began = Instant::now();
         loop {
             if let Some(status) = self.nodes[node].process.as_mut().unwrap().try_wait().unwrap() {
-                assert!(status.success(), "node {node} stops with {status}");
+                // A JVM ends with 128 and the signal.
+                assert!(status.success() || (kafka::is_target() && status.code() == Some(143)), "node {node} stops with {status}");
                 self.nodes[node].process = None;
                 return;
             }

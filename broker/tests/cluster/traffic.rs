@@ -32,6 +32,8 @@ impl Traffic {
     pub(crate) fn start(cluster: &mut Cluster) -> Traffic {
         block_on(Client::new(&cluster.sockets).create_topic(TOPIC, PARTITIONS, -1, &[])).unwrap();
         let (load, seed) = (Load::new(TOPIC, PARTITIONS), cluster.seed);
+        // After all nodes were killed, Kafka's coordinator can answer from an old high watermark.
+        load.history().old_offsets = crate::kafka::is_target().then_some(0);
         let shared = || (Arc::clone(&load), cluster.sockets.clone());
         let producer = |partition: i32| {
             let (load, sockets) = shared();
@@ -107,6 +109,7 @@ impl Traffic {
         block_on(self.load.check(&cluster.sockets)).unwrap_or_else(|promise| panic!("{promise}"));
         let trial = std::thread::current().name().unwrap_or_default().to_owned();
         report(&format!("{trial}: {} records checked, seed {}", self.load.history().records(), cluster.seed));
+        self.load.history().old_offsets.inspect(|count| report(&format!("{trial}: {count} answers with an old committed offset")));
     }
 }
 
