@@ -32,8 +32,8 @@ pub(super) struct Arguments {
     /// Number of noise pairs between them: A against itself, B against itself, and so on.
     #[arg(long, default_value_t = 2)]
     noise_pairs: usize,
-    /// Start each server only once and give it load until it no longer gets faster, at least for this time (Apache Kafka at least 60 s);
-    /// the one that is not measured is stopped with SIGSTOP. 0: no warm-up.
+    /// Start each server only once and give it load until it no longer gets faster, at least for this time (Apache Kafka at least 60 s
+    /// per node); the one that is not measured is stopped with SIGSTOP. 0: no warm-up.
     #[arg(long, value_name = "TIME", value_parser = units::seconds_within(0..=86_400))]
     keep: Option<u32>,
     /// Longest warm-up of each server with --keep, unless --keep is longer.

@@ -39,7 +39,7 @@ pub use warm_up::{End, WarmBlock, WarmUp};
 
 use highest_rate::HighestRate;
 use rows::{complaints, rows};
-use warm_up::{Bounds, JVM_S};
+use warm_up::{Bounds, jvm_s};
 
 /// How a comparison is done.
 #[derive(Clone, Debug)]
@@ -389,7 +389,7 @@ impl InTurns<'_> {
         let server = &mut self.servers[side as usize];
         server.start_fresh()?;
         let name = server.target().name();
-        let bounds = Bounds::new(least_s, self.plan.keep_max, is_kafka(&name));
+        let bounds = Bounds::new(least_s, self.plan.keep_max, jvm_s(&name));
         let (mut blocks, mut seconds) = (Vec::new(), 0);
         let warm_up = loop {
             if least_s == 0 {
@@ -417,11 +417,6 @@ impl InTurns<'_> {
         }
         Ok(warm_up)
     }
-}
-
-/// Whether a target is Apache Kafka, which runs on a JVM.
-fn is_kafka(target: &str) -> bool {
-    target.starts_with("kafka")
 }
 
 #[derive(Default)]
@@ -542,9 +537,9 @@ fn notes(scenario: &Scenario, plan: &Plan, warm_up: &[WarmUp], targets: &[Target
     notes.extend(cold.map(|one| format!("{one} of load; use a longer --keep-max")));
     // The shorter one of two Kafkas.
     let load_s = |side: Side| scenario.warmup_s + warm_up.iter().find(|one| one.side == side).map_or(0, |one| one.seconds);
-    let kafkas = [Side::A, Side::B].into_iter().filter(|side| is_kafka(&targets[*side as usize].name));
-    if let Some(before) = kafkas.map(load_s).min().filter(|before| *before < JVM_S) {
-        notes.push(format!("Apache Kafka had {before} s of load before the first block; its JVM needs at least {JVM_S} s to warm up"));
+    let loads = [Side::A, Side::B].map(|side| (load_s(side), jvm_s(&targets[side as usize].name)));
+    if let Some((before, needed)) = loads.into_iter().filter(|(before, needed)| before < needed).min() {
+        notes.push(format!("Apache Kafka had {before} s of load before the first block; its JVM needs at least {needed} s to warm up"));
     }
     notes
 }

@@ -21,7 +21,13 @@ const SPAN: usize = 4;
 /// A figure still improves if its median falls by a larger share.
 const TOLERANCE: f64 = 0.03;
 /// Fewest seconds of load for Apache Kafka: its JVM may pause in between before it compiles the next methods.
-pub(super) const JVM_S: u32 = 60;
+const JVM_S: u32 = 60;
+
+/// Fewest seconds of load for the JVMs of a target, whose compilers share the host's CPUs; 0 unless it is Apache Kafka.
+pub(super) fn jvm_s(target: &str) -> u32 {
+    let nodes = target.rsplit(',').find_map(|option| option.strip_prefix("nodes=")?.parse().ok());
+    if target.starts_with("kafka") { JVM_S * nodes.unwrap_or(1) } else { 0 }
+}
 
 /// The warm-up of a kept server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -78,9 +84,9 @@ pub(super) struct Bounds {
 
 impl Bounds {
     /// `--keep`, `--keep-max` and the minimum for a JVM. A longer `--keep` wins over `--keep-max`.
-    pub(super) fn new(keep_s: u32, keep_max_s: u32, is_jvm: bool) -> Bounds {
+    pub(super) fn new(keep_s: u32, keep_max_s: u32, jvm_s: u32) -> Bounds {
         let most_s = keep_max_s.max(keep_s);
-        Bounds { least_s: keep_s.max(if is_jvm { JVM_S } else { 0 }).min(most_s), most_s }
+        Bounds { least_s: keep_s.max(jvm_s).min(most_s), most_s }
     }
 
     /// Seconds of the next block after `seconds` of load, or how the warm-up ended.
@@ -153,10 +159,11 @@ mod tests {
 
     #[test]
     fn a_jvm_gets_a_minute_unless_the_limit_is_lower() {
-        assert_eq!(Bounds::new(8, 180, true), JVM);
-        assert_eq!(Bounds::new(8, 180, false), NATIVE);
-        assert_eq!(Bounds::new(2, 10, true), Bounds { least_s: 10, most_s: 10 });
-        assert_eq!(Bounds::new(300, 180, false), Bounds { least_s: 300, most_s: 300 });
+        assert_eq!(Bounds::new(8, 180, jvm_s("kafka")), JVM);
+        assert_eq!(Bounds::new(8, 180, jvm_s("coreline,nodes=3")), NATIVE);
+        assert_eq!(Bounds::new(8, 300, jvm_s("kafka,nodes=3,heap=1g")), Bounds { least_s: 180, most_s: 300 });
+        assert_eq!(Bounds::new(2, 10, jvm_s("kafka")), Bounds { least_s: 10, most_s: 10 });
+        assert_eq!(Bounds::new(300, 180, jvm_s("coreline,nodes=3")), Bounds { least_s: 300, most_s: 300 });
     }
 
     #[test]
