@@ -25,6 +25,8 @@ enum Ask {
     Work(Duration),
     /// Never answered.
     Hang,
+    /// Never answered, because it waits for another node.
+    HangOnNode,
     /// Panics at its first poll, or after waiting.
     Panic { wait: bool },
     /// Answered when this many of its kind are open.
@@ -79,6 +81,10 @@ async fn answer(seen: Rc<Seen>, ask: Ask) -> u64 {
         }
         Ask::Hang => {
             let _counted = CountDrop(Rc::clone(&seen.dropped));
+            std::future::pending().await
+        }
+        Ask::HangOnNode => {
+            coreline_broker::runtime::credits::waits_for_nodes();
             std::future::pending().await
         }
         Ask::Panic { wait } => {
@@ -202,6 +208,20 @@ fn a_request_to_this_shard_runs_directly_and_in_order() {
         let hanging = mesh.send(id, Ask::Hang).await.unwrap();
         drop(hanging);
         assert_eq!(seen.dropped.get(), 1);
+    });
+}
+
+#[test]
+fn requests_that_wait_for_another_node_stop_no_others() {
+    on_mesh(2, |id, mesh, _| async move {
+        let calls = async {
+            let mut hanging = Vec::new();
+            for _ in 0..3 * limits::MESH_CREDITS {
+                hanging.push(mesh.send(OTHER[id.index()], Ask::HangOnNode).await.unwrap());
+            }
+            mesh.call(OTHER[id.index()], Ask::Note(7)).await
+        };
+        assert_eq!(coreline_broker::runtime::clock::within(Duration::from_secs(60), calls).await, Some(Ok(7)));
     });
 }
 

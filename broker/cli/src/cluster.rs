@@ -41,7 +41,10 @@ enum ClusterCommand {
         apis: bool,
     },
     /// Show the metadata quorum: leader, voters, observers, lag.
-    Quorum,
+    Quorum {
+        #[command(subcommand)]
+        command: Option<cluster_quorum::QuorumCommand>,
+    },
     /// List log directories with their sizes.
     Logdirs {
         /// Only this broker.
@@ -76,7 +79,7 @@ enum ClusterCommand {
     Replace(ReplaceArgs),
     /// Move partitions to other nodes, or list or cancel the moves in progress.
     Move(MoveArgs),
-    /// Spread replicas and leaders evenly over nodes and racks.
+    /// Spread replicas, bytes and leaders evenly over nodes and racks.
     Balance(PlanArgs),
     /// Give partitions their preferred leader now, or with --unclean any leader.
     Elect(ElectArgs),
@@ -94,7 +97,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Brokers => brokers(session)?,
         ClusterCommand::Features { apis: true } => apis(session)?,
         ClusterCommand::Features { apis: false } => features(session)?,
-        ClusterCommand::Quorum => cluster_quorum::quorum(session)?,
+        ClusterCommand::Quorum { command } => cluster_quorum::quorum(session, command.as_ref())?,
         ClusterCommand::Logdirs { broker, topics, partitions } => logdirs(session, *broker, topics, *partitions)?,
         ClusterCommand::Health(_) => unreachable!("it connects by itself"),
         ClusterCommand::Nodes => cluster_nodes::nodes(session)?,

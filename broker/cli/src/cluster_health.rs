@@ -6,7 +6,7 @@ use coreline_wire::ErrorCode;
 use serde::Serialize;
 
 use super::cluster_quorum::{self, Quorum};
-use super::cluster_state::{self, Disk, Placed, State, some_of};
+use super::cluster_state::{self, Disk, Node, Placed, State, some_of};
 use super::cluster_wait::WaitArg;
 use super::failure::Failure;
 use super::moment::show_bytes;
@@ -177,7 +177,7 @@ fn of_partitions(facts: &Facts) -> Vec<Finding> {
         let what = format!("no leader for {}: nobody can read or write there", some_of(&partitions));
         let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         match nodes.is_empty() {
-            true => finding(what, format!("no replica is known to have all records; {give_up}")),
+            true => finding(what, format!("no replica is known to have all records. If a node was started without its volume, mount that and restart it; otherwise {give_up}")),
             false => finding(what, format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or "))),
         }
     });
@@ -195,6 +195,7 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let (id, address) = (node.id, &node.address);
         let is_behind = |p: &&Placed| p.leader.is_some() && p.replicas.contains(&id) && !p.in_sync.contains(&id);
         let behind: Vec<&Placed> = facts.state.partitions.iter().filter(is_behind).collect();
+        let damaged = damaged_on(&facts.state, node, true);
         found.push(match facts.disks.get(&id) {
             // Kafka keeps the registrations of brokers that were removed long ago.
             _ if node.fenced && !facts.state.is_coreline && behind.is_empty() => continue,
@@ -202,11 +203,22 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
                 format!("node {id} is down and being decommissioned"),
                 format!("`coreline cluster decommission {id} --wait` follows it"),
             ),
+            _ if is_starting(facts, node) => {
+                finding(format!("node {id} ({address}) is starting"), "wait while it recovers its logs; if that does not end, read its log")
+            }
             _ if node.fenced => finding(
                 format!("node {id} ({address}) is down or still starting"),
                 format!(
                     "start it, with an empty data directory if its disk is lost; `coreline cluster decommission {id}` removes it for good"
                 ),
+            ),
+            _ if node.full => finding(
+                format!("the disk of node {id} is full: it takes no records, and replicas with room go on without it"),
+                "free or add space there, lower retention, or add a node and run `coreline cluster balance`; it then returns by itself",
+            ),
+            _ if !damaged.is_empty() => finding(
+                format!("the disk of node {id} cannot read all records of {}", some_of(&damaged)),
+                "it copies them again as soon as enough intact replicas are in sync; read its log, and replace the disk if this repeats",
             ),
             Some(Err(error @ ClientError::Kafka { code: ErrorCode::KafkaStorageError, .. })) => {
                 finding(format!("node {id} cannot use its disk: {error}"), "read its log; after a new disk it copies its partitions again")
@@ -228,6 +240,16 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
     found
 }
 
+fn is_starting(facts: &Facts, node: &Node) -> bool {
+    node.fenced && matches!(&facts.quorum, Some(Ok(quorum)) if quorum.is_followed_by(node.id))
+}
+
+/// The damaged replicas of a node that have other replicas, or those that have none.
+fn damaged_on<'a>(state: &'a State, node: &Node, has_others: bool) -> Vec<&'a Placed> {
+    let is_damaged = |p: &&Placed| !node.damaged.is_empty() && (p.replicas.len() > 1) == has_others && node.damaged.contains(&p.label());
+    state.partitions.iter().filter(is_damaged).collect()
+}
+
 fn notes(state: &State) -> Vec<Finding> {
     let mut notes = Vec::new();
     let moving: Vec<&Placed> = state.partitions.iter().filter(|p| p.moving_to.is_some()).collect();
@@ -235,7 +257,11 @@ fn notes(state: &State) -> Vec<Finding> {
         notes.push(finding(format!("moving {}", some_of(&moving)), "`coreline cluster move` lists them"));
     }
     for node in state.nodes.iter().filter(|node| !node.fenced) {
-        let id = node.id;
+        let (id, damaged) = (node.id, damaged_on(state, node, false));
+        if !damaged.is_empty() {
+            let what = format!("the disk of node {id} cannot read all records of {}, and there is no other replica", some_of(&damaged));
+            notes.push(finding(what, "stop the node and run `coreline log verify`; restore the files from a backup"));
+        }
         if node.leaving {
             notes.push(finding(
                 format!("node {id} is being decommissioned"),
@@ -279,6 +305,17 @@ mod tests {
         let expected =
             ["(t:3): nobody can read or write there | start node 2;", "(t:2): producers", "node 2 () is down", "node 3 is live, but"];
         assert!(said.len() == 4 && said.iter().zip(expected).all(|(said, part)| said.contains(part)), "{said:#?}");
+    }
+
+    #[test]
+    fn full_and_damaged_disks_are_named() {
+        let mut facts = Facts { state: State::sample(&["", "", ""], &[&[1, 2, 3], &[3]]), ..Facts::default() };
+        let nodes = &mut facts.state.nodes;
+        (nodes[0].full, nodes[1].damaged, nodes[2].damaged) = (true, ["t:0".into(), "gone:0".into()].into(), ["t:1".into()].into());
+        let health = judge(&facts);
+        let said: Vec<&str> = health.problems.iter().chain(&health.notes).map(|finding| &*finding.what).collect();
+        let expected = ["node 1 is full", "node 2 cannot read all records of 1 partition (t:0)", "(t:1), and there is no other replica"];
+        assert!(health.problems.len() == 2 && said.iter().zip(expected).all(|(said, part)| said.contains(part)), "{said:#?}");
     }
 
     #[test]

@@ -165,7 +165,7 @@ pub(crate) fn replace(session: &mut Session, args: &ReplaceArgs) -> Result<(), F
     Ok(())
 }
 
-/// Evens out replicas and leaders.
+/// Evens out replicas, bytes and leaders.
 pub(crate) fn balance(session: &mut Session, args: &PlanArgs) -> Result<(), Failure> {
     let state = State::read(&mut session.cluster)?;
     // The plan would be for a cluster that is about to change, and would copy the same partitions twice.
@@ -173,7 +173,9 @@ pub(crate) fn balance(session: &mut Session, args: &PlanArgs) -> Result<(), Fail
         let (id, why) = (node.id, if node.leaving { "being decommissioned" } else { "down" });
         return Err(Failure::Failed(format!("node {id} is {why}; balance when it is back or out of the cluster")));
     }
-    carry_out(session, &state, cluster_plan::balance(&state), args.action(), args)
+    let disks = state.disks(&mut session.cluster, true);
+    let plan = cluster_plan::balance(&state, &|p| size(&disks, p.leader, &p.name).unwrap_or(0));
+    carry_out(session, &state, plan, args.action(), args)
 }
 
 /// Changes the replication factor of topics. Fewer replicas are only shown unless `--execute` is given.
@@ -218,6 +220,7 @@ fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Actio
         let why = match disks.get(&id).and_then(|disk| disk.as_ref().ok()?.free_bytes) {
             _ if node.fenced => "is down".to_string(),
             _ if node.leaving => "is being decommissioned".to_string(),
+            _ if node.full && action != Action::Cancel => "has a full disk".to_string(),
             Some(free) if free < bytes => format!("would get {}, but has only {} free", show_bytes(bytes), show_bytes(free)),
             _ => continue,
         };

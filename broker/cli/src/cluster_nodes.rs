@@ -21,10 +21,11 @@ struct NodeRow {
     id: i32,
     address: String,
     rack: Option<String>,
-    /// `live`, `fenced`, or `silent` for a node that the cluster counts as live and that does not answer.
+    /// `starting`, `live`, `fenced`, or `silent` for a node that the cluster counts as live and that does not answer.
     state: &'static str,
     drained: bool,
     leaving: bool,
+    disk_full: bool,
     /// `leader`, `voter` or `observer`.
     quorum: Option<&'static str>,
     leaders: usize,
@@ -38,7 +39,8 @@ impl Row for NodeRow {
     const HEAD: &'static [&'static str] =
         &["ID", "ADDRESS", "RACK", "STATE", "QUORUM", "LEADERS", "REPLICAS", "OUT-OF-SYNC", "SIZE", "METADATA-LAG"];
     fn cells(&self) -> Vec<String> {
-        let state = [Some(self.state), self.drained.then_some("drained"), self.leaving.then_some("leaving")];
+        let state =
+            [Some(self.state), self.drained.then_some("drained"), self.leaving.then_some("leaving"), self.disk_full.then_some("full")];
         vec![
             self.id.to_string(),
             self.address.clone(),
@@ -68,12 +70,14 @@ pub(crate) fn nodes(session: &mut Session) -> Result<(), Failure> {
             address: node.address.clone(),
             rack: node.rack.clone(),
             state: match disks.get(&id) {
+                None if quorum.as_ref().is_some_and(|quorum| quorum.is_followed_by(id)) => "starting",
                 None => "fenced",
                 Some(Err(ClientError::Io { .. } | ClientError::Timeout { .. })) => "silent",
                 Some(_) => "live",
             },
             drained: node.drained,
             leaving: node.leaving,
+            disk_full: node.full,
             quorum: member.map(|member| member.role),
             leaders: held().filter(|p| p.leader == Some(id)).count(),
             replicas: held().count(),
@@ -132,7 +136,7 @@ fn harm_of_stopping(state: &State, id: i32, min_isr: &BTreeMap<Partition, usize>
     let needs_all = select(&|p| p.replicas.len() <= min(p) && p.moving_to.is_none());
     let short = select(&|p| p.in_sync.len() <= min(p));
     // Where all replicas are drained, the lead moves when the node stops.
-    let is_welcome = |other: &i32| state.find(*other).is_some_and(|node| node.id != id && !node.drained && !node.leaving);
+    let is_welcome = |other: &i32| state.find(*other).is_some_and(|node| node.id != id && !node.drained && !node.leaving && !node.full);
     let led = select(&|p| p.leader == Some(id) && p.in_sync.iter().any(is_welcome));
     let other_voters = voters.iter().filter(|voter| **voter != id && state.is_live(**voter)).count();
     if !needs_all.is_empty() {

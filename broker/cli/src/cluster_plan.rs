@@ -1,10 +1,17 @@
 //! Plans where replicas go, for `coreline topic replicas` and `coreline cluster balance`. Pure.
 //!
-//! Each topic is spread evenly first, and then the sum of all topics. Loads are numbers of partitions, not bytes or traffic.
+//! Each topic is spread evenly first, and then the sum of all topics. Then large and small replicas change places until the nodes hold
+//! about the same bytes. Traffic does not count.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::cluster_state::{Placed, State};
+
+/// Nodes that differ by less than this many bytes, or by less than a tenth, count as even.
+const GAP_BYTES_MIN: i64 = 64 << 20;
+/// The largest replicas of a node for which an exchange is looked for.
+const LARGEST_TRIED: usize = 256;
 
 /// Partitions with their new replicas.
 pub(crate) type Plan<'a> = Vec<(&'a Placed, Vec<i32>)>;
@@ -63,26 +70,19 @@ pub(crate) fn with_factor<'a>(state: &'a State, partitions: &[&'a Placed], facto
     changed(partitions.iter().map(one).collect())
 }
 
-/// Evens out the replicas and then the preferred leaders. No partition ends up in fewer racks.
-pub(crate) fn balance(state: &State) -> Plan<'_> {
+/// Evens out the numbers of replicas, their bytes, and then the preferred leaders. No partition ends up in fewer racks.
+pub(crate) fn balance<'a>(state: &'a State, size: &dyn Fn(&Placed) -> i64) -> Plan<'a> {
     let mut plan: Plan<'_> = state.partitions.iter().map(|p| (p, p.target().to_vec())).collect();
-    let mut load = Load::default();
+    let (mut load, sizes) = (Load::default(), state.partitions.iter().map(size).collect::<Vec<_>>());
     plan.iter().for_each(|(p, replicas)| load.add(p, replicas, 1));
-    // Every step lowers the number of replicas that share a rack, or keeps it and lowers the sum of the squared counts, so this ends.
-    while each(&mut plan, |p, replicas| {
-        let others = state.nodes.iter().filter(|node| node.takes_replicas() && !replicas.contains(&node.id));
-        let steps = others.flat_map(|to| (0..replicas.len()).map(move |place| (place, to.id))).filter_map(|(place, to)| {
-            let rest = [&replicas[..place], &replicas[place + 1..]].concat();
-            let racks = in_rack(state, &rest, replicas[place]).checked_sub(in_rack(state, &rest, to))?;
-            let gain = load.gain(p, replicas[place], to);
-            (racks > 0 || gain.is_some()).then_some(((racks, gain, std::cmp::Reverse(load.of(p, to))), place, to))
-        });
-        let (_, place, to) = steps.max()?;
-        load.add(p, &[replicas[place]], -1);
-        load.add(p, &[to], 1);
-        replicas[place] = to;
-        Some(())
-    }) {}
+    // Every step lowers the number of replicas that share a rack, or else the sum of the squared counts, or else that of the squared bytes,
+    // so this ends.
+    loop {
+        while each(&mut plan, |p, replicas| even_counts(state, &mut load, p, replicas)) {}
+        if std::iter::from_fn(|| even_bytes(state, &mut load, &mut plan, &sizes)).count() == 0 {
+            break;
+        }
+    }
     let mut leaders = Load::default();
     plan.iter().for_each(|(p, replicas)| leaders.add(p, &replicas[..replicas.len().min(1)], 1));
     while each(&mut plan, |p, replicas| {
@@ -93,6 +93,64 @@ pub(crate) fn balance(state: &State) -> Plan<'_> {
         Some(())
     }) {}
     changed(plan)
+}
+
+/// How many fewer replicas share a rack if `to` takes the place of `from`; `None` if more do.
+fn rack_gain(state: &State, replicas: &[i32], from: i32, to: i32) -> Option<usize> {
+    let rest: Vec<i32> = replicas.iter().copied().filter(|id| *id != from).collect();
+    in_rack(state, &rest, from).checked_sub(in_rack(state, &rest, to))
+}
+
+fn shift<'a>(load: &mut Load<'a>, p: &'a Placed, replicas: &mut [i32], from: i32, to: i32) {
+    load.add(p, &[from], -1);
+    load.add(p, &[to], 1);
+    replicas.iter_mut().filter(|id| **id == from).for_each(|id| *id = to);
+}
+
+/// Moves one replica of a partition, if that makes racks or counts more even.
+fn even_counts<'a>(state: &State, load: &mut Load<'a>, p: &'a Placed, replicas: &mut [i32]) -> Option<()> {
+    let others = state.nodes.iter().filter(|node| node.takes_replicas() && !node.full && !replicas.contains(&node.id));
+    let steps = others.flat_map(|to| (0..replicas.len()).map(move |place| (place, to.id))).filter_map(|(place, to)| {
+        let (racks, gain) = (rack_gain(state, replicas, replicas[place], to)?, load.gain(p, replicas[place], to));
+        (racks > 0 || gain.is_some()).then_some(((racks, gain, Reverse(load.of(p, to))), place, to))
+    });
+    let (_, place, to) = steps.max()?;
+    shift(load, p, replicas, replicas[place], to);
+    Some(())
+}
+
+/// Exchanges a large replica of a node with many bytes for a small one of a node with few. Racks and counts stay as even as they are.
+fn even_bytes<'a>(state: &State, load: &mut Load<'a>, plan: &mut Plan<'a>, sizes: &[i64]) -> Option<()> {
+    let held = |node: i32| (0..plan.len()).filter(|at| plan[*at].1.contains(&node)).collect::<Vec<_>>();
+    let mut nodes: Vec<_> =
+        state.nodes.iter().map(|node| (held(node.id).iter().map(|at| sizes[*at]).sum::<i64>(), node.id, node.full)).collect();
+    nodes.sort_unstable();
+    // The replicas that may go from one node to another, the smallest first.
+    let movable = |from: i32, to: i32| {
+        let mut all = held(from);
+        all.retain(|at| !plan[*at].1.contains(&to) && rack_gain(state, &plan[*at].1, from, to).is_some());
+        all.sort_by_key(|at| sizes[*at]);
+        all
+    };
+    let has_more = |at: usize, from: i32, to: i32| load.of(plan[at].0, from)[0] > load.of(plan[at].0, to)[0];
+    let mut pairs = nodes.iter().rev().flat_map(|heavy| nodes.iter().filter(|(.., full)| !full).map(move |light| (*heavy, *light)));
+    let (large, small, heavy, light) = pairs.find_map(|((more, heavy, _), (less, light, _))| {
+        let gap = Some(more - less).filter(|gap| *gap > (more / 10).max(GAP_BYTES_MIN))?;
+        let smalls = movable(light, heavy);
+        movable(heavy, light).into_iter().rev().take(LARGEST_TRIED).find_map(|large| {
+            // The gap must shrink, and by enough to be worth the two copies.
+            let worthwhile = smalls.iter().copied().take_while(|small| 3 * sizes[*small] < 2 * sizes[large]);
+            let small = worthwhile.filter(|small| sizes[large] - sizes[*small] <= gap / 4 * 3).find(|small| {
+                plan[large].0.name.0 == plan[*small].0.name.0 || has_more(large, heavy, light) && has_more(*small, light, heavy)
+            });
+            Some((large, small?, heavy, light))
+        })
+    })?;
+    for (at, from, to) in [(large, heavy, light), (small, light, heavy)] {
+        let (p, replicas) = &mut plan[at];
+        shift(load, p, replicas, from, to);
+    }
+    Some(())
 }
 
 /// Tries a step on every partition; true if one was made.
@@ -109,6 +167,10 @@ pub(crate) fn changed(mut plan: Plan<'_>) -> Plan<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn balance(state: &State) -> Plan<'_> {
+        super::balance(state, &|_| 1 << 30)
+    }
 
     fn after(state: &State, plan: &Plan<'_>) -> State {
         let mut after = state.clone();
@@ -132,6 +194,18 @@ mod tests {
         assert_eq!((counts(&balanced, 3), counts(&balanced, 1)), (vec![9; 4], vec![3; 4]));
         assert_eq!(plan.iter().flat_map(|(p, to)| to.iter().filter(|id| !p.replicas.contains(id))).count(), 9);
         assert!(balance(&balanced).is_empty());
+    }
+
+    #[test]
+    fn large_and_small_replicas_change_places() {
+        let state = State::sample(&["", ""], &[&[1][..], &[2]].repeat(4));
+        let size = |p: &Placed| if p.name.1 % 2 == 0 { 10 << 30 } else { 1 << 30 };
+        let plan = super::balance(&state, &size);
+        let balanced = after(&state, &plan);
+        let bytes = |node| balanced.partitions.iter().filter(|p| p.replicas == [node]).map(size).sum::<i64>() >> 30;
+        assert_eq!((plan.len(), bytes(1), bytes(2), counts(&balanced, 1)), (4, 22, 22, vec![4, 4]));
+        assert!(super::balance(&balanced, &size).is_empty());
+        assert!(super::balance(&state, &|p| size(p) >> 10).is_empty(), "not for a few megabytes");
     }
 
     #[test]

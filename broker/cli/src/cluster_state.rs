@@ -18,6 +18,10 @@ use crate::client::{ClientError, Cluster, Partition, To, address, text, topic_na
 pub(crate) const DRAINED: &str = "broker.drained";
 /// The setting of a node that decommissions it.
 pub(crate) const LEAVING: &str = "broker.leaving";
+/// The setting of a node whose disk is full.
+const FULL: &str = "broker.disk.full";
+/// The setting that lists the damaged replicas of a node.
+const DAMAGED: &str = "broker.damaged.replicas";
 /// A setting that only Coreline's brokers have.
 const OWN_SETTING: &str = "log.durability.class";
 
@@ -30,6 +34,9 @@ pub(crate) struct Node {
     pub(crate) fenced: bool,
     pub(crate) drained: bool,
     pub(crate) leaving: bool,
+    pub(crate) full: bool,
+    /// As `TOPIC:PARTITION`.
+    pub(crate) damaged: BTreeSet<String>,
 }
 
 impl Node {
@@ -201,20 +208,22 @@ fn reassignments(cluster: &mut Cluster) -> Result<BTreeMap<Partition, (Vec<i32>,
     Ok(moves)
 }
 
-/// Reads which nodes are drained or leaving. Returns true if the cluster is Coreline, where any node answers for all.
+/// Reads which nodes are drained or leaving, or have a bad disk. Returns true if the cluster is Coreline, where any node answers for all.
 fn read_settings(cluster: &mut Cluster, nodes: &mut [Node]) -> Result<bool, ClientError> {
     if !cluster.supports::<DescribeConfigsRequest>(&To::Any)? {
         return Ok(false);
     }
     let ask = |node: &Node| {
         let resource = DescribeConfigsResource::default().with_resource_type(4).with_resource_name(text(&node.id.to_string()));
-        resource.with_configuration_keys(Some([DRAINED, LEAVING, OWN_SETTING].map(text).to_vec()))
+        resource.with_configuration_keys(Some([DRAINED, LEAVING, FULL, DAMAGED, OWN_SETTING].map(text).to_vec()))
     };
     let answer = cluster.call(&To::Any, |_| DescribeConfigsRequest::default().with_resources(nodes.iter().map(ask).collect()))?;
     for node in nodes {
         let own = answer.results.iter().filter(|result| *result.resource_name == *node.id.to_string()).flat_map(|result| &result.configs);
         let is_set = |name: &str| own.clone().any(|setting| &*setting.name == name && setting.value.as_deref() == Some("true"));
-        (node.drained, node.leaving) = (is_set(DRAINED), is_set(LEAVING));
+        (node.drained, node.leaving, node.full) = (is_set(DRAINED), is_set(LEAVING), is_set(FULL));
+        let damaged = own.filter(|setting| &*setting.name == DAMAGED).filter_map(|setting| setting.value.as_deref());
+        node.damaged = damaged.flat_map(|list| list.split(',')).map(str::to_owned).collect();
     }
     Ok(answer.results.iter().flat_map(|result| &result.configs).any(|setting| &*setting.name == OWN_SETTING))
 }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest};
+use kafka_protocol::messages::{
+    DescribeClusterRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+};
 use serde::Serialize;
 
 use super::out::{Row, or_dash};
@@ -61,13 +63,23 @@ impl Resource {
         }
     }
 
-    fn to(&self) -> To {
-        match self {
+    fn to(&self, cluster: &mut Cluster) -> Result<To, ClientError> {
+        Ok(match self {
+            // Any node of a Coreline cluster answers for one that is down.
+            Resource::Broker(id) if cluster.retry(|cluster| is_fenced(cluster, *id))? => To::Any,
             Resource::Broker(id) | Resource::BrokerLogger(id) => To::Node(*id),
             Resource::Group(group) => To::Coordinator(group.clone()),
             _ => To::Any,
-        }
+        })
     }
+}
+
+fn is_fenced(cluster: &mut Cluster, id: i32) -> Result<bool, ClientError> {
+    if !cluster.supports::<DescribeClusterRequest>(&To::Any)? {
+        return Ok(false);
+    }
+    let answer = cluster.call(&To::Any, |version| DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2))?;
+    Ok(answer.brokers.iter().any(|broker| *broker.broker_id == id && broker.is_fenced))
 }
 
 impl std::fmt::Display for Resource {
@@ -149,7 +161,8 @@ pub(crate) fn describe(cluster: &mut Cluster, resource: &Resource, names: Option
             .with_configuration_keys(names.map(|names| names.iter().map(|n| text(n)).collect()));
         DescribeConfigsRequest::default().with_resources(vec![ask])
     };
-    let mut rows = cluster.ask(&resource.to(), make, |answer| {
+    let to = resource.to(cluster)?;
+    let mut rows = cluster.ask(&to, make, |answer| {
         let Some(result) = answer.results.into_iter().next() else { return Ok(Vec::new()) };
         let missing = matches!((result.error_code, resource), (3, Resource::Topic(_)));
         if let (true, Resource::Topic(topic)) = (missing, resource) {
@@ -247,7 +260,7 @@ pub(crate) fn alter(cluster: &mut Cluster, resource: &Resource, changes: &[Chang
     let make =
         |_| IncrementalAlterConfigsRequest::default().with_resources(vec![self::changes(resource, changes)]).with_validate_only(dry_run);
     let to = match resource {
-        Resource::Broker(id) | Resource::BrokerLogger(id) => To::Node(*id),
+        Resource::Broker(_) | Resource::BrokerLogger(_) => resource.to(cluster)?,
         _ => To::Controller,
     };
     cluster.ask(&to, make, |answer| {

@@ -280,6 +280,7 @@ impl<D: Disk> Joining<D> {
                 Admission::NewLog(why) | Admission::Refused(why) => return Err(Fatal::new(format!("cannot join the cluster: {why}"))),
             }
         };
+        let served_before = is_first && self.file.as_ref().is_some_and(|file| file.epoch >= 0) && node.member().is_none();
         if self.meta.is_none() {
             self.format(id).await?;
         }
@@ -299,6 +300,9 @@ impl<D: Disk> Joining<D> {
         }
         while clock::within(REGISTERED_WITHIN, self.controller().reached(index)).await.is_none() {
             tracing::warn!("waiting for the metadata up to entry {index}; this node has {}", node.image().position.index);
+        }
+        if served_before && node.image().broker(id).is_some_and(|broker| broker.directory_epochs.first == epoch) {
+            tracing::warn!("another data directory was node {id} meanwhile; this data directory takes its place again and catches up");
         }
         tracing::info!(cluster, epoch, "registered as node {id}");
         Ok(())

@@ -118,7 +118,10 @@ impl<D: Disk> Node<D> {
             let image = member.quorum.image();
             // An image from before this leader's first entry may lack registrations.
             let is_current = image.position.quorum_epoch == status.term && !self.leaving.get();
-            let Some(change) = voters::next_change(&status, &voters::candidates(&image)).filter(|_| is_current) else { continue };
+            let Some(change) = voters::next_change(&status, &voters::candidates(&image), image.wanted_voters()).filter(|_| is_current)
+            else {
+                continue;
+            };
             if let (Ok(()), MemberChange::Voters(voters)) = (member.quorum.change(&status, change.clone()).await, change) {
                 let nodes = voters.iter().filter_map(|voter| Some(node_of(&image, *voter)?.id.get()));
                 let nodes: BTreeSet<i32> = nodes.collect();

@@ -1,7 +1,7 @@
 //! Decides the next change of the quorum's members from the registered nodes. Pure.
 //!
-//! Every registered log is a member. One of them votes in a cluster of one or two nodes, three from three nodes on. A voter stays until its
-//! log is replaced or its node is decommissioned; only a node that is live and has caught up gets a vote.
+//! Every registered log is a member. One of them votes in a cluster of one or two nodes, three from three nodes on, five on request. A voter
+//! stays until its log is replaced, its node is decommissioned or a node of an emptier rack can vote; only a node that is live and has caught up gets a vote.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,8 +37,8 @@ pub(super) fn candidates(image: &MetadataImage) -> Vec<Candidate> {
     nodes.collect()
 }
 
-/// The next change, if one is due and possible. `status` is the leader's.
-pub(super) fn next_change(status: &QuorumStatus, nodes: &[Candidate]) -> Option<MemberChange> {
+/// The next change, if one is due and possible. `status` is the leader's, `wanted` is 3 or 5.
+pub(super) fn next_change(status: &QuorumStatus, nodes: &[Candidate], wanted: usize) -> Option<MemberChange> {
     let voters = status.voters.last().filter(|_| !nodes.is_empty())?;
     if status.voters.len() > 1 {
         // An earlier leader has made half of a change.
@@ -52,21 +52,25 @@ pub(super) fn next_change(status: &QuorumStatus, nodes: &[Candidate]) -> Option<
     if !gone.is_empty() {
         return Some(MemberChange::Remove(gone));
     }
-    let chosen = choose(status, voters, nodes)?;
+    let staying = nodes.iter().filter(|node| node.stays).count();
+    let count = [wanted, VOTERS].into_iter().find(|count| *count <= staying).unwrap_or(1);
+    // While five are wanted and not ready, three are kept complete.
+    let three = || choose(status, voters, nodes, VOTERS).filter(|_| count > VOTERS && voters.len() <= VOTERS);
+    let chosen = choose(status, voters, nodes, count).or_else(three)?;
     (chosen != *voters && is_majority(status, &chosen)).then_some(MemberChange::Voters(chosen))
 }
 
-fn choose(status: &QuorumStatus, voters: &BTreeSet<u64>, nodes: &[Candidate]) -> Option<BTreeSet<u64>> {
-    let staying = || nodes.iter().filter(|node| node.stays);
-    let wanted = if staying().count() >= VOTERS { VOTERS } else { 1 };
-    let mut chosen: Vec<&Candidate> = staying().filter(|node| voters.contains(&node.member)).collect();
-    chosen.sort_by_key(|node| (Some(node.member) != status.leader, !is_caught_up(status, node.member)));
-    chosen.truncate(wanted);
-    while chosen.len() < wanted {
-        let is_free = |node: &&Candidate| chosen.iter().all(|voter| voter.member != node.member);
-        let ready = staying().filter(is_free).filter(|node| node.active && is_caught_up(status, node.member));
-        let best = ready.min_by_key(|node| chosen.iter().filter(|voter| voter.rack == node.rack).count())?;
-        chosen.push(best);
+/// So many voters, if there are as many: the leader, then by turns from the racks, where those that vote already go first.
+fn choose(status: &QuorumStatus, voters: &BTreeSet<u64>, nodes: &[Candidate], count: usize) -> Option<BTreeSet<u64>> {
+    let is_able = |node: &&Candidate| node.stays && (voters.contains(&node.member) || node.active && is_caught_up(status, node.member));
+    let mut chosen: Vec<&Candidate> = Vec::new();
+    while chosen.len() < count {
+        let free = nodes.iter().filter(is_able).filter(|node| chosen.iter().all(|voter| voter.member != node.member));
+        let best = free.min_by_key(|node| {
+            let in_rack = chosen.iter().filter(|voter| voter.rack == node.rack).count();
+            (Some(node.member) != status.leader, in_rack, !voters.contains(&node.member), !is_caught_up(status, node.member))
+        });
+        chosen.push(best?);
     }
     Some(chosen.iter().map(|node| node.member).collect())
 }
@@ -118,6 +122,10 @@ mod tests {
         members.iter().map(|member| Candidate { member: *member, rack: None, active: true, stays: true }).collect()
     }
 
+    fn next_change(status: &QuorumStatus, nodes: &[Candidate]) -> Option<MemberChange> {
+        super::next_change(status, nodes, VOTERS)
+    }
+
     fn voters<const N: usize>(members: [u64; N]) -> Option<MemberChange> {
         Some(MemberChange::Voters(members.into()))
     }
@@ -138,6 +146,21 @@ mod tests {
         let mut nodes = nodes(&[1, 2, 3, 4]);
         nodes.iter_mut().zip(["a", "a", "b", "c"]).for_each(|(node, rack)| node.rack = Some(rack.into()));
         assert_eq!(next_change(&status(&[1], &[1, 2, 3, 4]), &nodes), voters([1, 3, 4]));
+        assert_eq!(next_change(&status(&[1, 2, 3], &[1, 2, 3, 4]), &nodes), voters([1, 3, 4]), "a rack that has come later");
+        assert_eq!(next_change(&status(&[1, 3, 4], &[1, 2, 3, 4]), &nodes), None);
+    }
+
+    #[test]
+    fn five_vote_on_request_if_there_are_five() {
+        let all = [1, 2, 3, 4, 5, 6];
+        let mut nodes = nodes(&all);
+        nodes.iter_mut().zip(["a", "a", "a", "b", "b", "c"]).for_each(|(node, rack)| node.rack = Some(rack.into()));
+        assert_eq!(super::next_change(&status(&[1, 4, 6], &all), &nodes, 5), voters([1, 2, 4, 5, 6]));
+        assert_eq!(super::next_change(&status(&[1, 2, 4, 5, 6], &all), &nodes, 5), None);
+        assert_eq!(next_change(&status(&[1, 2, 4, 5, 6], &all), &nodes), voters([1, 4, 6]));
+        assert_eq!(super::next_change(&status(&[1, 2, 4], &all[..4]), &nodes[..4], 5), None);
+        (nodes[1].active, nodes[2].active) = (false, false);
+        assert_eq!(super::next_change(&status(&[1], &all), &nodes, 5), voters([1, 4, 6]), "only four are ready");
     }
 
     #[test]

@@ -89,7 +89,7 @@ pub fn client_metrics(config: &Config, own: Option<&ConfigMap>, filter: Filter<'
 pub fn cluster_default(config: &Config, overrides: &Overrides<'_>, filter: Filter<'_>) -> Vec<DescribedConfig> {
     let only = Overrides { cluster: overrides.cluster, ..Overrides::default() };
     let is_set = |key: &&'static Key| overrides.cluster.is_some_and(|map| map.contains_key(key.name));
-    let keys = BROKER_KEYS.iter().chain(NO_EFFECT_KEYS).filter(is_set).filter(|key| wanted(filter, key));
+    let keys = BROKER_KEYS.iter().chain(NODE_KEYS).chain(NO_EFFECT_KEYS).filter(is_set).filter(|key| wanted(filter, key));
     keys.map(|key| DescribedConfig::new(config.resolve_broker_key(key, &only))).collect()
 }
 

@@ -1,8 +1,8 @@
-//! The settings that tell the controller what to do with one node of a cluster. They exist only in the metadata log, not in files.
+//! The settings that tell the controller what to do with the nodes of a cluster. They exist only in the metadata log, not in files.
 
 use super::key::{Key, Kind, Spec};
 use crate::metadata::disks::{DAMAGED_KEY, FULL_KEY};
-use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
+use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
 
 /// The declarations. The controller reads the values through `metadata/node.rs`.
 pub static NODE_KEYS: &[Key] = &[
@@ -19,7 +19,18 @@ pub static NODE_KEYS: &[Key] = &[
         doc: "The replicas that the node cannot read completely, until it has begun to copy them again. Only the cluster sets it.",
         spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
     },
+    Key {
+        name: VOTERS_KEY,
+        kind: Kind::Int,
+        optional: false,
+        doc: "Voters of the metadata quorum, 3 or 5, as far as there are nodes. Only for all brokers. Set by `coreline cluster quorum voters`.",
+        spec: Spec::new("3").check(three_or_five).dynamic().only_when_set(),
+    },
 ];
+
+fn three_or_five(text: &str) -> Result<(), String> {
+    if matches!(text.trim(), "3" | "5") { Ok(()) } else { Err("Value must be 3 or 5".to_owned()) }
+}
 
 const fn switch(name: &'static str, doc: &'static str) -> Key {
     Key { name, kind: Kind::Boolean, optional: false, doc, spec: Spec::new("false").dynamic().only_when_set().of_one_broker() }

@@ -48,7 +48,7 @@ pub fn docs() -> String {
     let mut out = String::new();
     table(&mut out, "Broker settings", BROKER_KEYS);
     out.push('\n');
-    table(&mut out, "Settings of one node of a cluster", NODE_KEYS);
+    table(&mut out, "Settings of the nodes of a cluster", NODE_KEYS);
     out.push('\n');
     table(&mut out, "Topic settings", TOPIC_KEYS);
     out.push('\n');

@@ -14,7 +14,7 @@ use super::replica_state::Nodes;
 use crate::config::promise::{CLUSTER_WIDE_KEYS, Promise};
 use crate::controller::api::{ApiError, ConfigAlteration};
 use crate::metadata::disks::{DAMAGED_KEY, FULL_KEY};
-use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability};
+use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage};
@@ -65,6 +65,7 @@ fn check_node(image: &MetadataImage, alteration: &ConfigAlteration) -> Result<()
             _ if image.is_cluster() && CLUSTER_WIDE_KEYS.contains(&key) => {
                 return refuse(format!("{key} must be the same on all nodes: set it for all brokers, or for single topics."));
             }
+            VOTERS_KEY => return refuse(format!("{key} counts for the whole cluster: use `coreline cluster quorum voters`.")),
             DECOMMISSION_KEY if value == "true" => check_decommission(image, id).or_else(refuse)?,
             _ => {}
         }

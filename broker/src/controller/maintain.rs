@@ -82,7 +82,7 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
         }
         let mut target = partition.target().to_vec();
         while let Some(place) = target.iter().position(|id| leaving.contains(id)) {
-            match spread.one_more(&target) {
+            match spread.one_more(tp, &target) {
                 Some(other) => target[place] = other,
                 // Only the offsets topic shrinks with the cluster, as it has grown with it.
                 None if Some(tp.topic) == offsets && target.len() > staying.max(1) => drop(target.remove(place)),
@@ -90,7 +90,7 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
             }
         }
         while target.len() < factor_min(tp.topic)
-            && let Some(other) = spread.one_more(&target)
+            && let Some(other) = spread.one_more(tp, &target)
         {
             target.push(other);
         }

@@ -14,7 +14,7 @@ use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
 use crate::metadata::record::MetadataRecord;
 
 /// Three nodes and the topic `t` on all of them.
-fn three() -> World {
+pub(super) fn three() -> World {
     let mut world = World::cluster(3);
     world.create_with_assignment("t", vec![vec![1, 2, 3]]);
     world
@@ -25,7 +25,7 @@ fn numbers(ids: &[BrokerId]) -> Vec<i32> {
 }
 
 /// Leader, ISR and ELR of `t`.
-fn state(world: &World) -> (i32, Vec<i32>, Vec<i32>) {
+pub(super) fn state(world: &World) -> (i32, Vec<i32>, Vec<i32>) {
     let now = world.partition("t");
     (now.leader.get(), numbers(&now.isr), numbers(&now.elr))
 }
@@ -35,11 +35,11 @@ fn alter_isr(world: &mut World, request: &ControllerRequest) -> Result<(), Error
     results.remove(0).map_err(|error| error.code)
 }
 
-fn set_isr(world: &mut World, isr: &[i32]) -> Result<(), ErrorCode> {
+pub(super) fn set_isr(world: &mut World, isr: &[i32]) -> Result<(), ErrorCode> {
     alter_isr(world, &world.isr_request(world.first_of("t"), &broker_ids(isr)))
 }
 
-fn reassign(world: &mut World, target: Option<&[i32]>) -> Result<(), ErrorCode> {
+pub(super) fn reassign(world: &mut World, target: Option<&[i32]>) -> Result<(), ErrorCode> {
     let partitions = vec![Reassignment { topic: "t".to_owned(), partition: 0, replicas: target.map(broker_ids) }];
     let ControllerResponse::Reassign(mut results) = world.submit(&ControllerRequest::Reassign { partitions, factor_may_change: true })
     else {
@@ -48,7 +48,7 @@ fn reassign(world: &mut World, target: Option<&[i32]>) -> Result<(), ErrorCode> 
     results.remove(0).map_err(|error| error.code)
 }
 
-fn maintain(world: &mut World, steady: &[i32], voters: &[u64]) -> usize {
+pub(super) fn maintain(world: &mut World, steady: &[i32], voters: &[u64]) -> usize {
     world.submit(&ControllerRequest::Maintain { steady: broker_ids(steady), voters: voters.to_vec() });
     world.history.last().map_or(0, Vec::len)
 }
@@ -67,7 +67,7 @@ fn after_power_cut(world: &mut World, id: i32) -> NodeRegistration {
     node
 }
 
-fn empty_disk(world: &mut World, id: i32) -> NodeRegistration {
+pub(super) fn empty_disk(world: &mut World, id: i32) -> NodeRegistration {
     let mut node = NodeRegistration { id: None, last_epoch: -1, clean: false, ..world.registration(id) };
     node.facts.directory[0] ^= 0xff;
     node
@@ -129,7 +129,8 @@ fn a_class_that_got_stronger_counts_from_the_next_start() {
 fn an_empty_disk_takes_over_a_dead_node_but_none_of_its_partitions() {
     let mut world = three();
     assert_eq!(set_isr(&mut world, &[1, 2]), Ok(()));
-    let (old, new) = (world.registration(1), empty_disk(&mut world, 1));
+    let (mut old, new) = (world.registration(1), empty_disk(&mut world, 1));
+    old.facts.address = "elsewhere:9093".to_owned();
     assert_eq!(world.start(new.clone()).map_err(|error| error.code), Err(ErrorCode::DuplicateBrokerRegistration));
     world.fence(2);
     world.fence(1);
@@ -345,4 +346,23 @@ fn placement_spreads_over_racks_nodes_and_successors() {
     let later = &world.image.topic(id).expect("created").partitions;
     assert_eq!(later.iter().filter(|now| now.leader.get() == 7).count(), 2, "an empty node gets its share, not all");
     assert!(later.iter().all(|now| now.isr.len() == 3), "the fenced node gets none");
+}
+
+#[test]
+fn small_topics_go_where_the_shards_have_least() {
+    let mut world = World::cluster(0);
+    for (id, shards) in [(1, 2), (2, 2), (3, 8)] {
+        let mut node = world.registration(id);
+        node.facts.shards = shards;
+        world.start(node).expect("registered");
+    }
+    for topic in 0..240 {
+        world.create(NewTopic { replication_factor: 1, ..NewTopic::with_defaults(&format!("small-{topic}")) }).expect("created");
+    }
+    let mut counts = BTreeMap::new();
+    for (tp, partition) in world.image.partitions() {
+        let shards = if partition.leader.get() == 3 { 8 } else { 2 };
+        *counts.entry((partition.leader, crate::runtime::placement::owner_shard(tp, shards))).or_insert(0) += 1;
+    }
+    assert!(counts.len() == 12 && counts.values().all(|count| (15..=25).contains(count)), "{counts:?}");
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use super::spread::Spread;
 use crate::controller::api::{ApiError, NewTopic};
@@ -61,7 +61,9 @@ pub(super) fn spread(
         )));
     }
     nodes.begin(image, topic);
-    let partitions: Option<Vec<Replicas>> = (0..count).map(|_| Some(Replicas::of(image, nodes.partition(factor)?))).collect();
+    let first = image.topic(topic).map_or(0, |topic| topic.partitions.len() as PartitionIndex);
+    let place = |partition| Some(Replicas::of(image, nodes.partition(TopicPartition { topic, partition }, factor)?));
+    let partitions: Option<Vec<Replicas>> = (first..).take(count).map(place).collect();
     partitions.ok_or_else(|| refuse("All brokers are currently fenced."))
 }
 

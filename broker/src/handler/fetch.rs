@@ -420,7 +420,8 @@ fn partition_answer(row: &Row, isolation_level: i8, version: i16, leaders: &mut 
         last_stable_offset: f.last_stable_offset.get(),
         log_start_offset: f.log_start_offset.get(),
         diverging_epoch: f.diverging.map(|(epoch, end)| EpochEndOffset { epoch: epoch.get(), end_offset: end.get() }),
-        current_leader: f.leader.map(|leader| leaders.name(leader)),
+        // As in Kafka. Older versions have no room for the leader's address, and kafka-python fails on a leader that it does not know.
+        current_leader: f.leader.filter(|_| version >= 16).map(|leader| leaders.name(leader)),
         snapshot_id: None,
         // With read_committed, an empty list means no aborted transactions; otherwise the field is null. Kafka also returns an empty list
         // for unknown partitions.

@@ -11,6 +11,9 @@ pub const DRAINED_KEY: &str = "broker.drained";
 /// The setting of a node that empties it and takes it out of the cluster.
 pub const DECOMMISSION_KEY: &str = "broker.leaving";
 
+/// The setting of all nodes that asks for five voters in the metadata quorum instead of three.
+pub const VOTERS_KEY: &str = "cluster.voters";
+
 /// The directory, machine and address of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeFacts {
@@ -75,6 +78,12 @@ impl MetadataImage {
     /// True if the node is being emptied to leave the cluster for good.
     pub fn is_decommissioning(&self, id: BrokerId) -> bool {
         self.is_set(id, DECOMMISSION_KEY)
+    }
+
+    /// The number of voters that the metadata quorum has if there are as many nodes.
+    pub fn wanted_voters(&self) -> usize {
+        let asked = self.config(&ConfigResource::broker_default()).and_then(|settings| settings.get(VOTERS_KEY));
+        if asked.is_some_and(|value| &**value == "5") { 5 } else { 3 }
     }
 
     /// True if the node has reported that its disk is full.

@@ -6,11 +6,13 @@ use std::rc::Rc;
 
 use coreline_storage::io::Disk;
 use coreline_storage::{ReadError, ReadSpan};
+use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
+use crate::metadata::disks::Disks;
 use crate::partition::messages::{FetchPart, Fetched, Source};
 use crate::purgatory::WakeOnAny;
 use crate::request::{Chunk, FileSpan};
@@ -34,6 +36,10 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
             Err(code) => Fetched::failed(code),
             Ok(partition) => read_one(&partition, part, left.min(i64::from(i32::MAX)) as i32, nothing_yet).await,
         };
+        if fetched.error == ErrorCode::CorruptMessage && has_intact_replica(partitions, part.partition) {
+            // That one is about to lead (`replication/damage.rs`). After this code the client tries again instead of giving up.
+            fetched.error = ErrorCode::KafkaStorageError;
+        }
         if fetched.error != ErrorCode::None {
             fetched.leader = partitions.leader_for(part.partition, fetched.error);
         }
@@ -42,6 +48,13 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
         answers.push(fetched);
     }
     answers
+}
+
+/// True if another replica is in sync and not known to be damaged.
+fn has_intact_replica<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition) -> bool {
+    let image = partitions.image();
+    let (disks, isr) = (Disks::of(&image), image.partition(id).map_or(&[][..], |partition| &partition.isr));
+    isr.iter().any(|node| *node != partitions.broker && !disks.damaged.contains(&(*node, id)))
 }
 
 /// Checks that this replica may answer.

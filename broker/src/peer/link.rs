@@ -14,7 +14,8 @@ use crate::net::transport::Transport;
 
 /// Memory for frames of unknown length.
 const BUFFER_BYTES: usize = 16 * 1024;
-/// Most memory that is taken for bytes that a header has announced and that have not arrived.
+/// Most memory that is taken for bytes that a header has announced and that have not arrived. It is also limited to the size of a frame
+/// that has arrived.
 const AHEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Most slices in one system call.
 const SLICES_MAX: usize = 512;
@@ -106,13 +107,15 @@ impl Link {
 pub(super) struct Stream {
     pub(super) transport: Transport,
     received: RefCell<BytesMut>,
+    /// Most bytes that were in the buffer at once.
+    largest: Cell<usize>,
     /// A frame is partly sent.
     in_frame: Cell<bool>,
 }
 
 impl Stream {
     pub(super) fn new(transport: Transport) -> Stream {
-        Stream { transport, received: RefCell::default(), in_frame: Cell::new(false) }
+        Stream { transport, received: RefCell::default(), largest: Cell::new(BUFFER_BYTES), in_frame: Cell::new(false) }
     }
 
     pub(super) async fn send(&self, head: &[u8], raw: &[Bytes]) -> io::Result<()> {
@@ -145,6 +148,7 @@ impl Stream {
         header.copy_from_slice(&self.received.borrow()[..HEADER_BYTES]);
         let header = FrameHeader::read(&header, limit).map_err(invalid)?;
         self.fill(header.frame_bytes()).await?;
+        self.largest.set(self.largest.get().max(header.frame_bytes()));
         let mut raw = self.received.borrow_mut().split_to(header.frame_bytes()).freeze();
         let mut body = raw.split_to(HEADER_BYTES + header.body_bytes);
         frame::verify(&body).map_err(invalid)?;
@@ -163,7 +167,8 @@ impl Stream {
             let mut received = self.received.borrow_mut();
             let missing = wanted - received.len();
             if received.capacity() - received.len() < missing.min(BUFFER_BYTES) || received.is_empty() {
-                received.reserve(missing.clamp(BUFFER_BYTES, AHEAD_BYTES_MAX));
+                self.largest.set(self.largest.get().max(received.len()));
+                received.reserve(missing.min(self.largest.get()).clamp(BUFFER_BYTES, AHEAD_BYTES_MAX));
             }
             waits = match self.transport.receive(&mut received, missing.max(BUFFER_BYTES)) {
                 Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")),
@@ -218,5 +223,15 @@ mod tests {
         let (a, _b) = pair();
         assert!(block_on(poll_once(a.send(1, 1, &(), &[Bytes::from(vec![0; 5000])]))).is_none());
         assert_eq!(block_on(a.send(1, 2, &(), &[])).expect_err("refused").kind(), io::ErrorKind::BrokenPipe);
+    }
+
+    #[test]
+    fn an_announced_length_takes_no_memory() {
+        let (ours, theirs) = crate::net::memory::MemorySocket::pair(4096);
+        let stream = Stream::new(Transport::Memory(ours));
+        theirs.send(&[IoSlice::new(&frame_head(2, 0, &0u8, FRAME_BYTES_MAX - 1))]).unwrap();
+        assert!(futures_lite::future::block_on(futures_lite::future::poll_once(stream.receive(FRAME_BYTES_MAX))).is_none());
+        let received = stream.received.borrow();
+        assert!(received.len() == HEADER_BYTES + 1 && received.capacity() <= 4 * BUFFER_BYTES, "{} bytes", received.capacity());
     }
 }

@@ -35,6 +35,8 @@ struct Inner<D: Disk> {
     file: Mutex<SnapshotFile>,
     reached: Cell<u64>,
     written: Cell<u64>,
+    /// The last write has failed, and that was logged.
+    fails: Cell<bool>,
     /// True while a task waits to write the mark.
     waits: Cell<bool>,
 }
@@ -74,7 +76,14 @@ impl<D: Disk> Mark<D> {
             found => found?,
         };
         let index = index.unwrap_or(0);
-        let inner = Inner { disk, file: Mutex::new(file), reached: Cell::new(index), written: Cell::new(index), waits: Cell::new(false) };
+        let inner = Inner {
+            disk,
+            file: Mutex::new(file),
+            reached: Cell::new(index),
+            written: Cell::new(index),
+            fails: Cell::new(false),
+            waits: Cell::new(false),
+        };
         Ok((Mark(Rc::new(inner)), index))
     }
 
@@ -101,7 +110,11 @@ impl<D: Disk> Mark<D> {
             return;
         }
         match file.write(&inner.disk, VERSION, &reached.to_le_bytes()).await {
-            Ok(()) => inner.written.set(reached),
+            Ok(()) => {
+                inner.written.set(reached);
+                inner.fails.set(false);
+            }
+            Err(_) if inner.fails.replace(true) => {}
             // No entry is lost, and the next write covers this one too.
             Err(error) => tracing::warn!(%error, "cannot write the mark of the metadata log"),
         }

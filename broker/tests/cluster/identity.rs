@@ -97,7 +97,9 @@ fn restored_damaged_and_replaced_directories_do_not_vote_as_they_did() {
     cluster.wipe(2);
     copy_tree(&copy, &dir);
     cluster.spawn(2);
-    cluster.wait_for_failure(2, "another data directory has replaced this one");
+    wait_for_line(&mut cluster, 2, "this data directory takes its place again");
+    cluster.wait_until_whole();
+    wait_for_records(&mut cluster, 20);
 }
 
 #[test]

@@ -99,6 +99,9 @@ fn commands_name_the_next_step_and_give_up_no_records_unasked() {
     cluster.kill(&[2]);
     wait_for_problem(&mut cluster, "no leader for 1 partition (single:0): nobody can read or write there\n  next: start node 3;");
     assert_eq!(rows(&cluster, "cluster nodes")[2]["state"], "fenced");
+    ok(&cluster, "config set broker 3 log.retention.bytes=123456789");
+    assert_eq!(ok(&cluster, "config get broker 3 log.retention.bytes"), "123456789\n");
+    fails(&cluster, "cluster quorum voters 5", "5 voters need 5 live nodes, and there are 2");
     fails(&cluster, "cluster drain 2 --timeout 5s", "would have too few replicas in sync");
     ok(&cluster, "cluster resume 2");
     fails(&cluster, "cluster balance", "node 3 is down");
@@ -114,4 +117,18 @@ fn commands_name_the_next_step_and_give_up_no_records_unasked() {
 
     cluster.kill(&[1, 2]);
     wait_for_problem(&mut cluster, "the metadata quorum has no leader");
+}
+
+#[test]
+fn five_voters_survive_the_loss_of_two() {
+    let mut cluster = numbered(5);
+    let voters = |cluster: &Cluster, count: u32| {
+        let table = ok(cluster, &format!("cluster quorum voters {count} --timeout 60s"));
+        assert_eq!(table.matches(" voter ").count() + 1, count as usize, "{table}");
+    };
+    for count in [5, 3, 5] {
+        voters(&cluster, count);
+    }
+    cluster.kill(&[0, 1]);
+    cluster.wait_for("a new topic", |cluster| run(cluster, "topic create later --if-not-exists"));
 }

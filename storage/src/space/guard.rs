@@ -161,6 +161,8 @@ impl SpaceGuard {
     pub(crate) fn note_full(&self, error: &StorageError) {
         self.refused.set(true);
         self.full.set(true);
+        // The last look is out of date.
+        self.space.set(self.space.get().map(|space| DiskSpace { free: 0, ..space }));
         self.set_short(true);
         if !self.full_told.replace(true) {
             tracing::error!(%error, "disk full: produce requests are rejected until space is freed; acknowledged records are kept in the journal");

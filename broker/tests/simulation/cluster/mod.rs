@@ -4,7 +4,9 @@
 
 #[path = "../../cluster/client.rs"]
 mod client;
+mod disks;
 mod faults;
+mod garbage;
 #[path = "../../cluster/history.rs"]
 mod history;
 mod invariants;

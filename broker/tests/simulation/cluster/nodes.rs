@@ -48,12 +48,13 @@ struct Machine {
     broker: RefCell<Option<Rc<SimulatedBroker>>>,
     /// Number of starts.
     lives: Cell<u64>,
+    ails: Cell<bool>,
 }
 
 impl Machine {
     fn new(rng: &mut Rng) -> Machine {
         let (disk, state) = (RefCell::new(SimDisk::new(rng.next_u64())), Cell::new(State::Down));
-        Machine { disk, boot_id: Cell::new(1), state, broker: RefCell::default(), lives: Cell::new(0) }
+        Machine { disk, boot_id: Cell::new(1), state, broker: RefCell::default(), lives: Cell::new(0), ails: Cell::new(false) }
     }
 }
 
@@ -157,7 +158,7 @@ impl Nodes {
             machine.state.set(State::Ready);
             machine.broker.replace(Some(Rc::new(broker)));
             let ended = main.await;
-            assert!(ended.is_ok() && machine.state.get() == State::Stopping, "{} ends: {ended:?}", host(node));
+            assert!(machine.ails.take() || ended.is_ok() && machine.state.get() == State::Stopping, "{} ends: {ended:?}", host(node));
             let life = machine.lives.get();
             let reap = async move {
                 if nodes.life(node) == life {
@@ -167,6 +168,17 @@ impl Nodes {
             spawn_on(0, reap).detach();
         };
         spawn_on(number(node), life).detach();
+    }
+
+    /// A node's disk, for a fault that may end its process. The fault ends with the process.
+    pub(super) fn ailing_disk(&self, node: usize) -> SimDisk {
+        self.0.machines[node].ails.set(true);
+        self.disk(node)
+    }
+
+    /// Puts a copy in place of the disk that a node has just lost.
+    pub(super) fn restore(&self, node: usize, copy: SimDisk) {
+        self.0.machines[node].disk.replace(copy);
     }
 
     /// Begins the controlled stop of a node that is ready.

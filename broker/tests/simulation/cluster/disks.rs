@@ -1,0 +1,190 @@
+//! Scenes in which a disk is full, fails, returns wrong bytes or is not mounted, and in which a replica catches up beside producers.
+
+use coreline_broker::metadata::disks::Disks;
+use coreline_broker::metrics::Counter;
+use coreline_broker::time;
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::io::sim::CrashMode;
+use coreline_storage::segment::name::log_file;
+use coreline_wire::ErrorCode;
+use coreline_wire::ids::Offset;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{DeleteRecordsRequest, FetchRequest};
+
+use super::client::text;
+use super::nodes::{Loss, State};
+use super::replicas::newest_image;
+use super::scene::{Scene, TOPIC, play, sleep_ms};
+use super::wait_for;
+
+const ALL: i16 = -1;
+const SMALL_SEGMENTS: &[(&str, &str)] = &[("internal.segment.bytes", "262144")];
+const RESERVE: &[&str] = &["log.dir.free.min.bytes=4000000"];
+
+fn used_bytes(scene: &Scene, node: usize) -> u64 {
+    let disk = scene.nodes.disk(node);
+    disk.files().iter().filter_map(|path| disk.peek(path)).map(|bytes| bytes.len() as u64).sum()
+}
+
+fn leader(scene: &Scene) -> Option<usize> {
+    newest_image(&scene.nodes)?.topic_by_name(TOPIC)?.partitions[0].leader.get().try_into().ok()
+}
+
+fn disks(scene: &Scene) -> Disks {
+    Disks::of(&newest_image(&scene.nodes).unwrap())
+}
+
+/// Produces until `done`, and returns the longest time without an acknowledgement in milliseconds.
+async fn produce_until(scene: &Scene, bytes: usize, pause_ms: u64, done: impl Fn() -> bool) -> u128 {
+    let (began, mut last, mut longest) = (time::now(), time::now(), 0);
+    while !done() {
+        assert!((time::now() - began).as_secs() < 60, "{:?}", newest_image(&scene.nodes).unwrap().topic_by_name(TOPIC));
+        let node = leader(scene).unwrap();
+        let is_acknowledged = scene.produce(node, ALL, bytes).await.is_ok();
+        longest = longest.max((time::now() - last).as_millis());
+        sleep_ms(pause_ms).await;
+        if is_acknowledged {
+            last = time::now();
+        }
+    }
+    longest
+}
+
+fn is_out(scene: &Scene, node: usize) -> bool {
+    !newest_image(&scene.nodes).unwrap().topic_by_name(TOPIC).unwrap().partitions[0].isr.contains(&(node as i32).into())
+}
+
+#[test]
+fn a_full_leader_or_follower_leaves_at_once_and_returns_with_room() {
+    play(RESERVE, SMALL_SEGMENTS, async |scene| {
+        let [first, _, voter] = scene.replicas;
+        // The first disk fills with records; another program takes all that is left of the second.
+        for (node, room) in [(first, 5_000_000), (voter, 0)] {
+            scene.nodes.disk(node).set_capacity(Some(used_bytes(&scene, node) + room));
+            let pause = produce_until(&scene, 30_000, 20, || is_out(&scene, node)).await;
+            assert!(pause < 2_000, "producers have waited {pause} ms");
+            let (received, began) = (scene.counter(node, Counter::ReplicaBytesReceived), time::now());
+            assert!(produce_until(&scene, 30_000, 1_000, || (time::now() - began).as_secs() > 35).await < 100);
+            assert!(is_out(&scene, node) && scene.counter(node, Counter::ReplicaBytesReceived) < received + 200_000, "it gets nothing");
+            scene.nodes.disk(node).set_capacity(None);
+            assert_ne!(scene.wait_for_isr(&scene.replicas).await, node);
+            scene.come_to_rest().await;
+        }
+    });
+}
+
+#[test]
+fn when_all_disks_are_full_nothing_moves_and_deleting_records_helps() {
+    play(RESERVE, SMALL_SEGMENTS, async |scene| {
+        for node in scene.replicas {
+            scene.nodes.disk(node).set_capacity(Some(used_bytes(&scene, node) + 9_000_000));
+        }
+        produce_until(&scene, 100_000, 20, || disks(&scene).full.len() >= 2).await;
+        let last = leader(&scene).unwrap();
+        while scene.produce(last, 1, 100_000).await.is_ok() {}
+        sleep_ms(15_000).await;
+        let index = newest_image(&scene.nodes).unwrap().position.index;
+        sleep_ms(40_000).await;
+        assert_eq!((disks(&scene).full.len(), newest_image(&scene.nodes).unwrap().position.index), (3, index));
+        let topic = DeleteRecordsTopic::default().with_name(text(TOPIC).into());
+        let topic = topic.with_partitions(vec![DeleteRecordsPartition::default().with_offset(-1)]);
+        let deleted =
+            scene.call(leader(&scene).unwrap(), 2, DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(9_000)).await;
+        assert_eq!(deleted.topics[0].partitions[0].error_code, 0);
+        scene.come_to_rest().await;
+        wait_for("room", async || if disks(&scene).are_well() { Ok(()) } else { Err(format!("{:?}", disks(&scene))) }).await;
+        assert!(scene.produce(scene.wait_for_isr(&scene.replicas).await, ALL, 10).await.is_ok());
+    });
+}
+
+#[test]
+fn a_failed_write_ends_the_process_and_the_others_go_on() {
+    play(&[], &[], async |scene| {
+        let [old, second, third] = scene.replicas;
+        assert_eq!(scene.produce(old, ALL, 10).await, Ok(0));
+        scene.nodes.ailing_disk(second).fail_write(0, libc::EIO);
+        let began = time::now();
+        assert_eq!((scene.produce(old, ALL, 10).await, scene.nodes.state(second)), (Ok(1), State::Down));
+        assert!((time::now() - began).as_millis() < 500 && scene.wait_for_isr(&[old, third]).await == old);
+        scene.nodes.start(second);
+        scene.come_to_rest().await;
+    });
+}
+
+/// Damages the first record of a replica whose memory no longer has it.
+async fn damage(scene: &Scene, node: usize) {
+    for _ in 0..30 {
+        scene.produce(node, ALL, 100_000).await.unwrap();
+    }
+    sleep_ms(5_000).await;
+    let directory = DataDir::new("/data").partition(scene.replica(node).unwrap().id);
+    scene.nodes.disk(node).damage(directory.join(log_file(Offset::ZERO)), 5_000, 10);
+}
+
+#[test]
+fn a_leader_that_cannot_read_for_a_consumer_is_copied_again() {
+    play(&[], SMALL_SEGMENTS, async |scene| {
+        let [old, second, third] = scene.replicas;
+        damage(&scene, old).await;
+        let fetch = async |node| scene.send_fetch(node, 0, "").await.unwrap().responses[0].partitions[0].error_code;
+        assert_eq!(fetch(old).await, ErrorCode::KafkaStorageError.code(), "clients retry after it");
+        assert_eq!(fetch(scene.wait_for_isr(&[second, third]).await).await, 0);
+        let topic = FetchTopic::default().with_topic(text(TOPIC).into()).with_partitions(vec![FetchPartition::default()]);
+        let part =
+            scene.call(scene.outsider, 12, FetchRequest::default().with_topics(vec![topic])).await.responses.remove(0).partitions.remove(0);
+        assert_eq!((part.error_code, *part.current_leader.leader_id), (6, -1), "a leader is named only with its address");
+        scene.come_to_rest().await;
+        assert!(disks(&scene).are_well() && scene.counter(old, Counter::ReplicaBytesReceived) > 3_000_000);
+    });
+}
+
+#[test]
+fn a_leader_that_cannot_read_for_an_empty_replica_stays_in_sync_until_that_has_caught_up() {
+    play(&[], SMALL_SEGMENTS, async |scene| {
+        let [old, wiped, _] = scene.replicas;
+        damage(&scene, old).await;
+        scene.nodes.kill(wiped, Loss::Disk);
+        scene.nodes.start(wiped);
+        let is_copied = || scene.counter(old, Counter::ReplicaBytesReceived) > 3_000_000;
+        assert!(produce_until(&scene, 10, 50, is_copied).await < 200, "acks=all goes on");
+        scene.come_to_rest().await;
+    });
+}
+
+#[test]
+fn a_volume_that_was_not_mounted_returns_with_the_only_copy() {
+    play(&[], &[], async |scene| {
+        let only = scene.replicas[2];
+        scene.reassign(&[only]).await;
+        assert_eq!(scene.produce(scene.wait_for_isr(&[only]).await, ALL, 10).await, Ok(0));
+        let volume = scene.nodes.disk(only).crash(1, CrashMode::Mixed);
+        scene.nodes.kill(only, Loss::Disk);
+        scene.nodes.start(only);
+        sleep_ms(5_000).await;
+        assert_eq!((scene.nodes.state(only), leader(&scene)), (State::Ready, None));
+        scene.nodes.kill(only, Loss::Disk);
+        scene.nodes.restore(only, volume);
+        scene.nodes.start(only);
+        scene.come_to_rest().await;
+        assert_eq!(scene.produce(only, ALL, 10).await, Ok(1));
+    });
+}
+
+#[test]
+fn a_new_replica_keeps_a_pace_beside_producers_and_still_catches_up() {
+    play(&[], &[], async |scene| {
+        let [leader, second, third] = scene.replicas;
+        scene.nodes.network().set_latency(std::time::Duration::from_micros(100));
+        for _ in 0..100 {
+            scene.produce(leader, ALL, 200_000).await.unwrap();
+        }
+        scene.reassign(&[leader, second, third, scene.outsider]).await;
+        let began = time::now();
+        let pause = produce_until(&scene, 100_000, 5, || !is_out(&scene, scene.outsider)).await;
+        let took = (time::now() - began).as_millis();
+        assert!((1_500..6_000).contains(&took) && pause < 100, "20 MB in {took} ms, with a pause of {pause} ms");
+        scene.come_to_rest().await;
+        assert_eq!(scene.counter(scene.outsider, Counter::ReplicaErrors), 0);
+    });
+}
