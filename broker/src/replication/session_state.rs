@@ -10,7 +10,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::messages::{ANSWERS_AHEAD_MAX, Change, ENTRIES_MAX, HEARTBEAT_US, News, Records};
-use super::pace::Allowance;
+use super::pace::{Allowance, PACED_BYTES};
 use crate::partition::changes::{Changes, Number, NumberQueue};
 use crate::partition::divergence::LogPosition;
 use crate::partition::leader::{Refusal, Subscriber};
@@ -253,6 +253,10 @@ impl SessionState {
         }
         let (has_more, news) = (subscription.next < standing.log_end, subscription.tell(number, read.from, bytes, standing));
         self.draft.bytes_left = self.draft.bytes_left.saturating_sub(bytes);
+        if self.draft.catches_up && self.draft.bytes_left < PACED_BYTES / 4 {
+            // Another read would bring at least one more batch, however little is left.
+            self.draft.bytes_left = 0;
+        }
         if standing.throttled {
             self.draft.throttled_bytes_left = self.draft.throttled_bytes_left.saturating_sub(bytes);
         }

@@ -93,6 +93,8 @@ fn when_all_disks_are_full_nothing_moves_and_deleting_records_helps() {
             scene.call(leader(&scene).unwrap(), 2, DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(9_000)).await;
         assert_eq!(deleted.topics[0].partitions[0].error_code, 0);
         scene.come_to_rest().await;
+        sleep_ms(10_000).await; //DEBUG
+        for node in scene.replicas { let d = scene.nodes.disk(node); eprintln!("{node} {:?} {:?}", coreline_storage::io::Disk::space(&d).await, d.files().iter().map(|p| (p.file_name().unwrap().to_owned(), d.peek(p).unwrap().len())).filter(|f| f.1 > 30000).collect::<Vec<_>>()); let r = scene.replica(node).unwrap(); eprintln!("{} {} {}", r.log.log_start_offset(), r.high_watermark.get(), r.log.log_end_offset()); } //DEBUG
         wait_for("room", async || if disks(&scene).are_well() { Ok(()) } else { Err(format!("{:?}", disks(&scene))) }).await;
         assert!(scene.produce(scene.wait_for_isr(&scene.replicas).await, ALL, 10).await.is_ok());
     });
@@ -127,13 +129,15 @@ fn a_leader_that_cannot_read_for_a_consumer_is_copied_again() {
     play(&[], SMALL_SEGMENTS, async |scene| {
         let [old, second, third] = scene.replicas;
         damage(&scene, old).await;
-        let fetch = async |node| scene.send_fetch(node, 0, "").await.unwrap().responses[0].partitions[0].error_code;
-        assert_eq!(fetch(old).await, ErrorCode::KafkaStorageError.code(), "clients retry after it");
-        assert_eq!(fetch(scene.wait_for_isr(&[second, third]).await).await, 0);
-        let topic = FetchTopic::default().with_topic(text(TOPIC).into()).with_partitions(vec![FetchPartition::default()]);
-        let part =
-            scene.call(scene.outsider, 12, FetchRequest::default().with_topics(vec![topic])).await.responses.remove(0).partitions.remove(0);
-        assert_eq!((part.error_code, *part.current_leader.leader_id), (6, -1), "a leader is named only with its address");
+        let fetch = async |node| {
+            let topic = FetchTopic::default().with_topic(text(TOPIC).into()).with_partitions(vec![FetchPartition::default()]);
+            let part = scene.call(node, 12, FetchRequest::default().with_topics(vec![topic])).await.responses.remove(0).partitions.remove(0);
+            assert_eq!(*part.current_leader.leader_id, -1, "this version has no room for a leader's address");
+            ErrorCode::from_code(part.error_code)
+        };
+        assert_eq!(fetch(old).await, ErrorCode::KafkaStorageError, "clients try again after it");
+        let new = scene.wait_for_isr(&[second, third]).await;
+        assert_eq!((fetch(new).await, fetch(scene.outsider).await), (ErrorCode::None, ErrorCode::NotLeaderOrFollower));
         scene.come_to_rest().await;
         assert!(disks(&scene).are_well() && scene.counter(old, Counter::ReplicaBytesReceived) > 3_000_000);
     });
