@@ -219,6 +219,9 @@ fn requests_that_wait_for_another_node_stop_no_others() {
             for _ in 0..3 * limits::MESH_CREDITS {
                 hanging.push(mesh.send(OTHER[id.index()], Ask::HangOnNode).await.unwrap());
             }
+            assert_eq!(mesh.call(OTHER[id.index()], Ask::Note(6)).await, Ok(6));
+            // Each cancellation is answered before the mesh is closed.
+            drop(hanging);
             mesh.call(OTHER[id.index()], Ask::Note(7)).await
         };
         assert_eq!(coreline_broker::runtime::clock::within(Duration::from_secs(60), calls).await, Some(Ok(7)));

@@ -1,7 +1,8 @@
 //! Decides the next change of the quorum's members from the registered nodes. Pure.
 //!
-//! Every registered log is a member. One of them votes in a cluster of one or two nodes, three from three nodes on, five on request. A voter
-//! stays until its log is replaced, its node is decommissioned or a node of an emptier rack can vote; only a node that is live and has caught up gets a vote.
+//! Every registered log is a member. One of them votes in a cluster of one or two nodes, three from three nodes on, five on request. A
+//! voter stays until its log is replaced, its node is decommissioned or a node of an emptier rack can vote. Only a node that is live and
+//! has caught up gets a vote.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

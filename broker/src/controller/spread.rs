@@ -1,7 +1,8 @@
 //! `Spread`: chooses nodes for replicas, so that racks, replicas and leaders are evenly used. Pure and without randomness.
 //!
 //! A topic is spread over the nodes first, and the load of other topics breaks ties: first on the shard that would own the replica, then
-//! on the whole node. Otherwise a node that has just joined would get every partition of the next topics. The topic id breaks the remaining ties, so that topics do not all start at the same node.
+//! on the whole node. Otherwise a node that has just joined would get every partition of the next topics. The topic id breaks the
+//! remaining ties, so that topics do not all start at the same node.
 
 use std::sync::Arc;
 

@@ -113,7 +113,9 @@ fn a_node_whose_disk_is_full_or_fails_leaves_and_returns() {
 /// The largest file of records below a directory.
 fn largest_segment(dir: &Path) -> Option<(u64, PathBuf)> {
     let found = fs::read_dir(dir).ok()?.map(|entry| entry.unwrap().path()).filter_map(|path| match path.extension() {
-        Some(extension) if extension == "log" && path.to_string_lossy().contains("/old") => Some((path.metadata().unwrap().len(), path)),
+        Some(extension) if extension == "log" && path.to_string_lossy().contains("/topics/") => {
+            Some((path.metadata().unwrap().len(), path))
+        }
         _ => largest_segment(&path),
     });
     found.max()

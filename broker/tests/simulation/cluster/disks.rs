@@ -78,7 +78,7 @@ fn a_full_leader_or_follower_leaves_at_once_and_returns_with_room() {
 fn when_all_disks_are_full_nothing_moves_and_deleting_records_helps() {
     play(RESERVE, SMALL_SEGMENTS, async |scene| {
         for node in scene.replicas {
-            scene.nodes.disk(node).set_capacity(Some(used_bytes(&scene, node) + 9_000_000));
+            scene.nodes.disk(node).set_capacity(Some(used_bytes(&scene, node) + 14_000_000));
         }
         produce_until(&scene, 100_000, 20, || disks(&scene).full.len() >= 2).await;
         let last = leader(&scene).unwrap();
@@ -93,8 +93,6 @@ fn when_all_disks_are_full_nothing_moves_and_deleting_records_helps() {
             scene.call(leader(&scene).unwrap(), 2, DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(9_000)).await;
         assert_eq!(deleted.topics[0].partitions[0].error_code, 0);
         scene.come_to_rest().await;
-        sleep_ms(10_000).await; //DEBUG
-        for node in scene.replicas { let d = scene.nodes.disk(node); eprintln!("{node} {:?} {:?}", coreline_storage::io::Disk::space(&d).await, d.files().iter().map(|p| (p.file_name().unwrap().to_owned(), d.peek(p).unwrap().len())).filter(|f| f.1 > 30000).collect::<Vec<_>>()); let r = scene.replica(node).unwrap(); eprintln!("{} {} {}", r.log.log_start_offset(), r.high_watermark.get(), r.log.log_end_offset()); } //DEBUG
         wait_for("room", async || if disks(&scene).are_well() { Ok(()) } else { Err(format!("{:?}", disks(&scene))) }).await;
         assert!(scene.produce(scene.wait_for_isr(&scene.replicas).await, ALL, 10).await.is_ok());
     });
@@ -131,7 +129,8 @@ fn a_leader_that_cannot_read_for_a_consumer_is_copied_again() {
         damage(&scene, old).await;
         let fetch = async |node| {
             let topic = FetchTopic::default().with_topic(text(TOPIC).into()).with_partitions(vec![FetchPartition::default()]);
-            let part = scene.call(node, 12, FetchRequest::default().with_topics(vec![topic])).await.responses.remove(0).partitions.remove(0);
+            let part =
+                scene.call(node, 12, FetchRequest::default().with_topics(vec![topic])).await.responses.remove(0).partitions.remove(0);
             assert_eq!(*part.current_leader.leader_id, -1, "this version has no room for a leader's address");
             ErrorCode::from_code(part.error_code)
         };
