@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::cluster_nodes::switch;
-use super::cluster_state::{Disk, LEAVING, Placed, State, size, some_of};
+use super::cluster_state::{Disk, LEAVING, Node, Placed, State, size, some_of};
 use super::cluster_wait::WaitArg;
 use super::failure::Failure;
 use super::moment::show_bytes;
@@ -128,6 +128,10 @@ fn blocked(state: &State, held: &[&Placed], id: i32) -> Option<String> {
     if let Some(homeless) = select(&|p| p.target().contains(&id) && !p.internal && !has_place(p)) {
         return Some(format!("no live node is free for {}: start the nodes that are down, or add one", some_of(&homeless)));
     }
+    let is_copied_to = |node: &&Node| held.iter().any(|p| p.target().contains(&node.id) && !p.in_sync.contains(&node.id));
+    if let Some(full) = state.nodes.iter().filter(|node| node.full && node.id != id).find(is_copied_to) {
+        return Some(format!("the disk of node {} is full: make room there, or add a node and move the replicas to it", full.id));
+    }
     let waiting = select(&|p| p.target().iter().any(|other| *other != id && !state.is_live(*other)))?;
     Some(format!("{} may wait for another node that is down: see `coreline cluster health`", some_of(&waiting)))
 }
@@ -146,6 +150,8 @@ mod tests {
         assert!(progress(&state, &disks, 1).sentence().contains("no live node is free for 1 partition (t:0)"));
         (state.nodes[2].fenced, state.partitions[0].moving_to) = (false, Some(vec![3, 2]));
         assert_eq!(progress(&state, &disks, 1).sentence(), "node 1 is leaving: 1 partition and 70 B left");
+        state.nodes[2].full = true;
+        assert!(progress(&state, &disks, 1).sentence().contains("the disk of node 3 is full"));
         state.partitions[0].leader = None;
         assert!(progress(&state, &disks, 1).sentence().contains("no leader to copy"));
     }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{DeleteRecordsRequest, FetchRequest};
 
-use super::client::text;
+use super::client::{Client, Failed, text};
 use super::nodes::{Loss, State};
 use super::replicas::newest_image;
 use super::scene::{Scene, TOPIC, play, sleep_ms};
@@ -77,10 +77,14 @@ fn a_full_leader_or_follower_leaves_at_once_and_returns_with_room() {
 #[test]
 fn when_all_disks_are_full_nothing_moves_and_deleting_records_helps() {
     play(RESERVE, SMALL_SEGMENTS, async |scene| {
-        for node in scene.replicas {
-            scene.nodes.disk(node).set_capacity(Some(used_bytes(&scene, node) + 14_000_000));
+        for _ in 0..60 {
+            scene.produce(scene.replicas[0], ALL, 200_000).await.unwrap();
         }
-        produce_until(&scene, 100_000, 20, || disks(&scene).full.len() >= 2).await;
+        sleep_ms(5_000).await;
+        for node in scene.replicas {
+            scene.nodes.disk(node).set_capacity(Some(used_bytes(&scene, node) + 3_000_000));
+        }
+        produce_until(&scene, 10_000, 100, || disks(&scene).full.len() >= 2).await;
         let last = leader(&scene).unwrap();
         while scene.produce(last, 1, 100_000).await.is_ok() {}
         sleep_ms(15_000).await;
@@ -95,6 +99,33 @@ fn when_all_disks_are_full_nothing_moves_and_deleting_records_helps() {
         scene.come_to_rest().await;
         wait_for("room", async || if disks(&scene).are_well() { Ok(()) } else { Err(format!("{:?}", disks(&scene))) }).await;
         assert!(scene.produce(scene.wait_for_isr(&scene.replicas).await, ALL, 10).await.is_ok());
+    });
+}
+
+#[test]
+fn the_quorum_goes_on_when_its_leader_has_no_byte_left() {
+    play(&[], &[], async |scene| {
+        let (full, other) = (scene.outsider, scene.replicas[0]);
+        scene.nodes.disk(full).set_capacity(Some(used_bytes(&scene, full)));
+        // More than the metadata log has set aside.
+        for round in 0..20 {
+            let list = (0..3_000).map(|partition| format!("{partition}:{round}")).collect::<Vec<_>>().join(",");
+            let (name, began) = (format!("topic-{round}"), time::now());
+            wait_for("a new topic", async || {
+                match Client::new(&scene.nodes).create_topic(&name, 1, 1, &[("leader.replication.throttled.replicas", &list)]).await {
+                    Ok(()) | Err(Failed::Refused(ErrorCode::TopicAlreadyExists)) => Ok(()),
+                    Err(failed) => Err(format!("{failed:?}")),
+                }
+            })
+            .await;
+            assert!((time::now() - began).as_secs() < 20, "round {round}");
+        }
+        assert_ne!(newest_image(&scene.nodes).unwrap().controller_id.get(), full as i32);
+        scene.nodes.kill(other, Loss::Process);
+        assert!(scene.produce(scene.wait_for_isr(&scene.replicas[1..]).await, ALL, 10).await.is_ok());
+        scene.nodes.disk(full).set_capacity(None);
+        scene.nodes.start(other);
+        scene.come_to_rest().await;
     });
 }
 
