@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use super::spread::Spread;
 use crate::controller::api::{ApiError, NewTopic};
@@ -17,14 +17,14 @@ use crate::metadata::record::MetadataRecord;
 pub struct Replicas {
     /// All replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// The active replicas, drained ones last. They are in sync because the log is empty.
+    /// The active replicas, drained and full ones last. They are in sync because the log is empty.
     pub isr: Vec<BrokerId>,
 }
 
 impl Replicas {
     fn of(image: &MetadataImage, replicas: Vec<BrokerId>) -> Replicas {
         let mut isr: Vec<BrokerId> = replicas.iter().copied().filter(|id| image.is_active(*id)).collect();
-        isr.sort_by_cached_key(|id| image.is_drained(*id));
+        isr.sort_by_cached_key(|id| (image.is_full(*id), image.is_drained(*id)));
         Replicas { replicas, isr }
     }
 
@@ -61,7 +61,9 @@ pub(super) fn spread(
         )));
     }
     nodes.begin(image, topic);
-    let partitions: Option<Vec<Replicas>> = (0..count).map(|_| Some(Replicas::of(image, nodes.partition(factor)?))).collect();
+    let first = image.topic(topic).map_or(0, |topic| topic.partitions.len() as PartitionIndex);
+    let place = |partition| Some(Replicas::of(image, nodes.partition(TopicPartition { topic, partition }, factor)?));
+    let partitions: Option<Vec<Replicas>> = (first..).take(count).map(place).collect();
     partitions.ok_or_else(|| refuse("All brokers are currently fenced."))
 }
 
