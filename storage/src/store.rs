@@ -155,7 +155,11 @@ impl<D: Disk> Store<D> {
         let entry = self.0.recovered.borrow().get(&tp).cloned();
         // Only with an entry: what recovery did not know may have come since.
         let listed = entry.as_ref().and_then(|_| self.0.listing.borrow().as_ref()?.get(&tp).cloned());
-        let log = open_log(&self.0.logs, tp, entry, listed, config).await?;
+        let log = open_log(&self.0.logs, tp, entry, listed, config).await;
+        if log.as_ref().is_err_and(StorageError::is_disk_full) {
+            self.0.logs.space.set_short(true);
+        }
+        let log = log?;
         if self.0.logs.is_closing() {
             return Err(StorageError::Closed);
         }

@@ -39,7 +39,9 @@ impl<D: Disk> Node<D> {
                 return self.lifecycle.fail(Fatal::new(why));
             }
             let (id, epoch) = (own.node_id, own.broker_epoch);
-            let is_full = self.room.get().map_or_else(|| self.image().is_full(id), Claims::is_short);
+            let refuses_records = self.room.get().map_or_else(|| self.image().is_full(id), Claims::is_short);
+            // A node that cannot follow the metadata would not know that it leads.
+            let is_full = refuses_records || self.member().is_some_and(|member| member.quorum.waits_for_room());
             let call = if is_full { Call::HeartbeatOfFull { id, epoch } } else { Call::Heartbeat { id, epoch } };
             match self.heartbeat(&mut link, &call).await {
                 Ok((epoch, index)) => {

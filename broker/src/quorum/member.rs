@@ -243,6 +243,11 @@ impl<D: Disk> QuorumHandle<D> {
         })
     }
 
+    /// True while the log cannot go on because the disk is full.
+    pub fn waits_for_room(&self) -> bool {
+        self.retry.is_waiting()
+    }
+
     /// True if this member leads and its image has every committed entry. It may wait a moment for that.
     pub async fn is_up_to_date(&self) -> bool {
         self.ready_to_decide().await.is_ok()

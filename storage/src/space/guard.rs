@@ -129,7 +129,8 @@ impl SpaceGuard {
         !self.is_low() && self.claims.take(bytes, 3 * bytes)
     }
 
-    fn set_short(&self, short: bool) {
+    /// Notes that room is short, until a look finds enough; or that it is not.
+    pub(crate) fn set_short(&self, short: bool) {
         self.claims.note_short(self.short.replace(short), short);
     }
 

@@ -121,6 +121,8 @@ fn the_quorum_goes_on_when_its_leader_has_no_byte_left() {
             assert!((time::now() - began).as_secs() < 20, "round {round}");
         }
         assert_ne!(newest_image(&scene.nodes).unwrap().controller_id.get(), full as i32);
+        sleep_ms(1_000).await;
+        assert!(disks(&scene).full.contains(&(full as i32).into()), "it has had no records to refuse");
         scene.nodes.kill(other, Loss::Process);
         assert!(scene.produce(scene.wait_for_isr(&scene.replicas[1..]).await, ALL, 10).await.is_ok());
         scene.nodes.disk(full).set_capacity(None);
