@@ -64,6 +64,7 @@ impl<D: Disk> Node<D> {
                 let image = member.quorum.image();
                 Reply::Standing { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
             }
+            (Call::Submit(request), _) if is_leaders_own(&request) => Reply::NotLeader,
             (Call::Submit(request), Some(member)) => {
                 let answer = member.controller.client().submit(request).await;
                 Reply::Submitted { answer, index: member.quorum.image().position.index }
@@ -107,4 +108,10 @@ impl<D: Disk> Node<D> {
             Err(error) => later(&error.to_string()),
         }
     }
+}
+
+/// True for the requests that the leader makes after its own checks. No node forwards them.
+fn is_leaders_own(request: &ControllerRequest) -> bool {
+    use ControllerRequest::{FenceBroker, Maintain, RegisterBroker, RegisterNode, ReportRoom};
+    matches!(request, RegisterBroker(_) | RegisterNode(_) | FenceBroker { .. } | Maintain { .. } | ReportRoom { .. })
 }
