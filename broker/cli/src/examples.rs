@@ -118,5 +118,6 @@ pub const CLUSTER_EXAMPLES: &[(&str, &[&str])] = &[
     ("cluster balance", &["coreline cluster balance --dry-run", "coreline cluster balance --wait"]),
     ("cluster drain", &["coreline cluster drain 2 && echo node 2 may be stopped"]),
     ("cluster resume", &["coreline cluster resume 2"]),
+    ("cluster quorum voters", &["coreline cluster quorum voters 3"]),
     ("cluster decommission", &["coreline cluster decommission 3 --cancel", "coreline cluster decommission 4 --wait"]),
 ];
