@@ -104,7 +104,8 @@ fn avoid(state: &mut ReplicaState<'_>, uses_reserve: bool) {
     let active: Vec<BrokerId> = state.now.isr.iter().copied().filter(|id| nodes.is_active(*id)).collect();
     let is_damaged = |id: BrokerId| nodes.disks.damaged.contains(&(id, tp));
     let intact = active.iter().filter(|id| !is_damaged(**id) && !nodes.disks.full.contains(id)).count();
-    for id in state.now.isr.to_vec() {
+    let isr = state.now.isr.clone();
+    for &id in isr.iter() {
         if nodes.disks.lacks_room(id, &active, if uses_reserve { min_isr } else { 1 }) || is_damaged(id) && intact >= min_isr {
             state.leave_isr(id);
         }
