@@ -10,7 +10,9 @@
 //! | [`message`] | Produce and Fetch, zero-copy; all other messages come from the `kafka-protocol` crate, behind [`fence`] |
 //! | [`record`] | record batches: header, records, codecs, checks |
 //! | [`cluster`] | the protocol between the nodes of a cluster |
+//! | [`acl`] | access rules, and the decision over them |
 
+pub mod acl;
 pub mod api;
 pub mod cluster;
 pub mod decode;

@@ -1,0 +1,228 @@
+//! `AclIndex`: all rules in one sorted list, and the decision of Kafka's StandardAuthorizer over them.
+//!
+//! Super users may do everything. Otherwise a matching DENY wins, then a matching ALLOW, and without either the answer is no, unless
+//! `allow.everyone.if.no.acl.found` is set and no rule of anybody covers the resource. A decision takes one binary search for the name,
+//! one for `*` and one for each length that a prefix has. It allocates nothing.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType, WILDCARD};
+
+/// See the module documentation. Clones share the rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AclIndex {
+    sorted: Vec<Arc<Acl>>,
+    /// The number of prefixed rules by type and length of the prefix.
+    prefixes: BTreeMap<(ResourceType, usize), usize>,
+}
+
+/// Who asks.
+#[derive(Clone, Copy, Debug)]
+pub struct Asker<'a> {
+    /// The type of the principal: `User`.
+    pub kind: &'a str,
+    /// Its name.
+    pub name: &'a str,
+    /// Where it connects from.
+    pub address: IpAddr,
+}
+
+/// The settings that decide beside the rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Defaults {
+    super_users: Vec<String>,
+    allow_everyone: bool,
+}
+
+/// A decision with its reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict<'a> {
+    /// Allowed by `super.users`.
+    SuperUser,
+    /// Allowed or denied by this rule.
+    Rule(&'a Acl),
+    /// Allowed by `allow.everyone.if.no.acl.found`.
+    Unprotected,
+    /// Denied, because no rule allows it.
+    NoRule,
+}
+
+impl Verdict<'_> {
+    /// Whether the operation may be done.
+    pub fn allows(self) -> bool {
+        match self {
+            Verdict::SuperUser | Verdict::Unprotected => true,
+            Verdict::Rule(acl) => acl.permission == Permission::Allow,
+            Verdict::NoRule => false,
+        }
+    }
+}
+
+impl Defaults {
+    /// From `super.users`, whose principals are separated by semicolons, and `allow.everyone.if.no.acl.found`.
+    pub fn new(super_users: &str, allow_everyone: bool) -> Defaults {
+        let principals = super_users.split(';').map(str::trim).filter(|principal| !principal.is_empty());
+        Defaults { super_users: principals.map(str::to_owned).collect(), allow_everyone }
+    }
+
+    fn is_super_user(&self, asker: Asker<'_>) -> bool {
+        self.super_users.iter().any(|principal| principal.split_once(':') == Some((asker.kind, asker.name)))
+    }
+}
+
+impl AclIndex {
+    /// Adds a rule; false if it is there already.
+    pub fn insert(&mut self, acl: &Acl) -> bool {
+        let Err(place) = self.place(acl) else { return false };
+        self.sorted.insert(place, Arc::new(acl.clone()));
+        if acl.pattern == PatternType::Prefixed {
+            *self.prefixes.entry((acl.resource, acl.name.len())).or_default() += 1;
+        }
+        true
+    }
+
+    /// Removes a rule; false if it is not there.
+    pub fn remove(&mut self, acl: &Acl) -> bool {
+        let Ok(place) = self.place(acl) else { return false };
+        self.sorted.remove(place);
+        let length = (acl.resource, acl.name.len());
+        if let (PatternType::Prefixed, Some(count)) = (acl.pattern, self.prefixes.get_mut(&length)) {
+            *count -= 1;
+            if *count == 0 {
+                self.prefixes.remove(&length);
+            }
+        }
+        true
+    }
+
+    /// Whether this rule is there.
+    pub fn contains(&self, acl: &Acl) -> bool {
+        self.place(acl).is_ok()
+    }
+
+    /// The number of rules.
+    pub fn len(&self) -> usize {
+        self.sorted.len()
+    }
+
+    /// True without rules.
+    pub fn is_empty(&self) -> bool {
+        self.sorted.is_empty()
+    }
+
+    /// All rules, sorted.
+    pub fn iter(&self) -> impl Iterator<Item = &Acl> {
+        self.sorted.iter().map(|acl| &**acl)
+    }
+
+    /// The rules that a filter selects, sorted.
+    pub fn select<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
+        let among = match (ResourceType::from_code(filter.resource), PatternType::from_code(filter.pattern), &filter.name) {
+            (Some(resource), Some(pattern), Some(name)) => self.of_pattern(resource, pattern, name),
+            _ => &self.sorted,
+        };
+        among.iter().map(|acl| &**acl).filter(|acl| filter.selects(acl))
+    }
+
+    /// Decides whether somebody may do an operation on a resource.
+    pub fn decide(&self, defaults: &Defaults, asker: Asker<'_>, operation: Operation, resource: ResourceType, name: &str) -> Verdict<'_> {
+        if defaults.is_super_user(asker) {
+            return Verdict::SuperUser;
+        }
+        let mut verdict = if defaults.allow_everyone { Verdict::Unprotected } else { Verdict::NoRule };
+        let literals = [name, WILDCARD].map(|name| self.of_pattern(resource, PatternType::Literal, name));
+        for rules in literals.into_iter().chain(self.of_prefixes(resource, name)).filter(|rules| !rules.is_empty()) {
+            if verdict == Verdict::Unprotected {
+                verdict = Verdict::NoRule;
+            }
+            for acl in of_asker(rules, asker).filter(|acl| concerns(acl, operation)) {
+                match acl.permission {
+                    Permission::Deny => return Verdict::Rule(acl),
+                    Permission::Allow if verdict == Verdict::NoRule => verdict = Verdict::Rule(acl),
+                    Permission::Allow => {}
+                }
+            }
+        }
+        verdict
+    }
+
+    /// Whether there is any name of this type on which somebody may do an operation (KIP-679). Visits all rules.
+    pub fn allows_any(&self, defaults: &Defaults, asker: Asker<'_>, operation: Operation, resource: ResourceType) -> bool {
+        // A name that ends with NUL stands for all names that only a pattern covers.
+        let allows = |name: &str| self.decide(defaults, asker, operation, resource, name).allows();
+        let granted = |acl: &&Acl| {
+            let is_askers = acl.principal == super::EVERYBODY || acl.principal.split_once(':') == Some((asker.kind, asker.name));
+            acl.resource == resource && acl.permission == Permission::Allow && is_askers
+        };
+        allows("\0")
+            || self.iter().filter(granted).any(|acl| match acl.pattern {
+                PatternType::Literal => allows(&acl.name),
+                PatternType::Prefixed => allows(&format!("{}\0", acl.name)),
+            })
+    }
+
+    fn place(&self, acl: &Acl) -> Result<usize, usize> {
+        self.sorted.binary_search_by(|known| Acl::cmp(known, acl))
+    }
+
+    /// The rules with exactly this pattern, sorted by principal.
+    fn of_pattern(&self, resource: ResourceType, pattern: PatternType, name: &str) -> &[Arc<Acl>] {
+        equal_range(&self.sorted, |acl| (acl.resource, acl.pattern, acl.name.as_str()).cmp(&(resource, pattern, name)))
+    }
+
+    /// The rules of each prefix of a name.
+    fn of_prefixes<'a>(&'a self, resource: ResourceType, name: &str) -> impl Iterator<Item = &'a [Arc<Acl>]> {
+        let lengths = self.prefixes.range((resource, 0)..=(resource, name.len()));
+        lengths.filter_map(move |((_, length), _)| Some(self.of_pattern(resource, PatternType::Prefixed, name.get(..*length)?)))
+    }
+}
+
+/// Of the rules of one pattern, those that name the asker or everybody, and its address or every address.
+fn of_asker<'a>(rules: &'a [Arc<Acl>], asker: Asker<'_>) -> impl Iterator<Item = &'a Acl> {
+    let of = |kind: &str, name: &str| equal_range(rules, |acl| acl.principal.bytes().cmp(kind.bytes().chain([b':']).chain(name.bytes())));
+    let address = asker.address.to_canonical();
+    let is_from = move |acl: &&Acl| acl.host == WILDCARD || acl.host.parse::<IpAddr>().is_ok_and(|host| host.to_canonical() == address);
+    of(asker.kind, asker.name).iter().chain(of("User", WILDCARD)).map(|acl| &**acl).filter(is_from)
+}
+
+fn equal_range(sorted: &[Arc<Acl>], compare: impl Fn(&Acl) -> std::cmp::Ordering) -> &[Arc<Acl>] {
+    let rest = &sorted[sorted.partition_point(|acl| compare(acl).is_lt())..];
+    match rest.first() {
+        Some(first) if compare(first).is_eq() => &rest[..rest.partition_point(|acl| compare(acl).is_eq())],
+        _ => &[],
+    }
+}
+
+/// Whether a rule says something about an operation. An ALLOW implies the right to look at what it allows; a DENY implies nothing.
+fn concerns(acl: &Acl, operation: Operation) -> bool {
+    use Operation::*;
+    let implied = matches!((acl.operation, operation), (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs));
+    acl.operation == All || acl.operation == operation || implied && acl.permission == Permission::Allow
+}
+
+impl FromIterator<Acl> for AclIndex {
+    fn from_iter<I: IntoIterator<Item = Acl>>(acls: I) -> AclIndex {
+        let mut acls: Vec<Acl> = acls.into_iter().collect();
+        // In this order each one is added at the end.
+        acls.sort_unstable();
+        let mut index = AclIndex::default();
+        acls.iter().for_each(|acl| _ = index.insert(acl));
+        index
+    }
+}
+
+impl Serialize for AclIndex {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter())
+    }
+}
+
+impl<'de> Deserialize<'de> for AclIndex {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<AclIndex, D::Error> {
+        Vec::<Acl>::deserialize(deserializer).map(AclIndex::from_iter)
+    }
+}
