@@ -31,6 +31,7 @@ pub mod random;
 pub mod replication;
 pub mod request;
 pub mod runtime;
+pub mod secret;
 pub mod shard;
 pub mod spare;
 pub mod stage;

@@ -7,6 +7,7 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use super::security::{SecurityRequest, SecurityResponse};
 use crate::metadata::{ConfigResource, Endpoint, NodeFacts};
 
 /// A request to the controller.
@@ -120,6 +121,8 @@ pub enum ControllerRequest {
         /// The members of the quorum that vote.
         voters: Vec<u64>,
     },
+    /// Change users, tokens or rights.
+    Security(SecurityRequest),
 }
 
 /// The answer to a [`ControllerRequest`].
@@ -170,6 +173,8 @@ pub enum ControllerResponse {
     AlterPartitions(Vec<Result<(), ApiError>>),
     /// To `Maintain`.
     Maintained,
+    /// To `Security`.
+    Security(SecurityResponse),
 }
 
 /// A topic to create.

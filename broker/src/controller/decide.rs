@@ -5,7 +5,8 @@
 
 use super::decision::{Decision, Env};
 use super::{
-    broker, client_quota, config, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration, topic,
+    broker, client_quota, config, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration, security,
+    topic,
 };
 use crate::controller::api::{ControllerRequest, ControllerResponse};
 use crate::metadata::MetadataImage;
@@ -46,6 +47,7 @@ pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<
         ControllerRequest::UpdateFeatures { updates, validate_only, node } => {
             features::update_features(image, updates, *validate_only, *node).map(ControllerResponse::UpdateFeatures)
         }
+        ControllerRequest::Security(request) => security::decide(image, request, env).map(ControllerResponse::Security),
         ControllerRequest::UnregisterBroker { id } => broker::unregister(image, *id).map(ControllerResponse::UnregisterBroker),
     }
 }

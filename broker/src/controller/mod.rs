@@ -34,6 +34,9 @@ pub mod reassign;
 mod registration;
 mod replica_state;
 pub mod rules;
+pub mod security;
+pub mod security_tokens;
+pub mod security_users;
 mod spread;
 #[cfg(test)]
 pub(crate) mod testing;

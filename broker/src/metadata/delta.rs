@@ -8,6 +8,7 @@ use std::sync::Arc;
 use coreline_wire::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 
 use super::image::{ConfigResource, MetadataImage, TopicImage};
+use super::security::SecurityImage;
 
 /// The difference between two images.
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -28,6 +29,8 @@ pub struct MetadataDelta {
     pub features_changed: bool,
     /// A client quota changed.
     pub client_quotas_changed: bool,
+    /// A user, a token or a right changed.
+    pub security_changed: bool,
     /// The leader of the metadata quorum changed.
     pub controller_changed: bool,
 }
@@ -44,6 +47,7 @@ impl MetadataDelta {
             brokers_changed: image.brokers().map(|broker| broker.id).collect(),
             features_changed: image.features().next().is_some(),
             client_quotas_changed: !image.client_quotas.is_empty(),
+            security_changed: *image.security != SecurityImage::default(),
             controller_changed: image.controller_id != BrokerId::NONE,
         }
     }
@@ -71,6 +75,7 @@ impl MetadataDelta {
         delta.brokers_changed = brokers.filter(|id| before.broker(*id) != after.broker(*id)).collect();
         delta.features_changed = before.features != after.features;
         delta.client_quotas_changed = before.client_quotas != after.client_quotas;
+        delta.security_changed = before.security != after.security;
         delta.controller_changed = before.controller_id != after.controller_id;
         delta
     }
@@ -103,6 +108,7 @@ impl MetadataDelta {
         self.brokers_changed.extend(&later.brokers_changed);
         self.features_changed |= later.features_changed;
         self.client_quotas_changed |= later.client_quotas_changed;
+        self.security_changed |= later.security_changed;
         self.controller_changed |= later.controller_changed;
     }
 

@@ -11,6 +11,7 @@ use coreline_wire::ids::{BrokerId, PartitionIndex, ProducerId, TopicId, TopicPar
 use super::client_quota::ClientQuotas;
 use super::node::{DirectoryEpochs, FormerDurability, NodeFacts};
 pub use super::partition::PartitionImage;
+use super::security::SecurityImage;
 use super::shared_map::{BucketKey, SharedMap, fnv1a};
 use super::topic_name;
 
@@ -37,6 +38,8 @@ pub struct MetadataImage {
     pub controller_id: BrokerId,
     /// First producer id that is not allocated in a block.
     pub next_producer_id: ProducerId,
+    /// Users, tokens and rights.
+    pub security: Arc<SecurityImage>,
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerImage>>>,
     pub(crate) topics: SharedMap<TopicId, Arc<TopicImage>>,
     pub(crate) topic_ids: SharedMap<Arc<str>, TopicId>,

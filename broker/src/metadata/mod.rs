@@ -12,8 +12,10 @@ pub mod partition;
 pub mod publish;
 pub mod record;
 pub mod replay;
+pub mod security;
+pub mod security_users;
 pub mod shared_map;
-mod stored_arc;
+pub(crate) mod stored_arc;
 pub mod topic_name;
 
 pub use delta::MetadataDelta;

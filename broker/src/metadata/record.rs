@@ -2,13 +2,14 @@
 //!
 //! A batch of records is one log entry and takes effect as a whole. It is encoded as one byte of format version followed by postcard. To
 //! keep logs readable, variants are only added at the end, and a record whose fields change becomes a new variant. A reader rejects a log
-//! with an unknown version or variant. A node that runs alone writes no variant from `RegisterNode` on.
+//! with an unknown version or variant. A node that runs alone writes no variant from `RegisterNode` on, except `Security`.
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::client_quota::QuotaEntityType;
 use crate::metadata::node::FormerDurability;
+use crate::metadata::security::SecurityRecord;
 use crate::metadata::{ConfigResourceKind, Endpoint, NodeFacts, PartitionImage};
 
 /// Version byte of the batch encoding written by this build.
@@ -166,6 +167,8 @@ pub enum MetadataRecord {
         /// The class that still counts for nodes that ran at the time.
         former: FormerDurability,
     },
+    /// A change of users, tokens or rights.
+    Security(SecurityRecord),
 }
 
 /// Why a batch of records cannot be read.

@@ -58,6 +58,10 @@ pub fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Met
             client_quota::replay(image, entity, key, *value);
             delta.client_quotas_changed = true;
         }
+        MetadataRecord::Security(record) => {
+            Arc::make_mut(&mut image.security).replay(record);
+            delta.security_changed = true;
+        }
         MetadataRecord::ProducerIdBlock { next_producer_id, .. } => {
             // Never reuse ids, whatever the record says.
             image.next_producer_id = image.next_producer_id.max(*next_producer_id);

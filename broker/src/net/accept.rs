@@ -364,6 +364,7 @@ fn admit(acceptor: &Acceptor, listener: &Arc<str>, socket: Socket, peer: Option<
         id: acceptor.next_id(),
         peer,
         principal: Principal::ANONYMOUS,
+        login: Default::default(),
         listener: Arc::clone(listener),
         client_software: RefCell::new(None),
         quotas: ResolvedCell::default(),

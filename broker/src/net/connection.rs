@@ -269,7 +269,7 @@ pub async fn serve(shard: Rc<Shard>, net: Rc<Net>, transport: Transport, state: 
             let request = request.unwrap_or_default();
             tracing::warn!(client_id, peer = %state.peer, request, reason, "closed a connection");
         }
-        why => tracing::debug!(client_id, peer = %state.peer, principal = %state.principal, ?why, "connection ended"),
+        why => tracing::debug!(client_id, peer = %state.peer, principal = %state.principal(), ?why, "connection ended"),
     }
     connection.give_up_place();
     net.ended.wake();

@@ -4,7 +4,8 @@
 //! `coreline_storage::snapshot_file` adds the checksum and keeps two generations. Caller: `state_machine`.
 //!
 //! A node that runs alone writes version 1. Version 2 is for clusters: the bytes of version 1, then `snapshot_cluster.rs` in postcard, its
-//! length as a u64, and a magic. The bytes name their version themselves, because they also travel between nodes.
+//! length as a u64, and a magic. Version 3 is written once there are users or rights: the bytes of version 1 or 2, then the security
+//! records in the same way. The bytes name their version themselves, because they also travel between nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,18 +19,25 @@ use super::stored::{StoredLogId, StoredMembershipConfig};
 use crate::metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaValues};
 use crate::metadata::image::{ConfigMap, PartitionImage};
 use crate::metadata::node::DirectoryEpochs;
+use crate::metadata::security::SecurityRecord;
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage, topic_name};
 
 /// Newest version of the content that this build reads and writes.
-pub const CONTENT_VERSION: u32 = 2;
+pub const CONTENT_VERSION: u32 = 3;
 /// The end of version 2. Version 1 ends with the length of a short list, so never with this.
 const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
+/// The end of version 3.
+const SECURITY_MAGIC: &[u8; 8] = b"CLQSvrs3";
 /// Maximum size of a snapshot in bytes, enough for about ten million partitions.
 pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 /// The version of encoded content.
 pub fn version_of(bytes: &[u8]) -> u32 {
-    if bytes.ends_with(CLUSTER_MAGIC) { 2 } else { 1 }
+    match bytes.last_chunk() {
+        Some(SECURITY_MAGIC) => 3,
+        Some(CLUSTER_MAGIC) => 2,
+        _ => 1,
+    }
 }
 
 /// A snapshot's content.
@@ -51,6 +59,8 @@ pub struct SnapshotContent {
     features: Vec<(String, i16)>,
     #[rkyv(with = rkyv::with::Skip)]
     cluster: Option<ClusterContent>,
+    #[rkyv(with = rkyv::with::Skip)]
+    security: Vec<SecurityRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -117,6 +127,7 @@ impl SnapshotContent {
                 .collect(),
             features: image.features().map(|(name, level)| (name.to_string(), level)).collect(),
             cluster: ClusterContent::of(image),
+            security: image.security.records(),
         }
     }
 
@@ -124,8 +135,10 @@ impl SnapshotContent {
     pub fn to_bytes(&self) -> AlignedVec {
         let mut bytes = rkyv::to_bytes::<rancor::Error>(self).expect("the content is plain data");
         if let Some(cluster) = &self.cluster {
-            let cluster = postcard::to_stdvec(cluster).expect("the content is plain data");
-            [&cluster[..], &(cluster.len() as u64).to_le_bytes(), CLUSTER_MAGIC].iter().for_each(|part| bytes.extend_from_slice(part));
+            append_part(&mut bytes, cluster, CLUSTER_MAGIC);
+        }
+        if !self.security.is_empty() {
+            append_part(&mut bytes, &self.security, SECURITY_MAGIC);
         }
         bytes
     }
@@ -133,18 +146,12 @@ impl SnapshotContent {
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
         let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
-        let (bytes, cluster) = match bytes.strip_suffix(CLUSTER_MAGIC).and_then(<[u8]>::split_last_chunk) {
-            None => (bytes, None),
-            Some((rest, len)) => {
-                let start = usize::try_from(u64::from_le_bytes(*len)).ok().and_then(|len| rest.len().checked_sub(len));
-                let (first, cluster) = rest.split_at(start.ok_or_else(|| invalid(&"the part for the cluster is longer than the whole"))?);
-                (first, Some(postcard::from_bytes(cluster).map_err(|error| invalid(&error))?))
-            }
-        };
+        let (bytes, security) = take_part(bytes, SECURITY_MAGIC).map_err(|why| invalid(&format!("its part for security: {why}")))?;
+        let (bytes, cluster) = take_part(bytes, CLUSTER_MAGIC).map_err(|why| invalid(&format!("its part for the cluster: {why}")))?;
         let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
         aligned.extend_from_slice(bytes);
         let content = rkyv::from_bytes::<SnapshotContent, rancor::Error>(&aligned).map_err(|error| invalid(&error))?;
-        Ok(SnapshotContent { cluster, ..content })
+        Ok(SnapshotContent { cluster, security: security.unwrap_or_default(), ..content })
     }
 
     /// Builds the image. The error message describes a contradiction in the content.
@@ -186,8 +193,22 @@ impl SnapshotContent {
         if let Some(cluster) = &self.cluster {
             cluster.add_to(&mut image)?;
         }
+        self.security.iter().for_each(|record| Arc::make_mut(&mut image.security).replay(record));
         Ok(image)
     }
+}
+
+fn append_part(bytes: &mut AlignedVec, part: &impl serde::Serialize, magic: &[u8; 8]) {
+    let part = postcard::to_stdvec(part).expect("the content is plain data");
+    [&part[..], &(part.len() as u64).to_le_bytes(), magic].iter().for_each(|piece| bytes.extend_from_slice(piece));
+}
+
+/// Splits off the last part, if it ends with this magic.
+fn take_part<'a, T: serde::de::DeserializeOwned>(bytes: &'a [u8], magic: &[u8; 8]) -> Result<(&'a [u8], Option<T>), String> {
+    let Some((rest, len)) = bytes.strip_suffix(magic).and_then(<[u8]>::split_last_chunk) else { return Ok((bytes, None)) };
+    let start = usize::try_from(u64::from_le_bytes(*len)).ok().and_then(|len| rest.len().checked_sub(len));
+    let (first, part) = rest.split_at(start.ok_or("it is longer than the whole")?);
+    Ok((first, Some(postcard::from_bytes(part).map_err(|error| error.to_string())?)))
 }
 
 fn store_broker(broker: &BrokerImage) -> StoredBroker {

@@ -1,6 +1,6 @@
 //! What a handler knows about a request beside its body, and what is measured of it while it runs.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -46,10 +46,15 @@ impl RequestContext {
         self.track.stamps.set(stamps);
     }
 
+    /// Who sent the request.
+    pub fn principal(&self) -> &Principal {
+        self.connection.principal()
+    }
+
     /// The client as quotas see it.
     pub fn quota_client(&self) -> QuotaClient<'_> {
         let connection = &*self.connection;
-        QuotaClient { user: &connection.principal.name, client_id: self.client_id.as_ref(), kept: &connection.quotas }
+        QuotaClient { user: connection.principal().name(), client_id: self.client_id.as_ref(), kept: &connection.quotas }
     }
 
     /// Waits out a delay planted in the stage just ended, see `runtime/planted_delay.rs`.
@@ -101,6 +106,7 @@ impl RequestContext {
                 id: 1,
                 peer,
                 principal: Principal::ANONYMOUS,
+                login: Default::default(),
                 listener: Arc::from("PLAINTEXT"),
                 client_software: RefCell::new(None),
                 quotas: ResolvedCell::default(),
@@ -175,12 +181,21 @@ pub struct ConnectionState {
     pub id: u64,
     /// Address of the client.
     pub peer: SocketAddr,
-    /// Who the client is.
+    /// Who the client is without SASL: by its certificate, or by the socket that it came through. Ask [`ConnectionState::principal`].
     pub principal: Principal,
+    /// Who has logged in by SASL. Re-authentication cannot change it.
+    pub login: OnceCell<Principal>,
     /// Name of the listener that it came in by: clients are told the addresses of that one.
     pub listener: Arc<str>,
     /// Name and version of the client library, as told by ApiVersions v3 and later.
     pub client_software: RefCell<Option<(String, String)>>,
     /// The quotas that bind its client.
     pub quotas: ResolvedCell,
+}
+
+impl ConnectionState {
+    /// Who the client is.
+    pub fn principal(&self) -> &Principal {
+        self.login.get().unwrap_or(&self.principal)
+    }
 }

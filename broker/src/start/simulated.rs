@@ -209,6 +209,7 @@ impl SimulatedBroker {
             id,
             peer: SocketAddr::from(([127, 0, 0, 1], 40_000)),
             principal: Principal::ANONYMOUS,
+            login: Default::default(),
             listener: Arc::from(LISTENER),
             client_software: RefCell::new(None),
             quotas: ResolvedCell::default(),

@@ -1,0 +1,47 @@
+//! Requests to the controller that concern security, their answers, and the file that decides each. Variants are only added at the end.
+
+use serde::{Deserialize, Serialize};
+
+use super::api::ApiError;
+use super::decision::{Decision, Env};
+use super::security_tokens::{self, TokenChange};
+use super::security_users::{self, CredentialChange};
+use crate::metadata::MetadataImage;
+use crate::metadata::security_users::DelegationToken;
+
+/// A change of users, tokens or rights.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum SecurityRequest {
+    /// Set and remove SCRAM credentials.
+    AlterCredentials(Vec<CredentialChange>),
+    /// Create, renew or expire a delegation token.
+    Token {
+        /// What to do.
+        change: TokenChange,
+        /// Name of the user who asks; `None` for the operator.
+        user: Option<String>,
+        /// The time of day on the node that received the request, milliseconds since 1970.
+        now_ms: i64,
+    },
+}
+
+/// The answer to a [`SecurityRequest`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum SecurityResponse {
+    /// To `AlterCredentials`: one result per distinct user.
+    AlterCredentials(Vec<(String, Result<(), ApiError>)>),
+    /// To `Token`: the token after the change.
+    Token(Result<DelegationToken, ApiError>),
+}
+
+/// Decides one request.
+pub fn decide(image: &MetadataImage, request: &SecurityRequest, env: &mut Env<'_>) -> Decision<SecurityResponse> {
+    match request {
+        SecurityRequest::AlterCredentials(changes) => {
+            security_users::alter_credentials(&image.security, changes, env.random).map(SecurityResponse::AlterCredentials)
+        }
+        SecurityRequest::Token { change, user, now_ms } => {
+            security_tokens::change(&image.security, change, user.as_deref(), *now_ms, env.random).map(SecurityResponse::Token)
+        }
+    }
+}
