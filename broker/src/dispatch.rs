@@ -1,6 +1,7 @@
 //! Maps API keys and versions to handlers, adds response headers, and rejects unsupported APIs and versions.
 //!
-//! `coreline_wire::api` declares the versions; a test checks that every API there has a handler here.
+//! `coreline_wire::api` declares the versions; a test checks that every API there has a handler here. `security/rules.rs` has the
+//! rights that each needs.
 
 use std::rc::Rc;
 
@@ -9,6 +10,7 @@ use coreline_wire::api::{self, ApiKey};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::header;
 
+use crate::security::rules;
 use crate::error::HandlerError;
 use crate::handler;
 use crate::request::Outgoing;
@@ -36,6 +38,9 @@ macro_rules! handlers {
 
         /// Starts a request; when this returns, its ordered part is complete.
         pub async fn begin(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
+            if rules::row(api).request.is_some() && !shard.gate(&ctx).admits() {
+                return Begun::Done(handler::refused::answer(api, &ctx, body));
+            }
             match api {
                 $(ApiKey::$api => handlers!(@$kind $module, shard, ctx, body),)*
                 #[allow(unreachable_patterns)]

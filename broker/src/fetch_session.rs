@@ -98,6 +98,8 @@ struct Entry {
 struct Session {
     epoch: i32,
     uses_topic_ids: bool,
+    /// The only user who may use it; anybody while authorization is off.
+    user: Option<Box<str>>,
     last_used_ms: i64,
     next_order: u64,
     entries: HashMap<FetchKey, Entry>,
@@ -265,6 +267,7 @@ impl SessionCache {
         let session = Session {
             epoch: next_epoch(INITIAL_EPOCH),
             uses_topic_ids,
+            user: None,
             last_used_ms: now_ms,
             next_order: 0,
             entries: HashMap::new(),
@@ -272,6 +275,18 @@ impl SessionCache {
         };
         self.sessions.insert(id, session);
         id
+    }
+
+    /// Reserves a session for one user, since its responses name its topics.
+    pub fn reserve(&mut self, session_id: i32, user: &str) {
+        if let Some(session) = self.sessions.get_mut(&session_id) {
+            session.user = Some(user.into());
+        }
+    }
+
+    /// False if the session is reserved for another user.
+    pub fn is_open_to(&self, session_id: i32, user: &str) -> bool {
+        self.sessions.get(&session_id).and_then(|session| session.user.as_deref()).is_none_or(|owner| owner == user)
     }
 
     /// Adds a partition to a new session, with its values in the first response. `name` is as for [`SessionCache::want`].

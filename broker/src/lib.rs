@@ -32,6 +32,7 @@ pub mod replication;
 pub mod request;
 pub mod runtime;
 pub mod secret;
+pub mod security;
 pub mod shard;
 pub mod spare;
 pub mod stage;

@@ -1,8 +1,10 @@
 //! The `coreline` binary: parses the command line, then runs a command or the broker.
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use coreline_broker::security::audit;
 use coreline_broker::start::cli::{self, Command};
 use coreline_broker::start::config_stored::MetadataLogs;
 use coreline_broker::start::{log_tool, logging, preflight, recover, shards};
@@ -22,8 +24,14 @@ fn main() -> ExitCode {
     };
     preflight::grow_descriptor_table();
     logging::init(&config);
+    if let Err(error) = audit::start(config.audit_log_path.as_deref().map(Path::new)) {
+        logging::finish();
+        eprintln!("coreline: cannot open audit.log.path {}: {error}", config.audit_log_path.as_deref().unwrap_or_default());
+        return ExitCode::FAILURE;
+    }
     preflight::set_huge_pages(config.runtime_huge_pages);
     let ended = shards::run(Arc::new(config), cli::read_again);
+    audit::finish();
     logging::finish();
     match ended {
         Ok(()) => ExitCode::SUCCESS,

@@ -7,6 +7,7 @@ use coreline_storage::config::{CleanupPolicy, LogConfig, StoreConfig, TimestampT
 use coreline_storage::journal::SyncMode;
 use coreline_storage::limits::{ALIGNMENT_MAX, SHARED_MEMORY_BYTES_MIN};
 
+use super::authorization;
 use super::broker_keys::Settings;
 use super::promise::{CLUSTER_WIDE_KEYS, Promise};
 use super::topic::{ConfigSource, Overrides};
@@ -53,7 +54,7 @@ pub fn broker_settings(config: &Config, image: &MetadataImage) -> Settings {
 pub fn stored_notes(config: &Config, image: &MetadataImage) -> Vec<String> {
     let of_broker = image.config(&ConfigResource::broker(config.broker_id())).map(AsRef::as_ref);
     let of_all = image.config(&ConfigResource::broker_default()).map(AsRef::as_ref);
-    let given = config.entries().filter(|(_, entry)| entry.source != Source::Default);
+    let given = config.entries().filter(|(key, entry)| entry.source != Source::Default && key.name != authorization::MODE_KEY);
     let overriding = given.filter_map(|(key, entry)| {
         let resolved = with_topic_overrides(config, image, "", |overrides| config.resolve_broker_key(key, overrides));
         let whose = match resolved.source {
@@ -86,7 +87,7 @@ pub fn stored_notes(config: &Config, image: &MetadataImage) -> Vec<String> {
             "ignored {name}={value}, stored by an earlier version ({why}): remove it with `coreline config unset broker {whose} {name}`"
         ))
     });
-    overriding.chain(invalid).collect()
+    overriding.chain(invalid).chain(authorization::note(config, image)).collect()
 }
 
 /// How long the state of an idle producer is kept, in milliseconds (`producer.id.expiration.ms`).

@@ -98,7 +98,6 @@ pub static ABSENT: &[Absent] = &[
             "sasl.server.callback.handler.class",
             "sasl.oauthbearer.jwks.endpoint.url",
             "security.inter.broker.protocol",
-            "authorizer.class.name",
             "delegation.token.secret.key",
         ],
         &["none", "PLAINTEXT", "GSSAPI", "JKS", "PKCS12"],
@@ -193,7 +192,6 @@ pub static GONE: &[Absent] = &[
         ],
         "Kafka 4 does not have them either",
     ),
-    passed_over(&["super.users", "allow.everyone.if.no.acl.found"], NO_SECURITY),
     passed_over(&["confluent.*"], "these belong to Confluent's additions to Kafka"),
 ];
 
@@ -271,7 +269,6 @@ mod tests {
         let may_be = |name: &str, value: &str| find(name).map(|absent| absent.may_be(value));
         assert_eq!(may_be("ssl.keystore.location", "/a.jks"), Some(false));
         assert_eq!(may_be("listener.name.external.ssl.keystore.location", "/a.jks"), Some(false));
-        assert_eq!(may_be("authorizer.class.name", ""), Some(true));
         assert_eq!(may_be("ssl.protocol", "TLSv1.3"), Some(true));
         assert_eq!(may_be("security.inter.broker.protocol", "PLAINTEXT"), Some(true));
         assert_eq!(may_be("num.io.threads", "8"), Some(true));

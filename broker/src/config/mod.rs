@@ -8,6 +8,7 @@
 //! Only [`Config::load`], which reads the file, does I/O.
 
 pub mod alter;
+pub mod authorization;
 pub mod broker_keys;
 mod cluster;
 pub mod describe;

@@ -8,6 +8,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, Topi
 use serde::{Deserialize, Serialize};
 
 use super::security::{SecurityRequest, SecurityResponse};
+use crate::security::authorizer::Caller;
 use crate::metadata::{ConfigResource, Endpoint, NodeFacts};
 
 /// A request to the controller.
@@ -123,6 +124,13 @@ pub enum ControllerRequest {
     },
     /// Change users, tokens or rights.
     Security(SecurityRequest),
+    /// What a client asks for. The controller authorizes it again and answers as to `request`, or with `Refused`.
+    OnBehalf {
+        /// The client.
+        caller: Caller,
+        /// Its request.
+        request: Box<ControllerRequest>,
+    },
 }
 
 /// The answer to a [`ControllerRequest`].
@@ -175,6 +183,8 @@ pub enum ControllerResponse {
     Maintained,
     /// To `Security`.
     Security(SecurityResponse),
+    /// To `OnBehalf`: nothing was done.
+    Refused(ApiError),
 }
 
 /// A topic to create.

@@ -11,6 +11,7 @@ use super::changes::Changes;
 use super::decision::Decision;
 use super::registration::highest_epoch;
 use super::replica_state::Nodes;
+use crate::config::authorization::MODE_KEY;
 use crate::config::promise::{CLUSTER_WIDE_KEYS, Promise};
 use crate::controller::api::{ApiError, ConfigAlteration};
 use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability};
@@ -24,6 +25,7 @@ pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], vali
     let one = |alteration: &ConfigAlteration| {
         let (now, start) = (after.as_ref().unwrap_or(image), records.len());
         check_node(now, alteration)?;
+        super::security_acls::check_mode(alteration)?;
         alter_resource(now, alteration, &mut records)?;
         if let Some(after) = &mut after {
             replay_batch(after, &mut delta, &records[start..]);
@@ -119,7 +121,8 @@ fn alter_resource(image: &MetadataImage, alteration: &ConfigAlteration, records:
         });
     };
     if let Some(before) = before.filter(|_| alteration.replace_all) {
-        for key in before.keys().filter(|key| !alteration.entries.iter().any(|(name, _)| **name == ***key)) {
+        // A client that replaces all settings must not switch authorization off by leaving it out.
+        for key in before.keys().filter(|key| ***key != *MODE_KEY && !alteration.entries.iter().any(|(name, _)| **name == ***key)) {
             record(key, None);
         }
     }

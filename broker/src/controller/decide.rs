@@ -14,6 +14,10 @@ use crate::metadata::MetadataImage;
 /// Decides one request.
 pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
     match request {
+        ControllerRequest::OnBehalf { caller, request } => match super::on_behalf::refusal(image, caller, request, env.limits) {
+            Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
+            None => decide(image, request, env),
+        },
         ControllerRequest::CreateTopics { topics, validate_only } => {
             topic::create_topics(image, topics, *validate_only, env).map(ControllerResponse::CreateTopics)
         }
@@ -28,7 +32,11 @@ pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<
             client_quota::alter_client_quotas(image, entries, *validate_only).map(ControllerResponse::AlterClientQuotas)
         }
         ControllerRequest::AllocateProducerIds { broker } => producer_id::allocate_block(image, *broker),
-        ControllerRequest::RegisterBroker(registration) => broker::register(image, registration, env.random),
+        ControllerRequest::RegisterBroker(registration) => {
+            let mut decision = broker::register(image, registration, env.random);
+            decision.records.extend(super::security_acls::first_mode(image, env.limits));
+            decision
+        }
         ControllerRequest::RegisterNode(node) => registration::register(image, node, env).map(ControllerResponse::NodeRegistered),
         ControllerRequest::UnfenceBroker { id, epoch } => liveness::unfence(image, *id, *epoch),
         ControllerRequest::FenceBroker { id, epoch } if image.is_cluster() => liveness::fence(image, *id, *epoch),

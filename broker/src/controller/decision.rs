@@ -1,9 +1,11 @@
 //! Input and output of the controller's decisions: `Env` and `Decision`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use coreline_wire::ids::TopicId;
 
+use crate::security::authorizer::Policy;
 use crate::metadata::MetadataImage;
 use crate::metadata::record::MetadataRecord;
 
@@ -41,6 +43,8 @@ pub struct ControllerLimits {
     pub partitions_per_request_max: usize,
     /// Maximum number of partitions in the cluster. Requests that would exceed it get POLICY_VIOLATION.
     pub partitions_max: usize,
+    /// What this node's settings say about authorization.
+    pub policy: Arc<Policy>,
 }
 
 impl Default for ControllerLimits {
@@ -53,6 +57,7 @@ impl Default for ControllerLimits {
             cluster_wide: Vec::new(),
             partitions_per_request_max: 10_000,
             partitions_max: 1_000_000,
+            policy: Arc::default(),
         }
     }
 }

@@ -22,6 +22,7 @@ use futures_util::task::AtomicWaker;
 use super::client::{ControllerClient, ControllerTransport};
 use super::decide::decide;
 use super::decision::{ConfigValidator, ControllerLimits, Env, Randomness};
+use super::trail::Trail;
 use super::publishing::Publishing;
 use super::rules::RegisteredConfigs;
 use crate::config::Config;
@@ -183,17 +184,22 @@ impl Controller {
             let before = self.0.log.image();
             let mut image = MetadataImage::clone(&before);
             let mut records: Vec<MetadataRecord> = Vec::new();
-            let mut answers = Vec::new();
+            let (mut answers, mut trail) = (Vec::new(), Trail::default());
             // No other task sees this image, so the loop may yield while the image is incomplete.
             let mut pace = Pace::new();
             while records.len() < RECORDS_PER_ENTRY
                 && let Some((request, answer)) = rest.pop_front()
             {
+                if let Some(error) = Trail::refusal(&request) {
+                    answers.push((answer, ControllerResponse::Refused(error)));
+                    continue;
+                }
                 let decision = {
                     let mut random = self.0.random.borrow_mut();
                     let mut env = Env { limits: &self.0.limits, configs: &*self.0.configs, random: &mut **random };
                     decide(&image, &request, &mut env)
                 };
+                trail.add(&request, &image, &decision.records);
                 pace.steps(1 + decision.records.len()).await;
                 for some in decision.records.chunks(STEPS_PER_TURN) {
                     replay_batch(&mut image, &mut MetadataDelta::default(), some);
@@ -203,6 +209,7 @@ impl Controller {
                 answers.push((answer, decision.answer));
             }
             let outcome = if records.is_empty() { Ok(()) } else { self.commit(records, image).await };
+            trail.write(&outcome);
             if let Err(error) = outcome {
                 let waiting = answers.into_iter().map(|(answer, _)| answer).chain(rest.into_iter().map(|(_, answer)| answer));
                 waiting.for_each(|answer| drop(answer.send(Err(error.clone()))));

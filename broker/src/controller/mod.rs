@@ -26,6 +26,7 @@ mod liveness;
 mod maintain;
 #[cfg(test)]
 mod node_tests;
+mod on_behalf;
 pub mod partitions;
 pub mod placement;
 pub mod producer_id;
@@ -35,12 +36,14 @@ mod registration;
 mod replica_state;
 pub mod rules;
 pub mod security;
+pub mod security_acls;
 pub mod security_tokens;
 pub mod security_users;
 mod spread;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod topic;
+mod trail;
 
 pub use api::{
     ApiError, BrokerRegistration, ConfigAlteration, ControllerError, ControllerRequest, ControllerResponse, CreatedTopic, DeletedTopic,

@@ -37,6 +37,7 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
         return Decision { records: Vec::new(), answer: Ok((id, same.epoch)) };
     }
     let mut records = found_cluster(image, env.random);
+    records.extend(super::security_acls::first_mode(image, env.limits));
     if !image.is_cluster() {
         records.extend(share_settings(image, id, env.limits));
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::decision::{ConfigValidator, ControllerLimits};
+use crate::security::authorizer::Policy;
 use crate::config::{Config, Source, alter, promise};
 use crate::metadata::MetadataImage;
 
@@ -36,6 +37,7 @@ impl ControllerLimits {
             offsets_replication_factor: if_set("offsets.topic.replication.factor", config.offsets_topic_replication_factor.into()),
             leaders_return: config.auto_leader_rebalance_enable,
             cluster_wide: promise::given(config),
+            policy: Arc::new(Policy::of(config)),
             ..ControllerLimits::default()
         }
     }

@@ -1,9 +1,11 @@
 //! Requests to the controller that concern security, their answers, and the file that decides each. Variants are only added at the end.
 
+use coreline_wire::acl::{Acl, AclFilter};
 use serde::{Deserialize, Serialize};
 
 use super::api::ApiError;
 use super::decision::{Decision, Env};
+use super::security_acls;
 use super::security_tokens::{self, TokenChange};
 use super::security_users::{self, CredentialChange};
 use crate::metadata::MetadataImage;
@@ -23,6 +25,10 @@ pub enum SecurityRequest {
         /// The time of day on the node that received the request, milliseconds since 1970.
         now_ms: i64,
     },
+    /// Add access rules.
+    CreateAcls(Vec<Acl>),
+    /// Remove the access rules that any of the filters selects.
+    DeleteAcls(Vec<AclFilter>),
 }
 
 /// The answer to a [`SecurityRequest`].
@@ -32,11 +38,17 @@ pub enum SecurityResponse {
     AlterCredentials(Vec<(String, Result<(), ApiError>)>),
     /// To `Token`: the token after the change.
     Token(Result<DelegationToken, ApiError>),
+    /// To `CreateAcls`: one result per rule.
+    CreateAcls(Vec<Result<(), ApiError>>),
+    /// To `DeleteAcls`: the removed rules of each filter.
+    DeleteAcls(Vec<Result<Vec<Acl>, ApiError>>),
 }
 
 /// Decides one request.
 pub fn decide(image: &MetadataImage, request: &SecurityRequest, env: &mut Env<'_>) -> Decision<SecurityResponse> {
     match request {
+        SecurityRequest::CreateAcls(acls) => security_acls::create(&image.security.acls, acls).map(SecurityResponse::CreateAcls),
+        SecurityRequest::DeleteAcls(filters) => security_acls::delete(&image.security.acls, filters).map(SecurityResponse::DeleteAcls),
         SecurityRequest::AlterCredentials(changes) => {
             security_users::alter_credentials(&image.security, changes, env.random).map(SecurityResponse::AlterCredentials)
         }

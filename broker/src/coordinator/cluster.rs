@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use coreline_wire::TopicId;
 
+use crate::security::authorizer::Sight;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, Publication};
 
 /// The cluster at one position of the metadata log.
@@ -26,6 +27,8 @@ pub struct ClusterChange {
     pub deleted: Rc<[DeletedTopic]>,
     /// Whether topics were created or deleted, so that regular expressions may match other topics.
     pub names_changed: bool,
+    /// Whether members may see other topics now.
+    pub rights_changed: bool,
 }
 
 /// A deleted topic.
@@ -38,7 +41,7 @@ pub struct DeletedTopic {
 }
 
 impl ClusterChange {
-    /// The changes in a publication that concern consumer groups; `None` if it changes neither topics nor settings of groups.
+    /// The changes in a publication that concern consumer groups; `None` if it changes neither topics, rights nor settings of groups.
     pub fn of(publication: &Publication) -> Option<ClusterChange> {
         let (image, delta) = (&publication.image, &publication.delta);
         let grown = delta.partitions_created.iter().map(|tp| &tp.topic).collect::<BTreeSet<_>>();
@@ -46,12 +49,13 @@ impl ClusterChange {
         let topics = live.chain(delta.topics_deleted.values().map(|topic| &topic.name));
         let topics: BTreeSet<String> = topics.map(|name| name.to_string()).collect();
         let is_group = |resource: &ConfigResource| resource.kind == ConfigResourceKind::Group;
-        if topics.is_empty() && !delta.configs_changed.iter().any(is_group) {
+        let rights_changed = delta.security_changed || delta.configs_changed.contains(&ConfigResource::broker_default());
+        if topics.is_empty() && !rights_changed && !delta.configs_changed.iter().any(is_group) {
             return None;
         }
         let names_changed = !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty();
         let deleted = delta.topics_deleted.values().map(|topic| DeletedTopic { name: topic.name.to_string(), id: topic.id }).collect();
-        Some(ClusterChange { cluster: Cluster::new(image.clone()), topics, deleted, names_changed })
+        Some(ClusterChange { cluster: Cluster::new(image.clone()), topics, deleted, names_changed, rights_changed })
     }
 }
 
@@ -80,6 +84,12 @@ impl Cluster {
     /// The names of all topics, unordered.
     pub fn names(&self) -> Vec<Arc<str>> {
         self.0.topics().map(|topic| topic.name.clone()).collect()
+    }
+
+    /// Those of the names that a member may describe.
+    pub fn visible(&self, sight: &Sight, names: &BTreeSet<String>) -> BTreeSet<String> {
+        let sees = sight.topics(&self.0);
+        names.iter().filter(|name| sees(name)).cloned().collect()
     }
 
     /// Position in the metadata log.

@@ -6,6 +6,7 @@ use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 
 use super::consumer_record::{OwnedPartitions, Partitions};
+use crate::security::authorizer::Sight;
 
 /// A heartbeat of a member: reports its changes and requests the changes of its assignment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -36,6 +37,8 @@ pub struct ConsumerHeartbeat {
     pub client_host: String,
     /// Version 0: the coordinator creates the id of a new member.
     pub may_lack_id: bool,
+    /// Decides which matches of regular expressions count.
+    pub sight: Sight,
 }
 
 /// The response to a heartbeat.

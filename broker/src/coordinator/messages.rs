@@ -103,6 +103,8 @@ pub struct JoinGroup {
     pub requires_known_member_id: bool,
     /// KIP-814 (v9+): a rejoining static leader can be asked to skip the assignment.
     pub supports_skip_assignment: bool,
+    /// In a consumer group: decides which matches of regular expressions count.
+    pub sight: crate::security::authorizer::Sight,
 }
 
 /// The generation that a member has joined, or an error.

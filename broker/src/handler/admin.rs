@@ -1,48 +1,75 @@
-//! Shared by the topic and cluster handlers: requests to the controller with a deadline, topic ids in messages, authorized operations.
+//! Shared by the topic and cluster handlers: requests to the controller with a deadline, refused elements, topic ids in messages.
 
 use std::future::Future;
 use std::time::Duration;
 
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::TopicId;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::controller::{ApiError, ControllerError, ControllerRequest, ControllerResponse};
+use crate::security::authorizer::Caller;
+use crate::security::audit::{self, Change};
+use crate::security::gate::Gate;
+use crate::controller::{ApiError, ControllerClient, ControllerError, ControllerRequest, ControllerResponse};
 use crate::request::RequestContext;
 use crate::runtime::clock;
 use crate::shard::Shard;
 
 /// The value if authorized operations were not requested.
 pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
-/// All operations on a topic, since there is no authorizer: read, write, create, delete, alter, describe, alter configs, describe configs.
-pub const TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
-/// All operations on the cluster: create, alter, describe, cluster action, describe configs, alter configs, idempotent write.
-pub const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
-/// All operations on a group: read, delete, describe, alter configs, describe configs.
-pub const GROUP_OPERATIONS: i32 = bits(&[3, 6, 8, 10, 11]);
-
-const fn bits(operations: &[u8]) -> i32 {
-    let (mut set, mut i) = (0, 0);
-    while i < operations.len() {
-        set |= 1 << operations[i];
-        i += 1;
-    }
-    set
-}
 
 /// Sends a request to the controller and waits for at most the client's timeout. The request may still take effect after a timeout.
 ///
 /// # Errors
 /// A retriable error for the client. As in Kafka, a timeout of 0 or less expires before anything is done.
-pub async fn ask_controller(shard: &Shard, request: ControllerRequest, timeout_ms: i32) -> Result<ControllerResponse, ApiError> {
+pub async fn ask_controller(shard: &Shard, ctx: &RequestContext, request: ControllerRequest, timeout_ms: i32) -> Result<ControllerResponse, ApiError> {
     let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     if limit.is_zero() {
         return Err(ApiError { code: ControllerError::TimedOut.code(), message: None });
     }
-    match clock::within(limit, shard.controller.submit(request)).await {
-        Some(answer) => answer.map_err(|error| ApiError::from(&error)),
-        None => Err(ApiError { code: ControllerError::TimedOut.code(), message: None }),
+    let answer = clock::within(limit, submit(&shard.controller, ctx, request)).await;
+    answer.unwrap_or(Err(ApiError { code: ControllerError::TimedOut.code(), message: None }))
+}
+
+/// Sends a request to the controller in the name of the client, without a timeout of its own.
+pub async fn submit(controller: &ControllerClient, ctx: &RequestContext, request: ControllerRequest) -> Result<ControllerResponse, ApiError> {
+    match controller.submit(ControllerRequest::OnBehalf { caller: Caller::of(ctx), request: Box::new(request) }).await {
+        Ok(ControllerResponse::Refused(error)) => Err(error),
+        answer => answer.map_err(|error| ApiError::from(&error)),
+    }
+}
+
+/// Passes the elements without an error to `ask`, and returns one result per element.
+pub async fn only_valid<T, R>(
+    elements: Vec<Result<T, ApiError>>,
+    ask: impl AsyncFnOnce(Vec<T>) -> Result<Vec<Result<R, ApiError>>, ApiError>,
+) -> Vec<Result<R, ApiError>> {
+    let errors: Vec<Option<ApiError>> = elements.iter().map(|element| element.as_ref().err().cloned()).collect();
+    let valid: Vec<T> = elements.into_iter().flatten().collect();
+    let mut answered = if valid.is_empty() { Ok(Vec::new()) } else { ask(valid).await }.map(Vec::into_iter);
+    let result = |error: Option<ApiError>| match (error, &mut answered) {
+        (Some(error), _) => Err(error),
+        (None, Err(error)) => Err(error.clone()),
+        (None, Ok(results)) => results.next().unwrap_or_else(|| Err(wrong_answer())),
+    };
+    errors.into_iter().map(result).collect()
+}
+
+/// The error for a resource that the client may not work on.
+pub fn check(gate: &Gate<'_>, resource: ResourceType, name: &str) -> Result<(), ApiError> {
+    gate.refusal(resource, name).map_or(Ok(()), |code| Err(ApiError::new(code, "Authorization failed.")))
+}
+
+/// Tells the audit log of a change that the controller does not make, before it is made. Waits while that log has no room.
+pub async fn announce(ctx: &RequestContext, action: &'static str, name: &str, detail: impl FnOnce() -> String) {
+    const LOOK_AGAIN: Duration = Duration::from_millis(100);
+    if audit::is_kept() {
+        while !audit::has_room() && !ctx.principal().is_operator() {
+            ctx.parked(clock::sleep(LOOK_AGAIN)).await;
+        }
+        audit::changed(&Caller::of(ctx), &Change { action, name: name.to_owned(), detail: detail() }, "asked");
     }
 }
 
@@ -111,14 +138,4 @@ pub fn topic_id(id: Uuid) -> TopicId {
 /// Converts a text for messages.
 pub fn text(message: Option<String>) -> Option<StrBytes> {
     message.map(StrBytes::from)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn operations_are_kafka_s_numbers() {
-        assert_eq!((TOPIC_OPERATIONS, CLUSTER_OPERATIONS), (3576, 8096));
-    }
 }

@@ -25,13 +25,19 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let request: AlterClientQuotasRequest = codec::decode(ctx, body)?;
     let entries: Vec<_> = request.entries.iter().map(alteration).collect();
     let ask = ControllerRequest::AlterClientQuotas { entries: entries.clone(), validate_only: request.validate_only };
-    let results = match ask_controller(shard, ask, TIMEOUT_MS).await {
+    let results = match ask_controller(shard, ctx, ask, TIMEOUT_MS).await {
         Ok(ControllerResponse::AlterClientQuotas(results)) => results,
         Ok(_) => entries.into_iter().map(|entry| (entry.entity, Err(wrong_answer()))).collect(),
         Err(error) => entries.into_iter().map(|entry| (entry.entity, Err(error.clone()))).collect(),
     };
     let entries = results.into_iter().map(|(entity, result)| row(entity, result)).collect();
     codec::encode(ctx, &AlterClientQuotasResponse::default().with_entries(entries))
+}
+
+/// The same error for each entity.
+pub(super) fn failed(request: &AlterClientQuotasRequest, error: &ApiError) -> AlterClientQuotasResponse {
+    let entries = request.entries.iter().map(|entry| row(alteration(entry).entity, Err(error.clone())));
+    AlterClientQuotasResponse::default().with_entries(entries.collect())
 }
 
 fn alteration(entry: &kafka_protocol::messages::alter_client_quotas_request::EntryData) -> QuotaAlteration {

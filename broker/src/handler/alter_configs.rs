@@ -14,23 +14,27 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::codec;
+use super::broker_logger::BROKER_LOGGER;
+use super::{admin, codec};
+use crate::security::gate::Gate;
 use crate::config::Config;
 use crate::config::alter::{self, AlterError};
 use crate::config::resource;
 use crate::controller::api::{ConfigAlteration, ControllerRequest, ControllerResponse};
 use crate::controller::{ApiError, ControllerClient};
-use crate::metadata::MetadataImage;
+use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
+use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 
 /// Responds when the change is committed and applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: AlterConfigsRequest = codec::decode(ctx, body)?;
-    let plans = plan(&shard.config, &shard.image(), &request.resources).await;
-    let results = submit(&shard.controller, plans, request.validate_only).await;
+    let mut plans = plan(&shard.config, &shard.image(), &request.resources).await;
+    authorize(&shard.gate(ctx), request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())), &mut plans);
+    let results = submit(&shard.controller, ctx, plans, request.validate_only).await;
     let responses = request.resources.into_iter().zip(results).map(|(asked, result)| {
         let (code, message) = code_and_message(result);
         AlterConfigsResourceResponse::default()
@@ -72,6 +76,27 @@ pub(super) const STEPS_OF_A_RESOURCE: usize = 8;
 /// The change of one resource; `Ok(None)` if there is nothing to do.
 pub type Plan = Result<Option<ConfigAlteration>, AlterError>;
 
+/// Replaces the plans of resources that the client may not change, whatever they have found out.
+pub(super) fn authorize<'a>(gate: &Gate<'_>, resources: impl Iterator<Item = (i8, &'a str)>, plans: &mut [Plan]) {
+    for ((kind, name), plan) in resources.zip(plans) {
+        if let Some(error) = refusal(gate, kind, name) {
+            *plan = Err(error);
+        }
+    }
+}
+
+/// The error for a resource of the config APIs that the client has no right on. Brokers and subscriptions belong to the cluster.
+pub(super) fn refusal(gate: &Gate<'_>, kind: i8, name: &str) -> Option<AlterError> {
+    let (resource, name, message) = match ConfigResourceKind::from_code(kind) {
+        Some(ConfigResourceKind::Topic) => (ResourceType::Topic, name, "Topic authorization failed."),
+        Some(ConfigResourceKind::Group) => (ResourceType::Group, name, "Group authorization failed."),
+        // It is refused as invalid.
+        None if kind != BROKER_LOGGER => return None,
+        _ => (ResourceType::Cluster, CLUSTER_NAME, "Cluster authorization failed."),
+    };
+    gate.refusal(resource, name).map(|code| AlterError::new(code, message))
+}
+
 pub(super) fn twice() -> AlterError {
     AlterError::new(ErrorCode::InvalidRequest, "Each resource must appear at most once.")
 }
@@ -89,7 +114,7 @@ pub(super) fn doubled<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> Vec
 }
 
 /// Submits the plans to the controller; returns one result per plan, in order.
-pub(super) async fn submit(controller: &ControllerClient, plans: Vec<Plan>, validate_only: bool) -> Vec<Result<(), ApiError>> {
+pub(super) async fn submit(controller: &ControllerClient, ctx: &RequestContext, plans: Vec<Plan>, validate_only: bool) -> Vec<Result<(), ApiError>> {
     let (mut resources, mut results, mut waiting) = (Vec::new(), Vec::with_capacity(plans.len()), Vec::new());
     for (i, plan) in plans.into_iter().enumerate() {
         match plan {
@@ -105,13 +130,13 @@ pub(super) async fn submit(controller: &ControllerClient, plans: Vec<Plan>, vali
     if resources.is_empty() {
         return results;
     }
-    let answers = match controller.submit(ControllerRequest::AlterConfigs { resources, validate_only }).await {
+    let answers = match admin::submit(controller, ctx, ControllerRequest::AlterConfigs { resources, validate_only }).await {
         Ok(ControllerResponse::AlterConfigs(answers)) if answers.len() == waiting.len() => answers,
         Ok(other) => {
             tracing::error!(?other, "unexpected response from the controller to AlterConfigs");
             vec![Err(ApiError::new(ErrorCode::UnknownServerError, "unexpected response from the controller")); waiting.len()]
         }
-        Err(error) => vec![Err(ApiError::from(&error)); waiting.len()],
+        Err(error) => vec![Err(error); waiting.len()],
     };
     for (i, answer) in waiting.into_iter().zip(answers) {
         results[i] = answer;

@@ -19,7 +19,7 @@ use crate::shard::Shard;
 /// Responds when the controller's decision is applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: AlterPartitionReassignmentsRequest = codec::decode(ctx, body)?;
-    let outcome = match ask_controller(shard, ask(&request), request.timeout_ms).await {
+    let outcome = match ask_controller(shard, ctx, ask(&request), request.timeout_ms).await {
         Ok(ControllerResponse::Reassign(results)) => Ok(results),
         Ok(_) => Err(wrong_answer()),
         Err(error) => Err(error),
@@ -38,7 +38,7 @@ fn ask(request: &AlterPartitionReassignmentsRequest) -> ControllerRequest {
     ControllerRequest::Reassign { partitions: partitions.collect(), factor_may_change: request.allow_replication_factor_change }
 }
 
-fn answer(
+pub(super) fn answer(
     request: AlterPartitionReassignmentsRequest,
     outcome: Result<Vec<Result<(), ApiError>>, ApiError>,
     version: i16,

@@ -7,6 +7,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName};
@@ -15,32 +16,43 @@ use uuid::Uuid;
 
 use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
+use crate::security::gate::Gate;
 use crate::controller::features::consumer_groups_enabled;
 use crate::coordinator::messages::{ConsumerDescribeAnswer, DescribedConsumer, TopicShare};
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
 
-/// All operations on a group, since there is no authorizer: read, delete, describe, describe configs, alter configs.
-const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 /// First version with the member type.
 const MEMBER_TYPE_VERSION: i16 = 1;
 
 /// Describes groups.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: ConsumerGroupDescribeRequest = codec::decode(ctx, body)?;
-    let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { OPERATIONS_NOT_ASKED };
+    let gate = shard.gate(ctx);
     let mut groups = Vec::new();
     for group_id in request.group_ids {
         let answer = if !consumer_groups_enabled(&shard.image()) {
             ConsumerDescribeAnswer::error(ErrorCode::UnsupportedVersion, None)
+        } else if let Some(code) = gate.refusal(ResourceType::Group, &group_id) {
+            ConsumerDescribeAnswer::error(code, None)
         } else if group_id.is_empty() {
             ConsumerDescribeAnswer::error(ErrorCode::InvalidGroupId, None)
         } else {
-            shard.groups.consumer_describe(group_id.to_string()).await
+            if_topics_are_visible(&gate, shard.groups.consumer_describe(group_id.to_string()).await)
         };
+        let operations = if request.include_authorized_operations { gate.operations(ResourceType::Group, &group_id) } else { OPERATIONS_NOT_ASKED };
         groups.push(group(group_id, answer, operations, ctx.api_version));
     }
     codec::encode(ctx, &ConsumerGroupDescribeResponse::default().with_groups(groups))
+}
+
+/// A description names the assigned topics, so the client must be allowed to describe all of them.
+fn if_topics_are_visible(gate: &Gate<'_>, answer: ConsumerDescribeAnswer) -> ConsumerDescribeAnswer {
+    if answer.members.iter().flat_map(|member| member.assignment.iter().chain(&member.target)).all(|share| gate.topic(&share.name)) {
+        return answer;
+    }
+    let message = "The group is assigned topics that the client may not describe.";
+    ConsumerDescribeAnswer::error(ErrorCode::TopicAuthorizationFailed, Some(message.to_owned()))
 }
 
 fn group(group_id: GroupId, answer: ConsumerDescribeAnswer, operations: i32, version: i16) -> DescribedGroup {

@@ -28,10 +28,15 @@ const CLIENT_ID_VERSION: i16 = 1;
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: ConsumerGroupHeartbeatRequest = codec::decode(ctx, body)?;
-    let answer = if consumer_groups_enabled(&shard.image()) {
-        shard.groups.consumer_heartbeat(to_coordinator(ctx, request)).await
-    } else {
+    let gate = shard.gate(ctx);
+    let answer = if !consumer_groups_enabled(&shard.image()) {
         ConsumerHeartbeatAnswer::error(ErrorCode::UnsupportedVersion, None)
+    } else if !gate.group(&request.group_id) {
+        ConsumerHeartbeatAnswer::error(ErrorCode::GroupAuthorizationFailed, None)
+    } else if !request.subscribed_topic_names.iter().flatten().all(|topic| gate.topic(topic)) {
+        ConsumerHeartbeatAnswer::error(ErrorCode::TopicAuthorizationFailed, None)
+    } else {
+        shard.groups.consumer_heartbeat(ConsumerHeartbeat { sight: gate.sight(), ..to_coordinator(ctx, request) }).await
     };
     codec::encode(ctx, &respond(answer))
 }
@@ -60,6 +65,7 @@ fn to_coordinator(ctx: &RequestContext, request: ConsumerGroupHeartbeatRequest) 
         // Kafka's format of an address, so that its tools show the same text.
         client_host: format!("/{}", ctx.peer.ip()),
         may_lack_id: ctx.api_version < CLIENT_ID_VERSION,
+        sight: Default::default(),
     }
 }
 

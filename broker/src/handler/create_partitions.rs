@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::admin::{ask_controller, text, within_mutation_quota, wrong_answer};
+use super::admin::{ask_controller, check, only_valid, text, within_mutation_quota, wrong_answer};
 use super::codec;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, NewPartitions};
 use crate::request::{HandlerResult, RequestContext};
@@ -28,16 +29,18 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let now = image.topic_by_name(&topic.name).map(|now| now.partitions.len());
         now.and_then(|now| usize::try_from(topic.count).ok()?.checked_sub(now)).unwrap_or(0)
     };
-    let topics = new_partitions(&request).map(|topic| (grown(&topic), topic)).collect();
+    let gate = shard.gate(ctx);
+    let topics = new_partitions(&request).map(|topic| check(&gate, ResourceType::Topic, &topic.name).map(|()| (grown(&topic), topic))).collect();
     let validate_only = request.validate_only;
-    let ask = async |topics| match ask_controller(shard, ControllerRequest::CreatePartitions { topics, validate_only }, request.timeout_ms)
+    let ask = async |topics| match ask_controller(shard, ctx, ControllerRequest::CreatePartitions { topics, validate_only }, request.timeout_ms)
         .await
     {
         Ok(ControllerResponse::CreatePartitions(results)) => Ok(results),
         Ok(_) => Err(wrong_answer()),
         Err(error) => Err(error),
     };
-    let outcome = within_mutation_quota(shard, ctx, ctx.api_version >= STRICT_VERSION_MIN, topics, ask).await;
+    let strict = ctx.api_version >= STRICT_VERSION_MIN;
+    let outcome = Ok(only_valid(topics, async |topics| within_mutation_quota(shard, ctx, strict, topics, ask).await).await);
     codec::encode(ctx, &answer(&request, &outcome))
 }
 

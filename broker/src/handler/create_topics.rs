@@ -9,12 +9,15 @@
 
 use std::rc::Rc;
 
+use coreline_wire::api::ApiKey;
+use coreline_wire::acl::ResourceType;
+use coreline_wire::error_code::ErrorCode;
 use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 
-use super::admin::{ask_controller, text, uuid, within_mutation_quota, wrong_answer};
+use super::admin::{ask_controller, check, only_valid, text, uuid, within_mutation_quota, wrong_answer};
 use super::codec;
 use super::codec::ArrayAnswer;
 use crate::config::{Config, ConfigMap, Overrides, describe};
@@ -35,19 +38,28 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let request: CreateTopicsRequest = codec::decode(ctx, body)?;
     let validate_only = request.validate_only;
     let image = shard.image();
-    let topics = request.topics.iter().map(|topic| (partitions(&shard.config, &image, topic), new_topic(topic))).collect();
+    let gate = shard.gate(ctx);
+    let element = |topic: &CreatableTopic| {
+        check(&gate, ResourceType::Topic, &topic.name).map(|()| (partitions(&shard.config, &image, topic), new_topic(topic)))
+    };
+    let topics = request.topics.iter().map(element).collect();
     let ask =
-        async |topics| match ask_controller(shard, ControllerRequest::CreateTopics { topics, validate_only }, request.timeout_ms).await {
+        async |topics| match ask_controller(shard, ctx, ControllerRequest::CreateTopics { topics, validate_only }, request.timeout_ms).await {
             Ok(ControllerResponse::CreateTopics(results)) => Ok(results),
             Ok(_) => Err(wrong_answer()),
             Err(error) => Err(error),
         };
-    let outcome = within_mutation_quota(shard, ctx, ctx.api_version >= STRICT_VERSION_MIN, topics, ask).await;
+    let strict = ctx.api_version >= STRICT_VERSION_MIN;
+    let outcome = Ok(only_valid(topics, async |topics| within_mutation_quota(shard, ctx, strict, topics, ask).await).await);
+    let settings = gate.as_for(ApiKey::DescribeConfigs).quiet();
     let image = shard.image();
     let results = results(&request, outcome);
     let mut answer = ArrayAnswer::begin(ctx, results.len());
     for (name, result) in results {
-        let result = respond(&shard.config, &image, name, result, ctx.api_version);
+        let result = match result {
+            Ok(created) if !settings.topic(&name) => without_settings(name, &created, ctx.api_version),
+            result => respond(&shard.config, &image, name, result, ctx.api_version),
+        };
         let steps = STEPS_OF_A_SETTING * (1 + result.configs.as_ref().map_or(0, Vec::len));
         answer.push(result, steps).await?;
     }
@@ -141,6 +153,12 @@ fn success(name: TopicName, created: &CreatedTopic, configs: Vec<CreatableTopicC
         .with_num_partitions(created.partitions)
         .with_replication_factor(created.replication_factor)
         .with_configs(Some(configs))
+}
+
+/// The success of a client that may not read the topic's settings.
+fn without_settings(name: TopicName, created: &CreatedTopic, version: i16) -> CreatableTopicResult {
+    let code = if version >= CONFIGS_VERSION_MIN { ErrorCode::TopicAuthorizationFailed } else { ErrorCode::None };
+    success(name, created, Vec::new()).with_num_partitions(-1).with_replication_factor(-1).with_topic_config_error_code(code.code())
 }
 
 fn failure(name: TopicName, error: ApiError) -> CreatableTopicResult {

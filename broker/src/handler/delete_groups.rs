@@ -8,12 +8,14 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use coreline_wire::error_code::ErrorCode;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 
 use super::codec;
+use super::admin::announce;
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
 
@@ -23,13 +25,15 @@ const BESIDE_EACH_OTHER: usize = 256;
 /// Deletes groups.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DeleteGroupsRequest = codec::decode(ctx, body)?;
-    let groups = shard.groups.clone();
-    let delete = |group_id: GroupId| {
-        let groups = groups.clone();
-        async move {
-            let error = groups.delete(group_id.to_string()).await;
-            DeletableGroupResult::default().with_group_id(group_id).with_error_code(error.code())
-        }
+    let gate = &shard.gate(ctx);
+    let delete = |group_id: GroupId| async move {
+        let error = if gate.group(&group_id) {
+            announce(ctx, "delete-group", &group_id, String::new).await;
+            shard.groups.delete(group_id.to_string()).await
+        } else {
+            ErrorCode::GroupAuthorizationFailed
+        };
+        DeletableGroupResult::default().with_group_id(group_id).with_error_code(error.code())
     };
     let results = futures_util::stream::iter(once_each(request.groups_names)).map(delete).buffered(BESIDE_EACH_OTHER).collect().await;
     codec::encode(ctx, &DeleteGroupsResponse::default().with_results(results))

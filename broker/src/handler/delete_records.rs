@@ -14,6 +14,7 @@ use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionRe
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use super::codec;
+use super::admin::announce;
 use crate::partition::messages::{PartitionReply, PartitionRequest, RecordsDeleted};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
@@ -22,18 +23,23 @@ use crate::shard::{Shard, ask, route};
 /// Moves log start offsets.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DeleteRecordsRequest = codec::decode(ctx, body)?;
-    let image = shard.image();
+    let (image, gate) = (shard.image(), shard.gate(ctx));
     let unknown = RecordsDeleted { error: ErrorCode::UnknownTopicOrPartition, low_watermark: Offset::NONE };
     let internal = RecordsDeleted { error: ErrorCode::InvalidTopicException, low_watermark: Offset::NONE };
     let mut pace = Pace::new();
     let mut outcomes = Vec::new();
     let mut parts = Vec::new();
     for topic in &request.topics {
-        let found = image.topic_by_name(&topic.name);
+        let (found, is_allowed) = (image.topic_by_name(&topic.name), gate.topic(&topic.name));
+        if is_allowed && found.is_some() {
+            let offsets = topic.partitions.iter().map(|p| format!("partition {} before {}", p.partition_index, p.offset));
+            announce(ctx, "delete-records", &topic.name, || offsets.collect::<Vec<_>>().join(", ")).await;
+        }
         for p in &topic.partitions {
             pace.step().await;
             let located = found.filter(|t| t.partition(p.partition_index).is_some());
             outcomes.push(match located {
+                _ if !is_allowed => Some(RecordsDeleted { error: ErrorCode::TopicAuthorizationFailed, ..unknown }),
                 Some(topic) if topic.is_internal() => Some(internal),
                 Some(topic) => {
                     let partition = TopicPartition { topic: topic.id, partition: p.partition_index };

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::TopicId;
@@ -18,6 +19,8 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 
 use super::admin::{ask_controller, text, topic_id, uuid, within_mutation_quota, wrong_answer};
 use super::codec;
+use crate::metadata::MetadataImage;
+use crate::security::gate::Gate;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, DeletedTopic, TopicSelector};
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
@@ -28,7 +31,11 @@ const STRICT_VERSION_MIN: i16 = 5;
 /// Responds when the topics are deleted.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DeleteTopicsRequest = codec::decode(ctx, body)?;
-    let asked = asked(&request, ctx.api_version);
+    let mut asked = asked(&request, ctx.api_version);
+    if shard.config.delete_topic_enable {
+        let (gate, image) = (shard.gate(ctx), shard.image());
+        asked = asked.into_iter().map(|asked| authorized(&gate, &image, asked?)).collect();
+    }
     let topics: Vec<TopicSelector> = asked.iter().filter_map(|asked| asked.as_ref().ok().cloned()).collect();
     let outcome = if !shard.config.delete_topic_enable {
         Err(ApiError { code: ErrorCode::TopicDeletionDisabled, message: None })
@@ -38,6 +45,23 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         delete(shard, ctx, topics, request.timeout_ms).await
     };
     codec::encode(ctx, &answer(asked, outcome, ctx.api_version))
+}
+
+/// The selector, or the result for a topic that the client may not delete. Unknown ids are answered here too, exactly like hidden ones.
+fn authorized(gate: &Gate<'_>, image: &MetadataImage, selector: TopicSelector) -> Result<TopicSelector, DeletedTopic> {
+    let (code, name) = match &selector {
+        TopicSelector::Name(name) => match gate.topic_refusal(name, false) {
+            Some(_) if image.topic_id(name).is_none() && gate.sees(ResourceType::Topic, name) => (Some(ErrorCode::UnknownTopicOrPartition), None),
+            code => (code, None),
+        },
+        TopicSelector::Id(id) => match image.topic_name(*id) {
+            Some(name) => (gate.topic_refusal(name, true), Some(name)),
+            None => (gate.is_on().then_some(ErrorCode::UnknownTopicId), None),
+        },
+    };
+    let Some(code) = code else { return Ok(selector) };
+    let refused = failed(&selector, ApiError { code, message: None });
+    Err(DeletedTopic { name: name.filter(|_| code != ErrorCode::UnknownTopicId).map(|name| name.to_string()).or(refused.name), ..refused })
 }
 
 /// Deletes topics within the client's mutation quota.
@@ -53,7 +77,7 @@ async fn delete(
         TopicSelector::Id(id) => image.topic(*id),
     };
     let elements = topics.iter().map(|topic| (known(topic).map_or(0, |topic| topic.partitions.len()), topic.clone())).collect();
-    let ask = async |topics| match ask_controller(shard, ControllerRequest::DeleteTopics { topics }, timeout_ms).await {
+    let ask = async |topics| match ask_controller(shard, ctx, ControllerRequest::DeleteTopics { topics }, timeout_ms).await {
         Ok(ControllerResponse::DeleteTopics(results)) => {
             // A failed result is passed as an error, so that its quota is returned and the topic's name and id are kept.
             Ok(results.into_iter().map(|deleted| if deleted.result.is_ok() { Ok(Ok(deleted)) } else { Ok(Err(deleted)) }).collect())

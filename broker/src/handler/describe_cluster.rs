@@ -10,8 +10,9 @@ use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use super::admin::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED};
+use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
+use crate::security::gate::Gate;
 use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
@@ -22,11 +23,12 @@ const ENDPOINT_CONTROLLER: i8 = 2;
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeClusterRequest = codec::decode(ctx, body)?;
-    codec::encode(ctx, &answer(&shard.image(), &request, &ctx.connection.listener))
+    codec::encode(ctx, &answer(&shard.image(), &request, &shard.gate(ctx)))
 }
 
-/// The answer to a client of this listener, as a function of the image.
-pub fn answer(image: &MetadataImage, request: &DescribeClusterRequest, listener: &str) -> DescribeClusterResponse {
+/// The answer to a client, as a function of the image.
+pub fn answer(image: &MetadataImage, request: &DescribeClusterRequest, gate: &Gate<'_>) -> DescribeClusterResponse {
+    let listener = gate.listener();
     let refuse = |code: ErrorCode, message: String| {
         DescribeClusterResponse::default()
             .with_error_code(code.code())
@@ -59,7 +61,7 @@ pub fn answer(image: &MetadataImage, request: &DescribeClusterRequest, listener:
         .with_cluster_id(image.cluster_id.to_string().into())
         .with_controller_id(super::metadata::controller(image, listener))
         .with_brokers(brokers.collect())
-        .with_cluster_authorized_operations(if asked { CLUSTER_OPERATIONS } else { OPERATIONS_NOT_ASKED })
+        .with_cluster_authorized_operations(if asked { gate.cluster_operations() } else { OPERATIONS_NOT_ASKED })
 }
 
 #[cfg(test)]

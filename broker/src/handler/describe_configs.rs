@@ -30,11 +30,14 @@ use crate::shard::Shard;
 /// Responds from this shard's metadata image, with one result per resource in the order of the request.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeConfigsRequest = codec::decode(ctx, body)?;
-    let image = shard.image();
+    let (image, gate) = (shard.image(), shard.gate(ctx));
     let stranger = stranger(&request);
     let mut answer = ArrayAnswer::begin(ctx, request.resources.len());
     for asked in &request.resources {
-        let result = result(&shard.config, &image, &request, asked, stranger);
+        let result = match super::alter_configs::refusal(&gate, asked.resource_type, &asked.resource_name) {
+            Some(error) => about(asked).with_error_code(error.code.code()).with_error_message(Some(error.message.into())),
+            None => result(&shard.config, &image, &request, asked, stranger),
+        };
         let steps = STEPS_OF_A_SETTING * (1 + result.configs.len());
         answer.push(result, steps).await?;
     }
@@ -49,6 +52,10 @@ fn stranger(request: &DescribeConfigsRequest) -> Option<i8> {
     request.resources.iter().map(|asked| asked.resource_type).find(|kind| *kind != BROKER_LOGGER && !resource::is_kind(*kind))
 }
 
+fn about(asked: &DescribeConfigsResource) -> DescribeConfigsResult {
+    DescribeConfigsResult::default().with_resource_type(asked.resource_type).with_resource_name(asked.resource_name.clone())
+}
+
 fn result(
     config: &Config,
     image: &MetadataImage,
@@ -56,7 +63,7 @@ fn result(
     asked: &DescribeConfigsResource,
     stranger: Option<i8>,
 ) -> DescribeConfigsResult {
-    let result = DescribeConfigsResult::default().with_resource_type(asked.resource_type).with_resource_name(asked.resource_name.clone());
+    let result = about(asked);
     if let Some(kind) = stranger {
         let message = format!("Unknown resource type {kind}");
         return result.with_error_code(ErrorCode::InvalidRequest.code()).with_error_message(Some(message.into()));

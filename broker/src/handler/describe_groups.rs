@@ -10,12 +10,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use kafka_protocol::protocol::StrBytes;
 
-use super::admin::{GROUP_OPERATIONS, OPERATIONS_NOT_ASKED};
+use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
 use crate::coordinator::messages::{DescribeAnswer, DescribedMember};
 use crate::request::{HandlerResult, RequestContext};
@@ -29,15 +30,19 @@ const MISSING_GROUP_VERSION: i16 = 6;
 /// Describes groups, one by one.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeGroupsRequest = codec::decode(ctx, body)?;
-    let mut groups = Vec::new();
+    let (gate, mut groups) = (shard.gate(ctx), Vec::new());
     for group_id in request.groups {
-        let answer = shard.groups.describe(group_id.to_string()).await;
-        groups.push(respond(group_id, answer, ctx.api_version, request.include_authorized_operations));
+        let answer = match gate.refusal(ResourceType::Group, &group_id) {
+            Some(error) => DescribeAnswer { error, ..DescribeAnswer::default() },
+            None => shard.groups.describe(group_id.to_string()).await,
+        };
+        let operations = request.include_authorized_operations.then(|| gate.operations(ResourceType::Group, &group_id));
+        groups.push(respond(group_id, answer, ctx.api_version, operations));
     }
     codec::encode(ctx, &DescribeGroupsResponse::default().with_groups(groups))
 }
 
-fn respond(group_id: GroupId, answer: DescribeAnswer, version: i16, operations: bool) -> DescribedGroup {
+fn respond(group_id: GroupId, answer: DescribeAnswer, version: i16, operations: Option<i32>) -> DescribedGroup {
     let text = StrBytes::from_string;
     let member = |member: DescribedMember| {
         DescribedGroupMember::default()
@@ -58,7 +63,7 @@ fn respond(group_id: GroupId, answer: DescribeAnswer, version: i16, operations: 
         .with_protocol_type(text(answer.protocol_type))
         .with_protocol_data(text(answer.protocol))
         .with_members(answer.members.into_iter().map(member).collect())
-        .with_authorized_operations(if operations && error.is_ok() { GROUP_OPERATIONS } else { OPERATIONS_NOT_ASKED })
+        .with_authorized_operations(operations.filter(|_| error.is_ok()).unwrap_or(OPERATIONS_NOT_ASKED))
 }
 
 #[cfg(test)]

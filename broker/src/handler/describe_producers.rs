@@ -6,12 +6,13 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_storage::log::producer_state::ActiveProducer;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 
-use super::admin::text;
+use super::admin::{check, text};
 use super::codec;
 use crate::controller::ApiError;
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
@@ -26,13 +27,13 @@ type Outcome = Result<Vec<ActiveProducer>, ApiError>;
 /// Collects the producers from the owner shards.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeProducersRequest = codec::decode(ctx, body)?;
-    let image = shard.image();
+    let (image, gate) = (shard.image(), shard.gate(ctx));
     let unknown = || Err(ApiError { code: ErrorCode::UnknownTopicOrPartition, message: None });
     let mut outcomes: Vec<Option<Outcome>> = Vec::new();
     let mut parts = Vec::new();
     let mut pace = Pace::new();
     for topic in &request.topics {
-        let found = find(&image, &topic.name);
+        let found = check(&gate, ResourceType::Topic, &topic.name).and_then(|()| find(&image, &topic.name));
         for &index in &topic.partition_indexes {
             pace.step().await;
             let refused = match &found {

@@ -9,15 +9,17 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName};
 
-use super::admin::{OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS, uuid};
+use super::admin::{OPERATIONS_NOT_ASKED, uuid};
 use super::codec;
 use super::metadata::{leader_and_error, offline, protocol_ids};
+use crate::security::gate::Gate;
 use crate::metadata::image::is_internal_topic;
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
 use crate::request::{HandlerResult, RequestContext};
@@ -26,19 +28,19 @@ use crate::shard::Shard;
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeTopicPartitionsRequest = codec::decode(ctx, body)?;
-    codec::encode(ctx, &answer(&shard.image(), &request, shard.config.max_request_partition_size_limit, &ctx.connection.listener))
+    codec::encode(ctx, &answer(&shard.image(), &request, shard.config.max_request_partition_size_limit, &shard.gate(ctx)))
 }
 
-/// One page for a client of this listener, as a function of the image.
+/// One page for a client, as a function of the image.
 pub fn answer(
     image: &MetadataImage,
     request: &DescribeTopicPartitionsRequest,
     page_max: i32,
-    listener: &str,
+    gate: &Gate<'_>,
 ) -> DescribeTopicPartitionsResponse {
-    let all = request.topics.is_empty();
+    let (all, quiet) = (request.topics.is_empty(), gate.quiet());
     let mut names: Vec<String> = match all {
-        true => image.topics_sorted().iter().map(|topic| topic.name.to_string()).collect(),
+        true => image.topics_sorted().iter().filter(|topic| quiet.topic(&topic.name)).map(|topic| topic.name.to_string()).collect(),
         false => request.topics.iter().map(|topic| topic.name.to_string()).collect(),
     };
     names.sort_unstable();
@@ -53,6 +55,8 @@ pub fn answer(
         first_partition = partition;
     }
 
+    // As in Kafka, they come last and take no part in the paging.
+    let forbidden: Vec<String> = names.extract_if(.., |name| !all && name.as_str() >= first_topic && !gate.topic(name)).collect();
     let mut room = request.response_partition_limit.clamp(1, page_max.max(1)) as usize;
     let mut topics = Vec::new();
     let mut next = None;
@@ -65,17 +69,18 @@ pub fn answer(
         let Some(topic) = image.topic_by_name(name) else {
             let bad = topic_name::validate(name).is_err();
             let code = if bad { ErrorCode::InvalidTopicException } else { ErrorCode::UnknownTopicOrPartition };
-            topics.push(refused(name, code, TOPIC_OPERATIONS));
+            topics.push(refused(name, code, gate.operations(ResourceType::Topic, name)));
             continue;
         };
         let to = topic.partitions.len().min(from.saturating_add(room));
         room -= to.saturating_sub(from);
-        topics.push(describe(image, topic, from..to, listener));
+        topics.push(describe(image, topic, from..to, gate.listener()).with_topic_authorized_operations(gate.operations(ResourceType::Topic, name)));
         if to < topic.partitions.len() && from <= to {
             next = Some((name.clone(), to as i32));
             break;
         }
     }
+    topics.extend(forbidden.iter().map(|name| refused(name, ErrorCode::TopicAuthorizationFailed, OPERATIONS_NOT_ASKED).with_is_internal(false)));
     let cursor = next.map(|(name, partition)| Cursor::default().with_topic_name(TopicName(name.into())).with_partition_index(partition));
     DescribeTopicPartitionsResponse::default().with_topics(topics).with_next_cursor(cursor)
 }
@@ -111,7 +116,6 @@ fn describe(image: &MetadataImage, topic: &TopicImage, page: Range<usize>, liste
         .with_topic_id(uuid(topic.id))
         .with_is_internal(topic.is_internal())
         .with_partitions(partitions.collect())
-        .with_topic_authorized_operations(TOPIC_OPERATIONS)
 }
 
 fn refused(name: &str, code: ErrorCode, operations: i32) -> DescribeTopicPartitionsResponseTopic {

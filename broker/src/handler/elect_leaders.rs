@@ -27,7 +27,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
                 .topic_partitions
                 .as_ref()
                 .map(|topics| topics.iter().map(|topic| (topic.topic.to_string(), topic.partitions.clone())).collect());
-            match ask_controller(shard, ControllerRequest::ElectLeaders { kind, topics }, request.timeout_ms).await {
+            match ask_controller(shard, ctx, ControllerRequest::ElectLeaders { kind, topics }, request.timeout_ms).await {
                 Ok(ControllerResponse::ElectLeaders(elections)) => Ok(elections),
                 Ok(_) => Err(wrong_answer()),
                 Err(error) => Err(error),
@@ -37,7 +37,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     codec::encode(ctx, &answer(&request, outcome, ctx.api_version))
 }
 
-fn answer(request: &ElectLeadersRequest, outcome: Result<Vec<Elections>, ApiError>, version: i16) -> ElectLeadersResponse {
+pub(super) fn answer(request: &ElectLeadersRequest, outcome: Result<Vec<Elections>, ApiError>, version: i16) -> ElectLeadersResponse {
     let failed = outcome.as_ref().err().cloned();
     // An error of the whole request is also returned for each partition, because v0 has no other field for it.
     let elections = outcome.unwrap_or_else(|error| {

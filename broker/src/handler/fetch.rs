@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -20,6 +21,7 @@ use coreline_wire::{TopicId, TopicPartition};
 
 use super::listed::Listed;
 use super::other_replicas::{self, NamedLeaders};
+use crate::security::gate::Gate;
 use crate::error::HandlerError;
 use crate::fetch_session::{FetchContext, FetchKey, FetchOutcome, FetchWant, SessionError, TopicKey};
 use crate::limits;
@@ -64,11 +66,13 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     }
     ctx.mark(Stage::Decode);
     let by_id = version >= TOPIC_ID_VERSION_MIN;
-    let image = shard.image();
+    let (image, gate) = (shard.image(), shard.gate(ctx));
     let mut pace = Pace::new();
     let asked = wants(&image, &topics, by_id, &mut pace).await;
     let epoch = if version >= SESSION_VERSION_MIN { request.session_epoch } else { crate::fetch_session::FINAL_EPOCH };
-    let begun = shard.sessions.borrow_mut().begin(request.session_id, epoch, by_id, time::now_ms());
+    // Another user's session does not exist for this one.
+    let is_own = gate.is_off() || shard.sessions.borrow().is_open_to(request.session_id, ctx.principal().name());
+    let begun = shard.sessions.borrow_mut().begin(if is_own { request.session_id } else { 0 }, epoch, by_id, time::now_ms());
     let begun = match begun {
         Ok(FetchContext::Incremental { session_id }) => in_session(shard, &image, &forgotten, (session_id, by_id), asked, &mut pace).await,
         other => other.map(|context| (context, asked)),
@@ -86,18 +90,20 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             return Ok(without_topics(error_code, 0, version));
         }
     };
-    let follower = request.replica_id >= 0;
     let mut rows: List<Row> = List::default();
+    let follower = (request.replica_id >= 0).then(|| if gate.cluster() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::TopicAuthorizationFailed });
     for (key, want) in wanted {
         pace.step().await;
-        let target = match locate(&image, &key) {
-            _ if follower => Err(ErrorCode::NotLeaderOrFollower),
-            Err(ErrorCode::UnknownTopicId) => Err(missing_id(shard, &image, &context, &key)),
+        let target = match follower.map_or_else(|| locate(&image, &key), Err) {
+            Err(ErrorCode::UnknownTopicId) => Err(missing_id(shard, &gate, &image, &context, &key)),
             target => target,
         };
         let fetched = Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError));
         let source = target.map_or(Source::Leader, |id| other_replicas::source(shard, &image, id, &request.rack_id));
         rows.push(Row { key, want, target, source, fetched, is_sent: true });
+    }
+    if !gate.is_off() && follower.is_none() {
+        authorize(&gate, &image, &mut rows, &mut pace).await;
     }
     let mut max_bytes = request.max_bytes.clamp(0, shard.config.fetch_max_bytes);
     if shard.quotas.active() {
@@ -105,12 +111,31 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         max_bytes = max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
     }
     long_poll(shard, ctx, &mut rows, &request, max_bytes).await?;
+    // A right may have ended during the wait.
+    let now = shard.gate(ctx);
+    if now.is_on() && !now.is_same(&gate) && follower.is_none() {
+        authorize(&now, &image, &mut rows, &mut pace).await;
+    }
     if shard.quotas.active() && throttled(shard, ctx, &rows) {
         // No records and no new session; an existing session is not changed.
         let session_id = if let FetchContext::Incremental { session_id } = context { session_id } else { 0 };
         return Ok(without_topics(ErrorCode::None, session_id, version));
     }
     answer(shard, ctx, &image, &mut rows, &context, &request).await
+}
+
+/// Turns the rows of topics that the client may not read into errors, and drops what was read for them.
+async fn authorize(gate: &Gate<'_>, image: &MetadataImage, rows: &mut [Row], pace: &mut Pace) {
+    for rows in rows.chunk_by_mut(|a, b| a.key.0 == b.key.0) {
+        pace.steps(2).await;
+        let refusal = match &rows[0].key.0 {
+            TopicKey::Name(name) => gate.topic_refusal(name, false),
+            TopicKey::Id(id) => image.topic_name(*id).and_then(|name| gate.topic_refusal(name, true)),
+        };
+        if let Some(code) = refusal {
+            rows.iter_mut().for_each(|row| (row.target, row.fetched) = (Err(code), Fetched::failed(code)));
+        }
+    }
 }
 
 /// Counts the bytes of the response and the time of the request; true if the quota requires to withhold the records (KIP-219).
@@ -198,9 +223,9 @@ fn topic_name<'a>(image: &'a MetadataImage, key: &FetchKey) -> impl FnOnce() -> 
 }
 
 /// The error for an unknown topic id. For a topic of the session, it distinguishes a deleted topic from one recreated with the same name.
-fn missing_id(shard: &Shard, image: &MetadataImage, context: &FetchContext, key: &FetchKey) -> ErrorCode {
+fn missing_id(shard: &Shard, gate: &Gate<'_>, image: &MetadataImage, context: &FetchContext, key: &FetchKey) -> ErrorCode {
     let FetchContext::Incremental { session_id } = context else { return ErrorCode::UnknownTopicId };
-    match shard.sessions.borrow().topic_name(*session_id, key) {
+    match shard.sessions.borrow().topic_name(*session_id, key).filter(|name| gate.sees(ResourceType::Topic, name)) {
         None => ErrorCode::UnknownTopicId,
         Some(name) if image.topic_by_name(name).is_some() => ErrorCode::InconsistentTopicId,
         Some(_) => ErrorCode::UnknownTopicOrPartition,
@@ -348,7 +373,11 @@ async fn answer(
         FetchContext::Incremental { session_id } => *session_id,
         FetchContext::Full => {
             let by_id = version >= TOPIC_ID_VERSION_MIN;
-            shard.sessions.borrow_mut().establish(shard.random_i32(), by_id, rows.len(), time::now_ms())
+            let session_id = shard.sessions.borrow_mut().establish(shard.random_i32(), by_id, rows.len(), time::now_ms());
+            if !shard.gate(ctx).is_off() {
+                shard.sessions.borrow_mut().reserve(session_id, ctx.principal().name());
+            }
+            session_id
         }
     };
     // The topics of the response, each with the number of its partitions.
@@ -426,7 +455,7 @@ fn partition_answer(row: &Row, isolation_level: i8, version: i16, leaders: &mut 
         // for unknown partitions.
         aborted_transactions: match f.error {
             ErrorCode::None => (isolation_level == 1).then(Vec::new),
-            ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => Some(Vec::new()),
+            ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::TopicAuthorizationFailed => Some(Vec::new()),
             _ => None,
         },
         preferred_read_replica: f.preferred_replica.map_or(-1, i32::from),

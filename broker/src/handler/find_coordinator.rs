@@ -13,12 +13,14 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
+use crate::security::gate::Gate;
 use crate::coordinator::partition::partition_of;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::GROUP_OFFSETS_TOPIC;
@@ -47,14 +49,24 @@ impl Place {
 /// Returns the coordinator.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: FindCoordinatorRequest = codec::decode(ctx, body)?;
-    let refusal = match request.key_type {
+    let (gate, key_type) = (shard.gate(ctx), request.key_type);
+    let forbidden = |gate: &Gate<'_>, key: &str| match key_type {
+        0 => gate.refusal(ResourceType::Group, key),
+        1 => gate.refusal(ResourceType::TransactionalId, key),
+        2 => gate.refusal(ResourceType::Cluster, CLUSTER_NAME),
+        _ => None,
+    };
+    let keys = if ctx.api_version < BATCHED_VERSION { std::slice::from_ref(&request.key) } else { &request.coordinator_keys };
+    let refusal = match key_type {
+        // A client without rights does not create the topic.
+        0 if gate.is_on() && keys.iter().all(|key| forbidden(&gate.quiet(), key).is_some()) => None,
         0 => Some(shard.groups.locate().await).filter(|error| !error.is_ok()).map(|error| (error, NO_TOPIC)),
         1 => Some((ErrorCode::InvalidRequest, "transactions are not served by this broker")),
         2 => Some((ErrorCode::InvalidRequest, "share groups are not served by this broker")),
         _ => Some((ErrorCode::InvalidRequest, "the coordinator's key type is not known")),
     };
     let image = shard.image();
-    let place = |key: &str| match refusal {
+    let place = |key: &str| match forbidden(&gate, key).map(|error| (error, "Authorization failed.")).or(refusal) {
         Some((error, message)) => Place::nowhere(error, message),
         None => group_coordinator(&image, key, &ctx.connection.listener),
     };

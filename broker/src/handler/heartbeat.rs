@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use coreline_wire::error_code::ErrorCode;
 use bytes::Bytes;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
@@ -16,7 +17,8 @@ use crate::shard::Shard;
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: HeartbeatRequest = codec::decode(ctx, body)?;
-    let error = shard.groups.heartbeat(to_coordinator(&request)).await;
+    let is_allowed = shard.gate(ctx).group(&request.group_id);
+    let error = if is_allowed { shard.groups.heartbeat(to_coordinator(&request)).await } else { ErrorCode::GroupAuthorizationFailed };
     codec::encode(ctx, &HeartbeatResponse::default().with_error_code(error.code()))
 }
 

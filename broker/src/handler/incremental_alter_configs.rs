@@ -29,12 +29,16 @@ use coreline_wire::error_code::ErrorCode;
 /// Responds when the change is committed and applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: IncrementalAlterConfigsRequest = codec::decode(ctx, body)?;
-    let plans = plan(&shard.config, &shard.image(), &request.resources).await;
+    let mut plans = plan(&shard.config, &shard.image(), &request.resources).await;
+    alter_configs::authorize(&shard.gate(ctx), request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())), &mut plans);
     if !request.validate_only {
         let fine = request.resources.iter().zip(&plans).filter(|(asked, plan)| asked.resource_type == BROKER_LOGGER && plan.is_ok());
-        fine.filter_map(|(asked, _)| broker_logger::changes(&shard.config, asked).ok()).for_each(|changes| broker_logger::apply(&changes));
+        for changes in fine.filter_map(|(asked, _)| broker_logger::changes(&shard.config, asked).ok()) {
+            super::admin::announce(ctx, "set-log-levels", &shard.node_id().to_string(), || format!("{changes:?}")).await;
+            broker_logger::apply(&changes);
+        }
     }
-    let results = alter_configs::submit(&shard.controller, plans, request.validate_only).await;
+    let results = alter_configs::submit(&shard.controller, ctx, plans, request.validate_only).await;
     let responses = request.resources.into_iter().zip(results).map(|(asked, result)| {
         let (code, message) = alter_configs::code_and_message(result);
         AlterConfigsResourceResponse::default()

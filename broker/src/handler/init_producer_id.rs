@@ -6,6 +6,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::ProducerId;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
@@ -19,7 +20,10 @@ use crate::shard::producer_ids::ProducerIdBlock;
 /// Assigns a producer id.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: InitProducerIdRequest = codec::decode(ctx, body)?;
+    let gate = shard.gate(ctx);
     let answer = match request.transactional_id.as_ref().map(|id| id.as_str()) {
+        Some(id) if !gate.allows(ResourceType::TransactionalId, id) => failed(ErrorCode::TransactionalIdAuthorizationFailed),
+        None if !gate.allows_any(ResourceType::Topic) => failed(ErrorCode::ClusterAuthorizationFailed),
         Some("") => failed(ErrorCode::InvalidRequest),
         // Transactions are not supported. This error is fatal for the producer; others would make it retry forever.
         Some(_) => failed(ErrorCode::TransactionalIdAuthorizationFailed),

@@ -12,6 +12,7 @@
 
 use std::rc::Rc;
 
+use coreline_wire::error_code::ErrorCode;
 use bytes::Bytes;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -34,12 +35,16 @@ const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 /// Joins a group.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: JoinGroupRequest = codec::decode(ctx, body)?;
+    let gate = shard.gate(ctx);
+    if !gate.group(&request.group_id) {
+        return codec::encode(ctx, &respond(JoinAnswer::error(ErrorCode::GroupAuthorizationFailed, ""), ctx.api_version));
+    }
     if let Some(reason) = request.reason.as_deref().filter(|reason| !reason.is_empty()) {
         let (group, member) = (request.group_id.as_str(), request.member_id.as_str());
         tracing::debug!(group, member, reason = reason_for_log(reason), "member joining");
     }
     // Not `ctx.parked`: another task of this shard completes the wait, so the watchdog must count it as pending work.
-    let answer = shard.groups.join(to_coordinator(ctx, request)).await;
+    let answer = shard.groups.join(JoinGroup { sight: gate.sight(), ..to_coordinator(ctx, request) }).await;
     codec::encode(ctx, &respond(answer, ctx.api_version))
 }
 
@@ -69,6 +74,7 @@ fn to_coordinator(ctx: &RequestContext, request: JoinGroupRequest) -> JoinGroup 
         protocols: request.protocols.into_iter().map(protocol).collect(),
         requires_known_member_id: version >= MEMBER_ID_REQUIRED_VERSION,
         supports_skip_assignment: version >= SKIP_ASSIGNMENT_VERSION,
+        sight: Default::default(),
     }
 }
 

@@ -24,6 +24,9 @@ const BATCHED_VERSION: i16 = 3;
 /// Removes members from a group.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: LeaveGroupRequest = codec::decode(ctx, body)?;
+    if !shard.gate(ctx).group(&request.group_id) {
+        return codec::encode(ctx, &LeaveGroupResponse::default().with_error_code(ErrorCode::GroupAuthorizationFailed.code()));
+    }
     for member in &request.members {
         if let Some(reason) = member.reason.as_deref().filter(|reason| !reason.is_empty()) {
             let (group, id, instance) = (request.group_id.as_str(), member.member_id.as_str(), member.group_instance_id.as_deref());

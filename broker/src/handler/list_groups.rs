@@ -28,7 +28,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let request: ListGroupsRequest = codec::decode(ctx, body)?;
     let words = |words: Vec<StrBytes>| words.into_iter().map(|word| word.to_string()).collect();
     let request = ListGroups { states: words(request.states_filter), types: words(request.types_filter) };
-    let answer = shard.groups.list(request).await;
+    let mut answer = shard.groups.list(request).await;
+    let gate = shard.gate(ctx).quiet();
+    answer.groups.retain(|group| gate.group(&group.group_id));
     codec::encode(ctx, &respond(answer, ctx.api_version))
 }
 

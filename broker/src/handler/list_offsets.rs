@@ -46,7 +46,7 @@ fn marker_version_min(timestamp: i64) -> Option<i16> {
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: ListOffsetsRequest = codec::decode(ctx, body)?;
     let version = ctx.api_version;
-    let image = shard.image();
+    let (image, gate) = (shard.image(), shard.gate(ctx));
     let mut pace = Pace::new();
     let mut seen = HashSet::new();
     let mut twice = HashSet::new();
@@ -62,13 +62,14 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let mut outcomes: Vec<Option<OffsetFound>> = Vec::new();
     let mut parts = Vec::new();
     for topic in &request.topics {
-        let found = image.topic_by_name(&topic.name);
+        let (found, is_allowed) = (image.topic_by_name(&topic.name), gate.topic(&topic.name));
         for p in &topic.partitions {
             pace.step().await;
             let place = outcomes.len();
             let supported = marker_version_min(p.timestamp).is_some_and(|min| version >= min);
             let located = found.filter(|t| t.partition(p.partition_index).is_some());
             let refused = match located {
+                _ if !is_allowed => Some(ErrorCode::TopicAuthorizationFailed),
                 _ if twice.contains(&(topic.name.as_str(), p.partition_index)) => Some(ErrorCode::InvalidRequest),
                 _ if !supported => Some(ErrorCode::UnsupportedVersion),
                 None => Some(ErrorCode::UnknownTopicOrPartition),

@@ -13,14 +13,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_wire::api::ApiKey;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{self, TopicId};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 
-use super::admin::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS, topic_id, uuid};
+use super::admin::{OPERATIONS_NOT_ASKED, submit, topic_id, uuid};
 use super::codec;
+use crate::security::gate::Gate;
 use crate::controller::{ControllerRequest, NewTopic};
 use crate::metadata::image::{PartitionImage, is_internal_topic};
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
@@ -37,13 +40,22 @@ const CREATE_WITHIN: Duration = Duration::from_secs(5);
 /// Responds from this shard's metadata image, after creating missing topics if that is allowed.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: MetadataRequest = codec::decode(ctx, body)?;
+    let (gate, mut not_creatable) = (shard.gate(ctx), BTreeSet::new());
     if request.allow_auto_topic_creation && shard.config.auto_create_topics_enable {
-        let missing = missing_topics(&shard.image(), &request);
+        let (describing, creating) = (gate.quiet(), gate.as_for(ApiKey::CreateTopics));
+        let mut missing = missing_topics(&shard.image(), &request);
+        missing.retain(|name| describing.topic(name));
+        not_creatable.extend(missing.extract_if(.., |name| !creating.topic(name)));
         if !missing.is_empty() {
-            create(shard, missing).await;
+            create(shard, ctx, missing).await;
         }
     }
-    let answer = answer(&shard.image(), &request, ctx.api_version, &ctx.connection.listener);
+    let mut answer = answer(&shard.image(), &request, ctx.api_version, &gate);
+    for topic in &mut answer.topics {
+        if let Some(name) = topic.name.as_ref().and_then(|name| not_creatable.get(name.as_str())) {
+            *topic = forbidden(name);
+        }
+    }
     // Made in one turn, encoded in another.
     Pace::new().steps(answer.topics.iter().map(|topic| 1 + topic.partitions.len()).sum()).await;
     codec::encode(ctx, &answer)
@@ -68,19 +80,19 @@ fn missing_topics(image: &MetadataImage, request: &MetadataRequest) -> Vec<Strin
 }
 
 /// Creates topics. As in Kafka, a topic that cannot be created is returned as unknown.
-async fn create(shard: &Shard, names: Vec<String>) {
+async fn create(shard: &Shard, ctx: &RequestContext, names: Vec<String>) {
     let topics = names.iter().map(|name| NewTopic::with_defaults(name)).collect();
     let request = ControllerRequest::CreateTopics { topics, validate_only: false };
-    match clock::within(CREATE_WITHIN, shard.controller.submit(request)).await {
+    match clock::within(CREATE_WITHIN, submit(&shard.controller, ctx, request)).await {
         Some(Ok(results)) => tracing::debug!(?names, ?results, "created topics on request of a client"),
-        Some(Err(error)) => tracing::warn!(?names, %error, "cannot create topics on request of a client"),
+        Some(Err(error)) => tracing::warn!(?names, error = error.message, "cannot create topics on request of a client"),
         None => tracing::warn!(?names, "creating topics on request of a client takes long"),
     }
 }
 
-/// The answer to a client of this listener, as a function of the image.
-pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, listener: &str) -> MetadataResponse {
-    let operations = if request.include_topic_authorized_operations && version >= 8 { TOPIC_OPERATIONS } else { OPERATIONS_NOT_ASKED };
+/// The answer to a client, as a function of the image.
+pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, gate: &Gate<'_>) -> MetadataResponse {
+    let (listener, quiet) = (gate.listener(), gate.quiet());
     let all = match &request.topics {
         None => true,
         Some(topics) => version == 0 && topics.is_empty(),
@@ -91,7 +103,7 @@ pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, li
         return refused(request);
     }
     if all {
-        topics.extend(image.topics_sorted().into_iter().map(|topic| describe(image, topic, version, listener)));
+        topics.extend(image.topics_sorted().into_iter().filter(|topic| quiet.topic(&topic.name)).map(|topic| describe(image, topic, version, listener)));
     } else {
         let mut seen = BTreeSet::new();
         let ids_only = asks_by_id(request);
@@ -100,12 +112,15 @@ pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, li
             let name = asked.name.as_ref().map_or("", |name| name.as_str());
             // As in Kafka, an id takes precedence over a name.
             if seen.insert(if id.is_zero() { (name, id) } else { ("", id) }) {
-                topics.push(if id.is_zero() { by_name(image, name, version, listener) } else { by_id(image, id, version, listener) });
+                topics.push(if id.is_zero() { by_name(image, name, version, gate) } else { by_id(image, id, version, gate) });
             }
         }
     }
-    for topic in topics.iter_mut().filter(|topic| topic.error_code != ErrorCode::UnknownTopicId.code()) {
-        topic.topic_authorized_operations = operations;
+    let without = [ErrorCode::UnknownTopicId.code(), ErrorCode::TopicAuthorizationFailed.code()];
+    if request.include_topic_authorized_operations && version >= 8 {
+        for topic in topics.iter_mut().filter(|topic| !without.contains(&topic.error_code)) {
+            topic.topic_authorized_operations = gate.operations(ResourceType::Topic, topic.name.as_ref().map_or("", |name| name.as_str()));
+        }
     }
     let cluster = request.include_cluster_authorized_operations && (8..=10).contains(&version);
     MetadataResponse::default()
@@ -113,7 +128,7 @@ pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, li
         .with_cluster_id(Some(image.cluster_id.to_string().into()))
         .with_controller_id(controller(image, listener))
         .with_topics(topics)
-        .with_cluster_authorized_operations(if cluster { CLUSTER_OPERATIONS } else { OPERATIONS_NOT_ASKED })
+        .with_cluster_authorized_operations(if cluster { gate.cluster_operations() } else { OPERATIONS_NOT_ASKED })
 }
 
 /// The broker that clients send admin requests to. Every broker forwards them, so another one stands in if the leader of the quorum is
@@ -154,9 +169,14 @@ fn brokers(image: &MetadataImage, version: i16, listener: &str) -> Vec<MetadataR
     brokers.collect()
 }
 
-fn by_name(image: &MetadataImage, name: &str, version: i16, listener: &str) -> MetadataResponseTopic {
+fn forbidden(name: &str) -> MetadataResponseTopic {
+    MetadataResponseTopic::default().with_error_code(ErrorCode::TopicAuthorizationFailed.code()).with_name(Some(TopicName(name.to_owned().into())))
+}
+
+fn by_name(image: &MetadataImage, name: &str, version: i16, gate: &Gate<'_>) -> MetadataResponseTopic {
     match image.topic_by_name(name) {
-        Some(topic) => describe(image, topic, version, listener),
+        _ if !gate.topic(name) => forbidden(name),
+        Some(topic) => describe(image, topic, version, gate.listener()),
         None => {
             let valid = topic_name::validate(name).is_ok();
             let code = if valid { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
@@ -168,9 +188,10 @@ fn by_name(image: &MetadataImage, name: &str, version: i16, listener: &str) -> M
     }
 }
 
-fn by_id(image: &MetadataImage, id: TopicId, version: i16, listener: &str) -> MetadataResponseTopic {
-    match image.topic(id) {
-        Some(topic) => describe(image, topic, version, listener),
+/// Diverges: the id of a topic that the client may not describe is unknown. Kafka refuses it, and so tells that it exists.
+fn by_id(image: &MetadataImage, id: TopicId, version: i16, gate: &Gate<'_>) -> MetadataResponseTopic {
+    match image.topic(id).filter(|topic| gate.topic(&topic.name)) {
+        Some(topic) => describe(image, topic, version, gate.listener()),
         None => MetadataResponseTopic::default()
             .with_error_code(ErrorCode::UnknownTopicId.code())
             .with_topic_id(uuid(id))

@@ -52,6 +52,7 @@ pub mod offset_for_leader_epoch;
 mod other_replicas;
 pub mod produce;
 pub mod push_telemetry;
+pub mod refused;
 pub mod sync_group;
 pub mod unregister_broker;
 pub mod update_features;

@@ -13,6 +13,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -49,18 +50,29 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if ctx.api_version >= by_id::VERSION {
         let request = codec::decode_own(ctx, &body, by_id::OffsetCommitRequest::decode)?;
         let (group, topics) = asked_by_id(request, &shard.image());
-        return Ok(respond_by_id(commit(shard, group, topics).await));
+        return Ok(respond_by_id(commit(shard, ctx, group, topics).await));
     }
     let request: OffsetCommitRequest = codec::decode(ctx, body)?;
     let (group, topics) = asked(request, ctx.api_version);
-    codec::encode(ctx, &respond(commit(shard, group, topics).await))
+    codec::encode(ctx, &respond(commit(shard, ctx, group, topics).await))
 }
 
-async fn commit<K>(shard: &Rc<Shard>, group: OffsetCommit, topics: Vec<Asked<K>>) -> Outcomes<K> {
-    let image = shard.image();
+async fn commit<K>(shard: &Rc<Shard>, ctx: &RequestContext, group: OffsetCommit, mut topics: Vec<Asked<K>>) -> Outcomes<K> {
+    let (image, gate) = (shard.image(), shard.gate(ctx));
+    let of_group = gate.refusal(ResourceType::Group, &group.group_id);
+    let refusal = |topic: &mut Asked<K>| {
+        let code = of_group.or_else(|| gate.topic_refusal(topic.name.as_ref()?, ctx.api_version >= by_id::VERSION))?;
+        // Without its name, nothing of it reaches the coordinator.
+        topic.name = None;
+        Some(code)
+    };
+    let refusals: Vec<Option<ErrorCode>> = topics.iter_mut().map(refusal).collect();
     let find =
         |topic: &str, partition: i32| image.topic_by_name(topic).filter(|topic| topic.partition(partition).is_some()).map(|topic| topic.id);
-    let (commit, decided) = to_coordinator(group, topics, find);
+    let (commit, mut decided) = to_coordinator(group, topics, find);
+    for ((_, partitions), refusal) in decided.iter_mut().zip(refusals) {
+        partitions.iter_mut().for_each(|(_, error)| *error = refusal.or(*error));
+    }
     let answer = if commit.topics.is_empty() { CommitAnswer::default() } else { shard.groups.commit(commit).await };
     merge(decided, answer)
 }

@@ -11,6 +11,7 @@ use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponseParti
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
 use super::codec;
+use super::admin::announce;
 use crate::coordinator::messages::{OffsetDelete, OffsetDeleteAnswer};
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
@@ -21,9 +22,19 @@ type Decided = Vec<(TopicName, Vec<(i32, Option<ErrorCode>)>)>;
 /// Deletes offsets of a group.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: OffsetDeleteRequest = codec::decode(ctx, body)?;
-    let image = shard.image();
+    let (image, gate) = (shard.image(), shard.gate(ctx));
+    if !gate.group(&request.group_id) {
+        return codec::encode(ctx, &OffsetDeleteResponse::default().with_error_code(ErrorCode::GroupAuthorizationFailed.code()));
+    }
     let exists = |topic: &str, partition: i32| image.topic_by_name(topic).is_some_and(|topic| topic.partition(partition).is_some());
-    let (delete, decided) = to_coordinator(request, exists);
+    let (mut delete, mut decided) = to_coordinator(request, exists);
+    for ((name, deleted), (_, partitions)) in delete.topics.iter_mut().zip(&mut decided) {
+        if !gate.topic(name) {
+            deleted.clear();
+            partitions.iter_mut().for_each(|(_, error)| *error = Some(ErrorCode::TopicAuthorizationFailed));
+        }
+    }
+    announce(ctx, "delete-offsets", &delete.group_id, || format!("{:?}", delete.topics)).await;
     let answer = shard.groups.delete_offsets(delete).await;
     codec::encode(ctx, &respond(decided, answer))
 }

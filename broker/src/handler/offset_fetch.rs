@@ -13,6 +13,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::offset_fetch as by_id;
@@ -25,6 +26,7 @@ use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse,
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
+use crate::security::gate::Gate;
 use crate::coordinator::messages::{FetchAnswer, FetchedOffset, OffsetFetch};
 use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext, Response};
@@ -41,25 +43,51 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         return handle_by_id(shard, ctx, body).await;
     }
     let request: OffsetFetchRequest = codec::decode(ctx, body)?;
+    let (gate, forbidden) = (shard.gate(ctx), ErrorCode::TopicAuthorizationFailed.code());
     if ctx.api_version < BATCHED_VERSION {
         let asked = one_group(request);
-        let answer = shard.groups.fetch(asked.clone()).await;
-        return codec::encode(ctx, &respond_one(asked, answer, ctx.api_version));
+        let answer = fetch(shard, &gate, asked.clone()).await;
+        let is_ok = answer.error.is_ok();
+        let mut response = respond_one(asked, answer, ctx.api_version);
+        for topic in response.topics.iter_mut().filter(|topic| is_ok && !gate.topic(&topic.name)) {
+            topic.partitions.iter_mut().for_each(|partition| partition.error_code = forbidden);
+        }
+        return codec::encode(ctx, &response);
     }
     let mut groups = Vec::new();
     for asked in several_groups(request) {
         let group_id = asked.group_id.clone();
-        groups.push((group_id, shard.groups.fetch(asked).await));
+        groups.push((group_id, fetch(shard, &gate, asked).await));
     }
-    codec::encode(ctx, &respond_several(groups))
+    let mut response = respond_several(groups);
+    for topic in response.groups.iter_mut().flat_map(|group| &mut group.topics).filter(|topic| !gate.topic(&topic.name)) {
+        topic.partitions.iter_mut().for_each(|partition| partition.error_code = forbidden);
+    }
+    codec::encode(ctx, &response)
+}
+
+/// Asks the coordinator. Topics that the client may not describe have no offsets, and are left out unless the request names them.
+async fn fetch(shard: &Shard, gate: &Gate<'_>, asked: OffsetFetch) -> FetchAnswer {
+    if let Some(error) = gate.refusal(ResourceType::Group, &asked.group_id) {
+        return FetchAnswer { error, topics: Vec::new() };
+    }
+    let (is_named, gate) = (asked.topics.is_some(), gate.quiet());
+    let mut answer = shard.groups.fetch(asked).await;
+    answer.topics.retain(|(name, _)| is_named || gate.topic(name));
+    for (_, partitions) in answer.topics.iter_mut().filter(|(name, _)| is_named && !gate.topic(name)) {
+        partitions.iter_mut().for_each(|offset| *offset = FetchedOffset::none(offset.partition));
+    }
+    answer
 }
 
 async fn handle_by_id(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request = codec::decode_own(ctx, &body, by_id::OffsetFetchRequest::decode)?;
-    let mut groups = Vec::with_capacity(request.groups.len());
+    let (gate, mut groups) = (shard.gate(ctx), Vec::with_capacity(request.groups.len()));
     for group in request.groups {
         let asked = group_by_id(&group, request.require_stable, &shard.image());
-        let answer = shard.groups.fetch(asked).await;
+        let mut answer = fetch(shard, &gate, asked).await;
+        // The id of a topic that the client may not describe is unknown.
+        answer.topics.retain(|(name, _)| gate.topic(name));
         groups.push(respond_by_id(group, answer, &shard.image()));
     }
     Ok(Response::Frame(by_id::OffsetFetchResponse { throttle_time_ms: 0, groups }.encode()))

@@ -20,13 +20,16 @@ use crate::shard::{Shard, ask, route};
 /// Handles epoch queries.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: OffsetForLeaderEpochRequest = codec::decode(ctx, body)?;
-    let image = shard.image();
+    let (image, gate) = (shard.image(), shard.gate(ctx));
     let unknown = EpochFound { error: ErrorCode::UnknownTopicOrPartition, leader_epoch: LeaderEpoch::NONE, end_offset: Offset::NONE };
     let mut pace = Pace::new();
     let mut outcomes = Vec::new();
     let mut parts = Vec::new();
     for topic in &request.topics {
-        let found = image.topic_by_name(&topic.topic);
+        let (found, missing) = match gate.topic(&topic.topic) {
+            true => (image.topic_by_name(&topic.topic), unknown),
+            false => (None, EpochFound { error: ErrorCode::TopicAuthorizationFailed, ..unknown }),
+        };
         for p in &topic.partitions {
             pace.step().await;
             let located = found.filter(|t| t.partition(p.partition).is_some());
@@ -39,7 +42,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
                 };
                 parts.push((outcomes.len(), partition, query));
             }
-            outcomes.push(located.is_none().then_some(unknown));
+            outcomes.push(located.is_none().then_some(missing));
         }
     }
     let shares = route::split(parts, shard.count);

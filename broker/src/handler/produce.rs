@@ -7,6 +7,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::record::BatchHeader;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::produce::{ProduceEncoder, ProducePartition, ProducePartitionResponse, ProduceRequest, RecordError};
@@ -14,6 +16,8 @@ use coreline_wire::primitive::WireString;
 
 use super::listed::Listed;
 use super::other_replicas::NamedLeaders;
+use crate::metadata::image::TRANSACTION_STATE_TOPIC;
+use crate::security::gate::Gate;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart, Produced};
@@ -64,7 +68,9 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     };
     // Yielding is safe: the connection starts its next request only after this function.
     let mut pace = Pace::new();
-    let parts = resolve(&shard.image(), &mut places, version, ctx.client_id.as_deref(), acks.err(), &mut pace).await;
+    let gate = shard.gate(ctx);
+    let refusal = transaction_refusal(&gate, request.transactional_id.as_deref(), &places.listed.partitions).or(acks.err());
+    let parts = resolve(&shard.image(), &gate, &mut places, version, ctx.client_id.as_deref(), refusal, &mut pace).await;
     let acks = acks.unwrap_or(Acks::All);
     let appender = Appender::Client { zstd_allowed: version >= ZSTD_VERSION_MIN };
     let all = parts.len();
@@ -93,10 +99,28 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     }))
 }
 
+/// A transactional batch needs the right on the transactional id, whatever the rest of the request says. A partition takes one batch.
+fn transaction_refusal(gate: &Gate<'_>, id: Option<&str>, partitions: &[ProducePartition]) -> Option<ErrorCode> {
+    let is_transactional = |records: &Bytes| BatchHeader::parse(records).is_ok_and(|header| header.attributes.is_transactional());
+    if gate.is_off() || !partitions.iter().filter_map(|partition| partition.records.as_ref()).any(is_transactional) {
+        return None;
+    }
+    match id {
+        Some(id) => gate.refusal(ResourceType::TransactionalId, id),
+        None => gate.is_on().then_some(ErrorCode::TransactionalIdAuthorizationFailed),
+    }
+}
+
+/// Whether a client may append to an internal topic. A forged state of transactions would commit or abort those of others.
+fn may_write_internal(gate: &Gate<'_>, topic: &str, client_id: Option<&str>) -> bool {
+    client_id == Some(ADMIN_CLIENT_ID) && topic != TRANSACTION_STATE_TOPIC && gate.cluster()
+}
+
 type Part = (usize, TopicPartition, ProducePart);
 
 async fn resolve(
     image: &MetadataImage,
+    gate: &Gate<'_>,
     places: &mut Places,
     version: i16,
     client_id: Option<&str>,
@@ -108,6 +132,8 @@ async fn resolve(
     for topic in places.listed.topics.iter() {
         let by_id = version >= TOPIC_ID_VERSION_MIN;
         let found = if by_id { image.topic(topic.id) } else { image.topic_by_name(&topic.name) };
+        let name = if by_id { found.map(|found| &*found.name) } else { Some(&*topic.name) };
+        let refusal = refusal.or_else(|| gate.topic_refusal(name?, by_id));
         for partition in partitions.by_ref().take(topic.partitions) {
             pace.step().await;
             let records = partition.records.take();
@@ -116,7 +142,7 @@ async fn resolve(
                 (Some(code), _) => Err((code, None)),
                 (None, None) if by_id => Err((ErrorCode::UnknownTopicId, None)),
                 (None, None) => Err((ErrorCode::UnknownTopicOrPartition, None)),
-                (None, Some(t)) if t.is_internal() && client_id != Some(ADMIN_CLIENT_ID) => {
+                (None, Some(t)) if t.is_internal() && !may_write_internal(gate, &t.name, client_id) => {
                     Err((ErrorCode::InvalidTopicException, Some(format!("Cannot append to internal topic {}", t.name))))
                 }
                 (None, Some(t)) if t.partition(partition.index).is_none() => Err((ErrorCode::UnknownTopicOrPartition, None)),

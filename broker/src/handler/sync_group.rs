@@ -27,6 +27,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let unnamed = request.protocol_type.is_none() || request.protocol_name.is_none();
     let answer = if ctx.api_version >= PROTOCOL_VERSION && unnamed {
         SyncAnswer::error(ErrorCode::InconsistentGroupProtocol)
+    } else if !shard.gate(ctx).group(&request.group_id) {
+        SyncAnswer::error(ErrorCode::GroupAuthorizationFailed)
     } else {
         // Not `ctx.parked`, as in `join_group.rs`.
         shard.groups.sync(to_coordinator(request)).await

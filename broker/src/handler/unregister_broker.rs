@@ -19,7 +19,7 @@ const TIMEOUT_MS: i32 = 30_000;
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: UnregisterBrokerRequest = codec::decode(ctx, body)?;
     let asked = ControllerRequest::UnregisterBroker { id: request.broker_id.0.into() };
-    let outcome = match ask_controller(shard, asked, TIMEOUT_MS).await {
+    let outcome = match ask_controller(shard, ctx, asked, TIMEOUT_MS).await {
         Ok(ControllerResponse::UnregisterBroker(result)) => result,
         Ok(_) => Err(wrong_answer()),
         Err(error) => Err(error),

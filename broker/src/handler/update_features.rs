@@ -22,7 +22,7 @@ use crate::shard::Shard;
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: UpdateFeaturesRequest = codec::decode(ctx, body)?;
     let asked = ask(&request, ctx.api_version, shard.node_id());
-    let outcome = match ask_controller(shard, asked, request.timeout_ms).await {
+    let outcome = match ask_controller(shard, ctx, asked, request.timeout_ms).await {
         Ok(ControllerResponse::UpdateFeatures(result)) => result,
         Ok(_) => Err(wrong_answer()),
         Err(error) => Err(error),

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use coreline_wire::acl::{Acl, AclIndex};
 use serde::{Deserialize, Serialize};
 
 use super::security_users::{Credential, DelegationToken, ScramMechanism, User, UserId};
@@ -43,6 +44,10 @@ pub enum SecurityRecord {
         /// Its id.
         id: String,
     },
+    /// A new access rule.
+    AddAcl(Acl),
+    /// Removal of an access rule.
+    RemoveAcl(Acl),
 }
 
 /// Users, tokens and rights at one position of the metadata log.
@@ -56,6 +61,8 @@ pub struct SecurityImage {
     pub bootstrapped: bool,
     /// Delegation tokens by id, including expired ones that are not removed yet.
     pub tokens: SharedMap<Arc<str>, Arc<DelegationToken>>,
+    /// Access rules.
+    pub acls: Arc<AclIndex>,
 }
 
 impl SecurityImage {
@@ -78,12 +85,14 @@ impl SecurityImage {
             SecurityRecord::Bootstrapped => self.bootstrapped = true,
             SecurityRecord::Token(token) => drop(self.tokens.insert(Arc::from(token.id.as_str()), Arc::new(token.clone()))),
             SecurityRecord::RemoveToken { id } => drop(self.tokens.remove(id.as_str())),
+            SecurityRecord::AddAcl(acl) => _ = Arc::make_mut(&mut self.acls).insert(acl),
+            SecurityRecord::RemoveAcl(acl) => _ = Arc::make_mut(&mut self.acls).remove(acl),
         }
     }
 
     /// The records that build this image from an empty one, in an order that depends only on the content.
     pub fn records(&self) -> Vec<SecurityRecord> {
-        let SecurityImage { secret, users, bootstrapped, tokens } = self;
+        let SecurityImage { secret, users, bootstrapped, tokens, acls } = self;
         let mut records = Vec::from_iter(secret.clone().map(SecurityRecord::ClusterSecret));
         for (name, user) in users.iter() {
             records.extend(user.credentials().map(|(mechanism, credential)| SecurityRecord::Credential {
@@ -95,6 +104,7 @@ impl SecurityImage {
         }
         records.extend(bootstrapped.then_some(SecurityRecord::Bootstrapped));
         records.extend(tokens.iter().map(|(_, token)| SecurityRecord::Token(DelegationToken::clone(token))));
+        records.extend(acls.iter().cloned().map(SecurityRecord::AddAcl));
         records
     }
 }

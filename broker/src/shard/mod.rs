@@ -25,6 +25,9 @@ use producer_ids::ProducerIdBlock;
 
 pub use messages::{Mesh, ShardReply, ShardRequest};
 
+use crate::request::RequestContext;
+use crate::security::authorizer::{Authorizer, Policy};
+use crate::security::gate::Gate;
 use crate::config::live::LiveConfig;
 use crate::config::{Config, Settings, effective};
 use crate::controller::ControllerClient;
@@ -65,6 +68,8 @@ pub struct Shard {
     pub config: Rc<LiveConfig>,
     /// The cluster metadata; each publication replaces the whole image.
     pub image: RefCell<Arc<MetadataImage>>,
+    /// Decides what clients may do; replaced with the image.
+    pub authorizer: RefCell<Rc<Authorizer>>,
     /// The partitions that this shard owns.
     pub partitions: Rc<dyn Partitions<ShardReply>>,
     /// Client of the controller.
@@ -103,6 +108,15 @@ impl Shard {
         self.image.borrow().clone()
     }
 
+    /// What the client of a request may do, by the current metadata.
+    pub fn gate<'a>(&self, ctx: &'a RequestContext) -> Gate<'a> {
+        Gate::new(Rc::clone(&self.authorizer.borrow()), ctx)
+    }
+
+    fn renew_authorizer(&self) {
+        self.authorizer.replace(Rc::new(Authorizer::new(Arc::new(Policy::of(&self.config)), &self.image())));
+    }
+
     /// Applies a publication: first to the partitions, then to the image that requests see.
     pub async fn publish(&self, publication: &Publication) -> Result<(), StorageError> {
         self.partitions.apply(&publication.image, &publication.delta).await?;
@@ -117,6 +131,7 @@ impl Shard {
             self.net.set_limits(&effective::broker_settings(&self.config, &publication.image));
         }
         *self.image.borrow_mut() = publication.image.clone();
+        self.renew_authorizer();
         if let Some(groups) = &self.coordinator {
             groups.follow(publication, self.node_id());
             if let Some(change) = ClusterChange::of(publication) {
@@ -129,6 +144,7 @@ impl Shard {
     /// Applies a reloaded configuration: its dynamic settings take effect for all partitions and connections.
     pub async fn reconfigure(&self, config: &'static Config) -> Result<(), StorageError> {
         self.config.replace(config);
+        self.renew_authorizer();
         let delta = MetadataDelta { configs_changed: [ConfigResource::broker_default()].into(), ..MetadataDelta::default() };
         loop {
             let image = self.image();

@@ -155,6 +155,7 @@ impl<D: Disk> Core<D> {
             partitions: Rc::clone(&partitions) as _,
             sessions: RefCell::new(SessionCache::new(usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0))),
             image: RefCell::new(Arc::new(MetadataImage::empty())),
+            authorizer: RefCell::default(),
             producer_ids: RefCell::default(),
             quotas,
             telemetry,

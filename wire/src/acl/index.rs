@@ -8,8 +8,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
 use super::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 /// See the module documentation. Clones share the rules.
@@ -67,6 +65,11 @@ impl Defaults {
     pub fn new(super_users: &str, allow_everyone: bool) -> Defaults {
         let principals = super_users.split(';').map(str::trim).filter(|principal| !principal.is_empty());
         Defaults { super_users: principals.map(str::to_owned).collect(), allow_everyone }
+    }
+
+    /// `allow.everyone.if.no.acl.found`.
+    pub fn allows_everyone(&self) -> bool {
+        self.allow_everyone
     }
 
     fn is_super_user(&self, asker: Asker<'_>) -> bool {
@@ -212,17 +215,5 @@ impl FromIterator<Acl> for AclIndex {
         let mut index = AclIndex::default();
         acls.iter().for_each(|acl| _ = index.insert(acl));
         index
-    }
-}
-
-impl Serialize for AclIndex {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.iter())
-    }
-}
-
-impl<'de> Deserialize<'de> for AclIndex {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<AclIndex, D::Error> {
-        Vec::<Acl>::deserialize(deserializer).map(AclIndex::from_iter)
     }
 }

@@ -17,7 +17,7 @@ const TOPICS_CHECKED_MAX: usize = 64;
 impl GroupCoordinator {
     /// Marks consumer groups whose topics may have changed. They check them at the next heartbeat of a member.
     pub(super) fn published(&mut self, change: ClusterChange) -> Vec<Action> {
-        let ClusterChange { cluster, topics, deleted, names_changed } = change;
+        let ClusterChange { cluster, topics, deleted, names_changed, rights_changed } = change;
         self.cluster = cluster;
         if names_changed {
             self.regexes.names_changed();
@@ -38,7 +38,7 @@ impl GroupCoordinator {
                 // An unnecessary check of a group costs less than checking each of many topics here.
                 let many = topics.len() > TOPICS_CHECKED_MAX;
                 let concerned = || many || topics.iter().any(|topic| state.subscribes(topic));
-                group.stale |= names_changed && !state.regexes.is_empty() || concerned();
+                group.stale |= (names_changed || rights_changed) && !state.regexes.is_empty() || concerned();
                 // Start the search early, so that it is complete at the next heartbeat and the group's epoch increases only once.
                 let patterns = state.regexes.keys().filter(|_| names_changed);
                 let searches = patterns.filter_map(|pattern| self.regexes.search(pattern, &self.cluster));

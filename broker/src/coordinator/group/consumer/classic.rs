@@ -66,7 +66,7 @@ pub(super) fn join(
     if previous != Some(&member) {
         draft.set_member(member_id, member);
     }
-    let changed = follow_regexes(view, draft, member_id)? || changed;
+    let changed = follow_regexes(view, draft, member_id, &request.sight)? || changed;
     if changed || view.stale {
         raise_epoch(view, draft, changed);
     }

@@ -9,6 +9,7 @@ use super::reconcile::{Fenced, reconcile};
 use super::state::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::target::{follow_epoch, is_within, raise_epoch};
 use super::{Deadline, Verdict, View, regex};
+use crate::security::authorizer::Sight;
 use crate::coordinator::consumer_record::{CurrentValue, MemberState, MemberValue, RegexValue};
 use crate::coordinator::consumer_request::{ConsumerHeartbeat, ConsumerHeartbeatAnswer, without_epochs};
 
@@ -71,7 +72,7 @@ pub(super) fn heartbeat(
     if previous != Some(&member) {
         draft.set_member(member_id, member);
     }
-    changed |= follow_regexes(view, draft, member_id)?;
+    changed |= follow_regexes(view, draft, member_id, &request.sight)?;
     if changed || view.stale {
         raise_epoch(view, draft, changed);
     }
@@ -168,16 +169,18 @@ fn described(previous: Option<&MemberValue>, request: &ConsumerHeartbeat) -> Mem
 }
 
 /// Updates the group's records of regular expressions: waits for the first search of a new one, removes unused ones, and stores the results
-/// of searches after topics were created or deleted. Returns whether the topics of any member changed.
-pub(super) fn follow_regexes(view: &View<'_>, draft: &mut Draft<'_>, member_id: &str) -> Result<bool, Verdict> {
+/// of searches after topics were created or deleted. Returns whether the topics of any member changed. As in Kafka, a match counts only
+/// if the member whose request stores it may describe the topic.
+pub(super) fn follow_regexes(view: &View<'_>, draft: &mut Draft<'_>, member_id: &str, sight: &Sight) -> Result<bool, Verdict> {
+    let matches = |pattern: &str| view.regexes.matches(pattern).map(|names| view.cluster.visible(sight, names));
     let state = draft.state();
     let wanted = state.members.get(member_id).and_then(|member| member.regex.clone()).filter(|regex| !regex.is_empty());
     if let Some(pattern) = wanted.filter(|pattern| !state.regexes.contains_key(pattern)) {
         if let Err(error) = regex::compile(&pattern) {
             return Verdict::refuse(ErrorCode::InvalidRegularExpression, format!("expression {pattern} is not valid: {error}"));
         }
-        let Some(topics) = view.regexes.matches(&pattern) else { return Err(Verdict::Search(pattern)) };
-        let value = RegexValue { topics: topics.clone(), version: view.cluster.version(), timestamp_ms: view.now.wall_ms };
+        let Some(topics) = matches(&pattern) else { return Err(Verdict::Search(pattern)) };
+        let value = RegexValue { topics, version: view.cluster.version(), timestamp_ms: view.now.wall_ms };
         draft.set_regex(&pattern, Some(value));
     }
     let mut changed = false;
@@ -187,10 +190,10 @@ pub(super) fn follow_regexes(view: &View<'_>, draft: &mut Draft<'_>, member_id: 
             draft.set_regex(&pattern, None);
             continue;
         }
-        if let (true, Some(topics)) = (view.stale, view.regexes.matches(&pattern))
-            && draft.state().regexes.get(&pattern).is_some_and(|known| known.topics != *topics)
+        if view.stale && let Some(topics) = matches(&pattern)
+            && draft.state().regexes.get(&pattern).is_some_and(|known| known.topics != topics)
         {
-            let value = RegexValue { topics: topics.clone(), version: view.cluster.version(), timestamp_ms: view.now.wall_ms };
+            let value = RegexValue { topics, version: view.cluster.version(), timestamp_ms: view.now.wall_ms };
             draft.set_regex(&pattern, Some(value));
             changed = true;
         }

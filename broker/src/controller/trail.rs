@@ -1,0 +1,106 @@
+//! `Trail`: what the requests of clients change in one entry of the metadata log, for the audit log.
+//!
+//! The lines are made from the records, on the node of the controller: a client cannot avoid them by closing its connection.
+
+use std::collections::BTreeMap;
+
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::TopicId;
+
+use super::api::{ApiError, ControllerError, ControllerRequest};
+use crate::config::registry;
+use crate::metadata::MetadataImage;
+use crate::metadata::record::MetadataRecord;
+use crate::metadata::security::SecurityRecord;
+use crate::security::audit::{self, Change};
+use crate::security::authorizer::Caller;
+
+/// See the module documentation.
+#[derive(Default)]
+pub(super) struct Trail(Vec<(Caller, Vec<Change>)>);
+
+impl Trail {
+    /// The error for a client's request while the audit log has no room. Clients retry; nodes and the operator are not held up.
+    pub(super) fn refusal(request: &ControllerRequest) -> Option<ApiError> {
+        let must_wait = audited(request).is_some_and(|caller| !caller.principal.is_operator() && !audit::has_room());
+        must_wait.then(|| ApiError::new(ErrorCode::RequestTimedOut, "Nothing was changed, because the audit log cannot be written."))
+    }
+
+    /// Adds the records of a request. `image` is the one before them.
+    pub(super) fn add(&mut self, request: &ControllerRequest, image: &MetadataImage, records: &[MetadataRecord]) {
+        self.0.extend(audited(request).map(|caller| (caller.clone(), changes(image, records))));
+    }
+
+    /// Writes the lines, once the entry is committed or has failed.
+    pub(super) fn write(self, committed: &Result<(), ControllerError>) {
+        let outcome = match committed {
+            Ok(()) => "done",
+            Err(ControllerError::NotController) => return,
+            Err(_) => "unknown",
+        };
+        for (caller, changes) in &self.0 {
+            changes.iter().for_each(|change| audit::changed(caller, change, outcome));
+        }
+    }
+}
+
+/// The sender of a request whose changes belong into the audit log.
+fn audited(request: &ControllerRequest) -> Option<&Caller> {
+    match request {
+        ControllerRequest::OnBehalf { caller, .. } if audit::is_kept() => Some(caller),
+        _ => None,
+    }
+}
+
+/// What records change. `image` is the one before them.
+fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
+    let mut changes = Vec::new();
+    let mut add = |action, name: &dyn ToString, detail: String| changes.push(Change { action, name: name.to_string(), detail });
+    let mut partitions: BTreeMap<(TopicId, &'static str), usize> = BTreeMap::new();
+    let mut count = |topic, action| *partitions.entry((topic, action)).or_default() += 1;
+    for record in records {
+        match record {
+            MetadataRecord::Topic { name, id } => add("create-topic", name, format!("id {}", TopicId(*id))),
+            MetadataRecord::RemoveTopic { id } => {
+                add("delete-topic", &image.topic_name(TopicId(*id)).map_or("", |name| name), format!("id {}", TopicId(*id)));
+            }
+            MetadataRecord::Partition { topic, .. } => count(TopicId(*topic), "add-partitions"),
+            MetadataRecord::PartitionChange { topic, .. } => count(TopicId(*topic), "change-partitions"),
+            MetadataRecord::PartitionState { partition, .. } => count(partition.topic, "change-partitions"),
+            MetadataRecord::Config { kind, resource, key, value } => {
+                let is_secret = registry::broker_key(key).is_some_and(|key| key.is_sensitive());
+                let name = format!("{kind:?} {resource}");
+                match value {
+                    Some(value) => add("set-config", &name.trim_end(), format!("{key}={}", if is_secret { "(hidden)" } else { value })),
+                    None => add("unset-config", &name.trim_end(), key.clone()),
+                }
+            }
+            MetadataRecord::ClientQuota { entity, key, value } => {
+                let part = |(kind, name): &(_, Option<String>)| format!("{kind:?} {}", name.as_deref().unwrap_or("(default)"));
+                let name = entity.iter().map(part).collect::<Vec<_>>().join(", ");
+                match value {
+                    Some(bits) => add("set-quota", &name, format!("{key}={}", f64::from_bits(*bits))),
+                    None => add("unset-quota", &name, key.clone()),
+                }
+            }
+            MetadataRecord::FeatureLevel { name, level } => add("set-feature", name, level.to_string()),
+            MetadataRecord::UnregisterBroker { id, .. } => add("unregister-broker", id, String::new()),
+            MetadataRecord::Security(record) => match record {
+                SecurityRecord::AddAcl(acl) => add("add-acl", &acl.principal, acl.to_string()),
+                SecurityRecord::RemoveAcl(acl) => add("remove-acl", &acl.principal, acl.to_string()),
+                SecurityRecord::Credential { user, mechanism, .. } => add("set-credential", user, format!("{mechanism:?}")),
+                SecurityRecord::RemoveCredential { user, mechanism } => add("remove-credential", user, format!("{mechanism:?}")),
+                SecurityRecord::Token(token) => add("set-token", &token.id, format!("owner {}", token.owner)),
+                SecurityRecord::RemoveToken { id } => add("remove-token", id, String::new()),
+                SecurityRecord::ClusterSecret(_) | SecurityRecord::Bootstrapped => {}
+            },
+            // Nodes write the others, or they follow from those above.
+            _ => {}
+        }
+    }
+    // The partitions of a new topic are part of its creation.
+    for ((topic, action), count) in partitions {
+        image.topic_name(topic).into_iter().for_each(|name| add(action, name, format!("{count} partition(s)")));
+    }
+    changes
+}

@@ -1,0 +1,92 @@
+//! The audit log: logins, refusals and changes, one JSON object per line. No call blocks, and none does anything before [`start`].
+//!
+//! Strangers and clients without rights must not be able to fill the disk, so failures and refusals are summed up per minute (`tally`), and
+//! logins are dropped and counted when the writer is behind. A change is never dropped: its caller first asks [`has_room`]. Without
+//! `audit.log.path`, failures and refusals go to the ordinary log, and logins and changes are not recorded.
+
+mod line;
+mod tally;
+mod writer;
+
+use std::net::IpAddr;
+
+use coreline_wire::acl::{Operation, ResourceType, Verdict};
+use coreline_wire::api;
+
+use self::line::Line;
+pub use self::writer::{finish, has_room, is_kept, start};
+use super::authorizer::Caller;
+use crate::request::Principal;
+
+/// The client that an event is about.
+#[derive(Clone, Copy, Debug)]
+pub struct Who<'a> {
+    /// Who it is.
+    pub principal: &'a Principal,
+    /// Where it connects from.
+    pub address: IpAddr,
+    /// The listener that it came in by.
+    pub listener: &'a str,
+}
+
+/// What the rules do not allow.
+#[derive(Debug, Hash)]
+pub(super) struct Refusal<'a> {
+    pub(super) api_key: i16,
+    pub(super) operation: Operation,
+    pub(super) resource: ResourceType,
+    pub(super) name: &'a str,
+    /// False in the mode `report`.
+    pub(super) enforced: bool,
+}
+
+/// A client has proved who it is. `mechanism` is that of SASL, or `TLS`.
+pub fn login(principal: &Principal, address: IpAddr, listener: &str, mechanism: &str) {
+    if is_kept() {
+        writer::offer(about("login", Who { principal, address, listener }).with("mechanism", mechanism));
+    }
+}
+
+/// A client has failed to prove who it is. `user` is the name that it has claimed, and `reason` must not hold a secret.
+pub fn login_failed(user: Option<&str>, address: IpAddr, listener: &str, mechanism: &str, reason: &str) {
+    tally::count(tally::Class::Failure, address, || {
+        let line = user.into_iter().fold(Line::new("login-failed"), |line, user| line.with("user", user));
+        line.with("address", address.to_canonical()).with("listener", listener).with("mechanism", mechanism).with("reason", reason)
+    });
+}
+
+pub(super) fn refused(who: Who<'_>, refusal: &Refusal<'_>, verdict: Verdict<'_>) {
+    tally::count(tally::Class::Refusal, (who.principal.name(), who.address, refusal), || {
+        let line = about(if refusal.enforced { "refused" } else { "would-refuse" }, who).with("api", api_name(refusal.api_key));
+        let line = line.with("operation", refusal.operation).with("resource", refusal.resource).with("name", refusal.name);
+        if let Verdict::Rule(acl) = verdict { line.with("acl", acl) } else { line.with("acl", "none") }
+    });
+}
+
+/// One thing that a request changes.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Change {
+    /// What is done, such as `create-topic`.
+    pub action: &'static str,
+    /// To what.
+    pub name: String,
+    /// What else there is to know; never a secret.
+    pub detail: String,
+}
+
+/// Records a change. `outcome` is `done`, `unknown`, or `asked` if the line comes before the change.
+pub fn changed(caller: &Caller, change: &Change, outcome: &str) {
+    let who = Who { principal: &caller.principal, address: caller.address, listener: &caller.listener };
+    let line = about("change", who).with("api", api_name(caller.api_key)).with("action", change.action).with("name", &change.name);
+    writer::hand_in(line.with("detail", &change.detail).with("outcome", outcome));
+}
+
+fn about(event: &'static str, who: Who<'_>) -> Line {
+    let line = Line::new(event).with("principal", who.principal);
+    let line = if who.principal.is_by_token() { line.with("by", "token") } else { line };
+    line.with("address", who.address.to_canonical()).with("listener", who.listener)
+}
+
+fn api_name(key: i16) -> &'static str {
+    api::find(key).map_or("unknown", |spec| spec.name)
+}

@@ -1,0 +1,93 @@
+//! Sums up events of one kind: the first is written at once, and the number of the others at the end of the minute.
+//!
+//! Each thread has a tally of its own, so its lock meets only the writer's, once a minute. A repeated event allocates nothing.
+
+use std::hash::{BuildHasher, Hash};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use hashbrown::HashMap;
+
+use super::line::Line;
+use super::writer;
+
+/// Most kinds of one class that a thread tells apart in a minute. Further events are only counted.
+const KINDS_MAX: usize = 256;
+
+/// Classes have their own limit, so that strangers cannot crowd out the refusals of users.
+#[derive(Clone, Copy)]
+pub(super) enum Class {
+    Failure,
+    Refusal,
+}
+
+#[derive(Default)]
+struct Tally {
+    /// By the hash of the kind: the first event, and the number of later ones.
+    kinds: HashMap<u64, (Line, u64)>,
+    others: u64,
+}
+
+type Tallies = Arc<Mutex<[Tally; 2]>>;
+
+/// The tallies of all threads that have counted something.
+static ALL: Mutex<Vec<Tallies>> = Mutex::new(Vec::new());
+
+thread_local! {
+    static OWN: Tallies = {
+        let own = Tallies::default();
+        locked(&ALL).push(Arc::clone(&own));
+        own
+    };
+}
+
+/// Counts an event; `line` describes it if it is the first of its kind.
+pub(super) fn count(class: Class, kind: impl Hash, line: impl FnOnce() -> Line) {
+    if writer::is_started() {
+        OWN.with(|own| locked(own)[class as usize].count(kind, line)).into_iter().for_each(writer::offer);
+    }
+}
+
+/// Ends the minute: the lines for all events that have none yet.
+pub(super) fn take() -> Vec<Line> {
+    let mut lines = Vec::new();
+    for tallies in locked(&ALL).iter() {
+        let [failures, refusals] = std::mem::take(&mut *locked(tallies));
+        lines.extend(failures.sums("other-login-failures").chain(refusals.sums("other-refusals")));
+    }
+    lines
+}
+
+impl Tally {
+    fn count(&mut self, kind: impl Hash, line: impl FnOnce() -> Line) -> Option<Line> {
+        let (kind, is_full) = (self.kinds.hasher().hash_one(kind), self.kinds.len() >= KINDS_MAX);
+        match self.kinds.get_mut(&kind) {
+            Some((_, later)) => *later += 1,
+            None if is_full => self.others += 1,
+            None => return Some(self.kinds.entry(kind).or_insert((line(), 0)).0.clone()),
+        }
+        None
+    }
+
+    fn sums(self, others: &'static str) -> impl Iterator<Item = Line> {
+        let all = self.kinds.into_values().chain([(Line::new(others), self.others)]);
+        all.filter(|(_, later)| *later > 0).map(|(line, later)| line.times(later))
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_gives_few_lines_and_loses_no_count() {
+        let mut tally = Tally::default();
+        let first = (0..3000).filter_map(|n| tally.count(n % 1000, || Line::new("refused"))).count();
+        let sums: Vec<String> = tally.sums("others").map(|line| line.text()).collect();
+        assert_eq!((first, sums.iter().filter(|line| *line == "refused: count=2").count()), (KINDS_MAX, KINDS_MAX));
+        assert_eq!(sums[KINDS_MAX..], [format!("others: count={}", 3 * (1000 - KINDS_MAX))]);
+    }
+}
