@@ -52,6 +52,14 @@ pub const FRAME_PROGRESS_PARTS: usize = 128;
 pub const CONNECTIONS_PER_SECOND: u32 = 500;
 /// Most connections that a shard delays because of `connection_creation_rate`; further ones are closed immediately.
 pub const HELD_CONNECTIONS_MAX: i64 = 1024;
+/// Largest request before a client has logged in; a larger one closes the connection.
+pub const STRANGER_FRAME_BYTES_MAX: usize = 64 * 1024;
+/// Time for the TLS handshake and the login together, without the time that the broker takes; then the connection is closed.
+pub const STRANGER_TIME: std::time::Duration = std::time::Duration::from_secs(10);
+/// Connections that may be in their handshake or login, in all and from one address, however low `max.connections` is.
+pub const STRANGERS_MIN: usize = 32;
+/// Most addresses whose failed handshakes and logins are logged in a minute; further ones are only counted.
+pub const STRANGERS_LOGGED_MAX: usize = 1024;
 /// Smallest backlog of the listener, so that the kernel does not reject bursts within the accept rate.
 pub const LISTEN_BACKLOG_MIN: i32 = 1024;
 /// How long a start waits for a process that has just ended to release the address, before it fails.

@@ -14,7 +14,7 @@ mod page;
 use std::collections::BTreeSet;
 
 use coreline_broker::config::alter::{self, AlterEntry, AlterOp, Scope};
-use coreline_broker::config::kafka_absent::NO_EFFECT_KEYS;
+use coreline_broker::config::kafka_absent::{NO_EFFECT_KEYS, matches};
 use coreline_broker::config::{Applies, BROKER_KEYS, CLIENT_METRICS_KEYS, Config, ConfigMap, GROUP_KEYS, Overrides, TOPIC_KEYS};
 use coreline_broker::metadata::MetadataImage;
 
@@ -111,7 +111,9 @@ fn every_setting_that_kafka_has_is_asked_about() {
         "listener.security.protocol.map",
         "controller.listener.names",
         "inter.broker.listener.name",
+        "ssl.*",
     ];
+    let is_own = |name: &str| own.iter().any(|pattern| matches(pattern, name));
     let mut missing = Vec::new();
     for (kind, place, keys) in [
         ("TOPIC", "topic", TOPIC_KEYS),
@@ -119,7 +121,7 @@ fn every_setting_that_kafka_has_is_asked_about() {
         ("CLIENT_METRICS", "client-metrics", CLIENT_METRICS_KEYS),
         ("BROKER", "static", BROKER_KEYS),
     ] {
-        let here = keys.iter().filter(|key| is_kafkas(kind, key.name) && !own.contains(&key.name) && !asked.contains(&(place, key.name)));
+        let here = keys.iter().filter(|key| is_kafkas(kind, key.name) && !is_own(key.name) && !asked.contains(&(place, key.name)));
         missing.extend(here.map(|key| format!("{place} {}", key.name)));
     }
     let dynamic = BROKER_KEYS.iter().chain(NO_EFFECT_KEYS).filter(|key| key.applies() == Applies::Dynamic && is_kafkas("BROKER", key.name));

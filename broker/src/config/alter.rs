@@ -301,7 +301,7 @@ fn refuse_restart_keys<'a>(scope: Scope, names: impl IntoIterator<Item = &'a str
     let of_brokers = matches!(scope, Scope::Broker | Scope::Brokers);
     refuse("Cannot update these configs dynamically", &|name| match scope.key(name) {
         Some(key) => key.applies() == Applies::Restart,
-        None => of_brokers && kafka_absent::find(name).is_some(),
+        None => of_brokers && (kafka_absent::find(name).is_some() || super::per_listener::split(name).is_some()),
     })?;
     refuse("Cannot update these configs at default cluster level, broker id must be specified", &|name| {
         scope == Scope::Brokers && scope.key(name).is_some_and(Key::is_of_one_broker)

@@ -28,10 +28,10 @@ settings! {
         /// Addresses of the Kafka listeners: `HOST:PORT`, or `NAME://HOST:PORT,...` for several, each with its own name and port. Port 0
         /// takes a free port; without a host a listener binds all IPv4 addresses.
         listeners: String = "listeners" => Spec::new("PLAINTEXT://127.0.0.1:9092").check(check_listeners);
-        /// Addresses that clients connect to, in the form of `listeners`; by default the listeners' own. Required for a listener that binds
-        /// all addresses (0.0.0.0 or [::]). Clients see the address of the listener that they are connected to.
+        /// Addresses that clients connect to, in the form of `listeners`; by default the listeners' own, or this host's name for one that
+        /// binds all addresses (0.0.0.0 or [::]). Clients see the address of the listener that they are connected to.
         advertised_listeners: Option<String> = "advertised.listeners" => Spec::unset().check(check_listeners);
-        /// Protocols of listeners, `NAME:PROTOCOL,...`. Only PLAINTEXT is supported.
+        /// Protocols of listeners, `NAME:PROTOCOL,...`. The protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.
         listener_security_protocol_map: String = "listener.security.protocol.map" =>
             Spec::new("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT");
         /// Listeners of Kafka's controllers, by default `CONTROLLER`. They are ignored in `listeners` and `advertised.listeners`.
@@ -45,6 +45,35 @@ settings! {
         shards: i32 = "shards" => Spec::new("0").range(0, 1024);
         /// Rack of this broker, as clients see it in metadata.
         broker_rack: Option<String> = "broker.rack" => Spec::unset();
+
+        /// Listeners that other hosts may use without authentication or encryption, on purpose: the broker does not warn of them or refuse
+        /// to start. `ADMIN` is `admin.listen`, `CLUSTER` the port between nodes. Coreline's own.
+        insecure_listeners: Option<Vec<String>> = "insecure.listeners" => Spec::unset();
+        /// PEM file with the private key and the certificate chain of TLS listeners. It is read again when it changes.
+        ssl_keystore_location: Option<String> = "ssl.keystore.location" => Spec::unset().per_listener();
+        /// The private key itself, in PEM and without a password, instead of `ssl.keystore.location`.
+        ssl_keystore_key: Option<String> = "ssl.keystore.key" => Spec::unset().per_listener().sensitive();
+        /// The certificate chain of `ssl.keystore.key`, in PEM.
+        ssl_keystore_certificate_chain: Option<String> = "ssl.keystore.certificate.chain" => Spec::unset().per_listener();
+        /// Format of the keystore. Accepted, has no effect: the content decides, and only PEM is read. Diverges: Kafka's default is JKS.
+        ssl_keystore_type: String = "ssl.keystore.type" => Spec::new("PEM").per_listener();
+        /// PEM file with the authorities whose client certificates are accepted. It is read again when it changes.
+        ssl_truststore_location: Option<String> = "ssl.truststore.location" => Spec::unset().per_listener();
+        /// The certificates of these authorities themselves, in PEM, instead of `ssl.truststore.location`.
+        ssl_truststore_certificates: Option<String> = "ssl.truststore.certificates" => Spec::unset().per_listener();
+        /// Format of the truststore. Accepted, has no effect: the content decides, and only PEM is read. Diverges: Kafka's default is JKS.
+        ssl_truststore_type: String = "ssl.truststore.type" => Spec::new("PEM").per_listener();
+        /// Whether clients show a certificate. On an SSL listener it says who they are; without one a client is `User:ANONYMOUS`. As in
+        /// Kafka, a SASL_SSL listener follows only its own value.
+        ssl_client_auth: String = "ssl.client.auth" => Spec::new("none").one_of_any_case(&["required", "requested", "none"]).per_listener();
+        /// Rules that make a user's name of a certificate's subject: `RULE:PATTERN/REPLACEMENT/`, with `L` or `U` at the end for lower or
+        /// upper case, or `DEFAULT` for the whole subject. The first rule that matches applies; without one the client is refused.
+        ssl_principal_mapping_rules: String = "ssl.principal.mapping.rules" => Spec::new("DEFAULT").per_listener();
+        /// Versions of TLS. Those before 1.2 are never used.
+        ssl_enabled_protocols: Vec<String> = "ssl.enabled.protocols" => Spec::new("TLSv1.2,TLSv1.3").per_listener();
+        /// Cipher suites under their Java names, the preferred one first; by default all with AES-GCM or ChaCha20-Poly1305 and forward
+        /// secrecy. Others are never used.
+        ssl_cipher_suites: Vec<String> = "ssl.cipher.suites" => Spec::new("").per_listener();
 
         /// Makes this node part of a cluster: `HOST[:PORT],...` of nodes, port 9093 unless given. One that answers is enough to join. A new
         /// cluster is founded by the first one when all of them answer and are empty. Coreline's own.

@@ -86,13 +86,14 @@ pub static ABSENT: &[Absent] = &[
         ],
         OWN_REPLICATION,
     ),
+    protects(&["ssl.engine.factory.class"], &[], "there are no Java plug-ins"),
+    passed_over(
+        &["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"],
+        "keys and certificates are PEM without a password",
+    ),
+    passed_over(&["ssl.*"], "these belong to Java's TLS"),
     protects(
         &[
-            "ssl.keystore.*",
-            "ssl.truststore.*",
-            "ssl.key.password",
-            "ssl.client.auth",
-            "ssl.engine.factory.class",
             "sasl.enabled.mechanisms",
             "sasl.jaas.config",
             "sasl.server.callback.handler.class",
@@ -106,7 +107,6 @@ pub static ABSENT: &[Absent] = &[
     ),
     passed_over(
         &[
-            "ssl.*",
             "sasl.*",
             "security.*",
             "connection.failed.authentication.delay.ms",
@@ -239,9 +239,6 @@ pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("sasl.login.refresh.window.jitter", Kind::Double, Spec::unset().of_one_broker()),
     no_effect("sasl.mechanism.inter.broker.protocol", Kind::String, Spec::unset().of_one_broker()),
     no_effect("share.coordinator.cached.buffer.max.bytes", Kind::Int, Spec::unset().at_least(512 * 1024)),
-    no_effect("ssl.cipher.suites", Kind::List, Spec::unset().of_one_broker()),
-    no_effect("ssl.client.auth", Kind::String, Spec::unset().one_of(&["required", "requested", "none"]).of_one_broker()),
-    no_effect("ssl.enabled.protocols", Kind::List, Spec::unset().of_one_broker()),
     no_effect("ssl.endpoint.identification.algorithm", Kind::String, Spec::unset().of_one_broker()),
     no_effect("ssl.keymanager.algorithm", Kind::String, Spec::unset().of_one_broker()),
     no_effect("ssl.protocol", Kind::String, Spec::unset().of_one_broker()),
@@ -269,8 +266,8 @@ mod tests {
     #[test]
     fn what_protects_is_refused_unless_it_asks_for_nothing() {
         let may_be = |name: &str, value: &str| find(name).map(|absent| absent.may_be(value));
-        assert_eq!(may_be("ssl.keystore.location", "/a.jks"), Some(false));
-        assert_eq!(may_be("listener.name.external.ssl.keystore.location", "/a.jks"), Some(false));
+        assert_eq!(may_be("ssl.engine.factory.class", "a.B"), Some(false));
+        assert_eq!(may_be("listener.name.external.ssl.engine.factory.class", "a.B"), Some(false));
         assert_eq!(may_be("authorizer.class.name", ""), Some(true));
         assert_eq!(may_be("ssl.protocol", "TLSv1.3"), Some(true));
         assert_eq!(may_be("security.inter.broker.protocol", "PLAINTEXT"), Some(true));

@@ -63,7 +63,7 @@ fn a_listener_without_a_host_is_this_host_for_clients() {
     let host = advertised.strip_suffix(":9092").expect("the same port");
     assert!(bound == "0.0.0.0:9092" && !host.is_empty() && host != "0.0.0.0", "{advertised}");
     assert!(config.notes()[0].contains(host), "{:?}", config.notes());
-    assert_eq!(problems("listeners=PLAINTEXT://0.0.0.0:9092").len(), 1, "as in Kafka");
+    assert_eq!(only_listener(&read("listeners=PLAINTEXT://0.0.0.0:9092").expect("valid")), (bound, advertised));
 }
 
 #[test]
@@ -75,12 +75,12 @@ fn the_file_of_a_larger_cluster_says_what_will_not_work() {
 
 #[test]
 fn what_protects_and_what_cannot_be_is_refused_all_at_once() {
-    let text = "listeners=SASL_SSL://:9092\nssl.keystore.location=/a.jks\nssl.client.auth=none\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+    let text = "listeners=SAFE://:9092\nssl.engine.factory.class=a.B\nssl.client.auth=none\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
                 log.dirs=/a,/b\nprocess.roles=controller\nlog.retention.huors=3\nnum.partitions=3 # three\ncruise.control.metrics.reporter.topic=x\n";
     let expected = [
-        ("1: listeners: listener SASL_SSL has the protocol SASL_SSL", "not supported; use PLAINTEXT"),
+        ("1: listeners: listener SAFE has no protocol", "listener.security.protocol.map"),
         ("6: process.roles: is the configuration of a controller alone", "use the broker's file"),
-        ("2: ssl.keystore.location: has no effect here (there is no TLS", "remove it if every client"),
+        ("2: ssl.engine.factory.class: has no effect here (there are no Java", "remove it if every client"),
         ("4: authorizer.class.name: has no effect here", "remove it if every client"),
         ("5: log.dirs: names 2 directories", "only one is supported"),
         ("7: log.retention.huors: unknown key", "log.retention.hours?"),

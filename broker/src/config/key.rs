@@ -123,6 +123,7 @@ pub struct Spec {
     pub(super) sensitive: bool,
     pub(super) only_when_set: bool,
     pub(super) of_one_broker: bool,
+    pub(super) per_listener: bool,
     pub(super) synonym: Option<&'static str>,
 }
 
@@ -142,6 +143,7 @@ impl Spec {
             sensitive: false,
             only_when_set: false,
             of_one_broker: false,
+            per_listener: false,
             synonym: None,
         }
     }
@@ -209,6 +211,11 @@ impl Spec {
     /// Can be set on a single broker only, not on all of them at once.
     pub const fn of_one_broker(self) -> Spec {
         Spec { of_one_broker: true, ..self }
+    }
+
+    /// Can also be set for one listener, as `listener.name.<name>.<key>`. See `Config::of_listener`.
+    pub const fn per_listener(self) -> Spec {
+        Spec { per_listener: true, ..self }
     }
 
     /// For a topic key: the broker key that gives its default.
@@ -280,7 +287,8 @@ impl Key {
         if let (true, Some(absent)) = (self.doc.is_empty(), kafka_absent::find(self.name)) {
             return format!("Accepted, has no effect: {}.", absent.why);
         }
-        self.doc.split_whitespace().collect::<Vec<_>>().join(" ")
+        let more = self.spec.per_listener.then_some("Also per listener.");
+        self.doc.split_whitespace().chain(more).collect::<Vec<_>>().join(" ")
     }
 
     /// Description of the valid values, for documentation; empty if any value of the type is valid.

@@ -22,6 +22,11 @@ impl HostPort {
         self.host.is_empty() || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }
 
+    /// False for an address that only this host can reach. Names are not looked up: all but `localhost` count as public.
+    pub fn is_public(&self) -> bool {
+        !(self.host.eq_ignore_ascii_case("localhost") || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback()))
+    }
+
     /// Looks the host up and takes its first address. Blocks on the resolver for host names: call it at start only.
     pub fn resolve(&self) -> std::io::Result<SocketAddr> {
         (self.host.as_str(), self.port)
@@ -76,7 +81,8 @@ pub enum Protocol {
 impl Protocol {
     const ALL: [Protocol; 4] = [Protocol::Plaintext, Protocol::Ssl, Protocol::SaslPlaintext, Protocol::SaslSsl];
 
-    fn name(self) -> &'static str {
+    /// Its name in settings.
+    pub fn name(self) -> &'static str {
         match self {
             Protocol::Plaintext => "PLAINTEXT",
             Protocol::Ssl => "SSL",
@@ -85,7 +91,17 @@ impl Protocol {
         }
     }
 
-    fn find(name: &str) -> Option<Protocol> {
+    /// Whether connections are encrypted.
+    pub fn is_tls(self) -> bool {
+        matches!(self, Protocol::Ssl | Protocol::SaslSsl)
+    }
+
+    /// Whether clients log in with SASL.
+    pub fn is_sasl(self) -> bool {
+        matches!(self, Protocol::SaslPlaintext | Protocol::SaslSsl)
+    }
+
+    pub(super) fn find(name: &str) -> Option<Protocol> {
         Protocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }
 }
@@ -110,6 +126,11 @@ impl Listener {
         HostPort { host: host.to_owned(), port: self.address.port }
     }
 
+    /// Whether other hosts may be able to reach it.
+    pub fn is_public(&self) -> bool {
+        self.address.is_public()
+    }
+
     /// What clients are told to connect to, once the listener is bound. A port of 0 is the bound port, no host the name of this one.
     pub fn advertised(&self, bound: SocketAddr) -> Option<HostPort> {
         let mut address = self.advertised.clone()?;
@@ -123,7 +144,7 @@ impl Listener {
     }
 
     /// Whether clients get the name of this host, because the listener has no other one.
-    pub(super) fn advertises_host_name(&self) -> bool {
+    pub fn advertises_host_name(&self) -> bool {
         self.advertised.as_ref().is_some_and(|address| address.host.is_empty())
     }
 }
@@ -158,7 +179,6 @@ impl ListenerSettings<'_> {
             let protocol = self.protocol(&name).map_err(of_listeners)?;
             listeners.push(Listener { name, protocol, address, advertised: None });
         }
-        listeners.iter().try_for_each(|listener| check_served(&listener.name, listener.protocol)).map_err(of_listeners)?;
         check_unique(&listeners).map_err(of_listeners)?;
         self.advertise(&mut listeners)?;
         if let Some(name) = self.inter_broker.map(str::to_ascii_uppercase)
@@ -191,7 +211,7 @@ impl ListenerSettings<'_> {
         let mut pairs = self.protocols.split(',').filter_map(|pair| pair.split_once(':'));
         let mapped = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(listener)).map(|(_, protocol)| protocol.trim());
         Protocol::find(mapped.unwrap_or(listener)).ok_or_else(|| match mapped {
-            Some(other) => format!("listener {listener} has the unknown protocol {other} in listener.security.protocol.map; use PLAINTEXT"),
+            Some(other) => format!("listener {listener} has the unknown protocol {other} in listener.security.protocol.map; use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"),
             None => format!("listener {listener} has no protocol; add {listener}:PLAINTEXT to listener.security.protocol.map"),
         })
     }
@@ -200,11 +220,9 @@ impl ListenerSettings<'_> {
     fn advertise(&self, listeners: &mut [Listener]) -> Result<(), Refusal> {
         let Some(text) = self.advertised else {
             for listener in &mut *listeners {
-                if listener.address.is_wildcard() && !listener.address.host.is_empty() {
-                    let why = "binds all addresses, which clients cannot connect to: say which address they use with --advertise HOST:PORT";
-                    return Err(("listeners", why.into()));
-                }
-                listener.advertised = Some(listener.address.clone());
+                // No client can connect to "all addresses": they are told the name of this host.
+                let host = if listener.address.is_wildcard() { String::new() } else { listener.address.host.clone() };
+                listener.advertised = Some(HostPort { host, port: listener.address.port });
             }
             return Ok(());
         };
@@ -215,7 +233,11 @@ impl ListenerSettings<'_> {
             if advertised.len() > 1 {
                 advertised.retain(|(name, _)| *name == only.name);
             } else if advertised[0].0 != only.name {
-                self.protocol(&advertised[0].0).and_then(|protocol| check_served(&advertised[0].0, protocol)).map_err(refuse)?;
+                let (name, protocol) = (&advertised[0].0, self.protocol(&advertised[0].0).map_err(refuse)?);
+                if protocol != Protocol::Plaintext && protocol != only.protocol {
+                    let (theirs, ours) = (protocol.name(), only.protocol.name());
+                    return Err(refuse(format!("{name} has the protocol {theirs}, but listener {} has {ours}", only.name)));
+                }
                 advertised[0].0.clone_from(&only.name);
             }
             if advertised.is_empty() {
@@ -234,13 +256,6 @@ impl ListenerSettings<'_> {
             }
         }
         Ok(())
-    }
-}
-
-fn check_served(listener: &str, protocol: Protocol) -> Result<(), String> {
-    match protocol {
-        Protocol::Plaintext => Ok(()),
-        other => Err(format!("listener {listener} has the protocol {}, which is not supported; use PLAINTEXT", other.name())),
     }
 }
 
@@ -354,6 +369,8 @@ mod tests {
         assert_eq!(one("PLAINTEXT://:9092,CONTROLLER://:9093", Some("b:0")), Ok(vec!["PLAINTEXT 0.0.0.0:9092 b:4321".into()]));
         assert_eq!(one("INTERNAL://a:1", Some("EXTERNAL://b:2")), Ok(vec!["INTERNAL a:1 b:2".into()]));
         assert_eq!(one("INTERNAL://a:1", Some("EXTERNAL://b:2,INTERNAL://c:3")), Ok(vec!["INTERNAL a:1 c:3".into()]));
+        assert_eq!(one("SAFE://0.0.0.0:1", Some("b:2")), Ok(vec!["SAFE 0.0.0.0:1 b:2".into()]));
+        assert_eq!(one("[::]:1", None), Ok(vec![format!("PLAINTEXT [::]:1 {}:1", host_name())]));
         let controllers = ["C".to_owned()];
         let named = ListenerSettings {
             listeners: "INTERNAL://a:1,C://a:2",
@@ -383,14 +400,10 @@ mod tests {
         let of = |listeners| ListenerSettings { listeners, protocols: MAP, ..Default::default() };
         for (settings, setting, part) in [
             (of("CONTROLLER://:9093"), "listeners", "no listener for clients"),
-            (of("SAFE://a:1"), "listeners", "listener SAFE has the protocol SASL_SSL, which is not supported"),
-            (of("SSL://a:1"), "listeners", "listener SSL has the protocol SSL, which is not supported"),
-            (of("INTERNAL://a:1,SAFE://a:2"), "listeners", "listener SAFE has the protocol SASL_SSL"),
             (of("ODD://a:1"), "listeners", "listener ODD has the unknown protocol NONE"),
             (of("NEW://a:1"), "listeners", "add NEW:PLAINTEXT to listener.security.protocol.map"),
             (of("INTERNAL://a:1,internal://a:2"), "listeners", "names INTERNAL twice"),
             (of("INTERNAL://a:1,EXTERNAL://b:1"), "listeners", "INTERNAL and EXTERNAL have the same port 1"),
-            (of("INTERNAL://a:1,EXTERNAL://0.0.0.0:2"), "listeners", "binds all addresses"),
             (
                 two(Some("PLAINTEXT://a:1")),
                 "advertised.listeners",

@@ -13,12 +13,14 @@ mod cluster;
 pub mod describe;
 pub mod durability;
 pub mod effective;
+pub mod exposure;
 pub mod file;
 pub mod kafka_absent;
 mod kafka_file;
 pub mod key;
 pub mod listener;
 pub mod node_keys;
+mod per_listener;
 pub mod print;
 pub mod promise;
 pub mod registry;
@@ -41,7 +43,8 @@ pub use describe::DescribedConfig;
 use file::FileValue;
 pub use key::{Applies, Key, Kind, Unit};
 use listener::ListenerSettings;
-pub use listener::{HostPort, Listener};
+pub use listener::{HostPort, Listener, Protocol};
+use per_listener::ListenerEntry;
 pub use resource_keys::{CLIENT_METRICS_KEYS, ClientMetricsSettings, GROUP_KEYS, GroupSettings};
 pub use topic::{ConfigMap, ConfigSource, Overrides, Resolved, Synonym};
 pub use topic_keys::{TOPIC_KEYS, TopicSettings};
@@ -132,7 +135,10 @@ pub struct Config {
     settings: Settings,
     /// What the settings of listeners come to.
     client_listeners: Vec<Listener>,
+    /// The settings of each of them.
+    listener_settings: Vec<Settings>,
     entries: Vec<Entry>,
+    listener_entries: Vec<ListenerEntry>,
     notes: Vec<String>,
 }
 
@@ -193,6 +199,12 @@ impl Config {
     /// Every key with its value and source, in table order.
     pub fn entries(&self) -> impl Iterator<Item = (&'static Key, &Entry)> {
         BROKER_KEYS.iter().zip(&self.entries)
+    }
+
+    /// The same with the name of each setting, followed by the settings of single listeners.
+    fn named_entries(&self) -> impl Iterator<Item = (String, &'static Key, &Entry)> {
+        let own = self.listener_entries.iter().map(|own| (own.name(), own.key(), &own.entry));
+        self.entries().map(|(key, entry)| (key.name.to_owned(), key, entry)).chain(own)
     }
 
     /// The entry of a broker key by name.
@@ -261,6 +273,7 @@ const MS_PER_HOUR: i64 = 60 * MS_PER_MINUTE;
 #[derive(Debug)]
 pub struct ConfigBuilder {
     entries: Vec<Entry>,
+    listener_entries: Vec<ListenerEntry>,
     problems: Vec<Problem>,
     /// Settings without effect: place, name and reason.
     passed_over: Vec<(String, String, &'static str)>,
@@ -276,7 +289,7 @@ impl ConfigBuilder {
     /// All defaults.
     pub fn new() -> ConfigBuilder {
         let entries = BROKER_KEYS.iter().map(|key| Entry { value: key.default_value(), source: Source::Default }).collect();
-        ConfigBuilder { entries, problems: Vec::new(), passed_over: Vec::new() }
+        ConfigBuilder { entries, listener_entries: Vec::new(), problems: Vec::new(), passed_over: Vec::new() }
     }
 
     /// Adds an error.
@@ -324,13 +337,27 @@ impl ConfigBuilder {
     /// With `strangers`, unknown names are ignored unless they look like typing errors.
     fn apply(&mut self, name: &str, value: &FileValue, source: Source, strangers: bool) {
         let name = registry::broker_alias(name);
-        if let Some(index) = registry::broker_index(name) {
-            return match value.to_value(&BROKER_KEYS[index]) {
-                Ok(value) => self.entries[index] = Entry { value: value.with_items_once(), source },
-                Err(reason) => self.problem(source.to_string(), name, reason),
+        let own = per_listener::split(name);
+        if let Some(index) = own.as_ref().map(|(_, index)| *index).or_else(|| registry::broker_index(name)) {
+            let key = &BROKER_KEYS[index];
+            // Templates of Kafka's file leave the security settings that they do not use empty.
+            if key.spec.per_listener && value.text().is_empty() {
+                return;
+            }
+            if key.is_sensitive() && source == Source::Set && !value.text().is_empty() {
+                let why = "is a secret, which --set would show in the list of processes: write it into the file of --config";
+                return self.problem(source.to_string(), name, why.into());
+            }
+            return match (value.to_value(key).map(Value::with_items_once), own) {
+                (Err(reason), _) => self.problem(source.to_string(), name, reason),
+                (Ok(value), None) => self.entries[index] = Entry { value, source },
+                (Ok(value), Some((listener, _))) => {
+                    self.listener_entries.retain(|other| other.listener != listener || other.index != index);
+                    self.listener_entries.push(ListenerEntry { listener, index, entry: Entry { value, source } });
+                }
             };
         }
-        let place = if let Source::File { path, .. } = &source { path.clone() } else { source.to_string() };
+        let place = file_or_option(&source);
         match kafka_absent::find(name) {
             Some(absent) if absent.may_be(&value.text()) => self.passed_over.push((place, name.to_owned(), absent.why)),
             Some(absent) => self.problem(
@@ -394,6 +421,9 @@ impl ConfigBuilder {
         if !all_read {
             return Err(ConfigError(self.problems));
         }
+        for own in self.listener_entries.iter().filter(|own| !client_listeners.iter().any(|listener| listener.name == own.listener)) {
+            self.passed_over.push((file_or_option(&own.entry.source), own.name(), "no such listener for clients"));
+        }
         let mut notes = self.notes();
         if settings.message_max_bytes > settings.socket_request_max_bytes {
             notes.push(format!(
@@ -414,10 +444,16 @@ impl ConfigBuilder {
         }
         if client_listeners.iter().any(Listener::advertises_host_name) {
             let name = listener::host_name();
-            notes
-                .push(format!("listeners has no host: clients connect to {name}, this host's name; set advertised.listeners to change it"));
+            notes.push(format!(
+                "clients are told to connect to {name}, this host's name; set advertised.listeners (--advertise) to change it"
+            ));
         }
-        let config = Config { settings, client_listeners, notes, entries: std::mem::take(&mut self.entries) };
+        if settings.ssl_keystore_location.is_some() && !client_listeners.iter().any(|listener| listener.protocol.is_tls()) {
+            notes.push("ssl.keystore.location is set, but no listener has the protocol SSL or SASL_SSL: nothing is encrypted".into());
+        }
+        let listener_settings = per_listener::settings(&client_listeners, &values, &self.listener_entries);
+        let (entries, listener_entries) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.listener_entries));
+        let config = Config { settings, client_listeners, listener_settings, entries, listener_entries, notes };
         self.problems.extend(relations(&config));
         if self.problems.is_empty() { Ok(config) } else { Err(ConfigError(self.problems)) }
     }
@@ -425,6 +461,11 @@ impl ConfigBuilder {
 
 fn found(result: Result<Value, String>, value: &str) -> Result<Value, String> {
     result.map_err(|reason| format!("{reason}, found {:?}", value.trim()))
+}
+
+/// A source without its line.
+fn file_or_option(source: &Source) -> String {
+    if let Source::File { path, .. } = source { path.clone() } else { source.to_string() }
 }
 
 /// Where a key was set; nothing for a default.
@@ -483,6 +524,7 @@ fn relations(config: &Config) -> Vec<Problem> {
         "journal.max.bytes",
         format!("must be at least three times journal.file.bytes, which is {}", config.journal_file_bytes),
     );
+    exposure::check(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
     problems
 }
 

@@ -10,14 +10,14 @@ use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, TOPIC_KEYS, re
 /// TOML, one key per line with the source of its value; unset keys as comments.
 pub fn toml(config: &Config) -> String {
     let lines: Vec<(String, String)> = config
-        .entries()
-        .map(|(key, entry)| {
+        .named_entries()
+        .map(|(name, key, entry)| {
             let value = if key.is_sensitive() { None } else { entry.value.toml() };
             let text = match value {
-                Some(value) if registry::extends_a_key(key.name) => format!("\"{}\" = {value}", key.name),
-                Some(value) => format!("{} = {value}", key.name),
-                None if key.is_sensitive() => format!("# {} (hidden)", key.name),
-                None => format!("# {} (not set)", key.name),
+                Some(value) if registry::extends_a_key(&name) => format!("\"{name}\" = {value}"),
+                Some(value) => format!("{name} = {value}"),
+                None if key.is_sensitive() => format!("# {name} (hidden)"),
+                None => format!("# {name} (not set)"),
             };
             (text, entry.source.to_string())
         })
@@ -33,11 +33,11 @@ pub fn toml(config: &Config) -> String {
 /// JSON: an array of `{"key", "value", "source"}`, values as text or null.
 pub fn json(config: &Config) -> String {
     let rows: Vec<String> = config
-        .entries()
-        .map(|(key, entry)| {
+        .named_entries()
+        .map(|(name, key, entry)| {
             let value = if key.is_sensitive() { None } else { entry.value.text() };
             let value = value.map_or("null".to_string(), |v| json_string(&v));
-            format!("  {{\"key\": {}, \"value\": {value}, \"source\": {}}}", json_string(key.name), json_string(&entry.source.to_string()))
+            format!("  {{\"key\": {}, \"value\": {value}, \"source\": {}}}", json_string(&name), json_string(&entry.source.to_string()))
         })
         .collect();
     format!("[\n{}\n]\n", rows.join(",\n"))

@@ -2,6 +2,8 @@
 //!
 //! Called by `start/shards.rs` on SIGHUP. Dynamic settings stored in the cluster still override the file.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Applies, Config, Entry, Key, Settings, Source, Value};
 
 /// The only setting that a reload can change although clients cannot.
@@ -35,6 +37,12 @@ impl Config {
                 waiting.push(change);
             }
         }
+        let own = |config: &Config| -> BTreeMap<_, _> {
+            config.listener_entries.iter().map(|own| (own.name(), own.entry.value.clone())).collect()
+        };
+        let (before, after) = (own(self), own(fresh));
+        let changed: BTreeSet<_> = before.keys().chain(after.keys()).filter(|name| before.get(*name) != after.get(*name)).collect();
+        waiting.extend(changed.into_iter().map(|name| format!("{name}: changed")));
         let values: Vec<Value> = config.entries.iter().map(|entry| entry.value.clone()).collect();
         config.settings = Settings::from_values(&values);
         Reloaded { config, taken, waiting }

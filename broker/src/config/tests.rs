@@ -58,11 +58,11 @@ fn bad_pairs_and_flags_are_refused_by_name() {
 fn values_must_fit_together() {
     let all = problems(|b| {
         b.set("group.min.session.timeout.ms=2000000");
-        b.set("listeners=0.0.0.0:9092");
+        b.set("advertised.listeners=0.0.0.0:9092");
         b.set("journal.max.bytes=67108864");
     });
     assert_eq!(all.len(), 3, "{all:?}");
-    assert!(all[0].contains("--advertise"), "{all:?}");
+    assert!(all[0].contains("clients cannot connect to 0.0.0.0"), "{all:?}");
     assert!(all[1].starts_with("--set group.min.session.timeout.ms: must not exceed"), "{all:?}");
     assert!(
         problems(|b| {

@@ -6,7 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use std::time::{Duration, Instant};
 
 use coreline_storage::io::descriptors;
 use glommio::io::PollableFd;
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
 
 use super::connection::{self, Connection};
 use super::quota::{AcceptRate, ConnectionLimits, ConnectionPlace, ConnectionQuota};
+use super::strangers::{NoPlace, Stranger};
 use super::transport::Transport;
-use crate::config::{Config, Settings};
+use crate::config::{Config, Protocol, Settings};
 use crate::error::Fatal;
 use crate::limits;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
-use crate::quota::shard::ResolvedCell;
 use crate::request::{ConnectionState, Principal};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue, Task};
@@ -60,6 +60,25 @@ impl Net {
             ended: WakerCell::default(),
             quota,
         })
+    }
+
+    /// Whether a failed handshake or login from this address is to be logged: one a minute is.
+    pub fn may_log(&self, address: IpAddr) -> bool {
+        self.quota.strangers.may_log(address, time::now())
+    }
+
+    /// Waits for a place among the strangers. Meanwhile further connections stay in the listener's backlog.
+    async fn stranger(&self, address: IpAddr) -> Result<Stranger, String> {
+        loop {
+            match self.quota.strangers.enter(address, self.quota.stranger_limits(address), time::now()) {
+                Ok(stranger) => return Ok(stranger),
+                Err(NoPlace::Full) => clock::sleep(Duration::from_millis(5)).await,
+                Err(NoPlace::OfAddress(count)) => {
+                    let advice = "name it in max.connections.per.ip.overrides if it is a proxy";
+                    return Err(format!("this address has {count} connections that are not authenticated yet; {advice}"));
+                }
+            }
+        }
     }
 
     /// Closes connections that have been idle or stuck for too long, once a second.
@@ -191,7 +210,7 @@ pub fn bind(address: SocketAddr, shards: u16, setting: &str) -> Result<(Vec<Sock
         _ => Fatal::new(format!("{setting} {address} cannot be used: {error}")),
     };
     let open = |address: SocketAddr, shared: bool| -> io::Result<Socket> {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(socket2::Protocol::TCP))?;
         socket.set_reuse_address(true)?;
         socket.set_reuse_port(shared)?;
         socket.bind(&address.into())?;
@@ -231,10 +250,19 @@ fn once_released<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T>
 /// One shard's socket of a listener.
 #[derive(Debug)]
 pub struct BoundListener {
-    /// The listener's name.
-    pub name: Arc<str>,
+    /// What the shards share of the listener.
+    pub entrance: Entrance,
     /// The bound socket; it must be listening before it is passed to [`start`].
     pub socket: Socket,
+}
+
+/// What a listener does with its connections.
+#[derive(Clone, Debug)]
+pub struct Entrance {
+    /// The listener's name.
+    pub name: Arc<str>,
+    /// Its protocol.
+    pub protocol: Protocol,
 }
 
 /// Accepts on each listener until its task is cancelled. Earlier connections wait in the backlogs.
@@ -248,7 +276,7 @@ pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, listeners: Vec<BoundListener>, pe
     });
     let accept_on = |listener: BoundListener| {
         let socket = PollableFd::new(OwnedFd::from(listener.socket)).map_err(io::Error::from)?;
-        Ok(task_queue::spawn(Queue::Net, "accept", accept_loop(Rc::clone(&acceptor), listener.name, socket)))
+        Ok(task_queue::spawn(Queue::Net, "accept", accept_loop(Rc::clone(&acceptor), listener.entrance, socket)))
     };
     listeners.into_iter().map(accept_on).collect()
 }
@@ -269,7 +297,7 @@ impl Acceptor {
     }
 }
 
-async fn accept_loop(acceptor: Rc<Acceptor>, listener: Arc<str>, socket: PollableFd<OwnedFd>) {
+async fn accept_loop(acceptor: Rc<Acceptor>, listener: Entrance, socket: PollableFd<OwnedFd>) {
     let Acceptor { shard, net, .. } = &*acceptor;
     loop {
         let taken = acceptor.rate.borrow_mut().take(time::now());
@@ -303,9 +331,11 @@ async fn accept_loop(acceptor: Rc<Acceptor>, listener: Arc<str>, socket: Pollabl
                         net.quota.place().await
                     }
                 };
-                if let Err(error) = admit(&acceptor, &listener, socket, address.as_socket(), place) {
+                if let Err(error) = admit(&acceptor, &listener, socket, address.as_socket(), place).await {
                     net.metrics.inc(Counter::ConnectionsRefused);
-                    tracing::warn!(peer = ?address.as_socket(), %error, "refused a connection");
+                    if listener.protocol == Protocol::Plaintext || address.as_socket().is_some_and(|peer| net.may_log(peer.ip())) {
+                        tracing::warn!(peer = ?address.as_socket(), %error, "refused a connection");
+                    }
                 }
             }
             Err(error) => {
@@ -346,7 +376,13 @@ fn hold(shard: &Rc<Shard>, socket: Socket, ms: u64) {
 }
 
 /// Starts the connection's task. If the connection is refused, its socket is closed.
-fn admit(acceptor: &Acceptor, listener: &Arc<str>, socket: Socket, peer: Option<SocketAddr>, place: ConnectionPlace) -> Result<(), String> {
+async fn admit(
+    acceptor: &Acceptor,
+    listener: &Entrance,
+    socket: Socket,
+    peer: Option<SocketAddr>,
+    place: ConnectionPlace,
+) -> Result<(), String> {
     let Acceptor { shard, net, .. } = acceptor;
     let peer = peer.ok_or("not an internet address")?;
     if descriptors::is_reserved(&socket) {
@@ -360,16 +396,11 @@ fn admit(acceptor: &Acceptor, listener: &Arc<str>, socket: Socket, peer: Option<
     // `accept` sets close-on-exec.
     let prepare = || socket.set_nonblocking(true).and_then(|()| socket.set_tcp_nodelay(true));
     prepare().map_err(|error| error.to_string())?;
-    let state = ConnectionState {
-        id: acceptor.next_id(),
-        peer,
-        principal: Principal::ANONYMOUS,
-        listener: Arc::clone(listener),
-        client_software: RefCell::new(None),
-        quotas: ResolvedCell::default(),
-    };
+    let stranger = if listener.protocol == Protocol::Plaintext { Stranger::known() } else { net.stranger(peer.ip()).await? };
+    let state = ConnectionState::new(acceptor.next_id(), peer, Arc::clone(&listener.name), listener.protocol, Principal::ANONYMOUS);
     let transport = Transport::plain(OwnedFd::from(socket));
-    task_queue::spawn(Queue::Net, "receive", connection::serve(Rc::clone(shard), Rc::clone(net), transport, state, place)).detach();
+    task_queue::spawn(Queue::Net, "receive", connection::serve(Rc::clone(shard), Rc::clone(net), transport, state, place, stranger))
+        .detach();
     Ok(())
 }
 

@@ -4,8 +4,10 @@
 //! The frame limit, the connection's in-flight slots and the shard's request memory bound every request. While a request waits for its
 //! turn, the connection is not read. A protocol error, a panicking handler or a missed deadline closes the connection with one log line.
 
+mod sweep;
+mod writer;
+
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::io;
 use std::net::Shutdown;
 use std::panic::AssertUnwindSafe;
@@ -15,7 +17,6 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coreline_wire::api::ApiKey;
 use coreline_wire::header;
 use futures_util::FutureExt;
 
@@ -23,23 +24,24 @@ use super::accept::Net;
 use super::pipeline::{Pipeline, Slot};
 use super::quota::ConnectionPlace;
 use super::receive_buffer::ReceiveBuffer;
+use super::strangers::Stranger;
+use super::throttle;
 use super::transport::{Arrival, Transport};
-use super::{send, throttle};
 use crate::dispatch::{self, Route};
 use crate::error::HandlerError;
 use crate::limits;
-use crate::metrics::{Counter, Gauge, ShardMetrics};
+use crate::metrics::{Counter, Gauge};
 use crate::quota::ShardQuotas;
 use crate::request::Outgoing;
 use crate::request::turn::RequestKind;
-use crate::request::{Begun, Chunk, ConnectionState, HandlerResult, RequestContext, Track};
+use crate::request::{Begun, ConnectionState, HandlerResult, RequestContext, Track};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{clock, stall};
 use crate::shard::Shard;
 use crate::spare::BoxedFuture;
-use crate::stage::{Stage, StageStamps};
+use crate::stage::Stage;
 use crate::time::{self, monotonic_us};
 
 /// A connection, shared by its tasks and the shard's sweeper.
@@ -55,6 +57,8 @@ pub struct Connection {
     quotas: Rc<ShardQuotas>,
     /// The connection's share of `max.connections`.
     place: RefCell<Option<ConnectionPlace>>,
+    /// The limits that hold until the client has logged in.
+    stranger: Stranger,
     /// Until then the connection is not read, because of a quota.
     muted_until: Cell<Option<Instant>>,
     draining: Cell<bool>,
@@ -135,42 +139,6 @@ impl Connection {
         self.room.wake();
     }
 
-    /// Closes the connection if it has been idle or stuck for too long; a negative `idle_ms` disables the idle limit. Called by the shard's
-    /// sweeper.
-    pub fn sweep(&self, now: Instant, idle_ms: i64) {
-        self.sweep_held_up(now);
-        let quiet = now.saturating_duration_since(self.progress.active_at.get());
-        if let Some(since) = self.progress.frame_at.get()
-            && now.saturating_duration_since(since).as_secs() >= limits::FRAME_PROGRESS_SECONDS
-        {
-            let reason = format!("a request did not arrive within {} s", limits::FRAME_PROGRESS_SECONDS);
-            self.close(Closing::Fault { request: None, reason });
-        } else if idle_ms >= 0 && quiet.as_millis() as i64 >= idle_ms && self.muted_until.get().is_none_or(|until| until <= now) {
-            let pipeline = self.pipeline.borrow();
-            // A long poll in flight is not idle, but a response that the client does not read is.
-            let stuck = pipeline.in_flight() == 0 || pipeline.pending_bytes() > 0;
-            drop(pipeline);
-            if stuck {
-                self.close(Closing::Idle);
-            }
-        }
-    }
-
-    /// Checks a request that waits for its turn. Until then the connection is not read, so nothing else detects that the client has closed
-    /// it, and the request keeps its memory.
-    fn sweep_held_up(&self, now: Instant) {
-        let Some((since, bytes)) = self.progress.held_up.get() else { return };
-        if now.saturating_duration_since(since).as_secs() < limits::HELD_UP_SECONDS {
-            return;
-        }
-        if self.transport.is_closed_by_peer() {
-            self.close(Closing::Peer);
-        } else if bytes > limits::HELD_UP_BYTES_MAX {
-            let reason = format!("a request of {bytes} bytes waited {} s for the answers before it", limits::HELD_UP_SECONDS);
-            self.close(Closing::Fault { request: None, reason });
-        }
-    }
-
     /// Requests that are not answered yet.
     pub fn in_flight(&self) -> usize {
         self.pipeline.borrow().in_flight()
@@ -211,7 +179,14 @@ impl Connection {
 }
 
 /// Serves a connection until it ends. The acceptor runs this in a task of its own.
-pub async fn serve(shard: Rc<Shard>, net: Rc<Net>, transport: Transport, state: ConnectionState, place: ConnectionPlace) {
+pub async fn serve(
+    shard: Rc<Shard>,
+    net: Rc<Net>,
+    transport: Transport,
+    state: ConnectionState,
+    place: ConnectionPlace,
+    stranger: Stranger,
+) {
     let state = Rc::new(state);
     let connection = Rc::new(Connection {
         state: Rc::clone(&state),
@@ -227,13 +202,14 @@ pub async fn serve(shard: Rc<Shard>, net: Rc<Net>, transport: Transport, state: 
         },
         quotas: Rc::clone(&shard.quotas),
         place: RefCell::new(Some(place)),
+        stranger,
         muted_until: Cell::new(None),
         draining: Cell::new(false),
         closing: RefCell::new(None),
     });
     net.connections.borrow_mut().insert(state.id, Rc::clone(&connection));
     net.metrics.inc(Counter::ConnectionsAccepted);
-    let writer = task_queue::spawn(Queue::Net, "send", write_loop(Rc::clone(&connection), Rc::clone(&net.metrics)));
+    let writer = task_queue::spawn(Queue::Net, "send", writer::write_loop(Rc::clone(&connection), Rc::clone(&net.metrics)));
 
     let mut reader = Reader {
         shard,
@@ -267,52 +243,14 @@ pub async fn serve(shard: Rc<Shard>, net: Rc<Net>, transport: Transport, state: 
         Some(Closing::Fault { request, reason }) => {
             net.metrics.inc(Counter::ConnectionsClosed);
             let request = request.unwrap_or_default();
-            tracing::warn!(client_id, peer = %state.peer, request, reason, "closed a connection");
+            if connection.stranger.is_known() || net.may_log(state.peer.ip()) {
+                tracing::warn!(client_id, peer = %state.peer, request, reason, "closed a connection");
+            }
         }
         why => tracing::debug!(client_id, peer = %state.peer, principal = %state.principal, ?why, "connection ended"),
     }
     connection.give_up_place();
     net.ended.wake();
-}
-
-/// Sends finished responses in order.
-async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetrics>) {
-    let mut parts = VecDeque::new();
-    let mut answered: Vec<(ApiKey, StageStamps)> = Vec::new();
-    loop {
-        {
-            let pipeline = &connection.pipeline;
-            connection.writer.wait_until(|| pipeline.borrow().front_is_done()).await;
-        }
-        while let Some(outgoing) = { connection.pipeline.borrow_mut().take_ready() } {
-            parts.push_back(Chunk::Bytes(outgoing.head));
-            parts.extend(outgoing.chunks);
-            answered.extend(outgoing.request);
-        }
-        let sent = send::send_all(&connection.transport, &mut parts, |bytes| {
-            metrics.add(Counter::BytesSent, bytes as u64);
-            connection.pipeline.borrow_mut().sent(bytes);
-            connection.progress.active_at.set(time::now());
-            connection.room.wake();
-        })
-        .await;
-        let now_us = monotonic_us();
-        for (api, mut stamps) in answered.drain(..) {
-            stamps.mark(Stage::Send, now_us);
-            metrics.request(api, &stamps);
-        }
-        // A request without a response frees its slot too.
-        connection.room.wake();
-        if let Err(error) = sent {
-            let gone =
-                matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted);
-            connection.close(match gone {
-                true => Closing::Peer,
-                false => Closing::Fault { request: None, reason: format!("sending an answer: {error}") },
-            });
-            return;
-        }
-    }
 }
 
 /// The reading side of a connection.
@@ -334,6 +272,7 @@ impl Reader {
         let mut started = 0;
         loop {
             loop {
+                buffer.is_of_stranger = !self.connection.stranger.is_known();
                 let frame = match buffer.next_frame() {
                     Ok(Some(frame)) => frame,
                     Ok(None) => break,

@@ -9,5 +9,6 @@ pub mod read_ahead;
 pub mod receive_buffer;
 pub mod send;
 pub mod sendfile;
+pub mod strangers;
 pub mod throttle;
 pub mod transport;

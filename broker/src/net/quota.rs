@@ -11,8 +11,10 @@ use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
 
+use super::strangers::{StrangerLimits, Strangers};
 use crate::config::Settings;
 use crate::config::listener::parse_overrides;
+use crate::limits::STRANGERS_MIN;
 use crate::quota::WindowSpec;
 use crate::quota::window::SharedRate;
 use crate::runtime::ShardId;
@@ -54,6 +56,8 @@ pub struct ConnectionQuota {
     counts: Mutex<Counts>,
     window: WindowSpec,
     created: SharedRate,
+    /// The connections among them that are not authenticated yet.
+    pub strangers: Arc<Strangers>,
 }
 
 #[derive(Debug)]
@@ -71,7 +75,7 @@ impl ConnectionQuota {
     /// Creates the counters without connections.
     pub fn new(limits: ConnectionLimits, window: WindowSpec) -> Arc<Self> {
         let counts = Mutex::new(Counts { limits, total: 0, waiting: Vec::new(), quietest: HashMap::new(), by_address: HashMap::new() });
-        Arc::new(ConnectionQuota { counts, window, created: SharedRate::new(window) })
+        Arc::new(ConnectionQuota { counts, window, created: SharedRate::new(window), strangers: Arc::default() })
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -143,6 +147,14 @@ impl ConnectionQuota {
         let waiting = std::mem::take(&mut counts.waiting);
         drop(counts);
         waiting.into_iter().for_each(Waker::wake);
+    }
+
+    /// The limits for a stranger from this address. One with a limit of its own, such as a proxy, may use that for strangers too.
+    pub fn stranger_limits(&self, address: IpAddr) -> StrangerLimits {
+        let limits = &self.counts().limits;
+        let total = (limits.total / 4).max(STRANGERS_MIN);
+        let own = limits.overrides.get(&address.to_canonical()).copied().unwrap_or(0);
+        StrangerLimits { total, of_address: (total / 10).max(STRANGERS_MIN).max(own) }
     }
 
     /// Current number of connections.

@@ -6,11 +6,13 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::limits::{RECEIVE_BUFFER_BYTES, RECEIVE_STEP_BYTES, RECEIVE_TRUST_BYTES};
+use crate::limits::{RECEIVE_BUFFER_BYTES, RECEIVE_STEP_BYTES, RECEIVE_TRUST_BYTES, STRANGER_FRAME_BYTES_MAX};
 use crate::spare;
 
 /// Bytes of a frame's length prefix.
 const PREFIX_BYTES: usize = 4;
+/// How every TLS connection begins: the type of a handshake record and the major version.
+pub const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 
 /// Invalid framing; the connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +28,12 @@ pub enum FrameError {
         /// The limit.
         max: usize,
     },
+    /// More than a client may send before it has logged in.
+    #[error("a frame of {0} bytes before the login: is the client set up for SASL (security.protocol)?")]
+    TooLargeForStranger(usize),
+    /// The first bytes of a TLS handshake.
+    #[error("the client speaks TLS, but this listener does not: check its security.protocol and the port")]
+    Tls,
 }
 
 /// See the module documentation.
@@ -33,6 +41,8 @@ pub enum FrameError {
 pub struct ReceiveBuffer {
     bytes: BytesMut,
     frame_bytes_max: usize,
+    /// Only small frames are accepted.
+    pub is_of_stranger: bool,
     /// Size of the largest recent frame, prefix included. The buffer may grow to this size at once.
     recent_frame_bytes: usize,
 }
@@ -40,7 +50,7 @@ pub struct ReceiveBuffer {
 impl ReceiveBuffer {
     /// Creates an empty buffer that accepts frames of up to `frame_bytes_max` bytes.
     pub fn new(frame_bytes_max: usize) -> Self {
-        ReceiveBuffer { bytes: BytesMut::new(), frame_bytes_max, recent_frame_bytes: 0 }
+        ReceiveBuffer { bytes: BytesMut::new(), frame_bytes_max, is_of_stranger: false, recent_frame_bytes: 0 }
     }
 
     /// Size of the first frame, prefix included; `None` until its length has arrived.
@@ -49,6 +59,8 @@ impl ReceiveBuffer {
         let len = i32::from_be_bytes(*prefix);
         match usize::try_from(len) {
             Err(_) | Ok(0) => Err(FrameError::BadLength(len)),
+            Ok(len) if len > self.frame_bytes_max && prefix.starts_with(&TLS_HANDSHAKE) => Err(FrameError::Tls),
+            Ok(len) if self.is_of_stranger && len > STRANGER_FRAME_BYTES_MAX => Err(FrameError::TooLargeForStranger(len)),
             Ok(len) if len > self.frame_bytes_max => Err(FrameError::TooLarge { len, max: self.frame_bytes_max }),
             Ok(len) => Ok(Some(PREFIX_BYTES + len)),
         }

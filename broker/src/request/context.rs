@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::principal::Principal;
+use crate::config::Protocol;
 use crate::quota::shard::{QuotaClient, ResolvedCell};
 use crate::runtime::parked::parked;
 use crate::runtime::planted_delay;
@@ -97,14 +98,7 @@ impl RequestContext {
             correlation_id: 1,
             client_id: Some(Rc::from("test")),
             peer,
-            connection: Rc::new(ConnectionState {
-                id: 1,
-                peer,
-                principal: Principal::ANONYMOUS,
-                listener: Arc::from("PLAINTEXT"),
-                client_software: RefCell::new(None),
-                quotas: ResolvedCell::default(),
-            }),
+            connection: Rc::new(ConnectionState::new(1, peer, Arc::from("PLAINTEXT"), Protocol::Plaintext, Principal::ANONYMOUS)),
             received_at: time::now(),
             track: Track::start(monotonic_us(), None),
         }
@@ -179,8 +173,17 @@ pub struct ConnectionState {
     pub principal: Principal,
     /// Name of the listener that it came in by: clients are told the addresses of that one.
     pub listener: Arc<str>,
+    /// The protocol of that listener.
+    pub protocol: Protocol,
     /// Name and version of the client library, as told by ApiVersions v3 and later.
     pub client_software: RefCell<Option<(String, String)>>,
     /// The quotas that bind its client.
     pub quotas: ResolvedCell,
+}
+
+impl ConnectionState {
+    /// The state before the first request. The principal is that of the client's certificate, or the anonymous one.
+    pub fn new(id: u64, peer: SocketAddr, listener: Arc<str>, protocol: Protocol, principal: Principal) -> ConnectionState {
+        ConnectionState { id, peer, principal, listener, protocol, client_software: RefCell::new(None), quotas: ResolvedCell::default() }
+    }
 }

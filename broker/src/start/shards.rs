@@ -14,7 +14,7 @@
 //! Each shard waits for all others before the next phase. Any failure ends the process with an error message.
 
 use std::cell::OnceCell;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -34,7 +34,7 @@ use crate::limits;
 use crate::log_level;
 use crate::metadata::Endpoint;
 use crate::metrics::ShardMetrics;
-use crate::net::accept::{self, BoundListener, Net};
+use crate::net::accept::{self, BoundListener, Entrance, Net};
 use crate::net::connection::panic_text;
 use crate::net::quota::{ConnectionLimits, ConnectionQuota};
 use crate::net::read_ahead;
@@ -63,6 +63,9 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let started = time::now();
     for note in config.notes() {
         tracing::warn!("{note}");
+    }
+    for port in config.open_ports() {
+        tracing::warn!("{}", port.warning);
     }
     let plan = preflight::check(config.shards, &config.data_dir())?;
     // Held until the process ends.
@@ -199,8 +202,9 @@ fn bind_listeners(config: &Config, shards: u16) -> Result<(Vec<Vec<BoundListener
             0 => tracing::info!("listening on {bound}"),
             _ => tracing::info!("listener {} on {bound}", listener.name),
         }
+        let entrance = Entrance { name: Arc::from(listener.name.as_str()), protocol: listener.protocol };
         for (of_shard, socket) in by_shard.iter_mut().zip(sockets) {
-            of_shard.push(BoundListener { name: Arc::from(listener.name.as_str()), socket });
+            of_shard.push(BoundListener { entrance: entrance.clone(), socket });
         }
         let advertised = listener.advertised(bound);
         endpoints.extend(advertised.map(|address| Endpoint { name: listener.name.clone(), host: address.host, port: address.port }));
@@ -228,13 +232,6 @@ fn bind_cluster(config: &Config, shards: u16) -> Result<Vec<(Sockets, Identity)>
     let (sockets, bound) = accept::bind(resolve(&config.cluster_bind_address(), "cluster.listen")?, 1, "cluster.listen")?;
     let address = config.cluster_address(bound).to_string();
     tracing::info!("port between nodes on {bound}, reached as {address}");
-    let is_private = match bound.ip() {
-        IpAddr::V4(ip) => ip.is_private() || ip.is_loopback() || ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local(),
-    };
-    if !is_private {
-        tracing::warn!("cluster.listen {bound} is not a private address: whoever reaches it can read and change all data");
-    }
     // The consensus library logs an error for each message to a node that is down. `cluster/` reports what an operator needs.
     if !matches!(config.log_level.as_str(), "debug" | "trace") {
         log_level::alter([(log_level::LIBRARY, Some(logging::level("off")))]);

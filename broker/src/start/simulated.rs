@@ -2,7 +2,7 @@
 //!
 //! Everything else is the production code. Caller: `tests/simulation.rs`.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use coreline_storage::io::sim::SharedTime;
 use coreline_storage::io::{Disk, SimDisk};
 
-use crate::config::Config;
+use crate::config::{Config, Protocol};
 use crate::error::Fatal;
 use crate::metadata::Endpoint;
 use crate::metrics::ShardMetrics;
@@ -21,11 +21,11 @@ use crate::net::accept::Net;
 use crate::net::connection;
 use crate::net::memory::MemorySocket;
 use crate::net::quota::{ConnectionLimits, ConnectionQuota};
+use crate::net::strangers::Stranger;
 use crate::net::transport::Transport;
 use crate::partition::{Partition, PartitionManager};
 use crate::peer::memory::MemoryNetwork;
 use crate::peer::{Hello, Identity, Peers};
-use crate::quota::shard::ResolvedCell;
 use crate::quota::{QuotaRegistry, WindowSpec};
 use crate::random;
 use crate::request::{ConnectionState, Principal};
@@ -205,19 +205,14 @@ impl SimulatedBroker {
         let (ours, theirs) = MemorySocket::pair(SOCKET_BYTES);
         let id = self.connections.get() + 1;
         self.connections.set(id);
-        let state = ConnectionState {
-            id,
-            peer: SocketAddr::from(([127, 0, 0, 1], 40_000)),
-            principal: Principal::ANONYMOUS,
-            listener: Arc::from(LISTENER),
-            client_software: RefCell::new(None),
-            quotas: ResolvedCell::default(),
-        };
+        let peer = SocketAddr::from(([127, 0, 0, 1], 40_000));
+        let state = ConnectionState::new(id, peer, Arc::from(LISTENER), Protocol::Plaintext, Principal::ANONYMOUS);
         // A broker that stops accepts nobody: the client's end is closed at once.
         if self.lifecycle.phase() < Phase::Draining
             && let Some(place) = self.quota.free_place()
         {
-            let serving = connection::serve(Rc::clone(&core.shard), Rc::clone(&core.net), Transport::Memory(ours), state, place);
+            let serving =
+                connection::serve(Rc::clone(&core.shard), Rc::clone(&core.net), Transport::Memory(ours), state, place, Stranger::known());
             simulation::spawn_on(self.node, serving).detach();
         }
         Transport::Memory(theirs)

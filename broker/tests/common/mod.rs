@@ -99,6 +99,11 @@ impl Broker {
 
     fn serve(mut command: Command, data_dir: &Path, args: &[&str]) -> Broker {
         command.args(["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(data_dir).args(args);
+        Broker::run(command)
+    }
+
+    /// Starts a command that has all its arguments, and waits until the broker is ready.
+    pub fn run(mut command: Command) -> Broker {
         let (mut child, log) = spawn(&mut command);
         let ready = log.wait_for(" ready");
         if ready.is_none() {

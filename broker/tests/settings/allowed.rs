@@ -151,8 +151,9 @@ pub(crate) const ALLOWED: &[Allowed] = &[
         REFUSED,
         "lists have no empty items, as in other settings of Kafka",
     ),
+    row(&["ssl.cipher.suites", "ssl.client.auth", "ssl.enabled.protocols"], DYNAMIC, &[], TAKEN, REFUSED, "they change at a restart"),
     row(
-        &["config.providers", "log.cleanup.policy", "sasl.*", "ssl.*"],
+        &["config.providers", "log.cleanup.policy", "sasl.*"],
         DYNAMIC,
         &["a,a", "compact,compact"],
         "keeps duplicates",

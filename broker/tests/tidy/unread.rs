@@ -18,6 +18,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let users = [
         "broker/src/config/mod.rs",
         "broker/src/config/effective.rs",
+        "broker/src/config/exposure.rs",
         "broker/src/config/durability.rs",
         "broker/src/config/topic_keys.rs",
     ];

@@ -1,0 +1,83 @@
+//! Settings of one listener: `listener.name.<name>.<key>` goes before `<key>`. Pure.
+
+use super::{BROKER_KEYS, Config, Entry, Key, Listener, Settings, Value, registry};
+
+/// Kafka writes some SASL settings with their mechanism: `listener.name.<name>.oauthbearer.<key>`.
+const MECHANISMS: [&str; 4] = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer."];
+
+/// A value for one listener.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct ListenerEntry {
+    /// The listener's name in capital letters.
+    pub(super) listener: String,
+    /// Index of the key in [`BROKER_KEYS`].
+    pub(super) index: usize,
+    pub(super) entry: Entry,
+}
+
+impl ListenerEntry {
+    pub(super) fn key(&self) -> &'static Key {
+        &BROKER_KEYS[self.index]
+    }
+
+    /// The whole name of the setting.
+    pub(super) fn name(&self) -> String {
+        format!("listener.name.{}.{}", self.listener.to_ascii_lowercase(), self.key().name)
+    }
+}
+
+/// The listener and the index of the key, if this is the name of a setting for one listener.
+pub(super) fn split(name: &str) -> Option<(String, usize)> {
+    let (listener, key) = name.strip_prefix("listener.name.")?.split_once('.')?;
+    let key = MECHANISMS.iter().find_map(|mechanism| key.strip_prefix(mechanism)).unwrap_or(key);
+    let index = registry::broker_index(key).filter(|index| BROKER_KEYS[*index].spec.per_listener)?;
+    Some((listener.to_ascii_uppercase(), index))
+}
+
+/// The settings of each listener, in their order.
+pub(super) fn settings(listeners: &[Listener], general: &[Value], own: &[ListenerEntry]) -> Vec<Settings> {
+    let of = |listener: &Listener| {
+        let mut values = general.to_vec();
+        // As in Kafka (KIP-684), the general value does not make SASL clients show certificates.
+        if let Some(index) = registry::broker_index("ssl.client.auth").filter(|_| listener.protocol.is_sasl()) {
+            values[index] = BROKER_KEYS[index].default_value();
+        }
+        own.iter().filter(|own| own.listener == listener.name).for_each(|own| values[own.index] = own.entry.value.clone());
+        Settings::from_values(&values)
+    };
+    listeners.iter().map(of).collect()
+}
+
+impl Config {
+    /// The settings as they were at the start, with the values of the listener of this name in place of the general ones.
+    pub fn of_listener(&self, name: &str) -> &Settings {
+        let index = self.client_listeners.iter().position(|listener| listener.name == name);
+        index.map_or(&self.settings, |index| &self.listener_settings[index])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listeners_own_value_goes_first() {
+        let config = Config::with(&[
+            "listeners=SSL://localhost:1,B://localhost:2",
+            "listener.security.protocol.map=B:SSL",
+            "listener.name.b.ssl.keystore.location=old.pem",
+            "listener.name.B.ssl.keystore.location=b.pem",
+            "listener.name.c.ssl.client.auth=required",
+            "ssl.keystore.location=all.pem",
+        ])
+        .expect("valid");
+        let location = |name| config.of_listener(name).ssl_keystore_location.as_deref();
+        assert_eq!((location("SSL"), location("B")), (Some("all.pem"), Some("b.pem")));
+        assert_eq!(
+            config.notes(),
+            ["--set: these settings have no effect here: listener.name.c.ssl.client.auth (no such listener for clients)"]
+        );
+        assert!(Config::with(&["listener.name.b.num.partitions=2"]).is_err());
+        assert!(Config::with(&["listener.name.b.ssl.keystore.key=x"]).is_err_and(|error| error.to_string().contains("is a secret")));
+    }
+}

@@ -1,0 +1,54 @@
+//! The deadlines of a connection, which the shard's sweeper checks once a second.
+
+use std::time::Instant;
+
+use super::{Closing, Connection};
+use crate::limits;
+
+impl Connection {
+    /// Closes the connection if it has been idle or stuck for too long; a negative `idle_ms` disables the idle limit. Called by the shard's
+    /// sweeper.
+    pub fn sweep(&self, now: Instant, idle_ms: i64) {
+        self.sweep_held_up(now);
+        self.sweep_stranger(now);
+        let quiet = now.saturating_duration_since(self.progress.active_at.get());
+        if let Some(since) = self.progress.frame_at.get()
+            && now.saturating_duration_since(since).as_secs() >= limits::FRAME_PROGRESS_SECONDS
+        {
+            let reason = format!("a request did not arrive within {} s", limits::FRAME_PROGRESS_SECONDS);
+            self.close(Closing::Fault { request: None, reason });
+        } else if idle_ms >= 0 && quiet.as_millis() as i64 >= idle_ms && self.muted_until.get().is_none_or(|until| until <= now) {
+            let pipeline = self.pipeline.borrow();
+            // A long poll in flight is not idle, but a response that the client does not read is.
+            let stuck = pipeline.in_flight() == 0 || pipeline.pending_bytes() > 0;
+            drop(pipeline);
+            if stuck {
+                self.close(Closing::Idle);
+            }
+        }
+    }
+
+    /// Checks a request that waits for its turn. Until then the connection is not read, so nothing else detects that the client has closed
+    /// it, and the request keeps its memory.
+    fn sweep_held_up(&self, now: Instant) {
+        let Some((since, bytes)) = self.progress.held_up.get() else { return };
+        if now.saturating_duration_since(since).as_secs() < limits::HELD_UP_SECONDS {
+            return;
+        }
+        if self.transport.is_closed_by_peer() {
+            self.close(Closing::Peer);
+        } else if bytes > limits::HELD_UP_BYTES_MAX {
+            let reason = format!("a request of {bytes} bytes waited {} s for the answers before it", limits::HELD_UP_SECONDS);
+            self.close(Closing::Fault { request: None, reason });
+        }
+    }
+
+    /// Closes a connection whose client has not logged in within its time, unless the broker owes it an answer.
+    fn sweep_stranger(&self, now: Instant) {
+        let is_owed = || self.in_flight() > 0 && self.pipeline.borrow().pending_bytes() == 0;
+        if self.stranger.time_left(now).is_some_and(|left| left.is_zero()) && !is_owed() {
+            let reason = format!("the client did not log in within {} s", limits::STRANGER_TIME.as_secs());
+            self.close(Closing::Fault { request: None, reason });
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The sending side of a connection: a task that sends finished responses in order.
+
+use std::collections::VecDeque;
+use std::io;
+use std::rc::Rc;
+
+use coreline_wire::api::ApiKey;
+
+use super::{Closing, Connection};
+use crate::metrics::{Counter, ShardMetrics};
+use crate::net::send;
+use crate::request::Chunk;
+use crate::stage::{Stage, StageStamps};
+use crate::time::{self, monotonic_us};
+
+/// Runs until sending fails or the task is cancelled.
+pub(super) async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetrics>) {
+    let mut parts = VecDeque::new();
+    let mut answered: Vec<(ApiKey, StageStamps)> = Vec::new();
+    loop {
+        {
+            let pipeline = &connection.pipeline;
+            connection.writer.wait_until(|| pipeline.borrow().front_is_done()).await;
+        }
+        while let Some(outgoing) = { connection.pipeline.borrow_mut().take_ready() } {
+            parts.push_back(Chunk::Bytes(outgoing.head));
+            parts.extend(outgoing.chunks);
+            answered.extend(outgoing.request);
+        }
+        let sent = send::send_all(&connection.transport, &mut parts, |bytes| {
+            metrics.add(Counter::BytesSent, bytes as u64);
+            connection.pipeline.borrow_mut().sent(bytes);
+            connection.progress.active_at.set(time::now());
+            connection.room.wake();
+        })
+        .await;
+        let now_us = monotonic_us();
+        for (api, mut stamps) in answered.drain(..) {
+            stamps.mark(Stage::Send, now_us);
+            metrics.request(api, &stamps);
+        }
+        // A request without a response frees its slot too.
+        connection.room.wake();
+        if let Err(error) = sent {
+            let gone =
+                matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted);
+            connection.close(match gone {
+                true => Closing::Peer,
+                false => Closing::Fault { request: None, reason: format!("sending an answer: {error}") },
+            });
+            return;
+        }
+    }
+}

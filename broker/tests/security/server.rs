@@ -1,0 +1,31 @@
+//! A broker with several listeners on free ports of the loopback address.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use crate::common::{self, Broker};
+
+/// The command for a broker with a PLAINTEXT listener, which becomes `Broker::addr`, and with these, each a name and a protocol.
+pub(crate) fn command(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&str]) -> Command {
+    let addresses: String = listeners.iter().map(|(name, _)| format!(",{name}://127.0.0.1:0")).collect();
+    let protocols: String = listeners.iter().map(|(name, protocol)| format!(",{name}:{protocol}")).collect();
+    let mut command = common::command();
+    command.args(["serve", "--shards", "2", "--set", "admin.listen=127.0.0.1:0", "--data-dir"]).arg(data_dir);
+    command.args(["--set", &format!("listeners=PLAINTEXT://127.0.0.1:0{addresses}")]);
+    command.args(["--set", &format!("listener.security.protocol.map=PLAINTEXT:PLAINTEXT{protocols}")]);
+    for setting in settings {
+        command.args(["--set", setting]);
+    }
+    command
+}
+
+/// Starts the broker of [`command`].
+pub(crate) fn start(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&str]) -> Broker {
+    Broker::run(command(data_dir, listeners, settings))
+}
+
+/// The address of a listener other than the first.
+pub(crate) fn address(broker: &Broker, listener: &str) -> SocketAddr {
+    broker.log.wait_for(&format!("listener {listener} on ")).unwrap().trim().parse().unwrap()
+}
