@@ -122,6 +122,7 @@ mod tests {
                 client_id: "test".into(),
                 client_host: "/127.0.0.1".into(),
                 may_lack_id: version == 0,
+                sight: Default::default(),
                 ..ConsumerHeartbeat::default()
             };
             assert_eq!(asked, expected, "version {version}");

@@ -95,7 +95,7 @@ mod tests {
         for version in 0..=6 {
             let member = DescribedMember { member_id: "m".into(), instance_id: Some("i".into()), ..DescribedMember::default() };
             let answer = DescribeAnswer { state: "Stable", members: vec![member], ..DescribeAnswer::default() };
-            let group = respond(GroupId(StrBytes::from_static_str("g")), answer, version, false);
+            let group = respond(GroupId(StrBytes::from_static_str("g")), answer, version, None);
             assert_eq!(group.members[0].group_instance_id.is_some(), version >= 4, "version {version}");
             assert!(DescribeGroupsResponse::default().with_groups(vec![group]).compute_size(version).is_ok(), "version {version}");
         }

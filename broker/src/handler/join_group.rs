@@ -150,6 +150,7 @@ mod tests {
                 protocols: vec![("range".into(), Bytes::from_static(b"m"))],
                 requires_known_member_id: version >= 4,
                 supports_skip_assignment: version >= 9,
+                sight: Default::default(),
             };
             assert_eq!(asked, expected, "version {version}");
         }
