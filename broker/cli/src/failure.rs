@@ -106,6 +106,9 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
             "ask the cluster's operator for permission"
         }
+        ErrorCode::SecurityDisabled => {
+            "authorization is off; after `coreline acl mode report`, rules can be added and nobody is refused yet"
+        }
         _ => return None,
     })
 }

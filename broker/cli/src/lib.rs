@@ -11,10 +11,13 @@
 //! | `template*`, `record_json`, `console_property` | parsing and printing of records and their formats |
 //! | `pattern`, `offset_file`, `kafka_words` | name patterns, offsets files, and options of Kafka's own tools |
 //! | `input` | the input of `produce` |
-//! | `topic*`, `group*`, `offsets`, `config*`, `quota`, `cluster*`, `produce*`, `consume*` | the commands |
+//! | `topic*`, `group*`, `offsets`, `config*`, `quota`, `acl*`, `cluster*`, `produce*`, `consume*` | the commands |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
+mod acl;
+mod acl_rights;
+mod acl_words;
 mod client;
 mod client_config;
 mod cluster;
@@ -93,6 +96,9 @@ pub enum ToolCommand {
     Offsets(offsets::OffsetsArgs),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
+    #[command(alias = "acls")]
+    /// Manage access rules: list, add, remove, check, mode.
+    Acl(acl::AclArgs),
     /// Manage profiles, which are named clusters.
     Profile(profile::ProfileArgs),
 }
@@ -107,6 +113,7 @@ pub fn run(command: &ToolCommand) -> i32 {
         ToolCommand::Group(args) => group::run(args),
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Quota(args) => quota::run(args),
+        ToolCommand::Acl(args) => acl::run(args),
         ToolCommand::Profile(args) => profile::run(args),
     };
     exit_code(result)

@@ -81,7 +81,7 @@ mod tests {
                 state: "Dead",
                 ..DescribeAnswer::default()
             };
-            let group = respond(GroupId(StrBytes::from_static_str("g")), missing, version, version >= 3);
+            let group = respond(GroupId(StrBytes::from_static_str("g")), missing, version, (version >= 3).then_some(0b1101_0100_1000));
             let is_error = version >= 6;
             assert_eq!(group.error_code, if is_error { 69 } else { 0 }, "version {version}");
             assert_eq!((group.error_message.is_some(), group.group_state.as_str()), (is_error, "Dead"), "version {version}");

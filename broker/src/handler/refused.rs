@@ -54,7 +54,8 @@ pub fn answer(api: ApiKey, ctx: &RequestContext, body: Bytes) -> HandlerResult {
         }
         ApiKey::DescribeUserScramCredentials => {
             let request: DescribeUserScramCredentialsRequest = codec::decode(ctx, body)?;
-            let users = request.users.into_iter().flatten().map(|user| with_message!(DescribeUserScramCredentialsResult).with_user(user.name));
+            let users =
+                request.users.into_iter().flatten().map(|user| with_message!(DescribeUserScramCredentialsResult).with_user(user.name));
             codec::encode(ctx, &with_message!(DescribeUserScramCredentialsResponse).with_results(users.collect()))
         }
         _ => Err(HandlerError::close(format!("{} may not use {api}", ctx.principal()))),
