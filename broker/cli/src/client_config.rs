@@ -2,13 +2,14 @@
 //! NAME=VALUE`.
 //!
 //! Settings with an effect are listed in [`USED`]. Other settings of those clients are ignored, as the clients ignore each other's.
-//! Security protocols other than PLAINTEXT are rejected, so that records are never sent unprotected by mistake.
+//! Those of TLS and SASL are collected for `client/security.rs`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use super::failure::Failure;
+use crate::client::security::{PROTOCOL, SecurityProperties};
 use crate::nearest::nearest;
 use crate::properties;
 use coreline_tuning::text_file;
@@ -44,7 +45,6 @@ pub(crate) enum Key {
     /// How long the other members wait for this one in a rebalance.
     RebalanceTimeout,
     FetchWait,
-    Security,
 }
 
 /// Settings that have an effect.
@@ -82,7 +82,6 @@ const USED: &[(&str, Key)] = &[
     ("max.poll.interval.ms", Key::RebalanceTimeout),
     ("fetch.max.wait.ms", Key::FetchWait),
     ("fetch.wait.max.ms", Key::FetchWait),
-    ("security.protocol", Key::Security),
 ];
 
 /// Settings of Kafka's clients or librdkafka that have no effect here.
@@ -115,7 +114,7 @@ struct Given {
 
 /// Settings of a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ClientConfig(BTreeMap<Key, Given>);
+pub(crate) struct ClientConfig(BTreeMap<Key, Given>, SecurityProperties);
 
 impl ClientConfig {
     /// Reads the file, then the options, which override it. Also returns a warning about unknown names in the file.
@@ -136,7 +135,7 @@ impl ClientConfig {
             of_options.set(name.trim(), value.trim(), place).map_err(Failure::Usage)?;
         }
         config.0.extend(of_options.0);
-        config.check_security()?;
+        config.1.0.extend(of_options.1.0);
         Ok((config, note))
     }
 
@@ -160,25 +159,20 @@ impl ClientConfig {
             self.0.insert(*key, Given { place, value: value.to_string() });
             return Ok(());
         }
-        let security = ["ssl.", "sasl.", "ssl_", "enable.ssl.", "enable.sasl."].iter().any(|prefix| bare.starts_with(prefix));
-        if security || known().any(|k| k == bare) || bare.ends_with("_cb") {
+        if SecurityProperties::takes(&bare) {
+            self.1.0.insert(bare, value.trim().to_string());
+            return Ok(());
+        }
+        if known().any(|k| k == bare) || bare.ends_with("_cb") {
             return Ok(());
         }
         let near = nearest(&bare, known()).map_or(String::new(), |near| format!("; did you mean {near}?"));
         Err(format!("{place}: unknown client setting{near}"))
     }
 
-    /// Only listeners without TLS and SASL are supported.
-    fn check_security(&self) -> Result<(), Failure> {
-        match self.0.get(&Key::Security) {
-            Some(given) if !given.value.eq_ignore_ascii_case("plaintext") => {
-                let Given { place, value } = given;
-                Err(Failure::Usage(format!(
-                    "{place}={value}: TLS and SASL are not supported; use a PLAINTEXT listener, with -X security.protocol=PLAINTEXT"
-                )))
-            }
-            _ => Ok(()),
-        }
+    /// The settings of TLS and SASL.
+    pub(crate) fn security(&self) -> &SecurityProperties {
+        &self.1
     }
 
     /// The value of a setting, if it is set.
@@ -205,7 +199,7 @@ impl ClientConfig {
 
 /// All setting names of all clients.
 fn known() -> impl Iterator<Item = &'static str> {
-    USED.iter().map(|(name, _)| *name).chain(UNUSED.split_ascii_whitespace())
+    USED.iter().map(|(name, _)| *name).chain([PROTOCOL]).chain(UNUSED.split_ascii_whitespace())
 }
 
 #[cfg(test)]
@@ -231,14 +225,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unknown_wrong_or_not_there_yet_is_named() {
+    fn what_is_unknown_or_wrong_is_named() {
         let note = read("# c\nboostrap.servers=a\n", &[]).expect("read").1.unwrap_or_default();
         assert_eq!(note, "settings without effect: F:2: boostrap.servers: unknown client setting; did you mean bootstrap.servers?");
         assert!(read("", &["ack=1"]).is_err_and(|e| e.starts_with("-X ack: unknown client setting") && e.ends_with("did you mean acks?")));
         assert!(read("", &["acks"]).is_err_and(|e| e.contains("write NAME=VALUE")));
-        let refused = read("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n", &[]).expect_err("refused");
-        assert!(refused.starts_with("F:1: security.protocol=SASL_SSL: TLS and SASL are not supported"), "{refused}");
         let (config, _) = read("security.protocol=SASL_SSL\n", &["security.protocol=plaintext", "linger.ms=soon"]).expect("read");
+        assert_eq!(config.security().get(PROTOCOL), Some("plaintext"));
         assert_eq!(config.millis(Key::Linger), Err(Failure::Usage("-X linger.ms=soon is not a number of milliseconds".into())));
     }
 }

@@ -6,6 +6,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `remote`, `profile`, `client_config` | the selected cluster and the client settings |
+//! | `tls/` | keys, certificates and trust, also for the broker |
 //! | `out`, `failure` | output and errors |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
 //! | `template*`, `record_json`, `console_property` | parsing and printing of records and their formats |
@@ -62,6 +63,7 @@ mod remote;
 mod template;
 mod template_read;
 mod template_write;
+pub mod tls;
 mod topic;
 mod topic_change;
 mod topic_show;

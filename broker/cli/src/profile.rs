@@ -6,28 +6,31 @@
 //! [profile.local]
 //! brokers = "localhost:9092"
 //! timeout = "10s"
+//! [profile.local.properties]
+//! "security.protocol" = "SSL"
 //! ```
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::PathBuf;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 
+use super::client_config::ClientConfig;
 use super::failure::Failure;
 use super::moment::parse_duration;
 use super::out::{Colour, Out, Row, or_dash};
 use crate::client::address;
+use crate::client::security::SecurityProperties;
 use coreline_tuning::text_file;
 
 /// Largest profiles file, in bytes.
 const FILE_BYTES_MAX: usize = 1 << 20;
-/// Security settings, which are rejected because they are not supported.
-const NOT_YET: [&str; 7] = ["tls", "sasl", "security", "user", "password", "mechanism", "ssl"];
 
 /// A cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profile {
     /// Comma-separated addresses.
@@ -35,6 +38,37 @@ pub(crate) struct Profile {
     /// Longest time for one operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) timeout: Option<String>,
+    /// A client.properties file with settings of TLS and SASL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) command_config: Option<PathBuf>,
+    /// Such settings, which override the file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) properties: BTreeMap<String, String>,
+}
+
+impl Profile {
+    /// Its settings of TLS and SASL.
+    pub(crate) fn security(&self) -> Result<SecurityProperties, Failure> {
+        let options: Vec<String> = self.properties.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        Ok(ClientConfig::read(self.command_config.as_deref(), &options)?.0.security().clone())
+    }
+
+    /// The same with these settings. Paths become absolute, because the profile is used from any directory.
+    fn with_security(mut self, file: Option<&Path>, options: &[String]) -> Result<Profile, Failure> {
+        let absolute = |path: &Path| std::path::absolute(path).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())));
+        self.command_config = file.map(absolute).transpose()?;
+        for option in options {
+            let (name, mut value) = crate::key_value(option)?;
+            if !SecurityProperties::takes(&name) {
+                return Err(Failure::Usage(format!("-X {name}: a profile keeps only security.protocol and settings of TLS and SASL")));
+            }
+            if name.ends_with(".location") && !value.is_empty() {
+                value = absolute(Path::new(&value))?.display().to_string();
+            }
+            self.properties.insert(name, value);
+        }
+        self.security().map(|_| self)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +102,12 @@ enum ProfileCommand {
         /// Longest time for one operation.
         #[arg(long, value_name = "DURATION")]
         timeout: Option<String>,
+        /// Setting of TLS or SASL, such as -X security.protocol=SSL; repeatable.
+        #[arg(short = 'X', long = "command-property", value_name = "NAME=VALUE")]
+        properties: Vec<String>,
+        /// A client.properties file with such settings; it is read at each use.
+        #[arg(short = 'F', long, value_name = "FILE")]
+        command_config: Option<PathBuf>,
         /// Replace an existing profile.
         #[arg(long)]
         force: bool,
@@ -122,8 +162,9 @@ pub(crate) fn run(args: &ProfileArgs) -> Result<(), Failure> {
     let mut file = read(&path)?;
     let mut out = Out::stdout(args.json, Colour::Auto);
     match &args.command {
-        ProfileCommand::Create { name, brokers, timeout, force } => {
-            create(&mut file, name, brokers, timeout.as_deref(), *force)?;
+        ProfileCommand::Create { name, brokers, timeout, properties, command_config, force } => {
+            let created = create(&mut file, name, brokers, timeout.as_deref(), *force)?;
+            *created = created.clone().with_security(command_config.as_deref(), properties)?;
             write(&path, &file)?;
         }
         ProfileCommand::List => {
@@ -152,7 +193,7 @@ pub(crate) fn run(args: &ProfileArgs) -> Result<(), Failure> {
     out.flush()
 }
 
-fn create(file: &mut File, name: &str, brokers: &str, timeout: Option<&str>, force: bool) -> Result<(), Failure> {
+fn create<'a>(file: &'a mut File, name: &str, brokers: &str, timeout: Option<&str>, force: bool) -> Result<&'a mut Profile, Failure> {
     if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
         return Err(Failure::Usage(format!("'{name}' is not a valid profile name; use letters, digits, '.', '_' and '-'")));
     }
@@ -161,9 +202,10 @@ fn create(file: &mut File, name: &str, brokers: &str, timeout: Option<&str>, for
     }
     address::parse_list(brokers).map_err(Failure::Usage)?;
     timeout.map(parse_duration).transpose().map_err(Failure::Usage)?;
-    file.profiles.insert(name.to_string(), Profile { brokers: brokers.to_string(), timeout: timeout.map(str::to_string) });
     file.current.get_or_insert_with(|| name.to_string());
-    Ok(())
+    let profile = file.profiles.entry(name.to_string()).or_default();
+    *profile = Profile { brokers: brokers.to_string(), timeout: timeout.map(str::to_string), ..Profile::default() };
+    Ok(profile)
 }
 
 fn path() -> Option<PathBuf> {
@@ -194,9 +236,6 @@ fn parse(text: &str) -> Result<File, String> {
                 return Err(format!("profile '{name}' must be a table: write [profile.{name}] and its settings below"));
             };
             *keys = lower_case(std::mem::take(keys));
-            if let Some((key, _)) = keys.iter().find(|(key, _)| NOT_YET.iter().any(|n| key.starts_with(n))) {
-                return Err(format!("profile '{name}': {key}: TLS and SASL are not supported; use a PLAINTEXT listener"));
-            }
         }
     }
     table.try_into().map_err(|e: toml::de::Error| e.message().to_string())
@@ -214,7 +253,9 @@ fn write(path: &PathBuf, file: &File) -> Result<(), Failure> {
     let new = path.with_extension("toml.new");
     let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
     folder.map_err(|e| failed("cannot create the directory of", &e))?;
-    let mut handle = std::fs::File::create(&new).map_err(|e| failed("cannot write", &e))?;
+    // It may hold passwords.
+    let _ = std::fs::remove_file(&new);
+    let mut handle = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new).map_err(|e| failed("cannot write", &e))?;
     handle.write_all(text.as_bytes()).and_then(|()| handle.sync_all()).map_err(|e| failed("cannot write", &e))?;
     std::fs::rename(&new, path).map_err(|e| failed("cannot replace", &e))
 }
@@ -241,7 +282,7 @@ mod tests {
         assert!(create(&mut file, "b c", "h", None, false).is_err());
         assert!(create(&mut file, "b", "h:x", None, false).is_err());
         assert!(create(&mut file, "b", "h", Some("soon"), false).is_err());
-        assert!(parse("[profile.a]\nbrokers = \"h\"\ntls = true\n").is_err_and(|e| e.contains("TLS and SASL are not supported")));
+        assert!(parse("[profile.a]\nbrokers = \"h\"\ntls = true\n").is_err_and(|e| e.contains("unknown field `tls`") && e.contains("properties")));
         assert!(parse("[profile.a]\nbroker = \"h\"\n").is_err_and(|e| e.contains("broker")));
         assert!(parse("[profile.a]\nbrokers = \"h\"\n\ncurrent = ").is_err_and(|e| e.starts_with("line 4: ")));
         assert_eq!(parse("Current = \"A\"\n[Profile.A]\nBrokers = \"h\"\n").map(|f| f.profiles["A"].brokers.clone()), Ok("h".into()));

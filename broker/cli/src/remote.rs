@@ -11,7 +11,8 @@ use super::failure::Failure;
 use super::moment::parse_duration;
 use super::out::{Colour, Out};
 use super::profile::{self, Profile};
-use crate::client::{Cluster, Settings, Stop, address};
+use crate::client::security::{PROTOCOL, SecurityProperties};
+use crate::client::{Cluster, Security, Settings, Stop, address};
 
 /// Default of the longest time for one operation.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,8 +43,8 @@ pub struct Remote {
     /// When to use colours.
     #[arg(long, value_name = "WHEN", value_enum, default_value = "auto", global = true, help_heading = HEADING)]
     color: Colour,
-    /// Not supported.
-    #[arg(long, global = true, hide = true)]
+    /// Connect with TLS; -X ssl.truststore.location=FILE names an authority other than the system's.
+    #[arg(long, global = true, help_heading = HEADING)]
     tls: bool,
 }
 
@@ -99,16 +100,17 @@ impl Remote {
         environment: &Environment,
         load: impl FnOnce(Option<&str>) -> Result<Option<Profile>, Failure>,
     ) -> Result<Settings, Failure> {
-        if self.tls {
-            return Err(Failure::Usage("TLS is not supported; use a PLAINTEXT listener".into()));
-        }
         let named = self.profile.as_deref().or(environment.profile.as_deref());
         let profile = load(named)?;
         let of_profile = profile.as_ref().map(|p| p.brokers.clone());
         let of_profile_named = of_profile.clone().filter(|_| self.profile.is_some());
         let of_config = config.text(Key::Brokers).map(str::to_string);
-        let brokers = self.brokers.clone().or(of_config).or(of_profile_named).or_else(|| environment.brokers.clone()).or(of_profile);
-        let brokers = address::parse_list(brokers.as_deref().unwrap_or("localhost:9092")).map_err(Failure::Usage)?;
+        let brokers = self.brokers.clone().or(of_config).or(of_profile_named).or_else(|| environment.brokers.clone());
+        // The current profile's keys and passwords are not for another cluster.
+        let properties = profile.as_ref().filter(|_| brokers.is_none() || named.is_some()).map(Profile::security).transpose()?;
+        let written = brokers.or(of_profile).unwrap_or_else(|| "localhost:9092".into());
+        let brokers = address::parse_list(&written).map_err(Failure::Usage)?;
+        let security = self.security(properties.unwrap_or_default(), config, &written).map_err(Failure::Usage)?;
         let given = match (&self.timeout, config.millis(Key::OperationTimeout)?, profile.and_then(|p| p.timeout)) {
             (Some(text), _, _) => Some(parse_duration(text).map_err(Failure::Usage)?),
             (None, Some(timeout), _) => Some(timeout),
@@ -122,7 +124,22 @@ impl Remote {
             return Err(Failure::Usage("the timeout must be greater than zero".into()));
         }
         let client_id = config.text(Key::ClientId).unwrap_or("coreline").to_string();
-        Ok(Settings { brokers, client_id, timeout, answer: answer.unwrap_or(timeout).min(timeout), stop: Stop::default() })
+        Ok(Settings { brokers, client_id, timeout, answer: answer.unwrap_or(timeout).min(timeout), stop: Stop::default(), security })
+    }
+
+    /// Adds the client configuration to the profile's settings. `--tls` and a protocol before an address can only add protection.
+    fn security(&self, mut properties: SecurityProperties, config: &ClientConfig, brokers: &str) -> Result<Security, String> {
+        properties.0.extend(config.security().0.clone());
+        let mut protocol = properties.get(PROTOCOL).map(str::to_ascii_uppercase);
+        for named in address::protocols(brokers) {
+            let set = protocol.get_or_insert_with(|| named.clone());
+            if *set != named {
+                return Err(format!("an address has the protocol {named}, but {PROTOCOL} is {set}"));
+            }
+        }
+        let protocol = protocol.unwrap_or_else(|| "PLAINTEXT".into());
+        properties.0.insert(PROTOCOL.into(), if self.tls { protocol.replace("PLAINTEXT", "SSL") } else { protocol });
+        Security::new(&properties)
     }
 }
 
@@ -152,7 +169,7 @@ mod tests {
     fn brokers(flag: Option<&str>, named: Option<&str>, env: Option<&str>, stored: Option<&str>) -> String {
         let remote = Remote { brokers: flag.map(String::from), profile: named.map(String::from), ..Default::default() };
         let environment = Environment { brokers: env.map(String::from), profile: None };
-        let load = |_: Option<&str>| Ok(stored.map(|b| Profile { brokers: b.into(), timeout: Some("7s".into()) }));
+        let load = |_: Option<&str>| Ok(stored.map(|b| Profile { brokers: b.into(), timeout: Some("7s".into()), ..Profile::default() }));
         remote.settings(&ClientConfig::default(), &environment, load).expect("valid").brokers.join(",")
     }
 
@@ -169,7 +186,7 @@ mod tests {
     fn a_clients_configuration_stands_between_options_and_profiles() {
         let options = ["bootstrap.servers=x:1", "request.timeout.ms=40000", "client.id=me"].map(String::from);
         let (config, _) = ClientConfig::read(None, &options).expect("read");
-        let load = |_: Option<&str>| Ok(Some(Profile { brokers: "p:2".into(), timeout: None }));
+        let load = |_: Option<&str>| Ok(Some(Profile { brokers: "p:2".into(), ..Profile::default() }));
         let environment = Environment { brokers: Some("e:3".into()), profile: None };
         let settings = Remote::default().settings(&config, &environment, load).expect("valid");
         assert_eq!((settings.brokers, settings.client_id.as_str(), settings.timeout.as_secs()), (vec!["x:1".into()], "me", 40));
@@ -179,9 +196,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_yet_is_said_clearly() {
-        let remote = Remote { tls: true, ..Default::default() };
-        let refused = remote.settings(&ClientConfig::default(), &Environment::default(), |_| Ok(None)).expect_err("no TLS");
-        assert_eq!(refused, Failure::Usage("TLS is not supported; use a PLAINTEXT listener".into()));
+    fn a_profiles_security_is_for_its_own_brokers() {
+        let properties = [(PROTOCOL, "ssl"), ("ssl.ca.location", "/no/such.pem")].map(|(name, value)| (name.into(), value.into())).into();
+        let profile = Profile { brokers: "p:2".into(), properties, ..Profile::default() };
+        let reads_it = |brokers: Option<&str>, name: Option<&str>| {
+            let remote = Remote { brokers: brokers.map(String::from), profile: name.map(String::from), ..Default::default() };
+            let settings = remote.settings(&ClientConfig::default(), &Environment::default(), |_| Ok(Some(profile.clone())));
+            settings.is_err_and(|failure| failure.sentence().is_some_and(|why| why.contains("/no/such.pem")))
+        };
+        assert!(reads_it(None, None) && reads_it(Some("b:1"), Some("p")) && !reads_it(Some("b:1"), None));
     }
 }

@@ -1,5 +1,7 @@
 //! Parses broker addresses: `HOST`, `HOST:PORT`, `[::1]:PORT`, or a comma-separated list. The default port is 9092.
 
+use super::security::PROTOCOLS;
+
 /// Default port of a listener.
 const DEFAULT_PORT: u16 = 9092;
 
@@ -9,12 +11,18 @@ pub(crate) fn parse_list(text: &str) -> Result<Vec<String>, String> {
     if all.is_empty() { Err("the list has no broker address".into()) } else { Ok(all) }
 }
 
+/// The security protocols that a list names before its addresses, as in `SSL://HOST:PORT`, but for PLAINTEXT.
+pub(crate) fn protocols(text: &str) -> impl Iterator<Item = String> {
+    let schemes = text.split(',').filter_map(|address| Some(address.trim().split_once("://")?.0.to_ascii_uppercase()));
+    schemes.filter(|scheme| scheme != "PLAINTEXT")
+}
+
 /// Parses one address.
 fn parse(text: &str) -> Result<String, String> {
     let bare = match text.split_once("://") {
         None => text,
-        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("plaintext") => rest,
-        Some((scheme, _)) => return Err(format!("'{text}': {scheme} is not supported; use a PLAINTEXT listener")),
+        Some((scheme, rest)) if PROTOCOLS.iter().any(|protocol| protocol.eq_ignore_ascii_case(scheme)) => rest,
+        Some((scheme, _)) => return Err(format!("'{text}': {scheme} is not one of {}; give HOST:PORT", PROTOCOLS.join(", "))),
     };
     let (host, port) = match bare.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((host, "")) => (host, None),
@@ -70,6 +78,6 @@ mod tests {
         for text in ["", ",", ":9092", "h:0", "h:70000", "h:x", "[::1]x", "a b:1", "http/x"] {
             assert!(parse_list(text).is_err(), "{text:?}");
         }
-        assert!(parse_list("SASL_SSL://h:1").is_err_and(|e| e.contains("SASL_SSL is not supported")));
+        assert!(parse_list("http://h:1").is_err_and(|e| e.contains("http is not one of PLAINTEXT, SSL")));
     }
 }

@@ -77,7 +77,7 @@ impl Cluster {
 
     /// Connects to the first reachable address, trying the configured addresses before the advertised ones.
     fn bootstrap(&mut self) -> Result<(), ClientError> {
-        let mut tried = Vec::new();
+        let (mut tried, mut refused) = (Vec::new(), None);
         let addresses: Vec<String> = self.settings.brokers.iter().chain(self.nodes.values()).cloned().collect();
         for at in &addresses {
             match Connection::open(at, &self.settings) {
@@ -86,11 +86,12 @@ impl Cluster {
                     return Ok(());
                 }
                 Err(ClientError::Interrupted) => return Err(ClientError::Interrupted),
+                Err(error @ ClientError::Tls { .. }) => refused = Some(error),
                 Err(error) => tried.push(error.to_string()),
             }
         }
         tried.dedup();
-        Err(ClientError::Unreachable { tried })
+        Err(refused.unwrap_or(ClientError::Unreachable { tried }))
     }
 
     /// The time limit of an operation.
@@ -221,7 +222,7 @@ impl Cluster {
 
     /// Drops a connection after an error; after an interrupted wait it stays usable.
     fn after<T>(&mut self, node: i32, lane: Lane, result: Result<T, ClientError>) -> Result<T, ClientError> {
-        if let Err(ClientError::Io { .. } | ClientError::Protocol { .. } | ClientError::Timeout { .. }) = &result {
+        if let Err(ClientError::Io { .. } | ClientError::Tls { .. } | ClientError::Protocol { .. } | ClientError::Timeout { .. }) = &result {
             self.connections.remove(&(node, lane));
         }
         result

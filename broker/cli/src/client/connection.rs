@@ -1,7 +1,7 @@
 //! `Connection`: one blocking socket to a broker. Negotiates versions when it opens; responses arrive in the order of the requests.
 
 use std::collections::VecDeque;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
+use super::stream::{self, Stream};
 use super::versions::{Versions, api_name};
 use super::{CONNECT_WAIT, ClientError, FRAME_BYTES_MAX, Settings, Stop, text};
 
@@ -21,7 +22,7 @@ const LOOK_UP: Duration = Duration::from_secs(1);
 /// A connection with negotiated versions.
 #[derive(Debug)]
 pub(super) struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     at: String,
     client_id: String,
     stop: Stop,
@@ -63,7 +64,7 @@ impl Connection {
         stream.set_nodelay(true).map_err(failed)?;
         stream.set_write_timeout(Some(settings.timeout)).map_err(failed)?;
         let mut connection = Connection {
-            stream,
+            stream: Stream::open(stream, at, settings.security.tls.as_ref(), wait)?,
             at: at.to_string(),
             client_id: settings.client_id.clone(),
             stop: settings.stop.clone(),
@@ -154,7 +155,7 @@ impl Connection {
             let frame = self.read_frame(deadline).map_err(|error| match error.kind() {
                 ErrorKind::TimedOut => ClientError::Timeout { at: self.at.clone(), api: api.to_string(), after: wait },
                 ErrorKind::Interrupted => ClientError::Interrupted,
-                ErrorKind::InvalidData => ClientError::Protocol { at: self.at.clone(), why: error.to_string() },
+                ErrorKind::InvalidInput => ClientError::Protocol { at: self.at.clone(), why: error.to_string() },
                 _ => self.broken(error),
             })?;
             let got = frame.get(..4).map(|b| i32::from_be_bytes([b[0], b[1], b[2], b[3]]));
@@ -180,7 +181,7 @@ impl Connection {
         self.read_until(4, deadline)?;
         let size = i32::from_be_bytes([self.read[0], self.read[1], self.read[2], self.read[3]]);
         let size = usize::try_from(size).ok().filter(|size| *size <= FRAME_BYTES_MAX).ok_or_else(|| {
-            io::Error::new(ErrorKind::InvalidData, "the response is not from a Kafka listener without TLS (TLS is not supported)")
+            io::Error::new(ErrorKind::InvalidInput, "the response is not from a Kafka listener; if it has TLS, add --tls")
         })?;
         self.read_until(4 + size, deadline)?;
         let rest = self.read.split_off(4 + size);
@@ -196,8 +197,7 @@ impl Connection {
             if left.is_zero() {
                 return Err(ErrorKind::TimedOut.into());
             }
-            self.stream.set_read_timeout(Some(left.min(LOOK_UP)))?;
-            match self.stream.read(&mut chunk) {
+            match self.stream.read(&mut chunk, left.min(LOOK_UP)) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(n) => self.read.extend_from_slice(&chunk[..n]),
                 Err(e) if matches!(e.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {
@@ -213,10 +213,13 @@ impl Connection {
 
     fn broken(&self, error: io::Error) -> ClientError {
         let error = match error.kind() {
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset if self.next_correlation == 1 && !self.stream.is_tls() => {
+                io::Error::new(error.kind(), "the broker closed the connection at once; if this listener has TLS, add --tls")
+            }
             ErrorKind::UnexpectedEof => io::Error::new(ErrorKind::UnexpectedEof, "the broker closed the connection"),
             _ => error,
         };
-        ClientError::Io { at: self.at.clone(), error }
+        stream::failure(&self.at, error)
     }
 }
 

@@ -22,6 +22,14 @@ pub(crate) enum ClientError {
         /// What happened.
         error: io::Error,
     },
+    /// One side does not accept the other in TLS.
+    #[error("{at}: {why}")]
+    Tls {
+        /// The broker's address.
+        at: String,
+        /// The reason, with advice.
+        why: String,
+    },
     /// The response timed out.
     #[error("{at}: no response to {api} within {} s", .after.as_secs_f32())]
     Timeout {

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `address`, `versions`, `backoff` | decisions without I/O: parsing addresses, choosing versions, retry delays |
 //! | `stop` | interruption by a signal |
+//! | `security`, `stream` | the settings of TLS; a socket with or without it |
 //! | `connection` | one socket: requests and responses |
 //! | `cluster` | all connections: routing and retries |
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
@@ -31,7 +32,9 @@ pub(crate) mod offsets;
 pub(crate) mod partitioner;
 pub(crate) mod produce;
 pub(crate) mod records;
+pub(crate) mod security;
 mod stop;
+mod stream;
 mod versions;
 
 use std::time::Duration;
@@ -40,6 +43,7 @@ pub(crate) use cluster::{Cluster, To};
 pub(crate) use error::ClientError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
+pub(crate) use security::Security;
 pub(crate) use stop::Stop;
 pub(crate) use versions::api_name;
 
@@ -59,6 +63,8 @@ pub(crate) struct Settings {
     pub(crate) answer: Duration,
     /// Raised when the user interrupts the command.
     pub(crate) stop: Stop,
+    /// TLS and SASL.
+    pub(crate) security: Security,
 }
 
 /// Longest wait for a connection.

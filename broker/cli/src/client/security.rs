@@ -1,0 +1,79 @@
+//! `Security`: how connections are protected, from client settings under the names of Kafka's Java clients or of librdkafka.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use crate::tls::pem::Pem;
+use crate::tls::trust::Trust;
+use crate::tls::{client_config, system_trust};
+
+/// The setting that chooses among [`PROTOCOLS`].
+pub(crate) const PROTOCOL: &str = "security.protocol";
+/// Kafka's security protocols.
+pub(crate) const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+
+/// Settings of TLS and SASL by their names in lower case. They may hold secrets, so `Debug` shows only the names.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct SecurityProperties(pub(crate) BTreeMap<String, String>);
+
+impl SecurityProperties {
+    /// Whether a client setting belongs here.
+    pub(crate) fn takes(name: &str) -> bool {
+        name == PROTOCOL || ["ssl.", "sasl.", "ssl_", "enable.ssl.", "enable.sasl."].iter().any(|prefix| name.starts_with(prefix))
+    }
+
+    /// The value of a setting, unless it is empty.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// The content of the first of these settings that is set: a file if its name says so, otherwise the value itself.
+    fn pem(&self, names: &[&str]) -> Result<Option<Pem>, String> {
+        let pem = |(name, value): (&str, &str)| match name.ends_with(".location") {
+            true => Pem::read(value).map_err(|why| format!("{name}: {why}")),
+            false => Ok(Pem::inline(name, value)),
+        };
+        names.iter().find_map(|name| Some((*name, self.get(name)?))).map(pem).transpose()
+    }
+}
+
+impl fmt::Debug for SecurityProperties {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.0.keys()).finish()
+    }
+}
+
+/// What a connection does before its first request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Security {
+    /// Set for SSL and SASL_SSL.
+    pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
+}
+
+impl Security {
+    /// Checks the settings and reads their files.
+    pub(crate) fn new(properties: &SecurityProperties) -> Result<Security, String> {
+        let protocol = properties.get(PROTOCOL).unwrap_or("PLAINTEXT").to_ascii_uppercase();
+        if !PROTOCOLS.contains(&protocol.as_str()) {
+            return Err(format!("{PROTOCOL}={protocol} is not one of {}", PROTOCOLS.join(", ")));
+        }
+        if protocol.starts_with("SASL") {
+            return Err(format!("{PROTOCOL}={protocol}: SASL is not supported"));
+        }
+        Ok(Security { tls: protocol.ends_with("SSL").then(|| tls(properties)).transpose()? })
+    }
+}
+
+fn tls(properties: &SecurityProperties) -> Result<Arc<rustls::ClientConfig>, String> {
+    let mut trust = match properties.pem(&["ssl.truststore.certificates", "ssl.ca.pem", "ssl.truststore.location", "ssl.ca.location"])? {
+        Some(truststore) => Trust::new(&truststore)?,
+        None => system_trust().map_err(|why| format!("{why}; name the cluster's authority with -X ssl.truststore.location=FILE"))?,
+    };
+    let algorithm = properties.0.get("ssl.endpoint.identification.algorithm");
+    trust.checks_host = !algorithm.is_some_and(|algorithm| algorithm.is_empty() || algorithm.eq_ignore_ascii_case("none"));
+    let key = properties.pem(&["ssl.keystore.key", "ssl.key.pem", "ssl.keystore.location", "ssl.key.location"])?;
+    let chain = properties.pem(&["ssl.keystore.certificate.chain", "ssl.certificate.pem", "ssl.certificate.location"])?;
+    let identity = key.as_ref().or(chain.as_ref()).map(|key| key.identity(chain.as_ref().unwrap_or(key)));
+    client_config(trust, identity.transpose()?)
+}

@@ -1,0 +1,170 @@
+//! `Trust`: which certificates of the other end are accepted, as a client or as a server.
+//!
+//! rustls verifies chains. Three things that Java accepts and that guides for Kafka produce are added: a certificate that is itself in the
+//! truststore, one of the first version (`openssl x509 -req` without extensions) directly below a trusted authority, and a server's host
+//! name in its CN when it has no alternative names.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+
+use super::certificate::Certificate;
+use super::pem::Pem;
+
+/// The authorities of a truststore.
+#[derive(Clone, Debug)]
+pub struct Trust {
+    certificates: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
+    of_clients: Arc<dyn ClientCertVerifier>,
+    algorithms: WebPkiSupportedAlgorithms,
+    /// As a client: the certificate must name the host that was dialled.
+    pub checks_host: bool,
+    /// As a server: a client without a certificate is refused.
+    pub is_required: bool,
+}
+
+impl Trust {
+    /// Trusts the certificates of this text, with all checks on.
+    pub fn new(truststore: &Pem) -> Result<Trust, String> {
+        let (certificates, mut roots, provider) = (truststore.certificates()?, RootCertStore::empty(), Arc::new(super::provider()));
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        let (roots, algorithms) = (Arc::new(roots), provider.signature_verification_algorithms);
+        let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build();
+        let of_clients = of_clients.map_err(|_| format!("{} has no certificate that can be read", truststore.place()))?;
+        Ok(Trust { certificates, roots, of_clients, algorithms, checks_host: true, is_required: true })
+    }
+
+    /// Whether both trust some authority.
+    pub fn overlaps(&self, other: &Trust) -> bool {
+        self.certificates.iter().any(|certificate| other.certificates.contains(certificate))
+    }
+
+    /// Verifies a certificate that has no chain to follow. False if it is not of that kind.
+    fn is_trusted_directly(&self, der: &CertificateDer<'_>, now: UnixTime) -> Result<bool, Error> {
+        let own = parse(der)?;
+        if !self.certificates.contains(der) {
+            if !own.is_first_version {
+                return Ok(false);
+            }
+            let is_free = |subject: &[u8]| self.roots.roots.iter().all(|root| *root.subject != *subject || root.name_constraints.is_none());
+            let mut issuers = self.certificates.iter().filter_map(|der| Certificate::parse(der)).filter(|issuer| issuer.subject == own.issuer);
+            let algorithms = || self.algorithms.all.iter().copied().filter(|one| *one.signature_alg_id() == *own.signature_algorithm);
+            // A trusted certificate of a single client or server is no authority.
+            if !is_free(own.issuer) || !issuers.any(|issuer| issuer.is_authority && has_signed(&issuer, algorithms(), own.signed, own.signature)) {
+                return Err(CertificateError::UnknownIssuer.into());
+            }
+        }
+        match i64::try_from(now.as_secs()).unwrap_or(i64::MAX) {
+            now if now < own.not_before => Err(CertificateError::NotValidYet.into()),
+            now if now > own.not_after => Err(CertificateError::Expired.into()),
+            _ => Ok(true),
+        }
+    }
+
+    /// Verifies that the other end has the key of its certificate, in TLS 1.2.
+    fn has_key_12(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        match has_signed(&parse(der)?, of_scheme.flat_map(|(_, algorithms)| algorithms.iter().copied()), message, signed.signature()) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
+    }
+
+    /// The same in TLS 1.3.
+    fn has_key_13(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature_with_raw_key(message, &parse(der)?.key_info.into(), signed, &self.algorithms)
+    }
+}
+
+/// Checks that a certificate is one for this host.
+pub fn names_host(der: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Error> {
+    let own = parse(der)?;
+    if own.alternative_names.is_some() {
+        return verify_server_name(&ParsedCertificate::try_from(der)?, host);
+    }
+    match (host, own.common_name()) {
+        (ServerName::DnsName(host), Some(name)) if name.eq_ignore_ascii_case(host.as_ref()) => Ok(()),
+        (_, name) => Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented: Vec::from_iter(name) }.into()),
+    }
+}
+
+fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<Certificate<'a>, Error> {
+    Certificate::parse(der).ok_or_else(|| CertificateError::BadEncoding.into())
+}
+
+fn has_signed(
+    signer: &Certificate<'_>,
+    algorithms: impl Iterator<Item = &'static dyn SignatureVerificationAlgorithm>,
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    let mut of_key = algorithms.filter(|algorithm| *algorithm.public_key_alg_id() == *signer.key_algorithm);
+    of_key.any(|algorithm| algorithm.verify_signature(signer.key, message, signature).is_ok())
+}
+
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if !self.is_trusted_directly(own, now)? {
+            verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(own)?, &self.roots, chain, now, self.algorithms.all)?;
+        }
+        if self.checks_host {
+            names_host(own, host)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+        self.has_key_12(message, own, signed)
+    }
+
+    fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+        self.has_key_13(message, own, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+impl ClientCertVerifier for Trust {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.of_clients.root_hint_subjects()
+    }
+
+    fn verify_client_cert(&self, own: &CertificateDer<'_>, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<ClientCertVerified, Error> {
+        match self.is_trusted_directly(own, now)? {
+            true => Ok(ClientCertVerified::assertion()),
+            false => self.of_clients.verify_client_cert(own, chain, now),
+        }
+    }
+
+    fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+        self.has_key_12(message, own, signed)
+    }
+
+    fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+        self.has_key_13(message, own, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
