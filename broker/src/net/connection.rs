@@ -247,7 +247,7 @@ pub async fn serve(
                 tracing::warn!(client_id, peer = %state.peer, request, reason, "closed a connection");
             }
         }
-        why => tracing::debug!(client_id, peer = %state.peer, principal = %state.principal, ?why, "connection ended"),
+        why => tracing::debug!(client_id, peer = %state.peer, principal = %state.principal(), ?why, "connection ended"),
     }
     connection.give_up_place();
     net.ended.wake();
