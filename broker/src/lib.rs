@@ -39,4 +39,5 @@ pub mod start;
 pub mod sys;
 pub mod telemetry;
 pub mod time;
+pub mod tls;
 pub mod visible;

@@ -60,6 +60,14 @@ pub const STRANGER_TIME: std::time::Duration = std::time::Duration::from_secs(10
 pub const STRANGERS_MIN: usize = 32;
 /// Most addresses whose failed handshakes and logins are logged in a minute; further ones are only counted.
 pub const STRANGERS_LOGGED_MAX: usize = 1024;
+/// Steps of TLS handshakes with clients that a shard runs on its pool threads at a time; further ones wait in their order.
+pub const HANDSHAKE_STEPS_AT_ONCE: usize = 1;
+/// Most steps of one handshake, which usually has two; more close the connection.
+pub const HANDSHAKE_STEPS_MAX: usize = 32;
+/// Bytes that are read from a socket or a file, or encrypted, at a time on a connection with TLS.
+pub const TLS_STEP_BYTES: usize = 64 * 1024;
+/// How often the files of keys and certificates are compared with those in use.
+pub const CERTIFICATES_CHECKED_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
 /// Smallest backlog of the listener, so that the kernel does not reject bursts within the accept rate.
 pub const LISTEN_BACKLOG_MIN: i32 = 1024;
 /// How long a start waits for a process that has just ended to release the address, before it fails.

@@ -27,6 +27,17 @@ pub fn recv(socket: BorrowedFd<'_>, buffer: &mut BytesMut, len_max: usize) -> io
     Ok(read)
 }
 
+/// Reads at most `len_max` bytes of a file into the spare capacity of `buffer`. On a shard they must be in the page cache.
+pub fn read_at(file: BorrowedFd<'_>, position: i64, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
+    let spare = buffer.spare_capacity_mut();
+    // SAFETY: the pointer and length describe spare capacity that this buffer owns exclusively during the call.
+    let read = unsafe { libc::pread(file.as_raw_fd(), spare.as_mut_ptr().cast(), spare.len().min(len_max), position) };
+    let read = usize::try_from(read).map_err(|_| io::Error::last_os_error())?;
+    // SAFETY: the kernel has initialised the first `read` bytes of the spare capacity.
+    unsafe { buffer.advance_mut(read) };
+    Ok(read)
+}
+
 /// Whether the peer has closed its side of a socket, even if there are unread bytes. Does not block.
 pub fn is_closed_by_peer(socket: BorrowedFd<'_>) -> bool {
     let mut asked = libc::pollfd { fd: socket.as_raw_fd(), events: libc::POLLRDHUP, revents: 0 };

@@ -1,12 +1,40 @@
 //! Security with real processes: TLS, logins and rights. `security/` has one file per subject.
 #![allow(clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, reason = "a test process has no shards: it waits for child processes")]
 
 #[path = "common/mod.rs"]
 mod common;
 
+#[path = "interop/harness.rs"]
+#[allow(dead_code, reason = "shared with interop.rs")]
+mod harness;
+#[path = "interop/probe.rs"]
+mod probe;
+#[path = "interop/process.rs"]
+mod process;
+#[path = "interop/recipes.rs"]
+#[allow(dead_code, reason = "shared with interop.rs")]
+mod recipes;
+#[path = "interop/toolchain.rs"]
+mod toolchain;
+
+#[path = "security/admin.rs"]
+mod admin;
 #[path = "security/certificates.rs"]
 mod certificates;
+#[path = "security/clients.rs"]
+mod clients;
 #[path = "security/listeners.rs"]
 mod listeners;
+#[path = "security/nodes.rs"]
+mod nodes;
 #[path = "security/server.rs"]
 mod server;
+#[path = "security/strangers.rs"]
+mod strangers;
+#[path = "security/stream.rs"]
+mod stream;
+#[path = "security/tls.rs"]
+mod tls;
+#[path = "security/tls_clients.rs"]
+mod tls_clients;

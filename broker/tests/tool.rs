@@ -407,8 +407,8 @@ fn profiles_and_usage() {
     let user = User::alone();
     user.run(&["topic", "list"]).fails(1, "cannot reach any broker: 127.0.0.1:1: Connection refused");
     user.run(&["topic", "list", "-b", "nowhere:x"]).fails(2, "use HOST:PORT");
-    user.run(&["topic", "list", "-b", "SASL_SSL://h:1"]).fails(2, "SASL_SSL is not supported");
-    user.run(&["topic", "list", "--tls"]).fails(2, "TLS is not supported");
+    user.run(&["topic", "list", "-b", "http://h:1"]).fails(2, "http is not one of PLAINTEXT, SSL");
+    user.run(&["topic", "list", "--tls", "-X", "ssl.ca.location=/no/such.pem"]).fails(2, "cannot read /no/such.pem");
     user.run(&["topic", "list", "--timeout", "soon"]).fails(2, "'soon' is not a duration");
     user.run(&["topic"]).fails(2, "Usage");
     user.run(&["topic", "crate", "x"]).fails(2, "create");

@@ -298,6 +298,6 @@ fn options_of_other_tools() {
     run(at, &["topic", "list", "-X", "bootstrap.servers=127.0.0.1:2", "-b", &addr], b"").ok();
     let sent = run(at, &["produce", "t-1", "-v", "x", "--json", "-X", "acks=0"], b"").ok();
     assert!(sent.contains("\"offset\": -1"), "{sent}");
-    run(at, &["topic", "list", "-X", "security.protocol=SASL_SSL"], b"").fails(2, &["TLS and SASL are not supported"]);
+    run(at, &["topic", "list", "-X", "security.protocol=TLS"], b"").fails(2, &["is not one of PLAINTEXT, SSL"]);
     run(at, &["topic", "list", "-X", "bootstrap.server=x"], b"").fails(2, &["did you mean bootstrap.servers?"]);
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use coreline_wire::ErrorCode;
 use serde::Serialize;
 
+use super::cluster_exposure;
 use super::cluster_quorum::{self, Quorum};
 use super::cluster_state::{self, Disk, Placed, State, some_of};
 use super::cluster_wait::WaitArg;
@@ -64,6 +65,8 @@ struct Facts {
     disks: BTreeMap<i32, Result<Disk, ClientError>>,
     min_isr: BTreeMap<Partition, usize>,
     awaited: BTreeMap<Partition, Vec<i32>>,
+    /// Nodes with listeners that are open to other hosts, and the names of these.
+    open: Vec<(i32, String)>,
 }
 
 /// Prints the health; an error if there is a problem.
@@ -112,7 +115,8 @@ fn gather(cluster: &mut Cluster) -> Result<Facts, ClientError> {
     let short = state.partitions.iter().filter(|p| p.leader.is_none() || p.in_sync.len() < p.replicas.len());
     let (led, leaderless): (Vec<&Placed>, Vec<&Placed>) = short.partition(|p| p.leader.is_some());
     let (min_isr, awaited) = (cluster_state::min_isr(cluster, &led)?, cluster_state::awaited(cluster, &leaderless)?);
-    Ok(Facts { state, quorum, disks, min_isr, awaited })
+    let open = cluster_exposure::open_listeners(cluster, &state, |id| !matches!(disks.get(&id), Some(Err(_))));
+    Ok(Facts { state, quorum, disks, min_isr, awaited, open })
 }
 
 fn judge(facts: &Facts) -> Health {
@@ -137,7 +141,7 @@ fn judge(facts: &Facts) -> Health {
         partitions: state.partitions.len(),
         unwell,
         problems,
-        notes: notes(state),
+        notes: notes(state).into_iter().chain(of_open(&facts.open)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }
@@ -148,6 +152,12 @@ fn finding(what: impl Into<String>, next: impl Into<String>) -> Finding {
 
 fn is_below_min_isr(facts: &Facts, p: &Placed) -> bool {
     facts.min_isr.get(&p.name).is_some_and(|min| p.in_sync.len() < *min)
+}
+
+fn of_open(open: &[(i32, String)]) -> Option<Finding> {
+    let nodes: Vec<String> = open.iter().map(|(id, names)| format!("{names} of node {id}")).collect();
+    let next = "protect them (SECURITY.md), or name them in insecure.listeners if that is intended";
+    (!open.is_empty()).then(|| finding(format!("other hosts can use these listeners without authentication: {}", nodes.join("; ")), next))
 }
 
 fn of_quorum(facts: &Facts, controller: Option<i32>) -> Option<Finding> {

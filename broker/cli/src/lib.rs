@@ -21,6 +21,7 @@ mod client_config;
 mod cluster;
 mod cluster_decommission;
 mod cluster_elect;
+mod cluster_exposure;
 mod cluster_health;
 mod cluster_move;
 mod cluster_nodes;

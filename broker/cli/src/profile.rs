@@ -255,7 +255,8 @@ fn write(path: &PathBuf, file: &File) -> Result<(), Failure> {
     folder.map_err(|e| failed("cannot create the directory of", &e))?;
     // It may hold passwords.
     let _ = std::fs::remove_file(&new);
-    let mut handle = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new).map_err(|e| failed("cannot write", &e))?;
+    let mut handle =
+        std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new).map_err(|e| failed("cannot write", &e))?;
     handle.write_all(text.as_bytes()).and_then(|()| handle.sync_all()).map_err(|e| failed("cannot write", &e))?;
     std::fs::rename(&new, path).map_err(|e| failed("cannot replace", &e))
 }
@@ -282,7 +283,10 @@ mod tests {
         assert!(create(&mut file, "b c", "h", None, false).is_err());
         assert!(create(&mut file, "b", "h:x", None, false).is_err());
         assert!(create(&mut file, "b", "h", Some("soon"), false).is_err());
-        assert!(parse("[profile.a]\nbrokers = \"h\"\ntls = true\n").is_err_and(|e| e.contains("unknown field `tls`") && e.contains("properties")));
+        assert!(
+            parse("[profile.a]\nbrokers = \"h\"\ntls = true\n")
+                .is_err_and(|e| e.contains("unknown field `tls`") && e.contains("properties"))
+        );
         assert!(parse("[profile.a]\nbroker = \"h\"\n").is_err_and(|e| e.contains("broker")));
         assert!(parse("[profile.a]\nbrokers = \"h\"\n\ncurrent = ").is_err_and(|e| e.starts_with("line 4: ")));
         assert_eq!(parse("Current = \"A\"\n[Profile.A]\nBrokers = \"h\"\n").map(|f| f.profiles["A"].brokers.clone()), Ok("h".into()));

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use coreline_storage::io::Disk;
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::BrokerId;
 
 use super::calls::{Admission, CONTROL, Call, Reply, Whereabouts};
 use super::sessions::Run;
@@ -34,6 +35,15 @@ impl<D: Disk> Node<D> {
             let frame = link.receive().await?;
             let (call, own, other) = (frame.decode::<Call>()?, self.peers.identity().get(), link.other());
             let is_ours = other.cluster_id == own.cluster_id && other.generation == own.generation;
+            let claimed = match &call {
+                Call::Register { registration, .. } => Some(registration.id.unwrap_or(BrokerId::NONE)),
+                Call::Heartbeat { id, .. } => Some(*id),
+                _ => None,
+            };
+            if let Some(id) = claimed.filter(|id| !link.may_be(*id)) {
+                self.peers.log_refusal(&format!("{} speaks for node {id} without its certificate", other.address));
+                return Ok(());
+            }
             if let Call::Heartbeat { id, epoch } = call {
                 *beating = Some((id, epoch)).filter(|_| is_ours);
             }

@@ -80,7 +80,7 @@ impl<D: Disk> Node<D> {
         let link = self.dial(address, Purpose::Control).await;
         let link = link.map_err(|error| match error {
             _ if error.nobody_listens() => "not running".to_owned(),
-            PeerError::Refused(why) => {
+            PeerError::Refused(why) | PeerError::Tls(why) => {
                 self.peers.log_refusal(&why);
                 why
             }

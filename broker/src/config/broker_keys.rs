@@ -40,6 +40,11 @@ settings! {
         inter_broker_listener_name: Option<String> = "inter.broker.listener.name" => Spec::unset();
         /// Address of the HTTP listener for /metrics, /health and /ready, `HOST:PORT`. Port 0 takes a free port.
         admin_listen: String = "admin.listen" => Spec::new("127.0.0.1:9644").check(check_host_port);
+        /// PEM file with a key and its certificates for HTTPS on `admin.listen`. With it, /metrics needs HTTPS and either a user who may
+        /// describe the cluster (Basic) or the token of `admin.token.file`. /health and /ready stay free, also over HTTP. Coreline's own.
+        admin_ssl_keystore_location: Option<String> = "admin.ssl.keystore.location" => Spec::unset();
+        /// File with a secret of at least 16 characters. With it, /metrics needs `Authorization: Bearer` and that secret. Coreline's own.
+        admin_token_file: Option<String> = "admin.token.file" => Spec::unset();
         /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process may run on. Can change at any
         /// restart: data does not depend on it.
         shards: i32 = "shards" => Spec::new("0").range(0, 1024);
@@ -78,12 +83,17 @@ settings! {
         /// Makes this node part of a cluster: `HOST[:PORT],...` of nodes, port 9093 unless given. One that answers is enough to join. A new
         /// cluster is founded by the first one when all of them answer and are empty. Coreline's own.
         cluster_join: Option<Vec<String>> = "cluster.join" => Spec::unset().check(check_addresses);
-        /// Address of the port between nodes, `HOST[:PORT]`; by default port 9093 on the host of the first listener. It has neither
-        /// encryption nor authentication and belongs in a private network. A node that runs alone does not open it. Coreline's own.
+        /// Address of the port between nodes, `HOST[:PORT]`; by default port 9093 on the host of the first listener. Without
+        /// `cluster.ssl.keystore.location` it belongs in a private network. A node that runs alone does not open it. Coreline's own.
         cluster_listen: Option<String> = "cluster.listen" => Spec::unset().check(check_address);
         /// Address at which other nodes reach `cluster.listen`; by default its own, or the host that clients are told if it binds all
         /// addresses. Coreline's own.
         cluster_advertise: Option<String> = "cluster.advertise" => Spec::unset().check(check_address);
+        /// PEM file with this node's key and its certificate for `CN=node-ID`. It turns on mutual TLS between nodes, and needs `node.id`.
+        /// Coreline's own.
+        cluster_ssl_keystore_location: Option<String> = "cluster.ssl.keystore.location" => Spec::unset();
+        /// PEM file with the authority that issues the certificates of nodes, and no others. Coreline's own.
+        cluster_ssl_truststore_location: Option<String> = "cluster.ssl.truststore.location" => Spec::unset();
         /// A node that sends no heartbeat for this long is fenced, and other nodes lead its partitions. A process that has ended is noticed
         /// at once. Diverges: Kafka's default is 9000.
         broker_session_timeout_ms: i32 = "broker.session.timeout.ms" => Spec::new("3000").at_least(1).unit(Unit::Ms);

@@ -1,11 +1,12 @@
 //! The results of DescribeConfigs for topics, brokers, the defaults of all brokers, groups and client metrics subscriptions, and the
 //! configs in CreateTopics responses (v5+).
 
+use super::exposure::OPEN_KEY;
 use super::kafka_absent::NO_EFFECT_KEYS;
 use super::key::{Applies, Key};
 use super::node_keys::NODE_KEYS;
 use super::topic::{ConfigMap, ConfigSource, Overrides, Resolved, Synonym};
-use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, TOPIC_KEYS, durability, registry};
+use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, TOPIC_KEYS, Value, durability, registry};
 
 /// One setting in DescribeConfigs.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,7 +60,11 @@ pub fn topic(config: &Config, name: &str, overrides: &Overrides<'_>, filter: Fil
 /// Every setting of this broker.
 pub fn broker(config: &Config, overrides: &Overrides<'_>, filter: Filter<'_>) -> Vec<DescribedConfig> {
     let keys = BROKER_KEYS.iter().chain(NODE_KEYS).chain(NO_EFFECT_KEYS).filter(|key| wanted(filter, key));
-    let described = keys.map(|key| DescribedConfig::new(config.resolve_broker_key(key, overrides)));
+    let open = Some(config.open_ports()).filter(|ports| !ports.is_empty() && wanted(filter, &OPEN_KEY)).map(|ports| {
+        let value = Value::List(ports.into_iter().map(|port| port.name).collect());
+        Resolved { key: &OPEN_KEY, value, source: ConfigSource::StaticBroker, synonyms: Vec::new() }
+    });
+    let described = keys.map(|key| config.resolve_broker_key(key, overrides)).chain(open).map(DescribedConfig::new);
     described.filter(|config| config.source != ConfigSource::Default || !config.key.is_listed_only_when_set()).collect()
 }
 

@@ -2,6 +2,7 @@
 //!
 //! `insecure.listeners` names the ports that are open on purpose. What started before there was authentication still starts, with a warning.
 
+use super::key::{Key, Kind, Spec};
 use super::listener::Protocol;
 use super::{Config, Listener};
 
@@ -9,6 +10,15 @@ use super::{Config, Listener};
 const ADMIN: &str = "ADMIN";
 /// The name of the port between nodes there.
 const CLUSTER: &str = "CLUSTER";
+
+/// DescribeConfigs lists the open ports of a broker under this name, for `coreline cluster health`. It cannot be set.
+pub(super) static OPEN_KEY: Key = Key {
+    name: "open.listeners",
+    kind: Kind::List,
+    optional: true,
+    doc: "Listeners that other hosts can use without authentication and that `insecure.listeners` does not name.",
+    spec: Spec::unset(),
+};
 
 /// A port that other hosts can use without authentication, and that `insecure.listeners` does not name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +57,11 @@ impl Config {
         };
         let mut ports: Vec<_> = self.open_listeners().map(listener).collect();
         let admin = self.admin_listen();
-        if admin.is_public() && !self.may_be_insecure(ADMIN) {
+        if admin.is_public()
+            && self.admin_ssl_keystore_location.is_none()
+            && self.admin_token_file.is_none()
+            && !self.may_be_insecure(ADMIN)
+        {
             ports.push(port(ADMIN, format!("admin.listen {admin} has no authentication: whoever reaches it can read /metrics")));
         }
         if self.is_open_between_nodes() && self.cluster_bind_address().is_public() {
@@ -63,7 +77,7 @@ impl Config {
     }
 
     fn is_open_between_nodes(&self) -> bool {
-        self.is_clustered() && !self.may_be_insecure(CLUSTER)
+        self.is_clustered() && self.cluster_ssl_keystore_location.is_none() && !self.may_be_insecure(CLUSTER)
     }
 }
 
@@ -79,6 +93,10 @@ pub(super) fn check(config: &Config) -> Vec<(&'static str, String)> {
                 format!("listener {name} would be open to other hosts without authentication: {how}, or add {name} to insecure.listeners");
             refusals.push(("listeners", why));
         }
+    }
+    if config.has_authenticating_listener() && config.is_open_between_nodes() {
+        let how = "set cluster.ssl.keystore.location and cluster.ssl.truststore.location, or add CLUSTER to insecure.listeners";
+        refusals.push(("cluster.join", format!("clients must authenticate, but the port between nodes would let anybody in: {how}")));
     }
     refusals
 }
@@ -109,6 +127,13 @@ mod tests {
         ] {
             assert_eq!(open(pairs).as_deref(), Ok(expected), "{pairs:?}");
         }
+    }
+
+    #[test]
+    fn a_cluster_that_authenticates_clients_protects_its_own_port_or_says_so() {
+        let with = |more| open(&["listeners=S://:1", "cluster.join=a", more]);
+        assert!(with("shards=1").is_err_and(|why| why.ends_with("add CLUSTER to insecure.listeners")));
+        assert_eq!((with("insecure.listeners=CLUSTER"), with("cluster.ssl.keystore.location=a")), (Ok(String::new()), Ok(String::new())));
     }
 
     #[test]

@@ -9,6 +9,7 @@
 
 pub mod alter;
 pub mod broker_keys;
+pub mod certificate_reload;
 mod cluster;
 pub mod describe;
 pub mod durability;

@@ -8,7 +8,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
@@ -18,10 +18,12 @@ use super::codec;
 use crate::config::alter::{self, AlterEntry, AlterError, AlterOp};
 use crate::config::effective::with_topic_overrides;
 use crate::config::resource::{self, Target};
-use crate::config::{Config, ConfigMap};
+use crate::config::{Config, ConfigMap, certificate_reload};
+use crate::controller::ApiError;
 use crate::controller::api::ConfigAlteration;
 use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext};
+use crate::runtime::blocking;
 use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
@@ -34,7 +36,10 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let fine = request.resources.iter().zip(&plans).filter(|(asked, plan)| asked.resource_type == BROKER_LOGGER && plan.is_ok());
         fine.filter_map(|(asked, _)| broker_logger::changes(&shard.config, asked).ok()).for_each(|changes| broker_logger::apply(&changes));
     }
-    let results = alter_configs::submit(&shard.controller, plans, request.validate_only).await;
+    let mut results = alter_configs::submit(&shard.controller, plans, request.validate_only).await;
+    if !request.validate_only {
+        reload_certificates(shard, &request.resources, &mut results).await;
+    }
     let responses = request.resources.into_iter().zip(results).map(|(asked, result)| {
         let (code, message) = alter_configs::code_and_message(result);
         AlterConfigsResourceResponse::default()
@@ -44,6 +49,29 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             .with_resource_name(asked.resource_name)
     });
     codec::encode(ctx, &IncrementalAlterConfigsResponse::default().with_responses(responses.collect()))
+}
+
+/// Reads the certificates again if an accepted change of this broker asks for it. Files that cannot be used become its error.
+async fn reload_certificates(shard: &Shard, resources: &[AlterConfigsResource], results: &mut [Result<(), ApiError>]) {
+    let image = shard.image();
+    let asks = |asked: &AlterConfigsResource| {
+        asked.configs.iter().any(|c| is_reload(&shard.config, c) == Ok(true))
+            && matches!(
+                resource::to_alter(&shard.config, &image, asked.resource_type, asked.resource_name.as_str()),
+                Ok(Target::ThisBroker)
+            )
+    };
+    if let Some((_, result)) = resources.iter().zip(results).find(|(asked, result)| result.is_ok() && asks(asked)) {
+        let certificates = shard.net.certificates();
+        *result = blocking::compute(move || certificates.reload()).await.map_err(|why| ApiError::new(ErrorCode::InvalidConfig, why));
+    }
+}
+
+fn is_reload(config: &Config, entry: &AlterableConfig) -> Result<bool, AlterError> {
+    match (AlterOp::from_code(entry.config_operation), &entry.value) {
+        (Some(AlterOp::Set), Some(value)) => certificate_reload::is_asked(config, &entry.name, value),
+        _ => Ok(false),
+    }
 }
 
 /// The change of each resource, or the error. Yields regularly.
@@ -63,7 +91,13 @@ fn plan_one(config: &Config, image: &MetadataImage, asked: &AlterConfigsResource
         return broker_logger::changes(config, asked).map(|_| None);
     }
     let target = resource::to_alter(config, image, asked.resource_type, asked.resource_name.as_str())?;
-    let entries = asked.configs.iter().map(|c| match AlterOp::from_code(c.config_operation) {
+    let mut stored = Vec::with_capacity(asked.configs.len());
+    for entry in &asked.configs {
+        if !(matches!(target, Target::ThisBroker) && is_reload(config, entry)?) {
+            stored.push(entry);
+        }
+    }
+    let entries = stored.into_iter().map(|c| match AlterOp::from_code(c.config_operation) {
         Some(op) => Ok(AlterEntry { name: c.name.to_string(), op, value: c.value.as_ref().map(|v| v.to_string()) }),
         None => Err(AlterError::new(ErrorCode::InvalidRequest, format!("Unknown config operation {}", c.config_operation))),
     });
@@ -88,7 +122,6 @@ fn plan_one(config: &Config, image: &MetadataImage, asked: &AlterConfigsResource
 mod tests {
     use futures_lite::future::block_on;
 
-    use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;

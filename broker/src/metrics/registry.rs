@@ -72,6 +72,10 @@ metrics! {
         ConnectionsRefused = "coreline_connections_refused_total",
         /// Client connections closed by the broker because of malformed input, an incomplete request, idleness or an error.
         ConnectionsClosed = "coreline_connections_closed_by_broker_total",
+        /// TLS handshakes with clients that succeeded.
+        TlsHandshakes = "coreline_tls_handshakes_total",
+        /// TLS handshakes with clients that failed: no TLS, a certificate that one side refuses, or too slow.
+        TlsHandshakeFailures = "coreline_tls_handshake_failures_total",
         /// Produce requests throttled by the producer_byte_rate quota.
         ProduceThrottled = "coreline_produce_throttled_total",
         /// Fetch requests throttled by the consumer_byte_rate quota.
@@ -369,6 +373,24 @@ pub const OF_TOPICS: [MetricSpec; 10] = [
     GROUP_LAG,
     GROUP_LAGS_LEFT_OUT,
 ];
+/// The end of a port's certificate.
+pub const CERTIFICATE_DAYS: MetricSpec = MetricSpec {
+    name: "coreline_tls_certificate_days_left",
+    kind: MetricKind::Gauge,
+    help: "Days until the first certificate of a listener's chain expires, by listener.",
+};
+/// A failed exchange of certificates.
+pub const CERTIFICATE_REFUSED: MetricSpec = MetricSpec {
+    name: "coreline_tls_certificate_refused",
+    kind: MetricKind::Gauge,
+    help: "1 if a listener's files have changed but cannot be used, so that it keeps the old certificates, by listener.",
+};
+/// Ports without authentication.
+pub const OPEN_PORTS: MetricSpec = MetricSpec {
+    name: "coreline_open_listeners",
+    kind: MetricKind::Gauge,
+    help: "Listeners that other hosts can use without authentication and that insecure.listeners does not name.",
+};
 /// Information about the build.
 pub const BUILD_INFO: MetricSpec =
     MetricSpec { name: "coreline_build_info", kind: MetricKind::Gauge, help: "Always 1; the labels describe the build." };
@@ -395,7 +417,7 @@ pub const PROCESS_THREADS: MetricSpec = MetricSpec { name: "process_threads", ki
 pub const PROCESS_START: MetricSpec =
     MetricSpec { name: "process_start_time_seconds", kind: MetricKind::Gauge, help: "Start time of the process, in seconds since 1970." };
 
-/// All declared metrics except those pushed by clients, which `telemetry/render.rs` writes, and [`OF_TOPICS`].
+/// All declared metrics except those pushed by clients, which `telemetry/render.rs` writes, [`OF_TOPICS`], and those of security.
 pub fn all() -> Vec<MetricSpec> {
     let mut all = vec![
         REQUESTS,
@@ -426,7 +448,7 @@ mod tests {
 
     #[test]
     fn names_are_unique_and_say_their_type() {
-        let all: Vec<MetricSpec> = all().into_iter().chain(OF_TOPICS).collect();
+        let all: Vec<MetricSpec> = all().into_iter().chain(OF_TOPICS).chain([CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS]).collect();
         for metric in &all {
             assert_eq!(all.iter().filter(|m| m.name == metric.name).count(), 1, "{} is declared twice", metric.name);
             assert!(metric.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_'), "{}", metric.name);

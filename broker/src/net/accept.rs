@@ -3,7 +3,7 @@
 //! Each shard listens on the same addresses (`SO_REUSEPORT`); the kernel spreads connections over them. One accept task per listener waits
 //! for readiness and accepts without blocking. At `max.connections` a new connection waits until another one ends, as in Kafka.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -17,6 +17,7 @@ use glommio::io::PollableFd;
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::connection::{self, Connection};
+use super::handshake::{self, HandshakeError, Other};
 use super::quota::{AcceptRate, ConnectionLimits, ConnectionPlace, ConnectionQuota};
 use super::strangers::{NoPlace, Stranger};
 use super::transport::Transport;
@@ -28,8 +29,10 @@ use crate::request::{ConnectionState, Principal};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, clock};
+use crate::shard::lifecycle::Phase;
 use crate::shard::{Connections, Shard};
 use crate::time::{self, monotonic_us};
+use crate::tls::{Certificates, TlsContext};
 
 /// The network side of one shard.
 pub struct Net {
@@ -43,6 +46,8 @@ pub struct Net {
     pub memory: RequestMemory,
     /// The shard's metrics.
     pub metrics: Rc<ShardMetrics>,
+    /// The keys and certificates of the process; not in a simulation.
+    pub certificates: OnceCell<Arc<Certificates>>,
     /// Woken when a connection has ended.
     pub(crate) ended: WakerCell,
     quota: Arc<ConnectionQuota>,
@@ -57,6 +62,7 @@ impl Net {
             connections: RefCell::default(),
             memory: RequestMemory::default(),
             metrics,
+            certificates: OnceCell::new(),
             ended: WakerCell::default(),
             quota,
         })
@@ -127,6 +133,10 @@ impl Net {
 impl Connections for Net {
     fn set_limits(&self, settings: &Settings) {
         self.quota.set_limits(ConnectionLimits::from_settings(settings));
+    }
+
+    fn certificates(&self) -> Arc<Certificates> {
+        self.certificates.get().cloned().unwrap_or_default()
     }
 
     fn observe(&self) {
@@ -263,6 +273,8 @@ pub struct Entrance {
     pub name: Arc<str>,
     /// Its protocol.
     pub protocol: Protocol,
+    /// Set if that has TLS.
+    pub tls: Option<Arc<TlsContext>>,
 }
 
 /// Accepts on each listener until its task is cancelled. Earlier connections wait in the backlogs.
@@ -397,11 +409,52 @@ async fn admit(
     let prepare = || socket.set_nonblocking(true).and_then(|()| socket.set_tcp_nodelay(true));
     prepare().map_err(|error| error.to_string())?;
     let stranger = if listener.protocol == Protocol::Plaintext { Stranger::known() } else { net.stranger(peer.ip()).await? };
-    let state = ConnectionState::new(acceptor.next_id(), peer, Arc::clone(&listener.name), listener.protocol, Principal::ANONYMOUS);
-    let transport = Transport::plain(OwnedFd::from(socket));
-    task_queue::spawn(Queue::Net, "receive", connection::serve(Rc::clone(shard), Rc::clone(net), transport, state, place, stranger))
-        .detach();
+    let (shard, net, listener, id) = (Rc::clone(shard), Rc::clone(net), listener.clone(), acceptor.next_id());
+    let serve = async move {
+        let plain = Transport::plain(OwnedFd::from(socket));
+        let entered = match &listener.tls {
+            // Boxed, so that connections without TLS do not carry its state.
+            Some(context) => Box::pin(secure(&net, plain, context, peer, &stranger)).await,
+            None => Some((plain, Principal::ANONYMOUS)),
+        };
+        // A drain that began during the handshake does not know this connection.
+        let Some((transport, principal)) = entered.filter(|_| listener.tls.is_none() || shard.lifecycle.phase() < Phase::Draining) else {
+            return;
+        };
+        if !listener.protocol.is_sasl() {
+            stranger.admit();
+        }
+        let state = ConnectionState::new(id, peer, listener.name, listener.protocol, principal);
+        connection::serve(shard, net, transport, state, place, stranger).await;
+    };
+    task_queue::spawn(Queue::Net, "receive", serve).detach();
     Ok(())
+}
+
+/// Runs the TLS handshake of a client, and finds out who it is if its certificate says so.
+async fn secure(
+    net: &Net,
+    plain: Transport,
+    context: &TlsContext,
+    peer: SocketAddr,
+    stranger: &Stranger,
+) -> Option<(Transport, Principal)> {
+    let reason = match handshake::run(&plain, context, Other::Client, stranger).await {
+        Ok(session) => match session.certificate().map_or(Ok(None), |certificate| context.user(certificate)) {
+            Ok(user) => {
+                net.metrics.inc(Counter::TlsHandshakes);
+                return Some((plain.with_tls(session), user.map_or(Principal::ANONYMOUS, Principal::user)));
+            }
+            Err(reason) => reason,
+        },
+        Err(HandshakeError::Closed) => return None,
+        Err(error) => error.to_string(),
+    };
+    net.metrics.inc(Counter::TlsHandshakeFailures);
+    if net.may_log(peer.ip()) {
+        tracing::warn!(%peer, listener = context.name(), reason, "refused a TLS connection");
+    }
+    None
 }
 
 #[cfg(test)]

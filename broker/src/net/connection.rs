@@ -412,6 +412,9 @@ impl Reader {
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.emptied.set(true),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    return Err(Closing::Fault { request: None, reason: format!("TLS: {error}") });
+                }
                 Err(_) => return Err(Closing::Peer),
             }
         }

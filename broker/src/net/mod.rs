@@ -2,6 +2,7 @@
 
 pub mod accept;
 pub mod connection;
+pub mod handshake;
 pub mod memory;
 pub mod pipeline;
 pub mod quota;
@@ -11,4 +12,5 @@ pub mod send;
 pub mod sendfile;
 pub mod strangers;
 pub mod throttle;
+pub mod tls;
 pub mod transport;

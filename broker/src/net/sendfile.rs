@@ -1,4 +1,4 @@
-//! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. For a transport without a socket, the steps are
+//! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. With TLS or without a socket, the steps are
 //! read into memory.
 //!
 //! A step whose pages are in the page cache is sent at once; otherwise `read_ahead` reads them first. Files sent here are never truncated
@@ -16,11 +16,13 @@ use nix::sys::sendfile::sendfile64;
 
 use super::read_ahead::{self, ReadAhead};
 use super::transport::Transport;
-use crate::limits::{READ_ANNOUNCED_MAX, READ_WINDOW_BYTES, SENDFILE_SHORT_STEP_BYTES, SENDFILE_STEP_BYTES};
+use crate::limits::{READ_ANNOUNCED_MAX, READ_WINDOW_BYTES, SENDFILE_SHORT_STEP_BYTES, SENDFILE_STEP_BYTES, TLS_STEP_BYTES};
 use crate::metrics::Counter;
 use crate::request::{Chunk, FileSpan};
 use crate::runtime::blocking::SendSource;
 use crate::runtime::{blocking, task_queue};
+use crate::spare;
+use crate::sys;
 
 /// How often a step is read into the page cache before it is sent from memory instead. Under memory pressure the pages may be evicted at
 /// once.
@@ -64,7 +66,11 @@ pub enum Step {
 /// Sends or reads the next step of the range, at most `step_bytes` long, and removes it from the span. Fails with `WouldBlock` if the
 /// socket is full.
 pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize) -> io::Result<Step> {
-    let Some(socket) = transport.sendfile_socket() else { return read_step(span).await };
+    let socket = transport.sendfile_socket();
+    if socket.is_none() && !transport.is_tls() {
+        return read_step(span).await;
+    }
+    let step_bytes = if socket.is_some() { step_bytes } else { step_bytes.min(TLS_STEP_BYTES) };
     let read_ahead = read_ahead::of_process();
     let len = (span.len as usize).min(step_bytes);
     let end = span.position + len as u64;
@@ -79,11 +85,17 @@ pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize)
         let missing = first_missing(read_ahead, &span.file, span.position, end);
         read_ahead.bring_in(&span.file, missing, span.position + u64::from(span.len) + u64::from(span.ahead)).await?;
     }
-    if span.position % READ_WINDOW_BYTES < SENDFILE_STEP_BYTES as u64 {
+    if span.position % READ_WINDOW_BYTES < if socket.is_some() { SENDFILE_STEP_BYTES } else { TLS_STEP_BYTES } as u64 {
         keep_ahead(read_ahead, span);
     }
     let mut position = i64::try_from(span.position).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-    let sent = sendfile64(socket, span.file.as_fd(), Some(&mut position), len)?;
+    let (sent, step) = match socket {
+        Some(socket) => sendfile64(socket, span.file.as_fd(), Some(&mut position), len).map(|sent| (sent, Step::Sent(sent)))?,
+        None => {
+            let mut bytes = spare::buffer(len);
+            (sys::read_at(span.file.as_fd(), position, &mut bytes, len)?, Step::Read(bytes.freeze()))
+        }
+    };
     if JournalIo::in_flight() > 0 {
         // Kernel threads on this CPU take part in every flush. A shard that always has something to send would delay them until the next
         // tick.
@@ -93,7 +105,7 @@ pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize)
         return Err(cut_short(span));
     }
     take(span, sent);
-    Ok(Step::Sent(sent))
+    Ok(step)
 }
 
 /// Position of the first missing page: the start of the step, or the next window if the step crosses into one and its first part is there.

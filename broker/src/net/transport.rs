@@ -3,6 +3,7 @@
 //! Calls never block. After `WouldBlock` the caller waits for [`Transport::readable`] or [`Transport::writable`] and tries again. One task
 //! receives and one task sends.
 
+use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -12,12 +13,15 @@ use glommio::io::RingSocket;
 use socket2::SockRef;
 
 use super::memory::MemorySocket;
+use super::tls::{Session, TlsSocket};
 use crate::sys;
 
 /// See the module documentation.
 pub enum Transport {
     /// A socket without encryption.
     Plain(RingSocket),
+    /// A socket with TLS.
+    Tls(TlsSocket),
     /// A queue in this process.
     Memory(MemorySocket),
 }
@@ -41,17 +45,48 @@ impl Transport {
         Transport::Plain(RingSocket::new(socket))
     }
 
+    /// The same socket with the session that a handshake on it has made.
+    pub fn with_tls(self, session: Box<Session>) -> Transport {
+        let Transport::Plain(socket) = self else { unreachable!("a handshake succeeds only on a plain socket") };
+        Transport::Tls(TlsSocket { socket, session: RefCell::new(session) })
+    }
+
+    /// What another thread needs to go on with the connection: a second descriptor, and the session if it has TLS.
+    pub fn into_parts(self) -> Option<(OwnedFd, Option<Box<Session>>)> {
+        match self {
+            Transport::Plain(socket) => Some((socket.as_fd().try_clone_to_owned().ok()?, None)),
+            Transport::Tls(tls) => Some((tls.socket.as_fd().try_clone_to_owned().ok()?, Some(tls.session.into_inner()))),
+            Transport::Memory(_) => None,
+        }
+    }
+
+    /// Whether it has TLS.
+    pub fn is_tls(&self) -> bool {
+        matches!(self, Transport::Tls(_))
+    }
+
+    /// What `read` makes of the verified certificate of the other end, if it has shown one.
+    pub fn certificate<T>(&self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        let Transport::Tls(tls) = self else { return None };
+        tls.session.borrow().certificate().map(read)
+    }
+
     /// Receives at most `len_max` bytes into the spare capacity of `buffer`. 0 is the end of the stream.
     pub fn receive(&self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
         match self {
             Transport::Plain(socket) => sys::recv(socket.as_fd(), buffer, len_max),
+            Transport::Tls(tls) => tls.receive(buffer, len_max),
             Transport::Memory(socket) => socket.receive(buffer, len_max),
         }
     }
 
     /// Waits for the next bytes of an empty stream and passes them to `take`, with whether they were all. Needs no system call of its own.
     pub async fn next_bytes(&self, take: impl FnOnce(&[u8], bool)) -> io::Result<Arrival> {
-        let Transport::Plain(socket) = self else { return self.readable().await.map(|()| Arrival::Readable) };
+        let socket = match self {
+            Transport::Plain(socket) => socket,
+            Transport::Tls(tls) => return tls.next_bytes().await.map(|()| Arrival::Readable),
+            Transport::Memory(_) => return self.readable().await.map(|()| Arrival::Readable),
+        };
         let is_all = |bytes| bytes < RingSocket::RECEIVE_BYTES;
         let received = socket.receive(|bytes| take(bytes, is_all(bytes.len()))).await?;
         Ok(received.map_or(Arrival::Readable, |bytes| Arrival::Taken { bytes, emptied: is_all(bytes) }))
@@ -62,18 +97,16 @@ impl Transport {
     pub fn send_with_others(&self, slices: &[IoSlice<'_>]) -> Option<impl Future<Output = io::Result<usize>> + use<'_>> {
         match self {
             Transport::Plain(socket) => socket.send_with_others(slices).then(|| socket.sent()),
-            Transport::Memory(_) => None,
+            Transport::Tls(_) | Transport::Memory(_) => None,
         }
     }
 
     /// Sends from the start of the slices and returns the number of bytes taken. `more_follows` announces further bytes of the same
-    /// response, so that the last packet may wait for them.
+    /// response, so that the last packet may wait for them. After `WouldBlock` the next call must begin with the same bytes.
     pub fn send(&self, slices: &[IoSlice<'_>], more_follows: bool) -> io::Result<usize> {
         match self {
-            Transport::Plain(socket) => {
-                let more = if more_follows { libc::MSG_MORE } else { 0 };
-                SockRef::from(socket).send_vectored_with_flags(slices, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | more)
-            }
+            Transport::Plain(socket) => send_now(socket, slices, more_follows),
+            Transport::Tls(tls) => tls.send(slices, more_follows),
             Transport::Memory(socket) => socket.send(slices),
         }
     }
@@ -82,7 +115,7 @@ impl Transport {
     pub fn sendfile_socket(&self) -> Option<BorrowedFd<'_>> {
         match self {
             Transport::Plain(socket) => Some(socket.as_fd()),
-            Transport::Memory(_) => None,
+            Transport::Tls(_) | Transport::Memory(_) => None,
         }
     }
 
@@ -90,6 +123,7 @@ impl Transport {
     pub async fn readable(&self) -> io::Result<()> {
         match self {
             Transport::Plain(socket) => socket.readable().await,
+            Transport::Tls(tls) => tls.readable().await,
             Transport::Memory(socket) => {
                 socket.readable().await;
                 Ok(())
@@ -100,7 +134,7 @@ impl Transport {
     /// Waits until bytes can be sent or an error occurs.
     pub async fn writable(&self) -> io::Result<()> {
         match self {
-            Transport::Plain(socket) => socket.writable().await,
+            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => socket.writable().await,
             Transport::Memory(socket) => {
                 socket.writable().await;
                 Ok(())
@@ -110,9 +144,12 @@ impl Transport {
 
     /// Closes one direction or both and wakes the waiting tasks. The transport itself is closed when it is dropped.
     pub fn shutdown(&self, how: Shutdown) {
+        if let Transport::Tls(tls) = self {
+            tls.say_goodbye(how);
+        }
         match self {
             // An error means that the other side has already closed the connection.
-            Transport::Plain(socket) => drop(SockRef::from(socket).shutdown(how)),
+            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => drop(SockRef::from(socket).shutdown(how)),
             Transport::Memory(socket) => socket.shutdown(how),
         }
     }
@@ -120,8 +157,14 @@ impl Transport {
     /// Whether the other side has stopped sending, even if received bytes are still unread.
     pub fn is_closed_by_peer(&self) -> bool {
         match self {
-            Transport::Plain(socket) => sys::is_closed_by_peer(socket.as_fd()),
+            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => sys::is_closed_by_peer(socket.as_fd()),
             Transport::Memory(socket) => socket.is_closed_by_peer(),
         }
     }
+}
+
+/// Sends without blocking, see [`Transport::send`].
+pub(super) fn send_now(socket: &RingSocket, slices: &[IoSlice<'_>], more_follows: bool) -> io::Result<usize> {
+    let more = if more_follows { libc::MSG_MORE } else { 0 };
+    SockRef::from(socket).send_vectored_with_flags(slices, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | more)
 }

@@ -7,9 +7,12 @@ use std::rc::Rc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use coreline_wire::cluster::frame::{self, FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES, PREFACE};
+use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::hello::Hello;
+use super::secure;
+use crate::net::receive_buffer::TLS_HANDSHAKE;
 use crate::net::transport::Transport;
 
 /// Memory for frames of unknown length.
@@ -67,6 +70,11 @@ impl Link {
     /// The other node, as it was when the connection was made.
     pub fn other(&self) -> &Hello {
         &self.other
+    }
+
+    /// Whether the other end may speak for this node: with TLS, only if its certificate names it.
+    pub fn may_be(&self, node: BrokerId) -> bool {
+        secure::may_be(&self.stream.transport, node)
     }
 
     /// Sends a frame. If the future is dropped in the middle of the frame, later calls fail.
@@ -136,6 +144,9 @@ impl Stream {
     pub(super) async fn receive_preface(&self) -> io::Result<()> {
         self.fill(PREFACE.len()).await?;
         let preface = self.received.borrow_mut().split_to(PREFACE.len());
+        if preface.starts_with(&TLS_HANDSHAKE) {
+            return Err(invalid(secure::TLS_REQUIRED));
+        }
         if preface[..] == PREFACE { Ok(()) } else { Err(invalid("the other end does not speak the protocol between Coreline nodes")) }
     }
 

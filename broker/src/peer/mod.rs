@@ -6,6 +6,7 @@
 pub mod hello;
 pub mod link;
 pub mod memory;
+mod secure;
 pub mod sockets;
 
 use std::cell::{Cell, RefCell};
@@ -23,10 +24,13 @@ use serde::de::DeserializeOwned;
 pub use hello::{Hello, Purpose};
 pub use link::{Frame, Link, frame_head};
 
+use crate::net::handshake::{self, HandshakeError, Other};
+use crate::net::strangers::Stranger;
 use crate::net::transport::Transport;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, clock};
 use crate::time;
+use crate::tls::TlsContext;
 use link::Stream;
 
 const HELLO: u16 = 1;
@@ -50,6 +54,10 @@ pub trait Network {
     fn hand_over(&self, shard: u16, transport: Transport, hello: Hello);
     /// Waits for a connection that is passed to this shard.
     fn handed_over(&self) -> LocalBoxFuture<'_, (Transport, Hello)>;
+    /// The key and certificates of this node, if connections between nodes have TLS.
+    fn tls(&self) -> Option<&TlsContext> {
+        None
+    }
 }
 
 /// The open port.
@@ -88,9 +96,21 @@ pub enum PeerError {
     /// The node answered and does not accept the connection.
     #[error("{0}")]
     Refused(String),
+    /// The TLS handshake has failed.
+    #[error("{0}")]
+    Tls(String),
 }
 
 impl PeerError {
+    /// True if a node is there, but TLS or the lack of it keeps this one out.
+    pub fn is_of_tls(&self) -> bool {
+        match self {
+            PeerError::Io(error) => error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()),
+            PeerError::Refused(why) => why == secure::TLS_REQUIRED,
+            PeerError::Tls(_) => true,
+        }
+    }
+
     /// True if the machine answered that no process listens on the port.
     pub fn nobody_listens(&self) -> bool {
         matches!(self, PeerError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
@@ -125,9 +145,10 @@ impl Peers {
     /// After two seconds at the latest.
     pub async fn dial(&self, address: &str, purpose: Purpose, shard: u16) -> Result<Link, PeerError> {
         let dialling = async {
-            let stream = Stream::new(self.network.connect(address).await?);
+            let stream = Stream::new(secure::dial(self.network.connect(address).await?, self.network.tls()).await?);
             send_first(&stream, &Hello { purpose, shard: self.shard.0, wanted_shard: shard, ..self.identity.get() }).await?;
             let other = receive_first::<Result<Hello, String>>(&stream).await?.map_err(PeerError::Refused)?;
+            secure::check(&stream.transport, &other).map_err(PeerError::Refused)?;
             Ok(Link::new(stream, other, None))
         };
         clock::within(HELLO_WITHIN, dialling).await.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
@@ -169,7 +190,7 @@ impl Peers {
                 match listener.accept().await {
                     Ok(_) if Rc::strong_count(&greetings) > GREETINGS_MAX => peers.log_refusal("too many connections have sent no Hello"),
                     Ok(transport) => {
-                        let greeting = Rc::clone(&peers).greet(Stream::new(transport), Rc::clone(&greetings));
+                        let greeting = Rc::clone(&peers).greet(transport, Rc::clone(&greetings));
                         task_queue::spawn(Queue::Net, "peer", greeting).detach();
                     }
                     Err(error) => {
@@ -181,20 +202,31 @@ impl Peers {
         }))
     }
 
-    async fn greet(self: Rc<Self>, stream: Stream, _counted: Rc<()>) {
+    async fn greet(self: Rc<Self>, mut transport: Transport, _counted: Rc<()>) {
+        if let Some(context) = self.network.tls() {
+            match clock::within(HELLO_WITHIN, handshake::run(&transport, context, Other::Caller, &Stranger::known())).await {
+                Some(Ok(session)) => transport = transport.with_tls(session),
+                Some(Err(HandshakeError::NotTls(_))) => return self.refuse(&Stream::new(transport), secure::TLS_REQUIRED.to_owned()).await,
+                Some(Err(HandshakeError::Failed(why))) => return self.log_refusal(&why),
+                Some(Err(HandshakeError::Closed)) | None => return,
+            }
+        }
+        let stream = Stream::new(transport);
         let hello = match clock::within(HELLO_WITHIN, receive_first::<Hello>(&stream)).await {
             Some(Ok(hello)) => hello,
             Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => return self.log_refusal(&error.to_string()),
             Some(Err(_)) | None => return,
         };
-        match self.identity.get().accepts(&hello) {
+        match secure::check(&stream.transport, &hello).and_then(|()| self.identity.get().accepts(&hello)) {
             // The other end sends nothing more before the answer, so no received byte is left behind.
             Ok(()) => self.network.hand_over(hello.wanted_shard, stream.transport, hello),
-            Err(why) => {
-                self.log_refusal(&why);
-                let _ = send_first(&stream, &Err::<Hello, _>(why)).await;
-            }
+            Err(why) => self.refuse(&stream, why).await,
         }
+    }
+
+    async fn refuse(&self, stream: &Stream, why: String) {
+        self.log_refusal(&why);
+        let _ = send_first(stream, &Err::<Hello, _>(why)).await;
     }
 
     /// Answers a Hello. The answer fits into the empty socket, so this does not wait.

@@ -17,7 +17,9 @@ use glommio::io::PollableFd;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::{Hello, Listener, Network};
+use crate::net::tls::Session;
 use crate::net::transport::Transport;
+use crate::tls::TlsContext;
 
 /// Most connections that wait for a shard, and for the listener.
 const WAITING_MAX: usize = 1024;
@@ -34,31 +36,37 @@ pub struct Sockets {
     inboxes: Arc<[Inbox]>,
     /// Bound and not listening yet; only on the metadata shard.
     port: RefCell<Option<Socket>>,
+    tls: Option<Arc<TlsContext>>,
 }
+
+/// A connection on its way to a shard.
+type Passing = ((OwnedFd, Option<Box<Session>>), Hello);
 
 #[derive(Default)]
 struct Inbox {
-    waiting: Mutex<VecDeque<(OwnedFd, Hello)>>,
+    waiting: Mutex<VecDeque<Passing>>,
     waker: AtomicWaker,
 }
 
 impl Inbox {
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<(OwnedFd, Hello)>> {
+    fn waiting(&self) -> MutexGuard<'_, VecDeque<Passing>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Sockets {
     /// A network that only makes connections.
-    pub fn without_port() -> Sockets {
-        Sockets { shard: 0, inboxes: Arc::new([Inbox::default()]), port: RefCell::new(None) }
+    pub fn without_port(tls: Option<Arc<TlsContext>>) -> Sockets {
+        Sockets { shard: 0, inboxes: Arc::new([Inbox::default()]), port: RefCell::new(None), tls }
     }
 
     /// The parts of all shards, around a bound socket.
-    pub fn of_shards(port: Socket, shards: u16) -> Vec<Sockets> {
+    pub fn of_shards(port: Socket, shards: u16, tls: Option<&Arc<TlsContext>>) -> Vec<Sockets> {
         let inboxes: Arc<[Inbox]> = (0..shards).map(|_| Inbox::default()).collect();
         let mut port = Some(port);
-        (0..inboxes.len()).map(|shard| Sockets { shard, inboxes: Arc::clone(&inboxes), port: RefCell::new(port.take()) }).collect()
+        (0..inboxes.len())
+            .map(|shard| Sockets { shard, inboxes: Arc::clone(&inboxes), port: RefCell::new(port.take()), tls: tls.cloned() })
+            .collect()
     }
 }
 
@@ -84,8 +92,7 @@ impl Network for Sockets {
 
     fn hand_over(&self, shard: u16, transport: Transport, hello: Hello) {
         // A transport belongs to the executor of its thread, so the shard gets a second descriptor of the socket.
-        let socket = transport.sendfile_socket().and_then(|socket| socket.try_clone_to_owned().ok());
-        if let (Some(inbox), Some(socket)) = (self.inboxes.get(usize::from(shard)), socket)
+        if let (Some(inbox), Some(socket)) = (self.inboxes.get(usize::from(shard)), transport.into_parts())
             && inbox.waiting().len() < WAITING_MAX
         {
             inbox.waiting().push_back((socket, hello));
@@ -97,8 +104,16 @@ impl Network for Sockets {
         let inbox = &self.inboxes[self.shard];
         Box::pin(std::future::poll_fn(|cx| {
             inbox.waker.register(cx.waker());
-            inbox.waiting().pop_front().map_or(Poll::Pending, |(socket, hello)| Poll::Ready((Transport::plain(socket), hello)))
+            match inbox.waiting().pop_front() {
+                Some(((socket, Some(session)), hello)) => Poll::Ready((Transport::plain(socket).with_tls(session), hello)),
+                Some(((socket, None), hello)) => Poll::Ready((Transport::plain(socket), hello)),
+                None => Poll::Pending,
+            }
         }))
+    }
+
+    fn tls(&self) -> Option<&TlsContext> {
+        self.tls.as_deref()
     }
 }
 

@@ -42,11 +42,14 @@ use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, task_queue};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
+use crate::tls::Certificates;
 
 /// The operations that a shard needs on its accepted connections.
 pub trait Connections {
     /// Applies the connection limits from the settings.
     fn set_limits(&self, settings: &Settings);
+    /// The keys and certificates of the ports with TLS.
+    fn certificates(&self) -> Arc<Certificates>;
     /// Updates the gauges of connections before they are read.
     fn observe(&self);
 }

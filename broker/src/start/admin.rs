@@ -1,15 +1,16 @@
 //! The admin listener: HTTP/1.1 `GET` and `HEAD` for /metrics, /health and /ready. It runs on shard 0, which queries the others over the
 //! mesh.
 //!
-//! One request per connection (`Connection: close`). Connections, size of the request head and time per request are limited. Only method
-//! and path are parsed; headers are ignored.
+//! One request per connection (`Connection: close`). Connections, size of the request head and time per request are limited. Only method,
+//! path and the Authorization header are parsed. With TLS the same port still speaks plain HTTP, so that probes need no certificate.
 
+mod guard;
 mod topics;
 
 use std::cell::{Cell, OnceCell};
 use std::collections::VecDeque;
 use std::io;
-use std::net::Shutdown;
+use std::net::{IpAddr, Shutdown};
 use std::os::fd::OwnedFd;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -19,9 +20,14 @@ use bytes::{Bytes, BytesMut};
 use glommio::io::PollableFd;
 use socket2::{SockRef, Socket};
 
+pub use guard::Guard;
+
 use crate::limits;
+use crate::metrics::registry::OPEN_PORTS;
 use crate::metrics::{ProcessFacts, render_prometheus};
+use crate::net::handshake::{self, HandshakeError, Other};
 use crate::net::send;
+use crate::net::strangers::Stranger;
 use crate::net::transport::Transport;
 use crate::request::Chunk;
 use crate::runtime::task_queue::{self, Queue, Task};
@@ -29,26 +35,28 @@ use crate::runtime::{blocking, clock};
 use crate::shard::Shard;
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
+use guard::Refusal;
 
 /// The source of the responses.
 struct Source {
     lifecycle: Arc<Lifecycle>,
     /// Set once the store is recovered.
     shard: Rc<OnceCell<Weak<Shard>>>,
+    guard: Guard,
 }
 
 /// Starts listening; serves requests until the task is cancelled.
-pub fn start(lifecycle: Arc<Lifecycle>, shard: Rc<OnceCell<Weak<Shard>>>, listener: Socket) -> io::Result<Task<()>> {
+pub fn start(lifecycle: Arc<Lifecycle>, shard: Rc<OnceCell<Weak<Shard>>>, listener: Socket, guard: Guard) -> io::Result<Task<()>> {
     listener.listen(limits::ADMIN_CONNECTIONS_MAX as i32)?;
     let listener = PollableFd::new(OwnedFd::from(listener)).map_err(io::Error::from)?;
-    Ok(task_queue::spawn(Queue::Background, "admin", accept_loop(Rc::new(Source { lifecycle, shard }), listener)))
+    Ok(task_queue::spawn(Queue::Background, "admin", accept_loop(Rc::new(Source { lifecycle, shard, guard }), listener)))
 }
 
 async fn accept_loop(source: Rc<Source>, listener: PollableFd<OwnedFd>) {
     let open = Rc::new(Cell::new(0usize));
     loop {
-        let socket = match SockRef::from(listener.get_ref()).accept() {
-            Ok((socket, _)) => socket,
+        let (socket, peer) = match SockRef::from(listener.get_ref()).accept() {
+            Ok((socket, peer)) => (socket, peer.as_socket()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if listener.readable().await.is_err() {
                     return;
@@ -64,11 +72,12 @@ async fn accept_loop(source: Rc<Source>, listener: PollableFd<OwnedFd>) {
         if open.get() >= limits::ADMIN_CONNECTIONS_MAX || socket.set_nonblocking(true).is_err() {
             continue;
         }
+        let Some(peer) = peer else { continue };
         let transport = Transport::plain(OwnedFd::from(socket));
         let (source, open) = (Rc::clone(&source), Rc::clone(&open));
         open.set(open.get() + 1);
         task_queue::spawn(Queue::Background, "admin", async move {
-            let answered = answer(&source, &transport);
+            let answered = answer(&source, transport, peer.ip());
             let deadline = clock::sleep(Duration::from_secs(limits::ADMIN_SECONDS));
             futures_lite::pin!(answered, deadline);
             futures_util::future::select(answered, deadline).await;
@@ -79,8 +88,15 @@ async fn accept_loop(source: Rc<Source>, listener: PollableFd<OwnedFd>) {
 }
 
 /// Reads one request and answers it.
-async fn answer(source: &Source, transport: &Transport) {
+async fn answer(source: &Source, mut transport: Transport, peer: IpAddr) {
     let mut head = BytesMut::new();
+    if let Some(context) = &source.guard.tls {
+        match handshake::run(&transport, context, Other::Caller, &Stranger::known()).await {
+            Ok(session) => transport = transport.with_tls(session),
+            Err(HandshakeError::NotTls(bytes)) => head = bytes,
+            Err(error) => return tracing::debug!(%peer, %error, "no TLS connection on the admin listener"),
+        }
+    }
     let request = loop {
         if let Some(request) = parse(&head) {
             break request;
@@ -99,7 +115,12 @@ async fn answer(source: &Source, transport: &Transport) {
     };
     let (status, kind, body) = match request {
         Request::Get { path: Path::Metrics, .. } => match source.shard.get().and_then(Weak::upgrade) {
-            Some(shard) => (Status::Ok, TEXT_METRICS, metrics(&shard).await),
+            Some(shard) => match source.guard.check(&shard, &head, peer, transport.is_tls()).await {
+                Ok(()) => (Status::Ok, TEXT_METRICS, metrics(&shard).await),
+                Err(Refusal::NeedsTls) => (Status::Forbidden, TEXT, "/metrics needs https\n".to_string()),
+                Err(Refusal::Unknown) => (Status::Unauthorized, TEXT, "/metrics needs the token, or a user and password\n".to_string()),
+                Err(Refusal::NotAllowed) => (Status::Forbidden, TEXT, "this user may not describe the cluster\n".to_string()),
+            },
             None => (Status::Unavailable, TEXT, "starting\n".to_string()),
         },
         Request::Get { path: Path::Health, .. } => match health(source).await {
@@ -122,7 +143,7 @@ async fn answer(source: &Source, transport: &Transport) {
         parts.push_back(Chunk::Bytes(Bytes::from(body)));
     }
     // The client went away: nobody to tell.
-    let _ = send::send_all(transport, &mut parts, |_| {}).await;
+    let _ = send::send_all(&transport, &mut parts, |_| {}).await;
     transport.shutdown(Shutdown::Write);
 }
 
@@ -144,6 +165,9 @@ async fn metrics(shard: &Rc<Shard>) -> String {
     let snapshots = Arc::new(snapshots);
     let render = move || render_prometheus(&snapshots, &ProcessFacts::read());
     let mut text = within_seconds(1, blocking::compute(render.clone())).await.unwrap_or_else(render);
+    OPEN_PORTS.append_head(&mut text);
+    text += &format!("{} {}\n", OPEN_PORTS.name, shard.config.open_ports().len());
+    shard.net.certificates().append_metrics(&mut text);
     topics::append(&mut text, shard).await;
     crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000);
     text
@@ -224,6 +248,8 @@ fn parse(head: &[u8]) -> Option<Request> {
 enum Status {
     Ok,
     BadRequest,
+    Unauthorized,
+    Forbidden,
     NotFound,
     MethodNotAllowed,
     TooLarge,
@@ -234,6 +260,8 @@ fn response_head(status: Status, kind: &str, body_bytes: usize) -> String {
     let line = match status {
         Status::Ok => "200 OK",
         Status::BadRequest => "400 Bad Request",
+        Status::Unauthorized => "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"coreline\", Bearer",
+        Status::Forbidden => "403 Forbidden",
         Status::NotFound => "404 Not Found",
         Status::MethodNotAllowed => "405 Method Not Allowed\r\nAllow: GET, HEAD",
         Status::TooLarge => "431 Request Header Fields Too Large",

@@ -18,6 +18,8 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 use super::config_stored::{check_owner, node_of};
 use super::log_tool::metadata::{self, Found};
+use futures_util::future::join_all;
+
 use crate::cluster::joining::{OLD_LOG, new_member_id};
 use crate::cluster::leader_among;
 use crate::cluster::node_file::NodeFile;
@@ -30,10 +32,11 @@ use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionImage};
 use crate::peer::sockets::Sockets;
-use crate::peer::{Hello, Identity, Peers};
+use crate::peer::{Hello, Identity, PeerError, Peers, Purpose};
 use crate::quorum::offline;
 use crate::runtime::ShardId;
 use crate::time;
+use crate::tls::TlsContext;
 
 /// The jump of leader epochs, partition epochs and the quorum epoch.
 const EPOCHS: i32 = 1_000;
@@ -48,6 +51,12 @@ pub struct RecoverCommand {
     /// The data directory of the stopped node that has followed the cluster longest.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// With TLS between nodes: the node's cluster.ssl.keystore.location, to ask the others.
+    #[arg(long, value_name = "FILE", requires = "truststore")]
+    keystore: Option<String>,
+    /// With TLS between nodes: its cluster.ssl.truststore.location.
+    #[arg(long, value_name = "FILE", requires = "keystore")]
+    truststore: Option<String>,
     /// Do it; without this option the command only shows what it would do.
     #[arg(long)]
     execute: bool,
@@ -55,13 +64,13 @@ pub struct RecoverCommand {
 
 /// Runs the command and returns its exit code.
 pub fn run(command: &RecoverCommand) -> i32 {
-    match recover(&command.data_dir, command.execute) {
+    match recover(&command.data_dir, command.keystore.as_deref().zip(command.truststore.as_deref()), command.execute) {
         Ok(report) => coreline_cli::print(&report),
         Err(failure) => coreline_cli::exit_code(Err(failure)),
     }
 }
 
-fn recover(path: &Path, execute: bool) -> Result<String, Failure> {
+fn recover(path: &Path, stores: Option<(&str, &str)>, execute: bool) -> Result<String, Failure> {
     let (dir, shown) = (DataDir::new(path), path.display());
     let node = BrokerId::new(node_of(&dir)?);
     check_owner(path)?;
@@ -77,7 +86,8 @@ fn recover(path: &Path, execute: bool) -> Result<String, Failure> {
     if found.image.broker(node).is_none_or(|broker| broker.node.is_none()) {
         return Err(Failure::Failed(format!("the metadata in {shown} end before this node has joined; recover another node")));
     }
-    refuse_if_led(&dir, &found.image).map_err(|fatal| Failure::Failed(fatal.sentence))?;
+    let tls = stores.map(|(keystore, truststore)| TlsContext::of_node(keystore, truststore, node)).transpose().map_err(Failure::Usage)?;
+    refuse_if_led(&dir, &found.image, tls).map_err(|fatal| Failure::Failed(fatal.sentence))?;
     let (entry, topics) = (found.image.position.index, found.image.topic_count());
     let loss = format!(
         "Its metadata have {topics} topics, as of entry {entry}. Later changes of topics, settings and in-sync replicas are lost,\n\
@@ -97,11 +107,17 @@ fn recover(path: &Path, execute: bool) -> Result<String, Failure> {
 }
 
 /// Asks the registered nodes. A quorum that has a leader needs no recovery, and would be stopped by it.
-fn refuse_if_led(dir: &DataDir, image: &MetadataImage) -> Result<(), Fatal> {
-    let addresses = image.brokers().filter_map(|broker| Some(broker.node.as_ref()?.address.clone())).collect();
+fn refuse_if_led(dir: &DataDir, image: &MetadataImage, tls: Option<Arc<TlsContext>>) -> Result<(), Fatal> {
+    let addresses: Vec<String> = image.brokers().filter_map(|broker| Some(broker.node.as_ref()?.address.clone())).collect();
     let hello = Hello { cluster_id: image.cluster_id.to_string(), ..Hello::new("`coreline cluster recover`".to_owned(), [0; 16], 1) };
     offline::on_disk(dir, async |_| {
-        let peers = Peers::new(ShardId::METADATA, Identity::new(hello), Rc::new(Sockets::without_port()));
+        let peers = Peers::new(ShardId::METADATA, Identity::new(hello), Rc::new(Sockets::without_port(tls)));
+        // A node that runs and cannot be asked may be the leader.
+        for (address, outcome) in addresses.iter().zip(join_all(addresses.iter().map(|at| peers.dial(at, Purpose::Control, 0))).await) {
+            if let Some(why) = outcome.err().filter(PeerError::is_of_tls) {
+                return Err(Fatal::new(format!("cannot ask {address} for a leader ({why}): give this node's --keystore and --truststore")));
+            }
+        }
         match leader_among(&peers, addresses).await {
             Some(leader) => Err(Fatal::new(format!("{leader} leads the metadata quorum, so there is nothing to recover: start this node"))),
             None => Ok(()),

@@ -57,6 +57,7 @@ use crate::start::{logging, memory_dir, shutdown};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
 use crate::time;
+use crate::tls::Certificates;
 
 /// Runs the broker until it is stopped or fails. `read_again` reads the current configuration for a reload.
 pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>) -> Result<(), Fatal> {
@@ -67,6 +68,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     for port in config.open_ports() {
         tracing::warn!("{}", port.warning);
     }
+    let certificates = Arc::new(Certificates::load(&config).map_err(Fatal::new)?);
+    let guard = admin::Guard::new(&config, certificates.admin.clone()).map_err(Fatal::new)?;
     let plan = preflight::check(config.shards, &config.data_dir())?;
     // Held until the process ends.
     let _idle_bound = preflight::hold_cpu_latency(config.runtime_cpu_latency_us);
@@ -77,12 +80,13 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let lifecycle = Arc::new(Lifecycle::new(events));
     shutdown::signals::watch(Arc::clone(&lifecycle))?;
 
-    let (listeners, endpoints) = bind_listeners(&config, count)?;
+    let (listeners, endpoints) = bind_listeners(&config, &certificates, count)?;
     let (mut admin_listeners, admin_bound) = bind_admin(&config)?;
     tracing::info!("admin on http://{admin_bound}");
-    let mut networks = if config.is_clustered() { bind_cluster(&config, count)? } else { Vec::new() }.into_iter();
+    let mut networks = if config.is_clustered() { bind_cluster(&config, &certificates, count)? } else { Vec::new() }.into_iter();
     let boot_id = if config.is_clustered() { boot_id() } else { [0; 16] };
 
+    certificates.watch().map_err(|error| Fatal::new(format!("cannot start the thread for certificates: {error}")))?;
     let threads = usize::try_from(config.read_ahead_threads).unwrap_or(1);
     read_ahead::start(threads, u64::try_from(config.read_ahead_bytes).unwrap_or(0))
         .map_err(|error| Fatal::new(format!("cannot start the read-ahead threads: {error}")))?;
@@ -127,9 +131,10 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
             pulse: Arc::clone(pulse),
             mesh,
             listeners,
-            admin: if i == 0 { admin_listeners.pop() } else { None },
+            admin: if i == 0 { admin_listeners.pop().map(|socket| (socket, guard.clone())) } else { None },
             network: networks.next(),
             quota: Arc::clone(&quota),
+            certificates: Arc::clone(&certificates),
             reloads: Arc::clone(&reloads),
             memory_dir: memory_dir.clone(),
         };
@@ -143,10 +148,14 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     // Lock memory only after the start has released its temporary memory, because locked memory cannot be released.
     let duties = shutdown::Duties {
         before_serving: || preflight::lock_memory(config.runtime_memory_lock),
-        reload: || match process.boot.get().map(|boot| &boot.config) {
-            Some(config) => reload(config, &reloads, read_again().map(|fresh| fresh.with_node_id(config.broker_id()))),
-            None if config.is_clustered() => tracing::error!("configuration not reloaded: this node has not joined its cluster yet"),
-            None => reload(&config, &reloads, read_again()),
+        reload: || {
+            // Each port logs its own failure.
+            let _ = certificates.reload();
+            match process.boot.get().map(|boot| &boot.config) {
+                Some(config) => reload(config, &reloads, read_again().map(|fresh| fresh.with_node_id(config.broker_id()))),
+                None if config.is_clustered() => tracing::error!("configuration not reloaded: this node has not joined its cluster yet"),
+                None => reload(&config, &reloads, read_again()),
+            }
         },
     };
     shutdown::supervise(&received, &lifecycle, (usize::from(count), config.is_clustered()), started, &duties)?;
@@ -191,7 +200,7 @@ fn reload(start: &Config, reloads: &Reloads, fresh: Result<Config, String>) {
 }
 
 /// Binds every listener once per shard: the sockets by shard, and what clients are told of them.
-fn bind_listeners(config: &Config, shards: u16) -> Result<(Vec<Vec<BoundListener>>, Vec<Endpoint>), Fatal> {
+fn bind_listeners(config: &Config, certificates: &Certificates, shards: u16) -> Result<(Vec<Vec<BoundListener>>, Vec<Endpoint>), Fatal> {
     let mut by_shard: Vec<Vec<BoundListener>> = (0..shards).map(|_| Vec::new()).collect();
     let mut endpoints = Vec::new();
     for (i, listener) in config.client_listeners().iter().enumerate() {
@@ -202,11 +211,26 @@ fn bind_listeners(config: &Config, shards: u16) -> Result<(Vec<Vec<BoundListener
             0 => tracing::info!("listening on {bound}"),
             _ => tracing::info!("listener {} on {bound}", listener.name),
         }
-        let entrance = Entrance { name: Arc::from(listener.name.as_str()), protocol: listener.protocol };
+        let entrance = Entrance {
+            name: Arc::from(listener.name.as_str()),
+            protocol: listener.protocol,
+            tls: certificates.of_listener(&listener.name),
+        };
         for (of_shard, socket) in by_shard.iter_mut().zip(sockets) {
             of_shard.push(BoundListener { entrance: entrance.clone(), socket });
         }
-        let advertised = listener.advertised(bound);
+        let mut advertised = listener.advertised(bound);
+        // Clients would refuse a host name that the certificate does not have.
+        if let Some((address, tls)) = advertised.as_mut().zip(entrance.tls).filter(|_| listener.advertises_host_name())
+            && let Some(name) = tls.name_instead_of(&address.host)
+        {
+            tracing::warn!(
+                "clients of listener {} are told {name} instead, because its certificate is not for {}",
+                listener.name,
+                address.host
+            );
+            address.host = name;
+        }
         endpoints.extend(advertised.map(|address| Endpoint { name: listener.name.clone(), host: address.host, port: address.port }));
     }
     Ok((by_shard, endpoints))
@@ -227,7 +251,7 @@ fn bind_admin(config: &Config) -> Result<(Vec<Socket>, SocketAddr), Fatal> {
 }
 
 /// Binds the port between nodes: each shard's part of the network, with the identity that they share.
-fn bind_cluster(config: &Config, shards: u16) -> Result<Vec<(Sockets, Identity)>, Fatal> {
+fn bind_cluster(config: &Config, certificates: &Certificates, shards: u16) -> Result<Vec<(Sockets, Identity)>, Fatal> {
     tracing::warn!("--join is a preview: do not keep the only copy of important data in a cluster yet");
     let (sockets, bound) = accept::bind(resolve(&config.cluster_bind_address(), "cluster.listen")?, 1, "cluster.listen")?;
     let address = config.cluster_address(bound).to_string();
@@ -239,7 +263,11 @@ fn bind_cluster(config: &Config, shards: u16) -> Result<Vec<(Sockets, Identity)>
     let mut incarnation = [0; 16];
     random::fill(&mut incarnation).map_err(no_randomness)?;
     let identity = Identity::new(Hello::new(address, incarnation, shards));
-    Ok(sockets.into_iter().flat_map(|port| Sockets::of_shards(port, shards)).map(|part| (part, identity.clone())).collect())
+    Ok(sockets
+        .into_iter()
+        .flat_map(|port| Sockets::of_shards(port, shards, certificates.cluster.as_ref()))
+        .map(|part| (part, identity.clone()))
+        .collect())
 }
 
 /// The id of this boot of the machine; zero if the kernel does not say.
@@ -273,10 +301,11 @@ struct Setup {
     mesh: MeshEnd<ShardRequest, ShardReply>,
     listeners: Vec<BoundListener>,
     /// The admin listener, on shard 0.
-    admin: Option<Socket>,
+    admin: Option<(Socket, admin::Guard)>,
     /// Only on a node of a cluster.
     network: Option<(Sockets, Identity)>,
     quota: Arc<ConnectionQuota>,
+    certificates: Arc<Certificates>,
     reloads: Arc<Reloads>,
     /// For memory that outlives the process.
     memory_dir: Option<PathBuf>,
@@ -328,7 +357,22 @@ fn thread_main(setup: Setup) {
 
 /// Runs a shard from start to end.
 async fn shard_main(setup: Setup) -> Result<(), Fatal> {
-    let Setup { id, segment_files, sendfile, process, pulse, mesh, listeners, admin, network, quota, reloads, memory_dir, .. } = setup;
+    let Setup {
+        id,
+        segment_files,
+        sendfile,
+        process,
+        pulse,
+        mesh,
+        listeners,
+        admin,
+        network,
+        quota,
+        certificates,
+        reloads,
+        memory_dir,
+        ..
+    } = setup;
     let (config, lifecycle) = (Arc::clone(&process.config), Arc::clone(&process.lifecycle));
     let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
     task_queue::create(Arc::clone(&pulse)).map_err(|error| failed("cannot create the task queues", &error))?;
@@ -337,8 +381,8 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let mesh = mesh.join().await;
     let known = Rc::new(OnceCell::new());
     let admin = match admin {
-        Some(listener) => {
-            let answering = admin::start(Arc::clone(&lifecycle), Rc::clone(&known), listener);
+        Some((listener, guard)) => {
+            let answering = admin::start(Arc::clone(&lifecycle), Rc::clone(&known), listener, guard);
             Some(answering.map_err(|error| failed("admin listener", &error))?)
         }
         None => None,
@@ -350,6 +394,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     }
     let metrics = Rc::new(ShardMetrics::new(id.0));
     let net = Net::new(&config, Rc::clone(&metrics), quota);
+    net.certificates.get_or_init(|| certificates);
     let peers = network.map(|(sockets, identity)| Peers::new(id, identity, Rc::new(sockets)));
     let place = Place { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), peers, known };
     let core = Core::open(&process, place, disk).await?;

@@ -51,6 +51,8 @@ fn build(recipe: &Recipe) -> Result<Vec<String>, String> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(recipe.folder);
     let folder = clients_folder().join(recipe.folder);
     fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    // Several checkouts may share the folder through a link.
+    let folder = folder.canonicalize().map_err(|error| format!("{}: {error}", folder.display()))?;
     let _lock = locked(&clients_folder().join(format!("{}.lock", recipe.folder)))?;
     let inputs = inputs(&source)?;
     let stamp = folder.join("built-from");

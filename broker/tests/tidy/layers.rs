@@ -60,7 +60,7 @@ pub(crate) fn crate_uses(source: &Source) -> Vec<String> {
 }
 
 pub(crate) const MODULE_RULE: &str = "Inside the broker every folder is a layer of its own and uses only those below it: start -> cluster -> replication -> \
-peer -> net -> dispatch -> handler -> shard -> coordinator -> partition -> controller -> quorum -> telemetry -> request -> quota -> config -> metadata -> runtime -> purgatory -> metrics -> spare -> nouns. There are no \
+peer -> net -> dispatch -> handler -> shard -> coordinator -> partition -> controller -> quorum -> telemetry -> request -> quota -> tls -> config -> metadata -> runtime -> purgatory -> metrics -> spare -> nouns. There are no \
 exceptions: move what is used down, pass it in, or let the upper layer call.";
 
 /// Layers from the top. A file outside a folder may share one with others; a folder may not.
@@ -81,6 +81,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["telemetry"],
     &["request"],
     &["quota"],
+    &["tls"],
     &["config"],
     &["metadata"],
     &["fetch_session"],

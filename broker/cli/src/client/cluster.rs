@@ -222,7 +222,8 @@ impl Cluster {
 
     /// Drops a connection after an error; after an interrupted wait it stays usable.
     fn after<T>(&mut self, node: i32, lane: Lane, result: Result<T, ClientError>) -> Result<T, ClientError> {
-        if let Err(ClientError::Io { .. } | ClientError::Tls { .. } | ClientError::Protocol { .. } | ClientError::Timeout { .. }) = &result {
+        if let Err(ClientError::Io { .. } | ClientError::Tls { .. } | ClientError::Protocol { .. } | ClientError::Timeout { .. }) = &result
+        {
             self.connections.remove(&(node, lane));
         }
         result

@@ -66,7 +66,9 @@ pub(super) fn failure(at: &str, error: io::Error) -> ClientError {
     };
     let advice = match tls {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => "; name its authority with -X ssl.truststore.location=FILE",
-        Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => "; use one of its names, also in advertised.listeners",
+        Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
+            "; use one of its names, also in advertised.listeners"
+        }
         Error::AlertReceived(AlertDescription::CertificateRequired) => "; name yours with -X ssl.keystore.location=FILE",
         Error::InvalidMessage(_) => "; does this listener have TLS?",
         _ => "",

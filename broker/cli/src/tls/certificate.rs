@@ -59,23 +59,23 @@ pub struct Certificate<'a> {
 impl<'a> Certificate<'a> {
     /// `None` if the bytes are no certificate.
     pub fn parse(der: &'a [u8]) -> Option<Certificate<'a>> {
-        let mut outer = Der(Der(der).take(SEQUENCE)?.content);
-        let (signed, signature_algorithm, signature) = (outer.take(SEQUENCE)?, outer.take(SEQUENCE)?.content, outer.bits()?);
+        let mut outer = Der(Der(der).tagged(SEQUENCE)?.content);
+        let (signed, signature_algorithm, signature) = (outer.tagged(SEQUENCE)?, outer.tagged(SEQUENCE)?.content, outer.bits()?);
         let mut fields = Der(signed.content);
-        let is_first_version = fields.take(VERSION).is_none();
-        let _serial_and_algorithm = (fields.next()?, fields.take(SEQUENCE).filter(|inner| inner.content == signature_algorithm)?);
-        let (issuer, mut dates) = (fields.take(SEQUENCE)?.content, Der(fields.take(SEQUENCE)?.content));
-        let (subject, key_info) = (fields.take(SEQUENCE)?.content, fields.take(SEQUENCE)?);
+        let is_first_version = fields.tagged(VERSION).is_none();
+        let _serial_and_algorithm = (fields.next()?, fields.tagged(SEQUENCE).filter(|inner| inner.content == signature_algorithm)?);
+        let (issuer, mut dates) = (fields.tagged(SEQUENCE)?.content, Der(fields.tagged(SEQUENCE)?.content));
+        let (subject, key_info) = (fields.tagged(SEQUENCE)?.content, fields.tagged(SEQUENCE)?);
         let mut key = Der(key_info.content);
         if is_first_version && !fields.0.is_empty() {
             return None;
         }
-        let extensions = fields.find(|field| field.tag == EXTENSIONS).and_then(|field| Der(field.content).take(SEQUENCE));
+        let extensions = fields.find(|field| field.tag == EXTENSIONS).and_then(|field| Der(field.content).tagged(SEQUENCE));
         let extension = |wanted: &[u8]| {
             Der(extensions.map_or(&[], |all| all.content)).find_map(|extension| {
                 let mut parts = Der(extension.content);
-                parts.take(OBJECT_ID).filter(|id| id.content == wanted)?;
-                Some(Der(parts.last()?.content).take(SEQUENCE)?.content)
+                parts.tagged(OBJECT_ID).filter(|id| id.content == wanted)?;
+                Some(Der(parts.last()?.content).tagged(SEQUENCE)?.content)
             })
         };
         Some(Certificate {
@@ -86,7 +86,7 @@ impl<'a> Certificate<'a> {
             not_before: seconds(dates.next()?)?,
             not_after: seconds(dates.next()?)?,
             key_info: key_info.whole,
-            key_algorithm: key.take(SEQUENCE)?.content,
+            key_algorithm: key.tagged(SEQUENCE)?.content,
             key: key.bits()?,
             signed: signed.whole,
             signature_algorithm,
@@ -131,7 +131,7 @@ impl<'a> Iterator for Der<'a> {
 
     fn next(&mut self) -> Option<Value<'a>> {
         let (head, len) = match *self.0 {
-            [_, len @ 0..0x80, ..] => (2, usize::from(len)),
+            [_, len @ 0..=0x7f, ..] => (2, usize::from(len)),
             [_, 0x81, len, ..] => (3, usize::from(len)),
             [_, 0x82, high, low, ..] => (4, usize::from(u16::from_be_bytes([high, low]))),
             _ => return None,
@@ -144,13 +144,13 @@ impl<'a> Iterator for Der<'a> {
 
 impl<'a> Der<'a> {
     /// The next value if it has this tag.
-    fn take(&mut self, tag: u8) -> Option<Value<'a>> {
+    fn tagged(&mut self, tag: u8) -> Option<Value<'a>> {
         if self.0.first() == Some(&tag) { self.next() } else { None }
     }
 
     /// The next value if it is a string of whole bytes.
     fn bits(&mut self) -> Option<&'a [u8]> {
-        self.take(BIT_STRING)?.content.strip_prefix(&[0])
+        self.tagged(BIT_STRING)?.content.strip_prefix(&[0])
     }
 }
 
@@ -168,10 +168,10 @@ fn seconds(time: Value<'_>) -> Option<i64> {
 fn attributes(name: &[u8]) -> Option<Vec<Vec<(&[u8], Value<'_>)>>> {
     let (mut name, mut parts) = (Der(name), Vec::new());
     while !name.0.is_empty() {
-        let (mut set, mut part) = (Der(name.take(SET)?.content), Vec::new());
+        let (mut set, mut part) = (Der(name.tagged(SET)?.content), Vec::new());
         while !set.0.is_empty() {
-            let mut pair = Der(set.take(SEQUENCE)?.content);
-            part.push((pair.take(OBJECT_ID)?.content, pair.next()?));
+            let mut pair = Der(set.tagged(SEQUENCE)?.content);
+            part.push((pair.tagged(OBJECT_ID)?.content, pair.next()?));
         }
         parts.push(part);
     }

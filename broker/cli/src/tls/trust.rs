@@ -22,7 +22,10 @@ use super::pem::Pem;
 pub struct Trust {
     certificates: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
-    of_clients: Arc<dyn ClientCertVerifier>,
+    /// Told to clients, which choose their certificate by them.
+    issuers: Vec<DistinguishedName>,
+    /// `None` without an authority.
+    of_clients: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
     /// As a client: the certificate must name the host that was dialled.
     pub checks_host: bool,
@@ -34,11 +37,17 @@ impl Trust {
     /// Trusts the certificates of this text, with all checks on.
     pub fn new(truststore: &Pem) -> Result<Trust, String> {
         let (certificates, mut roots, provider) = (truststore.certificates()?, RootCertStore::empty(), Arc::new(super::provider()));
-        roots.add_parsable_certificates(certificates.iter().cloned());
+        let parsed = || certificates.iter().filter_map(|der| Some((der, Certificate::parse(der)?)));
+        // The holder of a trusted certificate that is no authority must not be able to issue others.
+        roots.add_parsable_certificates(parsed().filter(|(_, own)| own.is_authority).map(|(der, _)| der.clone()));
+        let hint = |own: Certificate<'_>| DistinguishedName::in_sequence(if own.is_authority { own.subject } else { own.issuer });
+        let issuers: Vec<_> = parsed().map(|(_, own)| hint(own)).collect();
+        if issuers.is_empty() {
+            return Err(format!("{} has no certificate that can be read", truststore.place()));
+        }
         let (roots, algorithms) = (Arc::new(roots), provider.signature_verification_algorithms);
-        let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build();
-        let of_clients = of_clients.map_err(|_| format!("{} has no certificate that can be read", truststore.place()))?;
-        Ok(Trust { certificates, roots, of_clients, algorithms, checks_host: true, is_required: true })
+        let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build().ok();
+        Ok(Trust { certificates, roots, issuers, of_clients, algorithms, checks_host: true, is_required: true })
     }
 
     /// Whether both trust some authority.
@@ -54,10 +63,12 @@ impl Trust {
                 return Ok(false);
             }
             let is_free = |subject: &[u8]| self.roots.roots.iter().all(|root| *root.subject != *subject || root.name_constraints.is_none());
-            let mut issuers = self.certificates.iter().filter_map(|der| Certificate::parse(der)).filter(|issuer| issuer.subject == own.issuer);
+            let mut issuers =
+                self.certificates.iter().filter_map(|der| Certificate::parse(der)).filter(|issuer| issuer.subject == own.issuer);
             let algorithms = || self.algorithms.all.iter().copied().filter(|one| *one.signature_alg_id() == *own.signature_algorithm);
-            // A trusted certificate of a single client or server is no authority.
-            if !is_free(own.issuer) || !issuers.any(|issuer| issuer.is_authority && has_signed(&issuer, algorithms(), own.signed, own.signature)) {
+            if !is_free(own.issuer)
+                || !issuers.any(|issuer| issuer.is_authority && has_signed(&issuer, algorithms(), own.signed, own.signature))
+            {
                 return Err(CertificateError::UnknownIssuer.into());
             }
         }
@@ -69,7 +80,12 @@ impl Trust {
     }
 
     /// Verifies that the other end has the key of its certificate, in TLS 1.2.
-    fn has_key_12(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn has_key_12(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         match has_signed(&parse(der)?, of_scheme.flat_map(|(_, algorithms)| algorithms.iter().copied()), message, signed.signature()) {
             true => Ok(HandshakeSignatureValid::assertion()),
@@ -78,7 +94,12 @@ impl Trust {
     }
 
     /// The same in TLS 1.3.
-    fn has_key_13(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn has_key_13(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         verify_tls13_signature_with_raw_key(message, &parse(der)?.key_info.into(), signed, &self.algorithms)
     }
 }
@@ -127,11 +148,21 @@ impl ServerCertVerifier for Trust {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.has_key_12(message, own, signed)
     }
 
-    fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.has_key_13(message, own, signed)
     }
 
@@ -146,21 +177,36 @@ impl ClientCertVerifier for Trust {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.of_clients.root_hint_subjects()
+        &self.issuers
     }
 
-    fn verify_client_cert(&self, own: &CertificateDer<'_>, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<ClientCertVerified, Error> {
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
         match self.is_trusted_directly(own, now)? {
             true => Ok(ClientCertVerified::assertion()),
-            false => self.of_clients.verify_client_cert(own, chain, now),
+            false => self.of_clients.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(own, chain, now),
         }
     }
 
-    fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.has_key_12(message, own, signed)
     }
 
-    fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.has_key_13(message, own, signed)
     }
 

@@ -1,0 +1,71 @@
+//! Who may read /metrics: everybody, unless the admin listener has TLS or a token.
+
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use coreline_tuning::text_file;
+use ring::digest::{Digest, SHA256, digest};
+
+use crate::config::Config;
+use crate::shard::Shard;
+use crate::tls::TlsContext;
+
+const TOKEN_CHARS_MIN: usize = 16;
+const TOKEN_BYTES_MAX: usize = 4096;
+
+/// The protection of the admin listener.
+#[derive(Clone, Debug)]
+pub struct Guard {
+    pub(super) tls: Option<Arc<TlsContext>>,
+    /// Only hashes are compared, so that the time of a comparison says nothing about the token.
+    token: Option<Digest>,
+}
+
+/// Why a request is not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    NeedsTls,
+    Unknown,
+    NotAllowed,
+}
+
+impl Guard {
+    /// Reads the token, if the settings name one.
+    pub fn new(config: &Config, tls: Option<Arc<TlsContext>>) -> Result<Guard, String> {
+        let token = config.admin_token_file.as_ref().map(|path| match text_file::read(path.as_ref(), TOKEN_BYTES_MAX) {
+            Ok(text) if text.trim().len() >= TOKEN_CHARS_MIN => Ok(digest(&SHA256, text.trim().as_bytes())),
+            Ok(_) => Err(format!("admin.token.file {path} needs at least {TOKEN_CHARS_MIN} characters: openssl rand -hex 32 >{path}")),
+            Err(error) => Err(format!("admin.token.file {path}: {error}")),
+        });
+        Ok(Guard { tls, token: token.transpose()? })
+    }
+
+    /// Checks the head of a request.
+    pub(super) async fn check(&self, shard: &Rc<Shard>, head: &[u8], peer: IpAddr, is_tls: bool) -> Result<(), Refusal> {
+        match (&self.tls, &self.token) {
+            (None, None) => return Ok(()),
+            (Some(_), _) if !is_tls => return Err(Refusal::NeedsTls),
+            _ => {}
+        }
+        let (scheme, value) = authorization(head).ok_or(Refusal::Unknown)?;
+        if scheme.eq_ignore_ascii_case("Bearer") {
+            let is_right = self.token.is_some_and(|token| token.as_ref() == digest(&SHA256, value.as_bytes()).as_ref());
+            return if is_right { Ok(()) } else { Err(Refusal::Unknown) };
+        }
+        let pair = STANDARD.decode(value).ok().and_then(|pair| String::from_utf8(pair).ok());
+        let pair = pair.filter(|_| is_tls && scheme.eq_ignore_ascii_case("Basic")).ok_or(Refusal::Unknown)?;
+        let (user, password) = pair.split_once(':').ok_or(Refusal::Unknown)?;
+        let _ = (shard, peer, user, password, Refusal::NotAllowed);
+        Err(Refusal::Unknown)
+    }
+}
+
+/// Scheme and value of the Authorization header.
+fn authorization(head: &[u8]) -> Option<(&str, &str)> {
+    let mut headers = std::str::from_utf8(head).ok()?.lines().skip(1).filter_map(|line| line.split_once(':'));
+    let (scheme, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case("Authorization"))?.1.trim().split_once(' ')?;
+    Some((scheme, value.trim()))
+}

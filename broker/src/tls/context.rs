@@ -1,0 +1,243 @@
+//! `TlsContext`: the key, certificates and authorities of one port. New connections use the newest ones that have passed the checks; open
+//! connections are not touched.
+
+use std::fmt;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use coreline_cli::tls::certificate::Certificate;
+use coreline_cli::tls::pem::Pem;
+use coreline_cli::tls::trust::{Trust, names_host};
+use coreline_cli::tls::{client_config, explain, provider};
+use coreline_wire::ids::BrokerId;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
+
+use super::sources::{Source, Sources};
+use crate::time;
+
+/// From this many days before its end a certificate is warned of when it is loaded.
+const WARNED_DAYS: f64 = 14.0;
+const MS_PER_DAY: f64 = 86_400_000.0;
+
+/// See the module documentation.
+pub struct TlsContext {
+    name: String,
+    sources: Sources,
+    /// Locked only to clone or to replace the content.
+    current: Mutex<Current>,
+    /// Held during a reload, so that older files never replace newer ones.
+    reloading: Mutex<()>,
+}
+
+#[derive(Clone)]
+struct Current {
+    loaded: Arc<Loaded>,
+    /// Why the files as they are now are not in use.
+    refusal: Option<String>,
+}
+
+struct Loaded {
+    texts: Texts,
+    chain: Vec<CertificateDer<'static>>,
+    trust: Option<Trust>,
+    server: Arc<ServerConfig>,
+    /// For the connections that a node makes.
+    client: Option<Arc<ClientConfig>>,
+}
+
+#[derive(PartialEq)]
+struct Texts {
+    key: Pem,
+    chain: Option<Pem>,
+    truststore: Option<Pem>,
+}
+
+impl TlsContext {
+    /// A certificate that has expired does not stop the start, because the other listeners may still be needed.
+    pub(super) fn load(name: &str, sources: Sources) -> Result<Arc<TlsContext>, String> {
+        let loaded = Texts::read(&sources).and_then(|texts| Loaded::new(&sources, texts)).map_err(|why| format!("TLS of {name}: {why}"))?;
+        if let Source::File(path) = &sources.key
+            && std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0)
+        {
+            tracing::warn!("every user of this host can read the private key in {path}: chmod o-r {path}");
+        }
+        loaded.log(name, "uses");
+        let current = Mutex::new(Current { loaded: Arc::new(loaded), refusal: None });
+        Ok(Arc::new(TlsContext { name: name.to_owned(), sources, current, reloading: Mutex::new(()) }))
+    }
+
+    /// For a tool that speaks to the nodes with the certificate of one of them.
+    pub fn of_node(keystore: &str, truststore: &str, node: BrokerId) -> Result<Arc<TlsContext>, String> {
+        TlsContext::load("CLUSTER", Sources::of_node(keystore, truststore, node))
+    }
+
+    /// The name of its listener.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn current(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The beginning of a connection that was accepted.
+    pub fn accepting(&self) -> Result<Connection, rustls::Error> {
+        let config = Arc::clone(&self.current().loaded.server);
+        ServerConnection::new(config).map(Connection::Server)
+    }
+
+    /// The beginning of a connection to another node.
+    pub fn dialling(&self) -> Result<Connection, rustls::Error> {
+        let config = self.current().loaded.client.clone().ok_or_else(|| rustls::Error::General("not the port between nodes".into()))?;
+        ClientConnection::new(config, any_host()).map(Connection::Client)
+    }
+
+    /// The user that a client's verified certificate stands for; `None` if certificates do not say that on this listener.
+    pub fn user(&self, certificate: &[u8]) -> Result<Option<String>, String> {
+        let Some(rules) = &self.sources.rules else { return Ok(None) };
+        let subject =
+            Certificate::parse(certificate).and_then(|own| own.subject_name()).ok_or("the certificate's subject cannot be read")?;
+        rules
+            .apply(&subject)
+            .map(Some)
+            .ok_or_else(|| format!("ssl.principal.mapping.rules give no name for the certificate of {subject:?}"))
+    }
+
+    /// The first host name of the certificate, if it is not valid for `host`.
+    pub fn name_instead_of(&self, host: &str) -> Option<String> {
+        let loaded = Arc::clone(&self.current().loaded);
+        let own = loaded.chain.first()?;
+        names_host(own, &ServerName::try_from(host).ok()?).err()?;
+        Certificate::parse(own)?.host_names().find(|name| !name.contains('*')).map(str::to_owned)
+    }
+
+    pub(super) fn shares_authority(&self, other: &TlsContext) -> bool {
+        let [ours, theirs] = [self, other].map(|context| Arc::clone(&context.current().loaded));
+        ours.trust.as_ref().zip(theirs.trust.as_ref()).is_some_and(|(ours, theirs)| ours.overlaps(theirs))
+    }
+
+    /// The days that the certificate has left, and whether newer files were refused.
+    pub(super) fn state(&self, now_ms: i64) -> (f64, bool) {
+        let current = self.current().clone();
+        (current.loaded.days_left(now_ms), current.refusal.is_some())
+    }
+
+    /// Takes over files that have changed and pass the checks. Each new reason not to is logged once.
+    pub(super) fn reload(&self) -> Result<(), String> {
+        let _alone = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
+        let Current { loaded: old, refusal: logged } = self.current().clone();
+        let fresh = Texts::read(&self.sources).and_then(|texts| {
+            if texts == old.texts {
+                return Ok(Arc::clone(&old));
+            }
+            let fresh = Loaded::new(&self.sources, texts)?;
+            fresh.may_follow(&old, time::now_ms() / 1000)?;
+            Ok(Arc::new(fresh))
+        });
+        let refusal = fresh.as_ref().err().map(|why| format!("TLS of {} keeps its old certificates: {why}", self.name));
+        *self.current() = Current { loaded: Arc::clone(fresh.as_ref().unwrap_or(&old)), refusal: refusal.clone() };
+        match (&fresh, &refusal) {
+            (Ok(fresh), _) if !Arc::ptr_eq(fresh, &old) => fresh.log(&self.name, "now uses"),
+            (_, Some(why)) if refusal != logged => tracing::error!("{why}"),
+            _ => {}
+        }
+        refusal.map_or(Ok(()), Err)
+    }
+}
+
+impl fmt::Debug for TlsContext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TlsContext").field(&self.name).finish()
+    }
+}
+
+impl Texts {
+    fn read(sources: &Sources) -> Result<Texts, String> {
+        let read = |source: &Option<Source>| source.as_ref().map(Source::read).transpose();
+        Ok(Texts { key: sources.key.read()?, chain: read(&sources.chain)?, truststore: read(&sources.truststore)? })
+    }
+}
+
+impl Loaded {
+    fn new(sources: &Sources, texts: Texts) -> Result<Loaded, String> {
+        let identity = texts.key.identity(texts.chain.as_ref().unwrap_or(&texts.key))?;
+        let mut trust = texts.truststore.as_ref().map(Trust::new).transpose()?;
+        let mut client = None;
+        if let Some(trust) = &mut trust {
+            // Nodes are known by their id, whatever address they have.
+            (trust.is_required, trust.checks_host) = (sources.requires_certificate, false);
+            if let Some(node) = sources.node {
+                check_node(&identity.cert, trust, node).map_err(|why| format!("{}: {why}", texts.key.place()))?;
+                client = Some(client_config(trust.clone(), Some(Arc::clone(&identity)))?);
+            }
+        }
+        let provider = Arc::new(CryptoProvider { cipher_suites: sources.suites.clone(), ..provider() });
+        let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&sources.versions).map_err(|e| e.to_string())?;
+        let builder = match trust.clone() {
+            Some(trust) => builder.with_client_cert_verifier(Arc::new(trust)),
+            None => builder.with_no_client_auth(),
+        };
+        let chain = identity.cert.clone();
+        let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+        server.ignore_client_order = true;
+        // A resumed session would skip the check of a certificate whose authority was removed. Kafka's connections last long anyway.
+        (server.session_storage, server.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
+        Ok(Loaded { texts, chain, trust, server: Arc::new(server), client })
+    }
+
+    fn certificates(&self) -> impl Iterator<Item = Certificate<'_>> {
+        self.chain.iter().filter_map(|der| Certificate::parse(der))
+    }
+
+    /// Whether clients that accept the old certificates have a chance with these.
+    fn may_follow(&self, old: &Loaded, now: i64) -> Result<(), String> {
+        let Some(own) = self.certificates().next().filter(|_| self.chain != old.chain) else { return Ok(()) };
+        let place = self.texts.key.place();
+        let has_issuer = |loaded: &Loaded| loaded.certificates().any(|other| other.subject == own.issuer && other.issuer != other.subject);
+        if now > own.not_after {
+            Err(format!("the certificate in {place} has expired"))
+        } else if now < own.not_before {
+            Err(format!("the certificate in {place} is not valid yet"))
+        } else if has_issuer(old) && !has_issuer(self) {
+            Err(format!("{place} lacks the certificate of the intermediate authority"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Until the first end of a certificate in the chain.
+    fn days_left(&self, now_ms: i64) -> f64 {
+        let end = self.certificates().map(|certificate| certificate.not_after).min().unwrap_or(0);
+        ((end * 1000 - now_ms) as f64 / MS_PER_DAY * 100.0).floor() / 100.0
+    }
+
+    fn log(&self, name: &str, uses: &str) {
+        let subject = self.certificates().next().and_then(|own| own.subject_name()).unwrap_or_default();
+        let what = format!("TLS of {name} {uses} the certificate of {subject} in {}", self.texts.key.place());
+        match self.days_left(time::now_ms()) {
+            days if days < 0.0 => tracing::error!("{what}, which has expired: clients refuse it"),
+            days if days < WARNED_DAYS => tracing::warn!("{what}, which expires in {days} days"),
+            days => tracing::info!("{what}, valid for {days:.0} days"),
+        }
+    }
+}
+
+/// Checks a node's certificate as the other nodes will.
+fn check_node(chain: &[CertificateDer<'_>], trust: &Trust, node: BrokerId) -> Result<(), String> {
+    let Some((own, rest)) = chain.split_first().filter(|(own, _)| super::node_of(own) == Some(node)) else {
+        return Err(format!("the certificate of node {node} must have CN=node-{node}"));
+    };
+    let now = UnixTime::now();
+    let verified = trust.verify_client_cert(own, rest, now).and_then(|_| trust.verify_server_cert(own, rest, &any_host(), &[], now));
+    verified.map(drop).map_err(|error| explain(&error, "this node"))
+}
+
+fn any_host() -> ServerName<'static> {
+    std::net::Ipv4Addr::UNSPECIFIED.into()
+}

@@ -1,0 +1,102 @@
+//! The keys and certificates of all ports with TLS, and their exchange while the broker runs. `net/` speaks TLS with them.
+//!
+//! `context` has those of one port, `sources` finds them in the settings, `principal` makes a user's name of a certificate.
+
+pub mod context;
+mod principal;
+mod sources;
+
+use std::fmt::Write;
+use std::io;
+use std::sync::Arc;
+
+use coreline_cli::tls::certificate::Certificate;
+use coreline_wire::ids::BrokerId;
+
+pub use context::TlsContext;
+
+use crate::config::Config;
+use crate::limits::CERTIFICATES_CHECKED_EVERY;
+use crate::metrics::registry::{CERTIFICATE_DAYS, CERTIFICATE_REFUSED};
+use crate::time;
+use sources::Sources;
+
+/// The ports with TLS. Shared by all threads.
+#[derive(Debug, Default)]
+pub struct Certificates {
+    listeners: Vec<Arc<TlsContext>>,
+    /// Of the port between nodes.
+    pub cluster: Option<Arc<TlsContext>>,
+    /// Of the admin listener.
+    pub admin: Option<Arc<TlsContext>>,
+}
+
+impl Certificates {
+    /// Reads and checks everything that the settings name.
+    pub fn load(config: &Config) -> Result<Certificates, String> {
+        let listeners = config.client_listeners().iter().filter(|listener| listener.protocol.is_tls()).map(|listener| {
+            let sources = Sources::of_listener(listener, config.of_listener(&listener.name));
+            TlsContext::load(&listener.name, sources.map_err(|why| format!("listener {}: {why}", listener.name))?)
+        });
+        let (cluster, admin) = (Sources::of_cluster(config)?, Sources::of_admin(config));
+        let all = Certificates {
+            listeners: listeners.collect::<Result<_, _>>()?,
+            cluster: cluster.map(|sources| TlsContext::load("CLUSTER", sources)).transpose()?,
+            admin: admin.map(|sources| TlsContext::load("ADMIN", sources)).transpose()?,
+        };
+        for listener in all.listeners.iter().filter(|listener| all.cluster.as_ref().is_some_and(|nodes| nodes.shares_authority(listener))) {
+            let harm = "a client with a certificate for CN=node-1 is a node; give the nodes an authority of their own";
+            tracing::warn!("listener {} and the port between nodes trust the same authority: {harm}", listener.name());
+        }
+        Ok(all)
+    }
+
+    /// Of the listener for clients with this name, if it has TLS.
+    pub fn of_listener(&self, name: &str) -> Option<Arc<TlsContext>> {
+        self.listeners.iter().find(|context| context.name() == name).cloned()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Arc<TlsContext>> {
+        self.listeners.iter().chain(&self.cluster).chain(&self.admin)
+    }
+
+    /// Reads the files again, and blocks for that. Returns why those of a port cannot be used; that port keeps its old ones.
+    pub fn reload(&self) -> Result<(), String> {
+        self.all().map(|context| context.reload()).fold(Ok(()), Result::and)
+    }
+
+    /// Starts a thread that reloads regularly, if any port has TLS. A mount that hangs then holds up nothing else.
+    pub fn watch(self: &Arc<Self>) -> io::Result<()> {
+        if self.all().next().is_none() {
+            return Ok(());
+        }
+        let all = Arc::clone(self);
+        let watch = move || {
+            loop {
+                #[allow(clippy::disallowed_methods, reason = "a thread of its own")]
+                std::thread::sleep(CERTIFICATES_CHECKED_EVERY);
+                // Each port logs its own failure.
+                let _ = all.reload();
+            }
+        };
+        std::thread::Builder::new().name("certificates".into()).spawn(watch).map(drop)
+    }
+
+    /// Appends the metrics of each port.
+    pub fn append_metrics(&self, text: &mut String) {
+        let states: Vec<_> = self.all().map(|context| (context.name(), context.state(time::now_ms()))).collect();
+        for (spec, is_days) in [(CERTIFICATE_DAYS, true), (CERTIFICATE_REFUSED, false)].into_iter().filter(|_| !states.is_empty()) {
+            spec.append_head(text);
+            for (name, (days, refused)) in &states {
+                let value = if is_days { *days } else { f64::from(*refused) };
+                let _ = writeln!(text, "{}{{listener=\"{}\"}} {value}", spec.name, crate::visible::label(name));
+            }
+        }
+    }
+}
+
+/// The node that a certificate is for: its CN is `node-` and the id.
+pub fn node_of(certificate: &[u8]) -> Option<BrokerId> {
+    let name = Certificate::parse(certificate)?.common_name()?;
+    name.strip_prefix("node-")?.parse().ok().filter(|id| *id >= 0 && name == format!("node-{id}")).map(BrokerId::new)
+}

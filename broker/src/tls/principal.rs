@@ -1,0 +1,149 @@
+//! `ssl.principal.mapping.rules`: from the subject of a certificate to the name of a user (KIP-371). Pure.
+//!
+//! Patterns run in linear time, so look-around and back references are refused. `\w`, `\d` and `\s` are ASCII, as in Java.
+
+use regex::bytes::{Regex, RegexBuilder};
+
+/// The rules in their order.
+#[derive(Debug)]
+pub(super) struct MappingRules(Vec<Rule>);
+
+#[derive(Debug)]
+enum Rule {
+    /// The subject itself.
+    Default,
+    Replace {
+        pattern: Regex,
+        replacement: String,
+        case: Option<char>,
+    },
+}
+
+impl MappingRules {
+    pub(super) fn parse(text: &str) -> Result<MappingRules, String> {
+        let (mut rules, mut rest) = (Vec::new(), text.trim());
+        while !rest.is_empty() {
+            let wrong = || format!("expected DEFAULT or RULE:PATTERN/REPLACEMENT/, with L or U at the end if you like, found {rest:?}");
+            let after = match rest.strip_prefix("RULE:") {
+                Some(rule) => {
+                    let (pattern, rule) = until_slash(rule).ok_or_else(wrong)?;
+                    let (replacement, rule) = until_slash(rule).ok_or_else(wrong)?;
+                    let case = rule.chars().next().filter(|c| matches!(c, 'L' | 'U'));
+                    let pattern = compile(pattern)?;
+                    rules.push(Rule::Replace { replacement: translate(replacement, pattern.captures_len() - 1)?, pattern, case });
+                    &rule[usize::from(case.is_some())..]
+                }
+                None => {
+                    rules.push(Rule::Default);
+                    rest.strip_prefix("DEFAULT").ok_or_else(wrong)?
+                }
+            };
+            rest = match after.trim_start() {
+                "" => "",
+                after => after.strip_prefix(',').ok_or_else(wrong)?.trim_start(),
+            };
+        }
+        Ok(MappingRules(rules))
+    }
+
+    /// The name by the first rule that matches the whole subject, unless it is empty.
+    pub(super) fn apply(&self, subject: &str) -> Option<String> {
+        let name = self.0.iter().find_map(|rule| {
+            let Rule::Replace { pattern, replacement, case } = rule else { return Some(subject.to_owned()) };
+            let mut name = Vec::new();
+            pattern.captures(subject.as_bytes())?.expand(replacement.as_bytes(), &mut name);
+            let name = String::from_utf8(name).unwrap_or_default();
+            Some(match case {
+                Some('L') => name.to_lowercase(),
+                Some(_) => name.to_uppercase(),
+                None => name,
+            })
+        });
+        name.filter(|name| !name.is_empty())
+    }
+}
+
+/// The text before the first slash without a backslash, and that after it.
+fn until_slash(text: &str) -> Option<(&str, &str)> {
+    let mut escaped = false;
+    text.split_once(|c| {
+        let found = c == '/' && !escaped;
+        escaped = c == '\\' && !escaped;
+        found
+    })
+}
+
+fn compile(pattern: &str) -> Result<Regex, String> {
+    let build = |text: &str| RegexBuilder::new(text).unicode(false).build();
+    // Alone first: `a)|(b` would be valid between the brackets.
+    build(pattern).and_then(|_| build(&format!("^(?:{pattern})$"))).map_err(|error| {
+        let error = error.to_string();
+        format!("the pattern {pattern} cannot be used: {}", error.lines().last().unwrap_or_default().trim_start_matches("error: "))
+    })
+}
+
+/// Java's replacement in the form of the regex crate: there `$1a` would be a group's name.
+fn translate(replacement: &str, groups: usize) -> Result<String, String> {
+    let (mut out, mut chars) = (String::new(), replacement.chars().peekable());
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => out += &chars.next().map_or(String::new(), |c| c.to_string().replace('$', "$$")),
+            '$' if chars.peek() == Some(&'{') => out.push('$'),
+            '$' => {
+                let longer = |group: usize, c: &char| Some(group * 10 + c.to_digit(10)? as usize).filter(|group| *group <= groups);
+                let first = chars.next().and_then(|c| longer(0, &c));
+                let mut group = first.ok_or_else(|| format!("{replacement} names a group that its pattern does not have"))?;
+                while let Some(next) = chars.peek().and_then(|c| longer(group, c)) {
+                    group = next;
+                    chars.next();
+                }
+                out += &format!("${{{group}}}");
+            }
+            c => out.push(c),
+        }
+    }
+    Ok(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_first_rule_that_matches_the_whole_subject_gives_the_name() {
+        let text = r"RULE:^CN=(.*?),OU=Services.*$/$1/, RULE:CN=(\w+),O=(.*)/$1_at\/$20\$/L ,RULE:CN=(x?)/$1/U,DEFAULT";
+        let rules = MappingRules::parse(text).expect("valid");
+        for (subject, name) in [
+            ("CN=jörg,OU=Services,O=Shop", Some("jörg")),
+            ("CN=Ann,O=Shop", Some("ann_at/shop0$")),
+            ("CN=x", Some("X")),
+            ("CN=x,C=DE", Some("CN=x,C=DE")),
+            ("CN=", None),
+        ] {
+            assert_eq!(rules.apply(subject).as_deref(), name, "{subject}");
+        }
+        assert_eq!(MappingRules::parse("RULE:CN=a/a/").expect("valid").apply("CN=ab"), None);
+    }
+
+    #[test]
+    fn rules_that_cannot_work_are_refused() {
+        for (text, part) in [
+            ("RULE:(?!a).*/x/", "look-around"),
+            ("RULE:a)|(b/x/", "cannot be used"),
+            ("RULE:(a)/$2/", "does not have"),
+            ("RULE:a/b", "expected DEFAULT"),
+            ("DEFAULT x", "expected DEFAULT"),
+        ] {
+            assert!(MappingRules::parse(text).is_err_and(|why| why.contains(part)), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_rule_and_no_subject_panics(text in r"RULE:[ä(.)*\\]{0,5}/[$1{}ä\\]{0,4}/[Lä,]?", subject in ".{0,8}") {
+            let _ = MappingRules::parse(&text).map(|rules| rules.apply(&subject));
+        }
+    }
+}

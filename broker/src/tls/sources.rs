@@ -1,0 +1,116 @@
+//! `Sources`: what the settings say about the TLS of one port, checked without reading a file. Pure.
+
+use coreline_cli::tls::pem::Pem;
+use coreline_cli::tls::provider;
+use coreline_wire::ids::BrokerId;
+use rustls::version::{TLS12, TLS13};
+use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
+
+use super::principal::MappingRules;
+use crate::config::{Config, Listener, Settings};
+
+/// Where PEM is.
+#[derive(Clone)]
+pub(super) enum Source {
+    File(String),
+    Inline(Pem),
+}
+
+impl Source {
+    /// Blocks for a file.
+    pub(super) fn read(&self) -> Result<Pem, String> {
+        match self {
+            Source::File(path) => Pem::read(path),
+            Source::Inline(pem) => Ok(pem.clone()),
+        }
+    }
+}
+
+/// See the module documentation.
+pub(super) struct Sources {
+    pub(super) key: Source,
+    /// `None` if the certificates are with the key.
+    pub(super) chain: Option<Source>,
+    /// Set if the other end is asked for a certificate.
+    pub(super) truststore: Option<Source>,
+    pub(super) requires_certificate: bool,
+    pub(super) versions: Vec<&'static SupportedProtocolVersion>,
+    /// The preferred one first.
+    pub(super) suites: Vec<SupportedCipherSuite>,
+    /// `None` if certificates do not say who a client is.
+    pub(super) rules: Option<MappingRules>,
+    /// On the port between nodes: the node that the certificate must name.
+    pub(super) node: Option<BrokerId>,
+}
+
+impl Sources {
+    fn of_keystore(key: Source) -> Sources {
+        let mut suites = provider().cipher_suites;
+        // The fastest on processors with AES instructions.
+        suites.sort_by_key(|suite| !java_name(suite).contains("AES_128"));
+        let versions = vec![&TLS13, &TLS12];
+        Sources { key, chain: None, truststore: None, requires_certificate: true, versions, suites, rules: None, node: None }
+    }
+
+    pub(super) fn of_listener(listener: &Listener, settings: &Settings) -> Result<Sources, String> {
+        let inline = |name: &str, text: &str| Source::Inline(Pem::inline(name, text));
+        let mut sources = match (&settings.ssl_keystore_location, &settings.ssl_keystore_key, &settings.ssl_keystore_certificate_chain) {
+            (Some(path), None, None) => Sources::of_keystore(Source::File(path.clone())),
+            (None, Some(key), Some(chain)) => Sources {
+                chain: Some(inline("ssl.keystore.certificate.chain", chain)),
+                ..Sources::of_keystore(inline("ssl.keystore.key", key))
+            },
+            (None, None, None) => return Err("TLS needs ssl.keystore.location, a PEM file with the key and the certificates".into()),
+            _ => return Err("set either ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain".into()),
+        };
+        if settings.ssl_client_auth != "none" {
+            sources.requires_certificate = settings.ssl_client_auth == "required";
+            sources.truststore = Some(match (&settings.ssl_truststore_location, &settings.ssl_truststore_certificates) {
+                (Some(path), None) => Source::File(path.clone()),
+                (None, Some(text)) => inline("ssl.truststore.certificates", text),
+                _ => return Err("ssl.client.auth needs either ssl.truststore.location or ssl.truststore.certificates".into()),
+            });
+            let rules = (!listener.protocol.is_sasl()).then(|| MappingRules::parse(&settings.ssl_principal_mapping_rules));
+            sources.rules = rules.transpose().map_err(|why| format!("ssl.principal.mapping.rules: {why}"))?;
+        }
+        let is_enabled =
+            |version| settings.ssl_enabled_protocols.iter().any(|name| name == if version == &TLS13 { "TLSv1.3" } else { "TLSv1.2" });
+        sources.versions.retain(|version| is_enabled(*version));
+        if sources.versions.is_empty() {
+            return Err("ssl.enabled.protocols has neither TLSv1.2 nor TLSv1.3".into());
+        }
+        let known: Vec<_> = sources.suites.iter().filter(|suite| is_enabled(suite.version())).copied().collect();
+        if !settings.ssl_cipher_suites.is_empty() {
+            let find = |name: &String| known.iter().find(|suite| java_name(suite) == *name).copied();
+            sources.suites = settings.ssl_cipher_suites.iter().filter_map(find).collect();
+            if sources.suites.is_empty() {
+                return Err(format!("ssl.cipher.suites has none of {}", known.iter().map(java_name).collect::<Vec<_>>().join(", ")));
+            }
+            // A client that prefers a version without a suite would fail.
+            sources.versions.retain(|version| sources.suites.iter().any(|suite| suite.version() == *version));
+        }
+        Ok(sources)
+    }
+
+    pub(super) fn of_cluster(config: &Config) -> Result<Option<Sources>, String> {
+        match (&config.cluster_ssl_keystore_location, &config.cluster_ssl_truststore_location, config.chosen_node_id()) {
+            (None, None, _) => Ok(None),
+            (Some(keystore), Some(truststore), Some(node)) => Ok(Some(Sources::of_node(keystore, truststore, node))),
+            (Some(_), Some(_), None) => Err("with TLS between nodes a node needs --node-id, the id in its certificate's CN=node-ID".into()),
+            _ => Err("TLS between nodes needs both cluster.ssl.keystore.location and cluster.ssl.truststore.location".into()),
+        }
+    }
+
+    pub(super) fn of_node(keystore: &str, truststore: &str, node: BrokerId) -> Sources {
+        let (truststore, node) = (Some(Source::File(truststore.to_owned())), Some(node));
+        Sources { truststore, node, versions: vec![&TLS13], ..Sources::of_keystore(Source::File(keystore.to_owned())) }
+    }
+
+    pub(super) fn of_admin(config: &Config) -> Option<Sources> {
+        config.admin_ssl_keystore_location.clone().map(|path| Sources::of_keystore(Source::File(path)))
+    }
+}
+
+fn java_name(suite: &SupportedCipherSuite) -> String {
+    format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
+}
