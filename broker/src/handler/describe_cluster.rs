@@ -10,10 +10,11 @@ use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use super::admin::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED};
+use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
 use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 const ENDPOINT_BROKER: i8 = 1;
@@ -22,11 +23,12 @@ const ENDPOINT_CONTROLLER: i8 = 2;
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeClusterRequest = codec::decode(ctx, body)?;
-    codec::encode(ctx, &answer(&shard.image(), &request, &ctx.connection.listener))
+    codec::encode(ctx, &answer(&shard.image(), &request, &shard.gate(ctx)))
 }
 
-/// The answer to a client of this listener, as a function of the image.
-pub fn answer(image: &MetadataImage, request: &DescribeClusterRequest, listener: &str) -> DescribeClusterResponse {
+/// The answer to a client, as a function of the image.
+pub fn answer(image: &MetadataImage, request: &DescribeClusterRequest, gate: &Gate<'_>) -> DescribeClusterResponse {
+    let listener = gate.listener();
     let refuse = |code: ErrorCode, message: String| {
         DescribeClusterResponse::default()
             .with_error_code(code.code())
@@ -59,7 +61,7 @@ pub fn answer(image: &MetadataImage, request: &DescribeClusterRequest, listener:
         .with_cluster_id(image.cluster_id.to_string().into())
         .with_controller_id(super::metadata::controller(image, listener))
         .with_brokers(brokers.collect())
-        .with_cluster_authorized_operations(if asked { CLUSTER_OPERATIONS } else { OPERATIONS_NOT_ASKED })
+        .with_cluster_authorized_operations(if asked { gate.cluster_operations() } else { OPERATIONS_NOT_ASKED })
 }
 
 #[cfg(test)]
@@ -77,7 +79,7 @@ mod tests {
         let epoch = world.image.broker(2.into()).expect("registered").epoch;
         let _ = world.submit(&ControllerRequest::FenceBroker { id: 2.into(), epoch });
         let request = DescribeClusterRequest::default().with_endpoint_type(1);
-        let response = answer(&world.image, &request, "PLAINTEXT");
+        let response = answer(&world.image, &request, &Gate::for_test("PLAINTEXT"));
         let answered = |response: &DescribeClusterResponse| -> Vec<_> {
             response.brokers.iter().map(|b| (b.broker_id.0, b.host.to_string(), b.port, b.is_fenced)).collect()
         };
@@ -85,18 +87,19 @@ mod tests {
         assert_eq!((response.controller_id.0, response.cluster_id.len()), (1, 22));
         assert_eq!(response.cluster_authorized_operations, i32::MIN);
         let all = request.clone().with_include_fenced_brokers(true).with_include_cluster_authorized_operations(true);
-        let response = answer(&world.image, &all, "PLAINTEXT");
+        let response = answer(&world.image, &all, &Gate::for_test("PLAINTEXT"));
         assert_eq!(answered(&response)[1], (2, "127.0.0.1".to_owned(), 9093, true));
         assert_eq!(response.cluster_authorized_operations, 8096);
         assert!(response.compute_size(2).is_ok());
-        assert!(answer(&world.image, &all, "OTHER").brokers.is_empty(), "no address of a listener that is not advertised");
+        assert!(answer(&world.image, &all, &Gate::for_test("OTHER")).brokers.is_empty(), "no address of a listener that is not advertised");
     }
 
     #[test]
     fn other_endpoint_types_are_refused() {
         let image = World::new().image;
-        let code =
-            |endpoint_type| answer(&image, &DescribeClusterRequest::default().with_endpoint_type(endpoint_type), "PLAINTEXT").error_code;
+        let code = |endpoint_type| {
+            answer(&image, &DescribeClusterRequest::default().with_endpoint_type(endpoint_type), &Gate::for_test("PLAINTEXT")).error_code
+        };
         assert_eq!((code(1), code(2), code(0), code(7)), (0, 114, 115, 115));
     }
 }

@@ -29,6 +29,7 @@ use crate::request::{ConnectionState, Principal};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, clock};
+use crate::security::audit;
 use crate::shard::lifecycle::Phase;
 use crate::shard::{Connections, Shard};
 use crate::time::{self, monotonic_us};
@@ -443,7 +444,8 @@ async fn secure(
         Ok(session) => match session.certificate().map_or(Ok(None), |certificate| context.user(certificate)) {
             Ok(user) => {
                 net.metrics.inc(Counter::TlsHandshakes);
-                return Some((plain.with_tls(session), user.map_or(Principal::ANONYMOUS, Principal::user)));
+                let principal = user.map(Principal::user).inspect(|principal| audit::login(principal, peer.ip(), context.name(), "TLS"));
+                return Some((plain.with_tls(session), principal.unwrap_or(Principal::ANONYMOUS)));
             }
             Err(reason) => reason,
         },
@@ -451,6 +453,9 @@ async fn secure(
         Err(error) => error.to_string(),
     };
     net.metrics.inc(Counter::TlsHandshakeFailures);
+    if audit::is_kept() {
+        audit::login_failed(None, peer.ip(), context.name(), "TLS", &reason);
+    }
     if net.may_log(peer.ip()) {
         tracing::warn!(%peer, listener = context.name(), reason, "refused a TLS connection");
     }

@@ -394,6 +394,7 @@ impl World {
             protocols: protocols.map(|name| ((*name).to_owned(), blob.clone())).collect(),
             requires_known_member_id: version >= 4,
             supports_skip_assignment: version >= 9,
+            sight: Default::default(),
         })
     }
 
