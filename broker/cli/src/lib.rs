@@ -6,6 +6,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `remote`, `profile`, `client_config` | the selected cluster and the client settings |
+//! | `tls/` | keys, certificates and trust, also for the broker |
 //! | `out`, `failure` | output and errors |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
 //! | `template*`, `record_json`, `console_property` | parsing and printing of records and their formats |
@@ -23,6 +24,7 @@ mod client_config;
 mod cluster;
 mod cluster_decommission;
 mod cluster_elect;
+mod cluster_exposure;
 mod cluster_health;
 mod cluster_move;
 mod cluster_nodes;
@@ -65,6 +67,7 @@ mod remote;
 mod template;
 mod template_read;
 mod template_write;
+pub mod tls;
 mod topic;
 mod topic_change;
 mod topic_show;

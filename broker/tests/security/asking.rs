@@ -11,7 +11,7 @@ use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, 
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::{api, header};
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, Request, StrBytes};
 use socket2::{Domain, Socket, Type};
 use uuid::Uuid;
 

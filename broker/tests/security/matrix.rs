@@ -16,7 +16,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use coreline_wire::acl::{Acl, CLUSTER_NAME, Operation, Permission, ResourceType};
 use coreline_wire::api::{self, ApiKey};
-use kafka_protocol::messages::{DescribeClientQuotasRequest, ListConfigResourcesRequest};
+use kafka_protocol::messages::{DescribeClientQuotasRequest, InitProducerIdRequest, ListConfigResourcesRequest};
 use uuid::Uuid;
 
 use crate::asking::{Client, coreline, everything, protected, rule, until};
@@ -27,8 +27,20 @@ const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/security/kafk
 const NOBODY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const REFUSALS: [&str; 5] = ["29", "30", "31", "53", "65"];
 
-/// Differences on purpose: the start of the case, Kafka's answer, ours. Each must occur.
-const DIFFERENT: &[(&str, &str, &str)] = &[];
+/// Differences on purpose: the case, Kafka's answer, ours. Each must occur.
+const DIFFERENT: &[(&str, &str, &str)] = &[
+    // The id of a topic that may not be described is unknown. Kafka refuses it, and so tells that it exists.
+    ("DeleteTopics by id", "29", "100"),
+    ("Fetch", "0,29", "0,100"),
+    ("Metadata by id", "0,29", "0,100"),
+    ("OffsetFetch", "0,29", "0,100"),
+    ("Produce", "29", "100"),
+    // A topic that Metadata creates is in its answer already.
+    ("Metadata creating", "0,3,ops:120,topic", "0,ops:120,topic"),
+    ("Metadata creating", "0,3,ops:dd8,topic", "0,ops:dd8,topic"),
+    // There are no transactions.
+    ("InitProducerId transactional", "x", "53"),
+];
 
 /// The sets of rights of a case, each at an address of its own.
 fn clients(place: usize, case: &Case) -> Vec<(String, Ipv4Addr, Vec<Acl>)> {
@@ -89,6 +101,7 @@ fn summary(case: &Case, names: Names, answer: &str) -> String {
 fn prepare(admin: &mut Client) -> Names {
     let mut names = Names { topic: TOPIC, id: admin.topic(TOPIC), group: GROUP, for_real: false };
     until("a record", || (admin.produce(TOPIC) == 0).then_some(()));
+    until("a producer id", || (admin.call(4, &InitProducerIdRequest::default().with_transactional_id(None)).error_code == 0).then_some(()));
     matrix_cases::committed(admin, &mut names);
     names
 }
@@ -153,8 +166,10 @@ fn cve_2023_50976_every_api_and_version_is_authorized_as_by_kafka() {
     let (mut differences, mut used) = (BTreeMap::new(), BTreeSet::new());
     for ((case, ours), kafka) in ours.iter().zip(kafka.values()) {
         for (ours, kafka) in ours.split(' ').zip(kafka.split(' ')).filter(|(ours, kafka)| ours != kafka) {
+            // Topics are named by id only from version 10 on.
+            let may_differ = !ours.ends_with("100") || case.1 >= 10 || case.0.ends_with("by id");
             let answers = (kafka.split_once('=').unwrap().1, ours.split_once('=').unwrap().1);
-            match DIFFERENT.iter().position(|(start, kafka, ours)| case.0.starts_with(start) && (*kafka, *ours) == answers) {
+            match DIFFERENT.iter().position(|(name, kafka, ours)| case.0 == *name && (*kafka, *ours) == answers && may_differ) {
                 Some(place) => _ = used.insert(place),
                 None => *differences.entry(case.clone()).or_insert_with(String::new) += &format!(" Kafka {kafka}, ours {};", answers.1),
             }
@@ -167,8 +182,10 @@ fn cve_2023_50976_every_api_and_version_is_authorized_as_by_kafka() {
 
 #[test]
 fn the_matrix_has_every_api_and_version() {
+    // `by_user.rs` has the rights on tokens.
+    let needs_login = |api: &str| api.starts_with("Sasl") || api.ends_with("Token");
     let cases = matrix_cases::all();
-    for spec in api::ALL.iter().filter(|spec| !spec.name.starts_with("Sasl")) {
+    for spec in api::ALL.iter().filter(|spec| !needs_login(spec.name)) {
         for version in spec.min..=spec.max {
             assert!(cases.iter().any(|case| case.key == spec.key.code() && case.versions.contains(&version)), "{} v{version}", spec.name);
         }
@@ -177,7 +194,7 @@ fn the_matrix_has_every_api_and_version() {
 
 /// Everything that the cases could change, as the administrator sees it.
 fn state(admin: &mut Client, to: SocketAddr) -> Vec<String> {
-    let commands = ["topic describe m-*", "group lag", "config list", "config list broker-logger 1"];
+    let commands = ["topic describe m-*", "group lag", "user list", "config list", "config list broker-logger 1"];
     let mut state: Vec<String> = commands.map(|line| crate::asking::ok(to, line)).into();
     state.push(format!("{:?}", admin.call(3, &matrix_cases::describe_acls(None))));
     state.push(format!("{:?}", admin.call(1, &DescribeClientQuotasRequest::default())));
@@ -202,7 +219,7 @@ fn a_user_without_rights_learns_nothing_and_changes_nothing() {
             assert_eq!(of_existing, masked, "{} v{version} tells what exists", case.name);
             assert!(!of_missing.contains(TOPIC) && !of_missing.contains(GROUP), "{} v{version}: {of_missing}", case.name);
             let said = summary(case, names, &of_existing);
-            let is_listing = case.name.ends_with("of all") || case.key == ApiKey::ListGroups.code();
+            let is_listing = case.name.ends_with("of all") || [ApiKey::ListGroups, ApiKey::DescribeLogDirs].map(ApiKey::code).contains(&case.key);
             assert!(
                 is_listing || said.split(',').any(|code| REFUSALS.contains(&code) || code == "100"),
                 "{} v{version}: {said}",

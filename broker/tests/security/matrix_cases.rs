@@ -125,10 +125,16 @@ fn delete_topics(n: Names, version: i16, by_id: bool) -> DeleteTopicsRequest {
     if version < 6 { request.with_topic_names(vec![s(n.topic)]) } else { request.with_topics(vec![topic]) }
 }
 
+/// Kafka's Metadata may still have the topic that was just deleted, so the controller is asked.
+fn recreate(admin: &mut Client, n: &mut Names) {
+    let created = admin.call(7, &create_topics(n.topic, false)).topics.remove(0);
+    n.id = until("the new topic", || admin.topic_id(n.topic).filter(|id| created.error_code != 0 || *id == created.topic_id));
+}
+
 fn topics() -> Vec<Case> {
     let named = |n: Names| Some(with!(metadata_request::MetadataRequestTopic { name: Some(s(n.topic)) }));
     let by_id = |n: Names| Some(with!(metadata_request::MetadataRequestTopic { name: None, topic_id: n.id }));
-    let doomed = |case| Case { topic: "m-doomed", prepare: |admin, n| n.id = admin.topic(n.topic), ..case };
+    let doomed = |case| Case { topic: "m-doomed", prepare: recreate, ..case };
     let remove = |admin: &mut Client, n: &mut Names| {
         until("a deletion", || {
             (admin.call(5, &delete_topics(*n, 5, false)).responses[0].error_code == 3 && admin.topic_id(n.topic).is_none()).then_some(())
@@ -351,7 +357,7 @@ fn cluster() -> Vec<Case> {
                 users: Some(vec![with!(describe_user_scram_credentials_request::UserName { name: s("other") })])
             })
         }),
-        case("", &[(Cluster, Describe)], |_, _| with!(DescribeLogDirsRequest { topics: Some(Vec::new()) })),
+        case("", &[(Cluster, Describe)], |_, _| with!(DescribeLogDirsRequest { topics: None })),
         case("", &[(Cluster, Describe)], |_, _| {
             let topic =
                 with!(describe_quorum_request::TopicData { topic_name: s("__cluster_metadata"), partitions: vec![Default::default()] });
@@ -379,6 +385,12 @@ fn cluster() -> Vec<Case> {
             })
         }),
         case("", &[(Cluster, Alter)], |_, _| with!(UnregisterBrokerRequest { broker_id: BrokerId(99) })),
+        case("", &[(Cluster, Alter)], |n, _| {
+            use alter_user_scram_credentials_request::ScramCredentialUpsertion;
+            let user = with!(ScramCredentialUpsertion { name: s("other"), mechanism: 1, iterations: if n.for_real { 4096 } else { 1 } });
+            let user = user.with_salt(vec![1; 16].into()).with_salted_password(vec![2; 32].into());
+            with!(AlterUserScramCredentialsRequest { upsertions: vec![user] })
+        }),
         case("", &[], |_, _| GetTelemetrySubscriptionsRequest::default()),
         case("", &[], |_, _| PushTelemetryRequest::default()),
     ]

@@ -176,8 +176,9 @@ fn rules_reach_every_node_and_the_controller_asks_again() {
     let first = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
     let [one, two] = [common::dir(), common::dir()];
     let join = format!("cluster.join={first}");
+    protected(one.path(), &[]).0.stop();
     let leader = server::start(one.path(), &[], &[&join, &format!("cluster.listen={first}")]);
-    let mut admin = protect(leader.addr);
+    let mut admin = Client::admin(leader.addr);
     // This node lets everything pass.
     let careless = server::start(two.path(), &[], &[&join, &format!("cluster.listen={host}:0"), "super.users=User:ANONYMOUS"]);
     let (mut app, own) = (Client::new(careless.addr, APP), everything(APP));
