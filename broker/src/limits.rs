@@ -89,6 +89,14 @@ pub const USER_NAME_BYTES_MAX: usize = 1024;
 pub const SCRAM_ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16_384;
 /// Longest salt of a credential in bytes; a longer one gets UNACCEPTABLE_CREDENTIAL.
 pub const SCRAM_SALT_BYTES_MAX: usize = 256;
+/// Most users whose password a shard remembers as checked; then it forgets all of them.
+pub const CHECKED_PASSWORDS_MAX: usize = 10_000;
+/// Logins whose password or signature a shard checks on pool threads at the same time; further ones wait.
+pub const LOGIN_CHECKS_MAX: usize = 1;
+/// Largest SASL message in bytes, also in a re-authentication; a longer one fails the login.
+pub const SASL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
+/// Most connections to the operator socket; further ones are closed immediately.
+pub const OPERATOR_CONNECTIONS_MAX: usize = 64;
 /// Most delegation tokens that have not expired; further ones get POLICY_VIOLATION.
 pub const TOKENS_MAX: usize = 20_000;
 /// The same for those that one user has asked for.

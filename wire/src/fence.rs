@@ -11,6 +11,7 @@
 mod admin_requests;
 mod requests;
 mod schema;
+mod security_requests;
 
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@
 use super::cluster::{check_address, check_addresses};
 use super::key::{Spec, Unit, settings};
 use super::listener::{check_host_port, check_listeners, check_overrides};
+use super::sasl::{ALGORITHMS, check_jaas};
 use super::topic_keys::{CLEANUP_POLICIES, COMPRESSION_TYPES, DURABILITY_CLASSES, TIMESTAMP_TYPES, gzip_level};
 
 /// Server-side assignors, see `coordinator/group/consumer/assignor`.
@@ -74,6 +75,54 @@ settings! {
         /// Cipher suites under their Java names, the preferred one first; by default all with AES-GCM or ChaCha20-Poly1305 and forward
         /// secrecy. Others are never used.
         ssl_cipher_suites: Vec<String> = "ssl.cipher.suites" => Spec::new("").per_listener();
+
+        /// How clients log in on SASL listeners: any of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER. Diverges: Kafka's default is
+        /// GSSAPI, which is not offered.
+        sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms" => Spec::new("SCRAM-SHA-256,SCRAM-SHA-512").per_listener();
+        /// Kafka's login module. Accepted, has no effect: users are created with `coreline user create`. A list of users is refused.
+        sasl_jaas_config: Option<String> = "sasl.jaas.config" => Spec::unset().per_listener().sensitive().check(check_jaas);
+        /// Time after which a SASL client must authenticate again on its connection; 0 never, unless its token ends.
+        connections_max_reauth_ms: i64 = "connections.max.reauth.ms" => Spec::new("0").unit(Unit::Ms).per_listener();
+        /// Time before a failed login is answered.
+        connection_failed_authentication_delay_ms: i32 = "connection.failed.authentication.delay.ms" =>
+            Spec::new("100").at_least(0).unit(Unit::Ms);
+        /// Where the public keys (JWKS) for OAUTHBEARER are: `https://HOST/PATH` or `file:PATH`.
+        sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url" => Spec::unset().per_listener();
+        /// PEM file with the authorities for that address; by default the system's. Coreline's own.
+        sasl_oauthbearer_jwks_truststore_location: Option<String> = "sasl.oauthbearer.jwks.truststore.location" =>
+            Spec::unset().per_listener();
+        /// How often the keys are read again. A token with an unknown key causes a read too, at most once a minute.
+        sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "sasl.oauthbearer.jwks.endpoint.refresh.ms" =>
+            Spec::new("3600000").at_least(100).unit(Unit::Ms).per_listener();
+        /// First pause before the start tries the address of the keys again; it doubles each time.
+        sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: i64 = "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" =>
+            Spec::new("100").range(1, 3_600_000).unit(Unit::Ms).per_listener();
+        /// How long the start tries that address before it fails.
+        sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms: i64 = "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" =>
+            Spec::new("10000").range(0, 3_600_000).unit(Unit::Ms).per_listener();
+        /// The claim `iss` of accepted tokens. Required for OAUTHBEARER.
+        sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer" => Spec::unset().per_listener();
+        /// The claim `aud` of accepted tokens has one of these. Required for OAUTHBEARER.
+        sasl_oauthbearer_expected_audience: Option<Vec<String>> = "sasl.oauthbearer.expected.audience" => Spec::unset().per_listener();
+        /// The claim of a token that has the user's name.
+        sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name" => Spec::new("sub").per_listener();
+        /// Tolerated difference between the clocks of the identity provider and the broker.
+        sasl_oauthbearer_clock_skew_seconds: i32 = "sasl.oauthbearer.clock.skew.seconds" =>
+            Spec::new("30").at_least(0).unit(Unit::Seconds).per_listener();
+        /// The algorithms with which tokens may be signed. Coreline's own.
+        sasl_oauthbearer_algorithms: Vec<String> = "sasl.oauthbearer.algorithms" =>
+            Spec::new("RS256,RS384,RS512,PS256,PS384,PS512,ES256,ES384,EdDSA").list_of(ALGORITHMS, false).per_listener();
+        /// Key of the delegation tokens, the same on all nodes; another key ends all tokens. Diverges: without it tokens work too, with a
+        /// secret in the metadata log.
+        delegation_token_secret_key: Option<String> = "delegation.token.secret.key" => Spec::unset().sensitive();
+        /// Time after which a delegation token ends unless it is renewed.
+        delegation_token_expiry_time_ms: i64 = "delegation.token.expiry.time.ms" => Spec::new("86400000").at_least(1).unit(Unit::Ms);
+        /// Time after which a delegation token ends at the latest.
+        delegation_token_max_lifetime_ms: i64 = "delegation.token.max.lifetime.ms" => Spec::new("604800000").at_least(1).unit(Unit::Ms);
+        /// File with `NAME:PASSWORD` of the first administrator. It is used once in the life of a cluster. Coreline's own.
+        bootstrap_user_file: Option<String> = "bootstrap.user.file" => Spec::unset();
+        /// Path of the Unix socket for `--local`; by default `operator.sock` in the data directory. Coreline's own.
+        operator_socket: Option<String> = "operator.socket" => Spec::unset();
 
         /// Makes this node part of a cluster: `HOST[:PORT],...` of nodes, port 9093 unless given. One that answers is enough to join. A new
         /// cluster is founded by the first one when all of them answer and are empty. Coreline's own.

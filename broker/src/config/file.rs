@@ -47,6 +47,9 @@ impl FileValue {
     /// Converts the value to the key's type. The types must match, except that integers are valid floating point numbers and a text is a
     /// valid list.
     pub fn to_value(&self, key: &Key) -> Result<Value, String> {
+        if key.is_sensitive() && matches!(self, FileValue::Plain(_) | FileValue::Text(_)) {
+            return key.parse(&self.text());
+        }
         if let FileValue::Plain(text) = self {
             return key.parse(text).map_err(|reason| {
                 let hint = if text.contains(" #") { "; a comment needs a line of its own" } else { "" };

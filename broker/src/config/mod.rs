@@ -27,6 +27,7 @@ pub mod registry;
 pub mod reload;
 pub mod resource;
 pub mod resource_keys;
+mod sasl;
 pub mod topic;
 pub mod topic_keys;
 pub mod value;
@@ -453,7 +454,8 @@ impl ConfigBuilder {
         }
         let listener_settings = per_listener::settings(&client_listeners, &values, &self.listener_entries);
         let (entries, listener_entries) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.listener_entries));
-        let config = Config { settings, client_listeners, listener_settings, entries, listener_entries, notes };
+        let mut config = Config { settings, client_listeners, listener_settings, entries, listener_entries, notes };
+        config.notes.extend(sasl::notes(&config));
         self.problems.extend(relations(&config));
         if self.problems.is_empty() { Ok(config) } else { Err(ConfigError(self.problems)) }
     }

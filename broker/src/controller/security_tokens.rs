@@ -9,7 +9,7 @@ use super::security_users::first_secret;
 use crate::limits::{TOKEN_RENEWERS_MAX, TOKENS_MAX, TOKENS_PER_USER_MAX, USER_NAME_BYTES_MAX};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::security::{SecurityImage, SecurityRecord};
-use crate::metadata::security_users::DelegationToken;
+use crate::metadata::security_users::{DelegationToken, UserId};
 
 /// What to do with a token. The caller has applied the settings to the periods, which are milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +18,8 @@ pub enum TokenChange {
     Create {
         /// Name of the user whose rights it gives.
         owner: String,
+        /// Id of the user who asks, if it has credentials. A user who was deleted meanwhile gets no token.
+        requester_id: Option<UserId>,
         /// Names of further users who may renew it.
         renewers: Vec<String>,
         /// Time until it must be renewed.
@@ -44,7 +46,10 @@ pub fn change(
 ) -> Decision<Result<DelegationToken, ApiError>> {
     let outcome = match (change, user) {
         (TokenChange::Create { .. }, None) => Err(refusal(ErrorCode::DelegationTokenRequestNotAllowed)),
-        (TokenChange::Create { owner, renewers, period_ms, lifetime_ms }, Some(user)) => {
+        (TokenChange::Create { requester_id: Some(id), .. }, Some(user)) if image.users.get(user).is_none_or(|known| known.id != *id) => {
+            Err(refusal(ErrorCode::DelegationTokenRequestNotAllowed))
+        }
+        (TokenChange::Create { owner, renewers, period_ms, lifetime_ms, .. }, Some(user)) => {
             let max_ms = now_ms.saturating_add(*lifetime_ms);
             let token = DelegationToken {
                 // The form of Kafka's token ids.

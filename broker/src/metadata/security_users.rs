@@ -93,8 +93,13 @@ impl DelegationToken {
         self.expires_ms < now_ms
     }
 
-    /// True for those who may renew, expire and see it without an ACL.
+    /// Those who may renew, expire and see it without an ACL.
+    pub fn users(&self) -> impl Iterator<Item = &str> {
+        [&self.owner, &self.requester].into_iter().chain(&self.renewers).map(String::as_str)
+    }
+
+    /// True for one of [`DelegationToken::users`].
     pub fn belongs_to(&self, user: &str) -> bool {
-        self.owner == user || self.requester == user || self.renewers.iter().any(|renewer| renewer == user)
+        self.users().any(|known| known == user)
     }
 }

@@ -72,6 +72,10 @@ metrics! {
         ConnectionsRefused = "coreline_connections_refused_total",
         /// Client connections closed by the broker because of malformed input, an incomplete request, idleness or an error.
         ConnectionsClosed = "coreline_connections_closed_by_broker_total",
+        /// Successful SASL logins, including re-authentications.
+        Logins = "coreline_logins_total",
+        /// Failed SASL logins, including re-authentications.
+        LoginsFailed = "coreline_failed_logins_total",
         /// Produce requests throttled by the producer_byte_rate quota.
         ProduceThrottled = "coreline_produce_throttled_total",
         /// Fetch requests throttled by the consumer_byte_rate quota.

@@ -234,7 +234,7 @@ pub fn bind(address: SocketAddr, shards: u16, setting: &str) -> Result<(Vec<Sock
 /// Retries for a moment while the address is in use. The kernel frees an io_uring only after its process has ended, and until then the ring
 /// keeps the polled listener open (measured: 4 to 13 ms after kill -9). Otherwise a broker that restarts at once would find its own port
 /// taken.
-fn once_released<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub(super) fn once_released<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let deadline = time::now() + limits::ADDRESS_RELEASE;
     loop {
         match attempt() {

@@ -4,6 +4,7 @@
 //! The frame limit, the connection's in-flight slots and the shard's request memory bound every request. While a request waits for its
 //! turn, the connection is not read. A protocol error, a panicking handler or a missed deadline closes the connection with one log line.
 
+mod login;
 mod sweep;
 mod writer;
 
@@ -59,6 +60,8 @@ pub struct Connection {
     place: RefCell<Option<ConnectionPlace>>,
     /// The limits that hold until the client has logged in.
     stranger: Stranger,
+    /// Only on a listener with SASL.
+    login: Option<Box<login::Login>>,
     /// Until then the connection is not read, because of a quota.
     muted_until: Cell<Option<Instant>>,
     draining: Cell<bool>,
@@ -88,6 +91,8 @@ enum Closing {
     Idle,
     /// `max.connections` was lowered, and this connection was idle for longest.
     TooMany,
+    /// A login has failed, which is reported already.
+    Refused,
     /// The client violated the protocol or missed a deadline, or a handler panicked. Logged as a warning.
     Fault { request: Option<String>, reason: String },
 }
@@ -110,7 +115,7 @@ impl Connection {
 
     /// After the client has closed or violated the protocol, gives earlier requests a short time to be answered.
     async fn last_answers(&self, why: &Closing) {
-        if matches!(why, Closing::Peer | Closing::Fault { .. }) {
+        if matches!(why, Closing::Peer | Closing::Refused | Closing::Fault { .. }) {
             let answered = self.room.wait_until(|| self.pipeline.borrow().is_empty() || self.is_closing());
             let _ = clock::within(limits::LAST_ANSWERS, answered).await;
         }
@@ -203,6 +208,7 @@ pub async fn serve(
         quotas: Rc::clone(&shard.quotas),
         place: RefCell::new(Some(place)),
         stranger,
+        login: state.protocol.is_sasl().then(|| login::Login::new(&shard)),
         muted_until: Cell::new(None),
         draining: Cell::new(false),
         closing: RefCell::new(None),
@@ -285,7 +291,12 @@ impl Reader {
                 if self.connection.is_closing() || self.connection.draining.get() {
                     return self.drained().await;
                 }
-                if let Err(fault) = self.start(kind, frame).await {
+                let outcome = match self.sasl_turn(&frame) {
+                    None => self.start(kind, frame).await,
+                    // Boxed, so that connections without SASL do not carry its size.
+                    Some(next) => Box::pin(self.sasl(next, frame)).await,
+                };
+                if let Err(fault) = outcome {
                     return fault;
                 }
                 started += 1;
@@ -417,10 +428,9 @@ impl Reader {
         }
     }
 
-    /// Starts a request. Its ordered part is complete when this returns.
-    async fn start(&mut self, kind: RequestKind, frame: Bytes) -> Result<(), Closing> {
-        let held = self.net.memory.hold(frame.len());
-        let (header, body) = header::decode_request(&frame)
+    /// Reads the header of a request, and returns its context and body.
+    fn context(&mut self, frame: &Bytes) -> Result<(RequestContext, Bytes), Closing> {
+        let (header, body) = header::decode_request(frame)
             .map_err(|error| Closing::Fault { request: None, reason: format!("malformed request header: {error}") })?;
         let header_bytes = frame.len() - body.len();
         if header_bytes > limits::REQUEST_HEADER_BYTES_MAX {
@@ -441,6 +451,13 @@ impl Reader {
         };
         self.frame_us = self.received_us;
         ctx.mark(Stage::Receive);
+        Ok((ctx, body))
+    }
+
+    /// Starts a request. Its ordered part is complete when this returns.
+    async fn start(&mut self, kind: RequestKind, frame: Bytes) -> Result<(), Closing> {
+        let held = self.net.memory.hold(frame.len());
+        let (ctx, body) = self.context(&frame)?;
         let slot = self.connection.pipeline.borrow_mut().start(kind);
         let api = match dispatch::route(&ctx) {
             Route::Serve(api) => api,

@@ -3,6 +3,7 @@
 pub mod accept;
 pub mod connection;
 pub mod memory;
+pub mod operator;
 pub mod pipeline;
 pub mod quota;
 pub mod read_ahead;

@@ -76,6 +76,8 @@ fn position(api_key: i16, version: i16, body: &[u8]) -> Option<usize> {
             Some(6 + usize::try_from(count).ok()? * 6)
         }
         21 | 22 | 24..=26 | 28..=35 | 37 | 42..=46 | 48..=51 | 57 | 60 | 61 | 64..=66 | 68 | 69 | 71 | 72 | 74..=81 => Some(0),
+        // Delegation tokens: at the end, before the tag section.
+        38..=41 => body.len().checked_sub(if version >= 2 { 5 } else { 4 }),
         // OffsetDelete: after the error code.
         47 => Some(2),
         _ => None,
@@ -137,6 +139,8 @@ mod tests {
             23 => OffsetForLeaderEpochResponse, 24 => AddPartitionsToTxnResponse, 25 => AddOffsetsToTxnResponse, 26 => EndTxnResponse,
             28 => TxnOffsetCommitResponse, 29 => DescribeAclsResponse, 30 => CreateAclsResponse, 31 => DeleteAclsResponse, 32 => DescribeConfigsResponse, 33 => AlterConfigsResponse, 34 => AlterReplicaLogDirsResponse,
             35 => DescribeLogDirsResponse, 37 => CreatePartitionsResponse, 42 => DeleteGroupsResponse, 43 => ElectLeadersResponse,
+            38 => CreateDelegationTokenResponse, 39 => RenewDelegationTokenResponse, 40 => ExpireDelegationTokenResponse,
+            41 => DescribeDelegationTokenResponse,
             44 => IncrementalAlterConfigsResponse, 45 => AlterPartitionReassignmentsResponse, 46 => ListPartitionReassignmentsResponse,
             47 => OffsetDeleteResponse, 48 => DescribeClientQuotasResponse, 49 => AlterClientQuotasResponse,
             50 => DescribeUserScramCredentialsResponse, 51 => AlterUserScramCredentialsResponse, 57 => UpdateFeaturesResponse,

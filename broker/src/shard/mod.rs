@@ -40,6 +40,7 @@ use crate::quota::ShardQuotas;
 use crate::random;
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, task_queue};
+use crate::security::logins::Logins;
 use crate::sys;
 use crate::telemetry::TelemetryStore;
 
@@ -77,6 +78,8 @@ pub struct Shard {
     pub coordinator: Option<group::ShardGroupDriver>,
     /// Client quotas.
     pub quotas: Rc<ShardQuotas>,
+    /// Checks passwords and tokens.
+    pub logins: Logins,
     /// Metrics that clients push.
     pub telemetry: Arc<TelemetryStore>,
     /// Number of changes to the client metrics subscriptions; the same on all shards.

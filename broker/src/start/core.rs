@@ -30,6 +30,8 @@ use crate::runtime::ShardId;
 use crate::runtime::placement::owner_shard;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
+use crate::security::logins::Logins;
+use crate::security::oauth::Providers;
 use crate::shard::group::{self, ShardGroupDriver};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{self, Mesh};
@@ -37,7 +39,7 @@ use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
 use crate::shard::{Connections, Shard};
 use crate::spare::BoxedFuture;
 use crate::start::metadata::{self, Boot, Metadata};
-use crate::start::{cleaner, maintenance, node};
+use crate::start::{cleaner, first_user, maintenance, node};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
 
@@ -55,6 +57,7 @@ pub(super) struct Process {
     pub(super) boot_id: [u8; 16],
     pub(super) buckets: Arc<QuotaRegistry>,
     pub(super) telemetry: Arc<TelemetryStore>,
+    pub(super) providers: Arc<Providers>,
     /// Set by shard 0 before `Recovered`.
     pub(super) boot: Arc<OnceLock<Boot>>,
 }
@@ -158,6 +161,7 @@ impl<D: Disk> Core<D> {
             producer_ids: RefCell::default(),
             quotas,
             telemetry,
+            logins: Logins::new(Arc::clone(&process.providers)),
             telemetry_version: Cell::new(0),
             mesh,
             pulse,
@@ -217,6 +221,9 @@ impl<D: Disk> Core<D> {
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
         if let Some(Metadata::Cluster(joined)) = &self.metadata {
             joined.node().go_live(joined.neighbours()).await;
+        }
+        if self.metadata.is_some() {
+            first_user::create(&self.shard).await?;
         }
         sys::give_back_memory();
         enter(self.shard.id, &self.shard.lifecycle, Phase::Serving).await;

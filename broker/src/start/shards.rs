@@ -37,7 +37,7 @@ use crate::metrics::ShardMetrics;
 use crate::net::accept::{self, BoundListener, Entrance, Net};
 use crate::net::connection::panic_text;
 use crate::net::quota::{ConnectionLimits, ConnectionQuota};
-use crate::net::read_ahead;
+use crate::net::{operator, read_ahead};
 use crate::peer::sockets::Sockets;
 use crate::peer::{Hello, Identity, Peers};
 use crate::quota::{QuotaRegistry, WindowSpec};
@@ -46,6 +46,7 @@ use crate::runtime::mesh::{self, MeshEnd};
 use crate::runtime::task_queue::{self, Queue};
 use crate::runtime::watchdog::{self, Pulse, Watchdog};
 use crate::runtime::{ShardId, clock};
+use crate::security::oauth::Providers;
 use crate::shard::Shard;
 use crate::shard::lifecycle::{Event, Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
@@ -53,7 +54,7 @@ use crate::start::admin;
 use crate::start::core::{Core, Place, Process};
 use crate::start::metadata::no_randomness;
 use crate::start::preflight;
-use crate::start::{logging, memory_dir, shutdown};
+use crate::start::{logging, memory_dir, private_files, shutdown};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
 use crate::time;
@@ -72,6 +73,9 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let _idle_bound = preflight::hold_cpu_latency(config.runtime_cpu_latency_us);
     let _lock = DataDir::new(config.data_dir()).lock().map_err(|error| judge_storage(&error))?;
     let count = u16::try_from(plan.cpus.len()).map_err(|_| Fatal::new("too many shards: the limit is 65535"))?;
+
+    let providers = Arc::new(Providers::start(&config).map_err(Fatal::new)?);
+    let (mut operator_socket, _socket_file) = operator::bind(&config)?.unzip();
 
     let (events, received) = mpsc::channel();
     let lifecycle = Arc::new(Lifecycle::new(events));
@@ -110,6 +114,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
         boot_id,
         buckets,
         telemetry,
+        providers,
         boot: Arc::default(),
     };
     let reloads = Arc::new(Reloads::default());
@@ -128,6 +133,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
             mesh,
             listeners,
             admin: if i == 0 { admin_listeners.pop() } else { None },
+            operator: operator_socket.take(),
             network: networks.next(),
             quota: Arc::clone(&quota),
             reloads: Arc::clone(&reloads),
@@ -142,7 +148,10 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let _ = std::thread::Builder::new().name("host-check".into()).spawn(move || preflight::advise(&data_dir));
     // Lock memory only after the start has released its temporary memory, because locked memory cannot be released.
     let duties = shutdown::Duties {
-        before_serving: || preflight::lock_memory(config.runtime_memory_lock),
+        before_serving: || {
+ private_files::narrow(&DataDir::new(config.data_dir()));
+ preflight::lock_memory(config.runtime_memory_lock)
+},
         reload: || match process.boot.get().map(|boot| &boot.config) {
             Some(config) => reload(config, &reloads, read_again().map(|fresh| fresh.with_node_id(config.broker_id()))),
             None if config.is_clustered() => tracing::error!("configuration not reloaded: this node has not joined its cluster yet"),
@@ -274,6 +283,8 @@ struct Setup {
     listeners: Vec<BoundListener>,
     /// The admin listener, on shard 0.
     admin: Option<Socket>,
+    /// The operator socket, on shard 0.
+    operator: Option<Socket>,
     /// Only on a node of a cluster.
     network: Option<(Sockets, Identity)>,
     quota: Arc<ConnectionQuota>,
@@ -328,7 +339,7 @@ fn thread_main(setup: Setup) {
 
 /// Runs a shard from start to end.
 async fn shard_main(setup: Setup) -> Result<(), Fatal> {
-    let Setup { id, segment_files, sendfile, process, pulse, mesh, listeners, admin, network, quota, reloads, memory_dir, .. } = setup;
+    let Setup { id, segment_files, sendfile, process, pulse, mesh, listeners, admin, operator, network, quota, reloads, memory_dir, .. } = setup;
     let (config, lifecycle) = (Arc::clone(&process.config), Arc::clone(&process.lifecycle));
     let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
     task_queue::create(Arc::clone(&pulse)).map_err(|error| failed("cannot create the task queues", &error))?;
@@ -363,7 +374,10 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let core = core.serve().await?;
     task_queue::stalls().count_into(Rc::clone(&shard.metrics));
 
-    let accepting = accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
+    let mut accepting = accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
+    if let Some(socket) = operator {
+        accepting.push(operator::start(&shard, &net, socket).map_err(|error| failed("operator socket", &error))?);
+    }
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
     let following = task_queue::spawn(Queue::Background, "reload", follow_reloads(Rc::clone(&shard), reloads));
 

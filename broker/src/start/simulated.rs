@@ -147,6 +147,7 @@ impl SimulatedBroker {
             boot_id: cluster.map_or([0; 16], |(_, boot_id)| boot_id),
             buckets: Arc::new(QuotaRegistry::new(window, window)),
             telemetry: Arc::new(TelemetryStore::default()),
+            providers: Arc::default(),
             boot: Arc::default(),
             config: Arc::new(config),
             lifecycle: Arc::clone(&lifecycle),

@@ -21,13 +21,18 @@ pub(super) async fn blocking<T: Send + 'static>(
 pub(super) async fn write_small(path: &Path, bytes: &[u8], sync: bool) -> IoResult<()> {
     let (owned, bytes): (PathBuf, Vec<u8>) = (path.to_path_buf(), bytes.to_vec());
     let write = move || {
-        let file = regular::open(File::options().write(true).create(true).truncate(true).mode(0o640), &owned);
+        let file = regular::open(File::options().write(true).create(true).truncate(true).mode(mode_of_new(&owned)), &owned);
         let mut file = file.map_err(|e| (IoOp::Open, e))?;
         file.write_all(&bytes).map_err(|e| (IoOp::Write, e))?;
         if sync { file.sync_all().map_err(|e| (IoOp::Sync, e)) } else { Ok(()) }
     };
     let outcome = blocking(IoOp::Write, path, move || Ok(write())).await?;
     outcome.map_err(|(op, e)| IoError::new(op, path, None, e))
+}
+
+/// The files of the metadata quorum hold credentials, and are for their owner alone.
+pub(super) fn mode_of_new(path: &Path) -> u32 {
+    if path.parent().is_some_and(|dir| dir.ends_with("quorum") || dir.ends_with("quorum.old")) { 0o600 } else { 0o640 }
 }
 
 pub(super) fn fine_if_absent(result: io::Result<()>) -> io::Result<()> {

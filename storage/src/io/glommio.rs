@@ -219,7 +219,7 @@ impl Disk for GlommioDisk {
                 options.write(true);
             }
             OpenMode::CreateNew => {
-                options.write(true).create_new(true).mode(0o640);
+                options.write(true).create_new(true).mode(super::blocking::mode_of_new(path));
             }
             OpenMode::ReadWriteDsync => {
                 options.write(true).custom_flags(libc::O_DSYNC);

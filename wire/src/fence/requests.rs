@@ -4,6 +4,7 @@
 
 use super::admin_requests as admin;
 use super::schema::{BOOL, BYTES, F64, Field, I8, I16, I32, I64, Kind, STRING, Struct, UUID, field, structs};
+use super::security_requests as security;
 use crate::api::ApiKey;
 
 /// The structure of an API's request.
@@ -44,6 +45,13 @@ pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
         ApiKey::DescribeClientQuotas => &DESCRIBE_CLIENT_QUOTAS,
         ApiKey::AlterClientQuotas => &ALTER_CLIENT_QUOTAS,
         ApiKey::DescribeUserScramCredentials => &admin::DESCRIBE_USER_SCRAM_CREDENTIALS,
+        ApiKey::SaslHandshake => &security::SASL_HANDSHAKE,
+        ApiKey::SaslAuthenticate => &security::SASL_AUTHENTICATE,
+        ApiKey::CreateDelegationToken => &security::CREATE_DELEGATION_TOKEN,
+        ApiKey::RenewDelegationToken => &security::RENEW_DELEGATION_TOKEN,
+        ApiKey::ExpireDelegationToken => &security::EXPIRE_DELEGATION_TOKEN,
+        ApiKey::DescribeDelegationToken => &security::DESCRIBE_DELEGATION_TOKEN,
+        ApiKey::AlterUserScramCredentials => &security::ALTER_USER_SCRAM_CREDENTIALS,
         ApiKey::DescribeQuorum => &admin::DESCRIBE_QUORUM,
         ApiKey::UpdateFeatures => &admin::UPDATE_FEATURES,
         ApiKey::DescribeCluster => &DESCRIBE_CLUSTER,

@@ -72,6 +72,30 @@ pub(super) fn body(api: ApiKey, v: i16) -> Bytes {
             let user = kp::describe_user_scram_credentials_request::UserName::default().with_name(s("alice"));
             encode(kp::DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user])), v)
         }
+        ApiKey::SaslHandshake => encode(kp::SaslHandshakeRequest::default().with_mechanism(s("SCRAM-SHA-256")), v),
+        ApiKey::SaslAuthenticate => encode(kp::SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from("n,,n=alice,r=abc")), v),
+        ApiKey::CreateDelegationToken => {
+            let renewer = kp::create_delegation_token_request::CreatableRenewers::default().with_principal_type(s("User"));
+            let request = kp::CreateDelegationTokenRequest::default().with_renewers(vec![renewer.with_principal_name(s("bob"))]);
+            encode(request.with_max_lifetime_ms(-1), v)
+        }
+        ApiKey::RenewDelegationToken => {
+            encode(kp::RenewDelegationTokenRequest::default().with_hmac(Bytes::from("hmac")).with_renew_period_ms(60_000), v)
+        }
+        ApiKey::ExpireDelegationToken => {
+            encode(kp::ExpireDelegationTokenRequest::default().with_hmac(Bytes::from("hmac")).with_expiry_time_period_ms(-1), v)
+        }
+        ApiKey::DescribeDelegationToken => {
+            let owner = kp::describe_delegation_token_request::DescribeDelegationTokenOwner::default().with_principal_type(s("User"));
+            encode(kp::DescribeDelegationTokenRequest::default().with_owners(Some(vec![owner.with_principal_name(s("alice"))])), v)
+        }
+        ApiKey::AlterUserScramCredentials => {
+            use kp::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+            let gone = ScramCredentialDeletion::default().with_name(s("bob")).with_mechanism(2);
+            let new = ScramCredentialUpsertion::default().with_name(s("alice")).with_mechanism(1).with_iterations(4096);
+            let new = new.with_salt(Bytes::from("salt")).with_salted_password(Bytes::from("salted"));
+            encode(kp::AlterUserScramCredentialsRequest::default().with_deletions(vec![gone]).with_upsertions(vec![new]), v)
+        }
         ApiKey::UnregisterBroker => encode(kp::UnregisterBrokerRequest::default().with_broker_id(BrokerId(7)), v),
         ApiKey::ListConfigResources => {
             let types = if v >= 1 { vec![2, 16, 32] } else { Vec::new() };

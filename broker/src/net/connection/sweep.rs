@@ -11,6 +11,7 @@ impl Connection {
     pub fn sweep(&self, now: Instant, idle_ms: i64) {
         self.sweep_held_up(now);
         self.sweep_stranger(now);
+        self.sweep_session();
         let quiet = now.saturating_duration_since(self.progress.active_at.get());
         if let Some(since) = self.progress.frame_at.get()
             && now.saturating_duration_since(since).as_secs() >= limits::FRAME_PROGRESS_SECONDS

@@ -1,0 +1,66 @@
+//! DescribeDelegationToken (key 41, v1-3, KIP-48): the tokens that a user may see, with their HMACs. Expired ones are left out.
+//!
+//! - v2: flexible
+//! - v3: who asked for each token (KIP-373)
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
+use kafka_protocol::messages::describe_delegation_token_response::{DescribedDelegationToken, DescribedDelegationTokenRenewer};
+use kafka_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
+
+use super::{codec, tokens};
+use crate::metadata::security_users::DelegationToken;
+use crate::request::{HandlerResult, Principal, RequestContext};
+use crate::runtime::yield_budget::Pace;
+use crate::security::token::TokenKey;
+use crate::shard::Shard;
+use crate::time;
+
+/// Responds from this shard's image.
+pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
+    let request: DescribeDelegationTokenRequest = codec::decode(ctx, body)?;
+    let mut response = DescribeDelegationTokenResponse::default();
+    let user = match tokens::asking(ctx) {
+        Ok(user) => user,
+        Err(code) => return codec::encode(ctx, &response.with_error_code(code.code())),
+    };
+    let (image, now_ms, mut pace) = (shard.image(), time::now_ms(), Pace::new());
+    let Some(key) = TokenKey::of(&shard.config, &image.security) else { return codec::encode(ctx, &response) };
+    let owners: Option<BTreeSet<&str>> = request.owners.as_ref().map(|owners| {
+        owners.iter().filter(|owner| owner.principal_type.as_str() == Principal::KIND).map(|owner| owner.principal_name.as_str()).collect()
+    });
+    let gate = shard.gate(ctx).quiet();
+    for (_, token) in image.security.tokens.iter().filter(|(_, token)| !token.is_expired(now_ms)) {
+        pace.steps(4).await;
+        let is_asked = owners.as_ref().is_none_or(|owners| token.users().any(|user| owners.contains(user)));
+        let may_see = || {
+            user.is_none_or(|user| token.belongs_to(user))
+                || gate.allows(ResourceType::DelegationToken, &token.id)
+                || gate.allows(ResourceType::User, &format!("{}:{}", Principal::KIND, token.owner))
+        };
+        if is_asked && may_see() {
+            response.tokens.push(described(token, &key));
+        }
+    }
+    codec::encode(ctx, &response)
+}
+
+fn described(token: &DelegationToken, key: &TokenKey) -> DescribedDelegationToken {
+    let renewer = |name: &String| {
+        DescribedDelegationTokenRenewer::default().with_principal_type(Principal::KIND.into()).with_principal_name(name.clone().into())
+    };
+    DescribedDelegationToken::default()
+        .with_principal_type(Principal::KIND.into())
+        .with_principal_name(token.owner.clone().into())
+        .with_token_requester_principal_type(Principal::KIND.into())
+        .with_token_requester_principal_name(token.requester.clone().into())
+        .with_issue_timestamp(token.issued_ms)
+        .with_expiry_timestamp(token.expires_ms)
+        .with_max_timestamp(token.max_ms)
+        .with_token_id(token.id.clone().into())
+        .with_hmac(Bytes::copy_from_slice(key.hmac(&token.id).expose()))
+        .with_renewers(token.renewers.iter().map(renewer).collect())
+}

@@ -1,0 +1,205 @@
+//! `Logins`: checks the messages of SASL exchanges for one shard, against the users and tokens of the metadata and the keys of providers.
+//!
+//! PBKDF2 and signatures run on pool threads, one login at a time, so that strangers cannot take the threads that records need.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use coreline_cli::scram::{Hash, letters};
+
+use super::oauth::Providers;
+use super::sasl::{Basis, Exchange, Identity, Mechanism};
+use super::scram::{Challenge, ClientFirst, WRONG_PASSWORD};
+use super::token::TokenKey;
+use super::{credentials, sasl_messages};
+use crate::config::Settings;
+use crate::limits::{CHECKED_PASSWORDS_MAX, LOGIN_CHECKS_MAX, SASL_MESSAGE_BYTES_MAX};
+use crate::metadata::MetadataImage;
+use crate::metadata::security_users::{Credential, ScramMechanism};
+use crate::random;
+use crate::request::Principal;
+use crate::runtime::blocking;
+use crate::runtime::credits::Credits;
+use crate::secret::Secret;
+use crate::time;
+
+/// See the module documentation.
+pub struct Logins {
+    providers: Arc<Providers>,
+    pool: Credits,
+    /// For each user the last password that fitted, as its HMAC under the stored key and `pepper`. A new credential makes it useless.
+    checked: RefCell<BTreeMap<Box<str>, Secret>>,
+    /// Random; `None` if the system gave no random numbers, and then no password is remembered.
+    pepper: Option<[u8; 32]>,
+}
+
+/// The result of one message.
+#[derive(Debug)]
+pub enum Step {
+    /// Send these bytes and wait for the next message.
+    Challenge(Vec<u8>, Exchange),
+    /// Send these bytes: the client is known.
+    Done(Vec<u8>, Identity),
+}
+
+/// A failed login. The client is not told the reason.
+#[derive(Debug)]
+pub struct Refusal {
+    /// The name that the client gave.
+    pub claimed: Option<String>,
+    /// For the log.
+    pub reason: &'static str,
+}
+
+impl From<&'static str> for Refusal {
+    fn from(reason: &'static str) -> Refusal {
+        Refusal { claimed: None, reason }
+    }
+}
+
+impl Logins {
+    /// No password is remembered yet.
+    pub fn new(providers: Arc<Providers>) -> Logins {
+        Logins { providers, pool: Credits::new(LOGIN_CHECKS_MAX), checked: RefCell::default(), pepper: random_bytes() }
+    }
+
+    /// Checks the next message of an exchange on this listener.
+    pub async fn step(
+        &self,
+        image: &MetadataImage,
+        (listener, settings): (&str, &Settings),
+        mut exchange: Exchange,
+        message: &[u8],
+    ) -> Result<Step, Refusal> {
+        if message.len() > SASL_MESSAGE_BYTES_MAX {
+            return Err("the SASL message is too long".into());
+        }
+        match (exchange.mechanism, exchange.challenge.take()) {
+            (Mechanism::Scram(mechanism), None) => {
+                let first = ClientFirst::parse(message)?;
+                let user = image.security.users.get(first.name.as_str()).filter(|_| !first.by_token);
+                let made_up = credentials::made_up(image, mechanism, &first.name);
+                let credential = user.and_then(|user| user.credential(mechanism)).cloned().unwrap_or(made_up);
+                let challenge = first.challenge(&credential, &letters(&random_bytes().ok_or("the system gives no random numbers")?));
+                let bytes = challenge.message.clone().into_bytes();
+                Ok(Step::Challenge(bytes, Exchange { challenge: Some(Box::new((challenge, credential))), ..exchange }))
+            }
+            (Mechanism::Scram(mechanism), Some(begun)) => {
+                let claimed = Some(begun.0.first.name.clone());
+                self.scram_proof(image, settings, mechanism, *begun, message).await.map_err(|reason| Refusal { claimed, reason })
+            }
+            (Mechanism::Plain, _) => {
+                let (name, password) = sasl_messages::plain(message)?;
+                let identity = self.plain(image, name, password).await;
+                Ok(Step::Done(Vec::new(), identity.ok_or_else(|| Refusal { claimed: Some(name.to_owned()), reason: WRONG_PASSWORD })?))
+            }
+            (Mechanism::OAuthBearer, _) => self.bearer(listener, message).await.map(|identity| Step::Done(Vec::new(), identity)),
+        }
+    }
+
+    /// The user with this name and password, if there is one.
+    pub async fn check_password(&self, image: &MetadataImage, name: &str, password: &[u8]) -> Option<Principal> {
+        self.plain(image, name, Secret::new(password)).await.map(|identity| identity.principal)
+    }
+
+    async fn scram_proof(
+        &self,
+        image: &MetadataImage,
+        settings: &Settings,
+        mechanism: ScramMechanism,
+        (challenge, sent): (Challenge, Credential),
+        message: &[u8],
+    ) -> Result<Step, &'static str> {
+        let (name, security) = (challenge.first.name.clone(), &image.security);
+        if !challenge.first.by_token {
+            let last = challenge.verify(mechanism, &sent, message)?;
+            // The password may have changed since the first message.
+            let user = security.users.get(name.as_str()).filter(|user| user.credential(mechanism) == Some(&sent)).ok_or(WRONG_PASSWORD)?;
+            let identity = Identity { principal: Principal::user(name), basis: Basis::User(user.id), valid_for: None };
+            return Ok(Step::Done(last.into_bytes(), identity));
+        }
+        const NO_TOKEN: &str = "no such token, or it has expired";
+        let password = STANDARD.encode(TokenKey::of(settings, security).ok_or(NO_TOKEN)?.hmac(&name).expose());
+        let derive = move || credentials::of_password(mechanism, password.as_bytes(), sent.salt.expose(), sent.iterations);
+        let last = challenge.verify(mechanism, &self.on_pool(derive).await, message)?;
+        let now_ms = time::now_ms();
+        let token = security.tokens.get(name.as_str()).filter(|token| !token.is_expired(now_ms)).ok_or(NO_TOKEN)?;
+        let valid_for = Some(Duration::from_millis(token.expires_ms.abs_diff(now_ms)));
+        let identity = Identity { principal: Principal::token_owner(&*token.owner), basis: Basis::Token(name.into()), valid_for };
+        Ok(Step::Done(last.into_bytes(), identity))
+    }
+
+    /// Does the same work for a user who does not exist. Credentials of two mechanisms may have different passwords: the first one counts.
+    async fn plain(&self, image: &MetadataImage, name: &str, password: Secret) -> Option<Identity> {
+        let user = image.security.users.get(name);
+        let made_up = (ScramMechanism::Sha256, credentials::made_up(image, ScramMechanism::Sha256, name));
+        let (mechanism, stored) = user.and_then(|user| user.credentials().next()).map_or(made_up, |(by, stored)| (by, stored.clone()));
+        let mark = self.pepper.map(|pepper| Hash::Sha256.sign(&[&pepper, stored.stored_key.expose()].concat(), password.expose()));
+        let is_remembered = || self.checked.borrow().get(name).zip(mark.as_ref()).is_some_and(|(known, mark)| known.matches(mark));
+        if !is_remembered() {
+            let turn = self.turn().await;
+            // After a restart all clients of a user wait here together.
+            if !is_remembered() {
+                let fits = move || credentials::of_password(mechanism, password.expose(), stored.salt.expose(), stored.iterations) == stored;
+                blocking::compute(fits).await.then_some(())?;
+                let mut checked = self.checked.borrow_mut();
+                if checked.len() >= CHECKED_PASSWORDS_MAX {
+                    checked.clear();
+                }
+                checked.extend(mark.as_ref().map(|mark| (name.into(), Secret::new(mark))));
+            }
+            drop(turn);
+        }
+        Some(Identity { principal: Principal::user(name), basis: Basis::User(user?.id), valid_for: None })
+    }
+
+    async fn bearer(&self, listener: &str, message: &[u8]) -> Result<Identity, Refusal> {
+        let (acts_as, token) = sasl_messages::bearer(message)?;
+        // CVE-2026-110985: without keys nobody gets in.
+        let provider = self.providers.of_listener(listener).ok_or("this listener has no keys for OAUTHBEARER")?;
+        let check = || {
+            let (provider, token, now_ms) = (Arc::clone(provider), token.to_owned(), time::now_ms());
+            self.on_pool(move || provider.check(&token, now_ms))
+        };
+        let mut outcome = check().await;
+        if outcome.as_ref().is_err_and(|reason| *reason == super::oauth_jwt::UNKNOWN_KEY) {
+            provider.refresh().await;
+            outcome = check().await;
+        }
+        let (name, valid_for) = outcome?;
+        // CVE-2017-12610.
+        if acts_as.is_some_and(|other| other != name) {
+            return Err(Refusal { claimed: Some(name), reason: "the authorization id differs from the token's subject" });
+        }
+        Ok(Identity { principal: Principal::user(name), basis: Basis::Provider, valid_for: Some(valid_for) })
+    }
+
+    /// Runs work for a client on a pool thread, after that of earlier clients.
+    pub async fn on_pool<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let _turn = self.turn().await;
+        blocking::compute(work).await
+    }
+
+    async fn turn(&self) -> Turn<'_> {
+        self.pool.take().await;
+        Turn(&self.pool)
+    }
+}
+
+/// The right to use a pool thread.
+struct Turn<'a>(&'a Credits);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.give();
+    }
+}
+
+fn random_bytes() -> Option<[u8; 32]> {
+    let mut bytes = [0; 32];
+    random::fill(&mut bytes).ok().map(|()| bytes)
+}

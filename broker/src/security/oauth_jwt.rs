@@ -1,0 +1,78 @@
+//! Checks a signed JSON Web Token (RFC 7519): its signature first, then its claims. No I/O, no clock.
+//!
+//! The settings and the key decide on the algorithm; the token can only choose among these (CVE-2026-33557). A claim of the wrong type is
+//! an error, never a claim that is absent (CVE-2026-25537). Errors are for the log and never repeat what the client sent.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::{Map, Value};
+
+use super::oauth_keys::KeySet;
+use super::sasl_messages::is_name;
+
+/// The reason for a token whose key may be newer than the set.
+pub const UNKNOWN_KEY: &str = "the token names a key that the provider has not published";
+
+/// What a listener expects of tokens.
+#[derive(Clone, Debug)]
+pub struct Expected {
+    /// The one value of `iss`.
+    pub issuer: String,
+    /// `aud` must have one of these.
+    pub audiences: Vec<String>,
+    /// The claim with the user's name.
+    pub name_claim: String,
+    /// Allowed values of `alg`.
+    pub algorithms: Vec<String>,
+    /// Tolerated difference between the provider's clock and ours, milliseconds.
+    pub skew_ms: i64,
+}
+
+/// Returns the user's name and the time that the token has left.
+pub fn check(token: &str, keys: &KeySet, expected: &Expected, now_ms: i64) -> Result<(String, Duration), &'static str> {
+    let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
+    let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
+    let (header, signature) = (object(header)?, URL_SAFE_NO_PAD.decode(signature).map_err(|_| MALFORMED)?);
+    let algorithm = header.get("alg").and_then(Value::as_str).filter(|name| expected.algorithms.iter().any(|allowed| allowed == name));
+    let algorithm = algorithm.ok_or("the token's algorithm is not in sasl.oauthbearer.algorithms")?;
+    if header.contains_key("crit") {
+        return Err("the token has critical extensions");
+    }
+    let id = header.get("kid").map(|id| id.as_str().ok_or(MALFORMED)).transpose()?;
+    match keys.verify(id, algorithm, signed.as_bytes(), &signature) {
+        Some(true) => check_claims(&object(claims)?, expected, now_ms),
+        Some(false) => Err("the token's signature is wrong"),
+        None => Err(UNKNOWN_KEY),
+    }
+}
+
+fn check_claims(claims: &Map<String, Value>, expected: &Expected, now_ms: i64) -> Result<(String, Duration), &'static str> {
+    if claims.get("iss").and_then(Value::as_str) != Some(&expected.issuer) {
+        return Err("the token's iss is not sasl.oauthbearer.expected.issuer");
+    }
+    let audiences = claims.get("aud").map_or(&[][..], |aud| aud.as_array().map_or(std::slice::from_ref(aud), Vec::as_slice));
+    let is_ours = |aud: &Value| expected.audiences.iter().any(|ours| aud == ours.as_str());
+    if !audiences.iter().all(Value::is_string) || !audiences.iter().any(is_ours) {
+        return Err("the token's aud is not in sasl.oauthbearer.expected.audience");
+    }
+    let moment_ms = |name: &str| {
+        let seconds = claims.get(name).map(|value| value.as_f64().ok_or("the token's exp, nbf or iat is not a number")).transpose();
+        seconds.map(|seconds| seconds.map(|seconds| (seconds * 1000.0) as i64))
+    };
+    if moment_ms("nbf")?.max(moment_ms("iat")?).is_some_and(|begin_ms| begin_ms > now_ms.saturating_add(expected.skew_ms)) {
+        return Err("the token is not valid yet");
+    }
+    let left_ms = moment_ms("exp")?.ok_or("the token has no exp")?.saturating_sub(now_ms);
+    let left_ms = if left_ms > 0 { left_ms } else { left_ms.saturating_add(expected.skew_ms) };
+    let left_ms = u64::try_from(left_ms).ok().filter(|ms| *ms > 0).ok_or("the token has expired")?;
+    let name = claims.get(&expected.name_claim).and_then(Value::as_str).filter(|name| is_name(name) && !name.trim().is_empty());
+    Ok((name.ok_or("the token has no name in the claim sasl.oauthbearer.sub.claim.name")?.to_owned(), Duration::from_millis(left_ms)))
+}
+
+fn object(part: &str) -> Result<Map<String, Value>, &'static str> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).map_err(|_| MALFORMED)?).map_err(|_| MALFORMED)
+}
+
+const MALFORMED: &str = "the token is not a signed JWT";
