@@ -56,6 +56,7 @@ pub mod offset_for_leader_epoch;
 mod other_replicas;
 pub mod produce;
 pub mod push_telemetry;
+pub mod refused;
 pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
