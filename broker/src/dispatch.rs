@@ -10,13 +10,13 @@ use coreline_wire::api::{self, ApiKey};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::header;
 
-use crate::security::rules;
 use crate::error::HandlerError;
 use crate::handler;
 use crate::request::Outgoing;
 use crate::request::turn::RequestKind;
 use crate::request::{Begun, Chunk, RequestContext, Response};
 use crate::runtime::task_queue::Queue;
+use crate::security::rules;
 use crate::shard::Shard;
 use crate::spare::{self, List};
 

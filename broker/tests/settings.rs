@@ -112,6 +112,10 @@ fn every_setting_that_kafka_has_is_asked_about() {
         "controller.listener.names",
         "inter.broker.listener.name",
         "ssl.*",
+        "sasl.*",
+        "delegation.token.*",
+        "connections.max.reauth.ms",
+        "connection.failed.authentication.delay.ms",
     ];
     let is_own = |name: &str| own.iter().any(|pattern| matches(pattern, name));
     let mut missing = Vec::new();

@@ -73,8 +73,8 @@ impl Typist {
 #[test]
 fn every_example_of_the_help_works_as_typed() {
     let mut typist = Typist::new();
-    // Recovery needs a cluster that has lost its voters: see `tests/cluster`.
-    for (command, lines) in EXAMPLES.iter().filter(|(command, _)| *command != "cluster recover") {
+    // Recovery needs a cluster that has lost its voters: see `tests/cluster`. Tokens need a login: see `tests/security`.
+    for (command, lines) in EXAMPLES.iter().filter(|(command, _)| *command != "cluster recover" && !command.starts_with("token ")) {
         if command.starts_with("log ")
             && let Some(broker) = typist.broker.take()
         {

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::failure::Failure;
+use crate::client::sasl;
 use crate::client::security::{PROTOCOL, SecurityProperties};
 use crate::nearest::nearest;
 use crate::properties;
@@ -135,6 +136,7 @@ impl ClientConfig {
             of_options.set(name.trim(), value.trim(), place).map_err(Failure::Usage)?;
         }
         config.0.extend(of_options.0);
+        sasl::forget_user(&mut config.1, &of_options.1);
         config.1.0.extend(of_options.1.0);
         Ok((config, note))
     }

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use crate::client::metadata::Topics;
 
 /// Set by the shell's completion script when it asks for completions.
 const VARIABLE: &str = "CORELINE_COMPLETE";
+/// Set while a shell waits for names.
+static COMPLETING: AtomicBool = AtomicBool::new(false);
 /// Longest wait for names from the cluster.
 const WAIT: Duration = Duration::from_millis(800);
 /// Most names that are offered.
@@ -81,9 +84,15 @@ pub fn resources() -> ArgValueCompleter {
     })
 }
 
+/// True if nothing may be asked at the terminal, because a shell is completing a word.
+pub(crate) fn is_completing() -> bool {
+    COMPLETING.load(Ordering::Relaxed)
+}
+
 fn completer(ask: fn(&mut Session, &[String]) -> Option<Vec<String>>) -> ArgValueCompleter {
     ArgValueCompleter::new(move |current: &OsStr| -> Vec<CompletionCandidate> {
         let Some(current) = current.to_str().map(str::to_string) else { return Vec::new() };
+        COMPLETING.store(true, Ordering::Relaxed);
         let (send, names) = channel();
         // The process exits without waiting for this thread when the cluster is slow.
         std::thread::spawn(move || {

@@ -102,6 +102,8 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => "check the cluster with `coreline cluster health`",
         ErrorCode::LeaderNotAvailable => "check the cluster with `coreline cluster health`",
         ErrorCode::UnsupportedVersion => "the cluster does not support this operation",
+        ErrorCode::DelegationTokenRequestNotAllowed => "tokens need a login with a password, a certificate or OAuth",
+        ErrorCode::DelegationTokenAuthorizationFailed => "a token for another user needs the right CreateTokens on that user",
         ErrorCode::InvalidRecord => "records in a compacted topic need a key",
         ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
             "ask the cluster's operator for permission"

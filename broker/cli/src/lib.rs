@@ -13,6 +13,7 @@
 //! | `pattern`, `offset_file`, `kafka_words` | name patterns, offsets files, and options of Kafka's own tools |
 //! | `input` | the input of `produce` |
 //! | `topic*`, `group*`, `offsets`, `config*`, `quota`, `cluster*`, `produce*`, `consume*` | the commands |
+//! | `user`, `token`, `password`, `scram`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
@@ -52,6 +53,7 @@ mod offset_file;
 mod offsets;
 pub mod out;
 mod outcome;
+mod password;
 mod pattern;
 mod produce;
 mod produce_send;
@@ -66,9 +68,11 @@ mod template;
 mod template_read;
 mod template_write;
 pub mod tls;
+mod token;
 mod topic;
 mod topic_change;
 mod topic_show;
+mod user;
 
 use clap::Subcommand;
 
@@ -97,6 +101,12 @@ pub enum ToolCommand {
     Offsets(offsets::OffsetsArgs),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
+    #[command(alias = "users")]
+    /// Manage users: list, create, password, delete.
+    User(user::UserArgs),
+    #[command(alias = "tokens")]
+    /// Manage delegation tokens: create, list, renew, expire.
+    Token(token::TokenArgs),
     /// Manage profiles, which are named clusters.
     Profile(profile::ProfileArgs),
 }
@@ -111,6 +121,8 @@ pub fn run(command: &ToolCommand) -> i32 {
         ToolCommand::Group(args) => group::run(args),
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Quota(args) => quota::run(args),
+        ToolCommand::User(args) => user::run(args),
+        ToolCommand::Token(args) => token::run(args),
         ToolCommand::Profile(args) => profile::run(args),
     };
     exit_code(result)

@@ -56,6 +56,7 @@ impl Profile {
     /// The same with these settings. Paths become absolute, because the profile is used from any directory.
     fn with_security(mut self, file: Option<&Path>, options: &[String]) -> Result<Profile, Failure> {
         let absolute = |path: &Path| std::path::absolute(path).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())));
+        crate::client::sasl::refuse_passwords(options).map_err(Failure::Usage)?;
         self.command_config = file.map(absolute).transpose()?;
         for option in options {
             let (name, mut value) = crate::key_value(option)?;
@@ -255,7 +256,8 @@ fn write(path: &PathBuf, file: &File) -> Result<(), Failure> {
     folder.map_err(|e| failed("cannot create the directory of", &e))?;
     // It may hold passwords.
     let _ = std::fs::remove_file(&new);
-    let mut handle = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new).map_err(|e| failed("cannot write", &e))?;
+    let mut handle =
+        std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new).map_err(|e| failed("cannot write", &e))?;
     handle.write_all(text.as_bytes()).and_then(|()| handle.sync_all()).map_err(|e| failed("cannot write", &e))?;
     std::fs::rename(&new, path).map_err(|e| failed("cannot replace", &e))
 }
@@ -282,7 +284,10 @@ mod tests {
         assert!(create(&mut file, "b c", "h", None, false).is_err());
         assert!(create(&mut file, "b", "h:x", None, false).is_err());
         assert!(create(&mut file, "b", "h", Some("soon"), false).is_err());
-        assert!(parse("[profile.a]\nbrokers = \"h\"\ntls = true\n").is_err_and(|e| e.contains("unknown field `tls`") && e.contains("properties")));
+        assert!(
+            parse("[profile.a]\nbrokers = \"h\"\ntls = true\n")
+                .is_err_and(|e| e.contains("unknown field `tls`") && e.contains("properties"))
+        );
         assert!(parse("[profile.a]\nbroker = \"h\"\n").is_err_and(|e| e.contains("broker")));
         assert!(parse("[profile.a]\nbrokers = \"h\"\n\ncurrent = ").is_err_and(|e| e.starts_with("line 4: ")));
         assert_eq!(parse("Current = \"A\"\n[Profile.A]\nBrokers = \"h\"\n").map(|f| f.profiles["A"].brokers.clone()), Ok("h".into()));

@@ -12,12 +12,12 @@ use super::moment::parse_duration;
 use super::out::{Colour, Out};
 use super::profile::{self, Profile};
 use crate::client::security::{PROTOCOL, SecurityProperties};
-use crate::client::{Cluster, Security, Settings, Stop, address};
+use crate::client::{Cluster, Security, Settings, Stop, address, sasl};
 
 /// Default of the longest time for one operation.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Heading of these options in the help, after a command's own options.
-const HEADING: &str = "Cluster and output";
+pub(crate) const HEADING: &str = "Cluster and output";
 
 /// The common options.
 #[derive(Args, Clone, Debug, Default)]
@@ -46,6 +46,9 @@ pub struct Remote {
     /// Connect with TLS; -X ssl.truststore.location=FILE names an authority other than the system's.
     #[arg(long, global = true, help_heading = HEADING)]
     tls: bool,
+    /// See `local.rs`.
+    #[arg(skip)]
+    local: Option<PathBuf>,
 }
 
 /// The cluster connection and the output of a running command.
@@ -64,6 +67,11 @@ struct Environment {
 }
 
 impl Remote {
+    /// The same through the operator socket at this place, if there is one.
+    pub(crate) fn through(&self, local: Option<PathBuf>) -> Remote {
+        Remote { local, ..self.clone() }
+    }
+
     /// The output.
     pub(crate) fn out(&self) -> Out {
         Out::stdout(self.json, self.color)
@@ -71,6 +79,7 @@ impl Remote {
 
     /// The settings from -X and --command-config.
     pub(crate) fn client_config(&self) -> Result<ClientConfig, Failure> {
+        sasl::refuse_passwords(&self.properties).map_err(Failure::Usage)?;
         let (config, note) = ClientConfig::read(self.command_config.as_deref(), &self.properties)?;
         if let Some(note) = note {
             eprintln!("coreline: {note}");
@@ -101,7 +110,7 @@ impl Remote {
         load: impl FnOnce(Option<&str>) -> Result<Option<Profile>, Failure>,
     ) -> Result<Settings, Failure> {
         let named = self.profile.as_deref().or(environment.profile.as_deref());
-        let profile = load(named)?;
+        let profile = if self.local.is_some() { None } else { load(named)? };
         let of_profile = profile.as_ref().map(|p| p.brokers.clone());
         let of_profile_named = of_profile.clone().filter(|_| self.profile.is_some());
         let of_config = config.text(Key::Brokers).map(str::to_string);
@@ -109,8 +118,13 @@ impl Remote {
         // The current profile's keys and passwords are not for another cluster.
         let properties = profile.as_ref().filter(|_| brokers.is_none() || named.is_some()).map(Profile::security).transpose()?;
         let written = brokers.or(of_profile).unwrap_or_else(|| "localhost:9092".into());
-        let brokers = address::parse_list(&written).map_err(Failure::Usage)?;
-        let security = self.security(properties.unwrap_or_default(), config, &written).map_err(Failure::Usage)?;
+        let (brokers, security) = match &self.local {
+            Some(place) => (vec![place.display().to_string()], Security { local: Some(place.clone()), ..Security::default() }),
+            None => {
+                let brokers = address::parse_list(&written).map_err(Failure::Usage)?;
+                (brokers, self.security(properties.unwrap_or_default(), config, &written).map_err(Failure::Usage)?)
+            }
+        };
         let given = match (&self.timeout, config.millis(Key::OperationTimeout)?, profile.and_then(|p| p.timeout)) {
             (Some(text), _, _) => Some(parse_duration(text).map_err(Failure::Usage)?),
             (None, Some(timeout), _) => Some(timeout),
@@ -129,6 +143,7 @@ impl Remote {
 
     /// Adds the client configuration to the profile's settings. `--tls` and a protocol before an address can only add protection.
     fn security(&self, mut properties: SecurityProperties, config: &ClientConfig, brokers: &str) -> Result<Security, String> {
+        sasl::forget_user(&mut properties, config.security());
         properties.0.extend(config.security().0.clone());
         let mut protocol = properties.get(PROTOCOL).map(str::to_ascii_uppercase);
         for named in address::protocols(brokers) {

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use ring::rand::{SecureRandom, SystemRandom};
 use ring::{digest, hmac, pbkdf2};
 
 /// Characters of a salt. Kafka's tools make salts of the same form.
@@ -72,4 +73,10 @@ impl Hash {
 /// Digits and small letters from random bytes, for salts and nonces.
 pub fn letters(random: &[u8]) -> String {
     random.iter().filter_map(|byte| char::from_digit(u32::from(*byte) % 36, 36)).collect()
+}
+
+/// A new salt or nonce.
+pub(crate) fn random_letters() -> Result<String, String> {
+    let mut random = [0; SALT_CHARS];
+    SystemRandom::new().fill(&mut random).map(|()| letters(&random)).map_err(|_| "the system gives no random numbers".to_owned())
 }

@@ -44,6 +44,7 @@ impl Absent {
 /// The row of an unsupported Kafka setting. A prefix `listener.name.NAME.` is ignored.
 pub fn find(name: &str) -> Option<&'static Absent> {
     let own = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(name, |(_, own)| own);
+    let own = super::per_listener::without_mechanism(own);
     ABSENT.iter().chain(GONE).find(|absent| absent.has(own))
 }
 
@@ -55,7 +56,11 @@ pub fn matches(pattern: &str, name: &str) -> bool {
     }
 }
 
-const NO_SECURITY: &str = "there is no TLS, SASL or authorization";
+/// The classes that make Kafka check OAuth tokens as this broker always does.
+const BUILT_IN_HANDLERS: &[&str] = &[
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+];
 const OWN_REPLICATION: &str = "replication has its own protocol and adjusts itself";
 
 /// Unsupported broker settings of Kafka 4.3.
@@ -92,29 +97,12 @@ pub static ABSENT: &[Absent] = &[
         "keys and certificates are PEM without a password",
     ),
     passed_over(&["ssl.*"], "these belong to Java's TLS"),
-    protects(
-        &[
-            "sasl.enabled.mechanisms",
-            "sasl.jaas.config",
-            "sasl.server.callback.handler.class",
-            "sasl.oauthbearer.jwks.endpoint.url",
-            "security.inter.broker.protocol",
-            "delegation.token.secret.key",
-        ],
-        &["none", "PLAINTEXT", "GSSAPI", "JKS", "PKCS12"],
-        NO_SECURITY,
-    ),
-    passed_over(
-        &[
-            "sasl.*",
-            "security.*",
-            "connection.failed.authentication.delay.ms",
-            "connections.max.reauth.ms",
-            "principal.builder.class",
-            "delegation.token.*",
-        ],
-        NO_SECURITY,
-    ),
+    protects(&["security.inter.broker.protocol"], &["PLAINTEXT"], "nodes use a port of their own; see cluster.listen"),
+    protects(&["sasl.server.callback.handler.class"], BUILT_IN_HANDLERS, "there are no Java plug-ins; OAUTHBEARER needs none"),
+    passed_over(&["sasl.server.max.receive.size"], "a request before the login has at most 64 KiB"),
+    passed_over(&["sasl.*"], "there is no Kerberos, and nodes do not log in to each other by SASL"),
+    passed_over(&["security.*", "principal.builder.class"], "there are no Java plug-ins"),
+    passed_over(&["delegation.token.*"], "expired tokens are removed when a new one is created"),
     passed_over(&["transaction.*", "transactional.id.expiration.ms", "add.partitions.to.txn.*"], "there are no transactions"),
     passed_over(&["share.*", "group.share.*", "group.streams.*"], "there are no share groups and no streams groups"),
     passed_over(
@@ -224,7 +212,6 @@ pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, Spec::unset().at_least(1)),
     no_effect("remote.log.manager.follower.thread.pool.size", Kind::Int, Spec::unset().at_least(1)),
     no_effect("remote.log.reader.threads", Kind::Int, Spec::unset().at_least(1)),
-    no_effect("sasl.enabled.mechanisms", Kind::List, Spec::unset().of_one_broker()),
     no_effect("sasl.kerberos.kinit.cmd", Kind::String, Spec::unset().of_one_broker()),
     no_effect("sasl.kerberos.min.time.before.relogin", Kind::Long, Spec::unset().of_one_broker()),
     no_effect("sasl.kerberos.principal.to.local.rules", Kind::List, Spec::unset().of_one_broker()),

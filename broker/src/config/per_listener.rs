@@ -29,9 +29,13 @@ impl ListenerEntry {
 /// The listener and the index of the key, if this is the name of a setting for one listener.
 pub(super) fn split(name: &str) -> Option<(String, usize)> {
     let (listener, key) = name.strip_prefix("listener.name.")?.split_once('.')?;
-    let key = MECHANISMS.iter().find_map(|mechanism| key.strip_prefix(mechanism)).unwrap_or(key);
-    let index = registry::broker_index(key).filter(|index| BROKER_KEYS[*index].spec.per_listener)?;
+    let index = registry::broker_index(without_mechanism(key)).filter(|index| BROKER_KEYS[*index].spec.per_listener)?;
     Some((listener.to_ascii_uppercase(), index))
+}
+
+/// A key without the name of a SASL mechanism before it.
+pub(super) fn without_mechanism(key: &str) -> &str {
+    MECHANISMS.iter().find_map(|mechanism| key.strip_prefix(mechanism)).unwrap_or(key)
 }
 
 /// The settings of each listener, in their order.

@@ -10,7 +10,8 @@ pub(super) const ALGORITHMS: &[&str] = &["RS256", "RS384", "RS512", "PS256", "PS
 impl Config {
     /// The listeners that offer a SASL mechanism.
     pub fn listeners_with(&self, mechanism: &str) -> impl Iterator<Item = &Listener> {
-        let offers = move |listener: &Listener| self.of_listener(&listener.name).sasl_enabled_mechanisms.iter().any(|name| name == mechanism);
+        let offers =
+            move |listener: &Listener| self.of_listener(&listener.name).sasl_enabled_mechanisms.iter().any(|name| name == mechanism);
         self.client_listeners().iter().filter(move |listener| listener.protocol.is_sasl() && offers(listener))
     }
 

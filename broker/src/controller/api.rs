@@ -8,8 +8,8 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, Topi
 use serde::{Deserialize, Serialize};
 
 use super::security::{SecurityRequest, SecurityResponse};
-use crate::security::authorizer::Caller;
 use crate::metadata::{ConfigResource, Endpoint, NodeFacts};
+use crate::security::authorizer::Caller;
 
 /// A request to the controller.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

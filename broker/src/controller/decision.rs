@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use coreline_wire::ids::TopicId;
 
-use crate::security::authorizer::Policy;
 use crate::metadata::MetadataImage;
 use crate::metadata::record::MetadataRecord;
+use crate::security::authorizer::Policy;
 
 /// Records to commit, and the answer to the request.
 #[must_use]

@@ -39,6 +39,8 @@ pub mod security;
 pub mod security_acls;
 pub mod security_tokens;
 pub mod security_users;
+#[cfg(test)]
+mod security_users_tests;
 mod spread;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -12,6 +12,7 @@ use coreline_wire::error_code::ErrorCode;
 use super::api::{ApiError, ConfigAlteration, ControllerRequest, TopicSelector};
 use super::decision::ControllerLimits;
 use super::security::SecurityRequest;
+use super::security_tokens::TokenChange;
 use crate::config::authorization::MODE_KEY;
 use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::security::authorizer::{Authorizer, Caller};
@@ -37,7 +38,12 @@ pub(super) fn refusal(image: &MetadataImage, caller: &Caller, request: &Controll
         ControllerRequest::UnregisterBroker { .. } => whole(ApiKey::UnregisterBroker),
         ControllerRequest::Security(SecurityRequest::CreateAcls(_)) => whole(ApiKey::CreateAcls),
         ControllerRequest::Security(SecurityRequest::DeleteAcls(_)) => whole(ApiKey::DeleteAcls),
-        ControllerRequest::Security(SecurityRequest::AlterCredentials(_)) => whole(ApiKey::CreateAcls),
+        ControllerRequest::Security(SecurityRequest::AlterCredentials(_)) => whole(ApiKey::AlterUserScramCredentials),
+        ControllerRequest::Security(SecurityRequest::Token { change: TokenChange::Create { owner, .. }, user, .. })
+            if user.as_ref() != Some(owner) =>
+        {
+            gate.as_for(ApiKey::CreateDelegationToken).refusal(ResourceType::User, &format!("User:{owner}"))
+        }
         ControllerRequest::Security(SecurityRequest::Token { .. }) => None,
         // Only nodes ask for the rest.
         _ => Some(ErrorCode::ClusterAuthorizationFailed),

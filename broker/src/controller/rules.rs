@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::decision::{ConfigValidator, ControllerLimits};
-use crate::security::authorizer::Policy;
 use crate::config::{Config, Source, alter, promise};
 use crate::metadata::MetadataImage;
+use crate::security::authorizer::Policy;
 
 /// The topic configurations of the registry. Where a topic has no override, this broker's configuration applies.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use super::security_acls;
 use super::security_tokens::{self, TokenChange};
 use super::security_users::{self, CredentialChange};
 use crate::metadata::MetadataImage;
-use crate::metadata::security_users::DelegationToken;
+use crate::metadata::security_users::{Credential, DelegationToken, ScramMechanism};
 
 /// A change of users, tokens or rights.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,6 +29,13 @@ pub enum SecurityRequest {
     CreateAcls(Vec<Acl>),
     /// Remove the access rules that any of the filters selects.
     DeleteAcls(Vec<AclFilter>),
+    /// Make the user of `bootstrap.user.file` an administrator, unless the cluster has used such a file before.
+    Bootstrap {
+        /// Its name.
+        user: String,
+        /// Its credentials.
+        credentials: Vec<(ScramMechanism, Credential)>,
+    },
 }
 
 /// The answer to a [`SecurityRequest`].
@@ -42,6 +49,8 @@ pub enum SecurityResponse {
     CreateAcls(Vec<Result<(), ApiError>>),
     /// To `DeleteAcls`: the removed rules of each filter.
     DeleteAcls(Vec<Result<Vec<Acl>, ApiError>>),
+    /// To `Bootstrap`.
+    Bootstrapped,
 }
 
 /// Decides one request.
@@ -51,6 +60,9 @@ pub fn decide(image: &MetadataImage, request: &SecurityRequest, env: &mut Env<'_
         SecurityRequest::DeleteAcls(filters) => security_acls::delete(&image.security.acls, filters).map(SecurityResponse::DeleteAcls),
         SecurityRequest::AlterCredentials(changes) => {
             security_users::alter_credentials(&image.security, changes, env.random).map(SecurityResponse::AlterCredentials)
+        }
+        SecurityRequest::Bootstrap { user, credentials } => {
+            Decision { records: security_users::bootstrap(image, user, credentials, env), answer: SecurityResponse::Bootstrapped }
         }
         SecurityRequest::Token { change, user, now_ms } => {
             security_tokens::change(&image.security, change, user.as_deref(), *now_ms, env.random).map(SecurityResponse::Token)

@@ -93,7 +93,10 @@ fn check(acl: &Acl) -> Result<(), String> {
     } else if acl.name.len() + acl.principal.len() + acl.host.len() > ACL_BYTES_MAX {
         Err(format!("Name, principal and host of an ACL may have {ACL_BYTES_MAX} bytes together"))
     } else if !acl.principal.contains(':') {
-        Err(format!("Could not parse principal from `{}` (no colon is present separating the principal type from the principal name)", acl.principal))
+        Err(format!(
+            "Could not parse principal from `{}` (no colon is present separating the principal type from the principal name)",
+            acl.principal
+        ))
     } else {
         Ok(())
     }

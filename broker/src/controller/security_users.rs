@@ -6,8 +6,10 @@ use coreline_wire::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use super::api::ApiError;
-use super::decision::{Decision, Randomness};
+use super::decision::{Decision, Env, Randomness};
+use super::security_acls::admin_records;
 use crate::limits::{SCRAM_ITERATIONS, SCRAM_SALT_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX};
+use crate::metadata::MetadataImage;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::security::{SecurityImage, SecurityRecord};
 use crate::metadata::security_users::{Credential, ScramMechanism, UserId};
@@ -50,6 +52,29 @@ pub fn alter_credentials(
     Decision { records, answer }
 }
 
+/// The records of the first administrator; none if the cluster has had one, so that a file that is still there cannot bring it back.
+pub fn bootstrap(
+    image: &MetadataImage,
+    user: &str,
+    credentials: &[(ScramMechanism, Credential)],
+    env: &mut Env<'_>,
+) -> Vec<MetadataRecord> {
+    if image.security.bootstrapped {
+        return Vec::new();
+    }
+    let id = id_of(&image.security, user, env.random);
+    let credentials = credentials.iter().cloned();
+    let own = credentials.map(|(mechanism, credential)| SecurityRecord::Credential { user: user.to_owned(), id, mechanism, credential });
+    let mut records = Vec::from_iter(first_secret(&image.security, env.random));
+    records.extend(own.chain([SecurityRecord::Bootstrapped]).map(MetadataRecord::Security));
+    records.extend(admin_records(image, user, env));
+    records
+}
+
+fn id_of(image: &SecurityImage, user: &str, random: &mut dyn Randomness) -> UserId {
+    image.users.get(user).map_or_else(|| UserId(u128::from_le_bytes(random.bytes16())), |known| known.id)
+}
+
 /// The record of the cluster's secret, unless it has one.
 pub(super) fn first_secret(image: &SecurityImage, random: &mut dyn Randomness) -> Option<MetadataRecord> {
     let secret = || Secret::new([random.bytes16(), random.bytes16(), random.bytes16(), random.bytes16()].concat());
@@ -87,7 +112,7 @@ fn record(
         let full = || ApiError::new(ErrorCode::PolicyViolation, format!("The cluster has {USERS_MAX} users: delete some first"));
         *room = room.checked_sub(1).ok_or_else(full)?;
     }
-    let id = known.map_or_else(|| UserId(u128::from_le_bytes(random.bytes16())), |known| known.id);
+    let id = id_of(image, &user, random);
     Ok(SecurityRecord::Credential { user, id, mechanism, credential })
 }
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use coreline_wire::TopicId;
 
-use crate::security::authorizer::Sight;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, Publication};
+use crate::security::authorizer::Sight;
 
 /// The cluster at one position of the metadata log.
 #[derive(Clone)]

@@ -9,12 +9,12 @@ use coreline_wire::ids::TopicId;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::security::authorizer::Caller;
-use crate::security::audit::{self, Change};
-use crate::security::gate::Gate;
 use crate::controller::{ApiError, ControllerClient, ControllerError, ControllerRequest, ControllerResponse};
 use crate::request::RequestContext;
 use crate::runtime::clock;
+use crate::security::audit::{self, Change};
+use crate::security::authorizer::Caller;
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 /// The value if authorized operations were not requested.
@@ -24,7 +24,12 @@ pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 ///
 /// # Errors
 /// A retriable error for the client. As in Kafka, a timeout of 0 or less expires before anything is done.
-pub async fn ask_controller(shard: &Shard, ctx: &RequestContext, request: ControllerRequest, timeout_ms: i32) -> Result<ControllerResponse, ApiError> {
+pub async fn ask_controller(
+    shard: &Shard,
+    ctx: &RequestContext,
+    request: ControllerRequest,
+    timeout_ms: i32,
+) -> Result<ControllerResponse, ApiError> {
     let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     if limit.is_zero() {
         return Err(ApiError { code: ControllerError::TimedOut.code(), message: None });
@@ -34,7 +39,11 @@ pub async fn ask_controller(shard: &Shard, ctx: &RequestContext, request: Contro
 }
 
 /// Sends a request to the controller in the name of the client, without a timeout of its own.
-pub async fn submit(controller: &ControllerClient, ctx: &RequestContext, request: ControllerRequest) -> Result<ControllerResponse, ApiError> {
+pub async fn submit(
+    controller: &ControllerClient,
+    ctx: &RequestContext,
+    request: ControllerRequest,
+) -> Result<ControllerResponse, ApiError> {
     match controller.submit(ControllerRequest::OnBehalf { caller: Caller::of(ctx), request: Box::new(request) }).await {
         Ok(ControllerResponse::Refused(error)) => Err(error),
         answer => answer.map_err(|error| ApiError::from(&error)),

@@ -16,7 +16,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::broker_logger::BROKER_LOGGER;
 use super::{admin, codec};
-use crate::security::gate::Gate;
 use crate::config::Config;
 use crate::config::alter::{self, AlterError};
 use crate::config::resource;
@@ -25,6 +24,7 @@ use crate::controller::{ApiError, ControllerClient};
 use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
@@ -114,7 +114,12 @@ pub(super) fn doubled<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> Vec
 }
 
 /// Submits the plans to the controller; returns one result per plan, in order.
-pub(super) async fn submit(controller: &ControllerClient, ctx: &RequestContext, plans: Vec<Plan>, validate_only: bool) -> Vec<Result<(), ApiError>> {
+pub(super) async fn submit(
+    controller: &ControllerClient,
+    ctx: &RequestContext,
+    plans: Vec<Plan>,
+    validate_only: bool,
+) -> Vec<Result<(), ApiError>> {
     let (mut resources, mut results, mut waiting) = (Vec::new(), Vec::with_capacity(plans.len()), Vec::new());
     for (i, plan) in plans.into_iter().enumerate() {
         match plan {

@@ -37,14 +37,22 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         changes.push(CredentialChange { user: new.name.to_string(), mechanism, credential });
         pace.steps(4).await;
     }
-    let users: BTreeSet<String> = changes.iter().map(|change| change.user.clone()).collect();
-    let all = |error: ApiError| users.into_iter().map(|user| (user, Err(error.clone()))).collect();
-    let results = match ask_controller(shard, ctx, ControllerRequest::Security(SecurityRequest::AlterCredentials(changes)), TIMEOUT_MS).await {
-        Ok(ControllerResponse::Security(SecurityResponse::AlterCredentials(results))) => results,
-        Ok(_) => all(wrong_answer()),
-        Err(error) => all(error),
+    let ask = ControllerRequest::Security(SecurityRequest::AlterCredentials(changes));
+    let response = match ask_controller(shard, ctx, ask, TIMEOUT_MS).await {
+        Ok(ControllerResponse::Security(SecurityResponse::AlterCredentials(results))) => {
+            AlterUserScramCredentialsResponse::default().with_results(results.into_iter().map(row).collect())
+        }
+        Ok(_) => failed(&request, &wrong_answer()),
+        Err(error) => failed(&request, &error),
     };
-    codec::encode(ctx, &AlterUserScramCredentialsResponse::default().with_results(results.into_iter().map(row).collect()))
+    codec::encode(ctx, &response)
+}
+
+/// The same error for each user of a request.
+pub(super) fn failed(request: &AlterUserScramCredentialsRequest, error: &ApiError) -> AlterUserScramCredentialsResponse {
+    let names = request.deletions.iter().map(|deletion| &deletion.name).chain(request.upsertions.iter().map(|new| &new.name));
+    let users: BTreeSet<String> = names.map(|name| name.to_string()).collect();
+    AlterUserScramCredentialsResponse::default().with_results(users.into_iter().map(|user| row((user, Err(error.clone())))).collect())
 }
 
 fn row((user, result): (String, Result<(), ApiError>)) -> AlterUserScramCredentialsResult {

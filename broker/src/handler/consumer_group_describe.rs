@@ -16,10 +16,10 @@ use uuid::Uuid;
 
 use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
-use crate::security::gate::Gate;
 use crate::controller::features::consumer_groups_enabled;
 use crate::coordinator::messages::{ConsumerDescribeAnswer, DescribedConsumer, TopicShare};
 use crate::request::{HandlerResult, RequestContext};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 /// First version with the member type.
@@ -40,7 +40,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         } else {
             if_topics_are_visible(&gate, shard.groups.consumer_describe(group_id.to_string()).await)
         };
-        let operations = if request.include_authorized_operations { gate.operations(ResourceType::Group, &group_id) } else { OPERATIONS_NOT_ASKED };
+        let operations =
+            if request.include_authorized_operations { gate.operations(ResourceType::Group, &group_id) } else { OPERATIONS_NOT_ASKED };
         groups.push(group(group_id, answer, operations, ctx.api_version));
     }
     codec::encode(ctx, &ConsumerGroupDescribeResponse::default().with_groups(groups))

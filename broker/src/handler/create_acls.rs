@@ -32,10 +32,11 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     }
     let unknown = || ApiError::new(ErrorCode::InvalidRequest, "An ACL needs a known type, pattern type, operation and permission.");
     let acls = request.creations.iter().map(|creation| acl(creation).ok_or_else(unknown)).collect();
-    let ask = async |acls| match ask_controller(shard, ctx, ControllerRequest::Security(SecurityRequest::CreateAcls(acls)), TIMEOUT_MS).await? {
-        ControllerResponse::Security(SecurityResponse::CreateAcls(results)) => Ok(results),
-        _ => Err(wrong_answer()),
-    };
+    let ask =
+        async |acls| match ask_controller(shard, ctx, ControllerRequest::Security(SecurityRequest::CreateAcls(acls)), TIMEOUT_MS).await? {
+            ControllerResponse::Security(SecurityResponse::CreateAcls(results)) => Ok(results),
+            _ => Err(wrong_answer()),
+        };
     let results = only_valid(acls, ask).await.into_iter().map(|outcome| result(outcome.err()));
     codec::encode(ctx, &CreateAclsResponse::default().with_results(results.collect()))
 }

@@ -30,15 +30,17 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         now.and_then(|now| usize::try_from(topic.count).ok()?.checked_sub(now)).unwrap_or(0)
     };
     let gate = shard.gate(ctx);
-    let topics = new_partitions(&request).map(|topic| check(&gate, ResourceType::Topic, &topic.name).map(|()| (grown(&topic), topic))).collect();
+    let topics =
+        new_partitions(&request).map(|topic| check(&gate, ResourceType::Topic, &topic.name).map(|()| (grown(&topic), topic))).collect();
     let validate_only = request.validate_only;
-    let ask = async |topics| match ask_controller(shard, ctx, ControllerRequest::CreatePartitions { topics, validate_only }, request.timeout_ms)
-        .await
-    {
-        Ok(ControllerResponse::CreatePartitions(results)) => Ok(results),
-        Ok(_) => Err(wrong_answer()),
-        Err(error) => Err(error),
-    };
+    let ask =
+        async |topics| match ask_controller(shard, ctx, ControllerRequest::CreatePartitions { topics, validate_only }, request.timeout_ms)
+            .await
+        {
+            Ok(ControllerResponse::CreatePartitions(results)) => Ok(results),
+            Ok(_) => Err(wrong_answer()),
+            Err(error) => Err(error),
+        };
     let strict = ctx.api_version >= STRICT_VERSION_MIN;
     let outcome = Ok(only_valid(topics, async |topics| within_mutation_quota(shard, ctx, strict, topics, ask).await).await);
     codec::encode(ctx, &answer(&request, &outcome))

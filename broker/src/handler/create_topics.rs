@@ -9,10 +9,10 @@
 
 use std::rc::Rc;
 
-use coreline_wire::api::ApiKey;
-use coreline_wire::acl::ResourceType;
-use coreline_wire::error_code::ErrorCode;
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
+use coreline_wire::api::ApiKey;
+use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
@@ -43,12 +43,13 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         check(&gate, ResourceType::Topic, &topic.name).map(|()| (partitions(&shard.config, &image, topic), new_topic(topic)))
     };
     let topics = request.topics.iter().map(element).collect();
-    let ask =
-        async |topics| match ask_controller(shard, ctx, ControllerRequest::CreateTopics { topics, validate_only }, request.timeout_ms).await {
-            Ok(ControllerResponse::CreateTopics(results)) => Ok(results),
-            Ok(_) => Err(wrong_answer()),
-            Err(error) => Err(error),
-        };
+    let ask = async |topics| match ask_controller(shard, ctx, ControllerRequest::CreateTopics { topics, validate_only }, request.timeout_ms)
+        .await
+    {
+        Ok(ControllerResponse::CreateTopics(results)) => Ok(results),
+        Ok(_) => Err(wrong_answer()),
+        Err(error) => Err(error),
+    };
     let strict = ctx.api_version >= STRICT_VERSION_MIN;
     let outcome = Ok(only_valid(topics, async |topics| within_mutation_quota(shard, ctx, strict, topics, ask).await).await);
     let settings = gate.as_for(ApiKey::DescribeConfigs).quiet();

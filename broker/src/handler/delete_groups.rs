@@ -8,14 +8,14 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use coreline_wire::error_code::ErrorCode;
 use bytes::Bytes;
+use coreline_wire::error_code::ErrorCode;
 use futures_util::StreamExt;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 
-use super::codec;
 use super::admin::announce;
+use super::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
 

@@ -13,8 +13,8 @@ use coreline_wire::ids::Offset;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use super::codec;
 use super::admin::announce;
+use super::codec;
 use crate::partition::messages::{PartitionReply, PartitionRequest, RecordsDeleted};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;

@@ -19,10 +19,10 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 
 use super::admin::{ask_controller, text, topic_id, uuid, within_mutation_quota, wrong_answer};
 use super::codec;
-use crate::metadata::MetadataImage;
-use crate::security::gate::Gate;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, DeletedTopic, TopicSelector};
+use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 /// First version in which an exceeded mutation quota is an error (KIP-599).
@@ -51,7 +51,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 fn authorized(gate: &Gate<'_>, image: &MetadataImage, selector: TopicSelector) -> Result<TopicSelector, DeletedTopic> {
     let (code, name) = match &selector {
         TopicSelector::Name(name) => match gate.topic_refusal(name, false) {
-            Some(_) if image.topic_id(name).is_none() && gate.sees(ResourceType::Topic, name) => (Some(ErrorCode::UnknownTopicOrPartition), None),
+            Some(_) if image.topic_id(name).is_none() && gate.sees(ResourceType::Topic, name) => {
+                (Some(ErrorCode::UnknownTopicOrPartition), None)
+            }
             code => (code, None),
         },
         TopicSelector::Id(id) => match image.topic_name(*id) {

@@ -12,9 +12,9 @@ use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeCluster
 
 use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
-use crate::security::gate::Gate;
 use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 const ENDPOINT_BROKER: i8 = 1;
@@ -97,8 +97,9 @@ mod tests {
     #[test]
     fn other_endpoint_types_are_refused() {
         let image = World::new().image;
-        let code =
-            |endpoint_type| answer(&image, &DescribeClusterRequest::default().with_endpoint_type(endpoint_type), &Gate::for_test("PLAINTEXT")).error_code;
+        let code = |endpoint_type| {
+            answer(&image, &DescribeClusterRequest::default().with_endpoint_type(endpoint_type), &Gate::for_test("PLAINTEXT")).error_code
+        };
         assert_eq!((code(1), code(2), code(0), code(7)), (0, 114, 115, 115));
     }
 }

@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_storage::log::producer_state::ActiveProducer;
-use coreline_wire::acl::ResourceType;
 use coreline_wire::TopicPartition;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};

@@ -19,10 +19,10 @@ use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, Describ
 use super::admin::{OPERATIONS_NOT_ASKED, uuid};
 use super::codec;
 use super::metadata::{leader_and_error, offline, protocol_ids};
-use crate::security::gate::Gate;
 use crate::metadata::image::is_internal_topic;
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
 use crate::request::{HandlerResult, RequestContext};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 /// Responds from this shard's metadata image.
@@ -74,13 +74,17 @@ pub fn answer(
         };
         let to = topic.partitions.len().min(from.saturating_add(room));
         room -= to.saturating_sub(from);
-        topics.push(describe(image, topic, from..to, gate.listener()).with_topic_authorized_operations(gate.operations(ResourceType::Topic, name)));
+        topics.push(
+            describe(image, topic, from..to, gate.listener()).with_topic_authorized_operations(gate.operations(ResourceType::Topic, name)),
+        );
         if to < topic.partitions.len() && from <= to {
             next = Some((name.clone(), to as i32));
             break;
         }
     }
-    topics.extend(forbidden.iter().map(|name| refused(name, ErrorCode::TopicAuthorizationFailed, OPERATIONS_NOT_ASKED).with_is_internal(false)));
+    topics.extend(
+        forbidden.iter().map(|name| refused(name, ErrorCode::TopicAuthorizationFailed, OPERATIONS_NOT_ASKED).with_is_internal(false)),
+    );
     let cursor = next.map(|(name, partition)| Cursor::default().with_topic_name(TopicName(name.into())).with_partition_index(partition));
     DescribeTopicPartitionsResponse::default().with_topics(topics).with_next_cursor(cursor)
 }

@@ -21,7 +21,6 @@ use coreline_wire::{TopicId, TopicPartition};
 
 use super::listed::Listed;
 use super::other_replicas::{self, NamedLeaders};
-use crate::security::gate::Gate;
 use crate::error::HandlerError;
 use crate::fetch_session::{FetchContext, FetchKey, FetchOutcome, FetchWant, SessionError, TopicKey};
 use crate::limits;
@@ -31,6 +30,7 @@ use crate::partition::messages::{FetchPart, Fetched, PartitionReply, PartitionRe
 use crate::request::{Chunk, HandlerResult, RequestContext, Response};
 use crate::runtime::clock;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
+use crate::security::gate::Gate;
 use crate::shard::{Shard, ask, route};
 use crate::spare::{self, List};
 use crate::stage::Stage;
@@ -91,7 +91,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         }
     };
     let mut rows: List<Row> = List::default();
-    let follower = (request.replica_id >= 0).then(|| if gate.cluster() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::TopicAuthorizationFailed });
+    let follower = (request.replica_id >= 0)
+        .then(|| if gate.cluster() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::TopicAuthorizationFailed });
     for (key, want) in wanted {
         pace.step().await;
         let target = match follower.map_or_else(|| locate(&image, &key), Err) {

@@ -20,11 +20,11 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
-use crate::security::gate::Gate;
 use crate::coordinator::partition::partition_of;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::GROUP_OFFSETS_TOPIC;
 use crate::request::{HandlerResult, RequestContext};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 /// First version with several keys.

@@ -5,8 +5,8 @@
 
 use std::rc::Rc;
 
-use coreline_wire::error_code::ErrorCode;
 use bytes::Bytes;
+use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::codec;

@@ -12,8 +12,8 @@
 
 use std::rc::Rc;
 
-use coreline_wire::error_code::ErrorCode;
 use bytes::Bytes;
+use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;

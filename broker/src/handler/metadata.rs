@@ -13,8 +13,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_wire::api::ApiKey;
 use coreline_wire::acl::ResourceType;
+use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{self, TopicId};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -23,13 +23,13 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 
 use super::admin::{OPERATIONS_NOT_ASKED, submit, topic_id, uuid};
 use super::codec;
-use crate::security::gate::Gate;
 use crate::controller::{ControllerRequest, NewTopic};
 use crate::metadata::image::{PartitionImage, is_internal_topic};
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 /// First version with requests by topic id.
@@ -51,6 +51,11 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         }
     }
     let mut answer = answer(&shard.image(), &request, ctx.api_version, &gate);
+    if ctx.principal().is_operator() {
+        // The operator socket has no address and leads to this node alone.
+        answer.controller_id = BrokerId(shard.node_id().get());
+        answer.brokers = vec![MetadataResponseBroker::default().with_node_id(answer.controller_id).with_host("localhost".into())];
+    }
     for topic in &mut answer.topics {
         if let Some(name) = topic.name.as_ref().and_then(|name| not_creatable.get(name.as_str())) {
             *topic = forbidden(name);
@@ -103,7 +108,13 @@ pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, ga
         return refused(request);
     }
     if all {
-        topics.extend(image.topics_sorted().into_iter().filter(|topic| quiet.topic(&topic.name)).map(|topic| describe(image, topic, version, listener)));
+        topics.extend(
+            image
+                .topics_sorted()
+                .into_iter()
+                .filter(|topic| quiet.topic(&topic.name))
+                .map(|topic| describe(image, topic, version, listener)),
+        );
     } else {
         let mut seen = BTreeSet::new();
         let ids_only = asks_by_id(request);
@@ -170,7 +181,9 @@ fn brokers(image: &MetadataImage, version: i16, listener: &str) -> Vec<MetadataR
 }
 
 fn forbidden(name: &str) -> MetadataResponseTopic {
-    MetadataResponseTopic::default().with_error_code(ErrorCode::TopicAuthorizationFailed.code()).with_name(Some(TopicName(name.to_owned().into())))
+    MetadataResponseTopic::default()
+        .with_error_code(ErrorCode::TopicAuthorizationFailed.code())
+        .with_name(Some(TopicName(name.to_owned().into())))
 }
 
 fn by_name(image: &MetadataImage, name: &str, version: i16, gate: &Gate<'_>) -> MetadataResponseTopic {
@@ -331,7 +344,11 @@ mod tests {
             assert!(response.compute_size(version).is_ok());
         }
         let both = MetadataRequestTopic::default().with_name(Some(TopicName("a".into()))).with_topic_id(uuid(id));
-        assert_eq!(listed(&answer(&image, &ask(Some(vec![both])), 12, &Gate::for_test("PLAINTEXT"))), pairs(&[("b", 0)]), "an id wins over a name");
+        assert_eq!(
+            listed(&answer(&image, &ask(Some(vec![both])), 12, &Gate::for_test("PLAINTEXT"))),
+            pairs(&[("b", 0)]),
+            "an id wins over a name"
+        );
     }
 
     #[test]

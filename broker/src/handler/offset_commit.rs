@@ -13,8 +13,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use coreline_wire::acl::ResourceType;
 use coreline_wire::TopicId;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::message::offset_commit::{self as by_id, OffsetCommitTopicResponse};

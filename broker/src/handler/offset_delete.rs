@@ -10,8 +10,8 @@ use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
-use super::codec;
 use super::admin::announce;
+use super::codec;
 use crate::coordinator::messages::{OffsetDelete, OffsetDeleteAnswer};
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;

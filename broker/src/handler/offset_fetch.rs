@@ -13,8 +13,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use coreline_wire::acl::ResourceType;
 use coreline_wire::TopicId;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::offset_fetch as by_id;
 use hashbrown::HashSet;
@@ -26,10 +26,10 @@ use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse,
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
-use crate::security::gate::Gate;
 use crate::coordinator::messages::{FetchAnswer, FetchedOffset, OffsetFetch};
 use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext, Response};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 
 /// First version with several groups.

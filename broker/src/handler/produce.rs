@@ -7,22 +7,22 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use coreline_wire::record::BatchHeader;
-use coreline_wire::acl::ResourceType;
 use coreline_wire::TopicPartition;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::produce::{ProduceEncoder, ProducePartition, ProducePartitionResponse, ProduceRequest, RecordError};
 use coreline_wire::primitive::WireString;
+use coreline_wire::record::BatchHeader;
 
 use super::listed::Listed;
 use super::other_replicas::NamedLeaders;
-use crate::metadata::image::TRANSACTION_STATE_TOPIC;
-use crate::security::gate::Gate;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
+use crate::metadata::image::TRANSACTION_STATE_TOPIC;
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart, Produced};
 use crate::request::{Begun, HandlerResult, RequestContext, Response};
 use crate::runtime::yield_budget::Pace;
+use crate::security::gate::Gate;
 use crate::shard::{Shard, ask, route};
 use crate::spare::{self, List};
 use crate::stage::Stage;

@@ -10,7 +10,9 @@ use kafka_protocol::messages::describe_user_scram_credentials_response::Describe
 use kafka_protocol::messages::*;
 
 use super::admin::text;
-use super::{alter_client_quotas, alter_partition_reassignments, codec, create_acls, delete_acls, elect_leaders};
+use super::{
+    alter_client_quotas, alter_partition_reassignments, alter_user_scram_credentials, codec, create_acls, delete_acls, elect_leaders,
+};
 use crate::controller::ApiError;
 use crate::error::HandlerError;
 use crate::request::{HandlerResult, RequestContext};
@@ -36,6 +38,7 @@ pub fn answer(api: ApiKey, ctx: &RequestContext, body: Bytes) -> HandlerResult {
         ApiKey::CreateAcls => codec::encode(ctx, &create_acls::failed(&codec::decode(ctx, body)?, &error)),
         ApiKey::DeleteAcls => codec::encode(ctx, &delete_acls::failed(&codec::decode(ctx, body)?, &error)),
         ApiKey::AlterClientQuotas => codec::encode(ctx, &alter_client_quotas::failed(&codec::decode(ctx, body)?, &error)),
+        ApiKey::AlterUserScramCredentials => codec::encode(ctx, &alter_user_scram_credentials::failed(&codec::decode(ctx, body)?, &error)),
         ApiKey::ElectLeaders => codec::encode(ctx, &elect_leaders::answer(&codec::decode(ctx, body)?, Err(error), version)),
         ApiKey::AlterPartitionReassignments => {
             let request: AlterPartitionReassignmentsRequest = codec::decode(ctx, body)?;
@@ -54,7 +57,8 @@ pub fn answer(api: ApiKey, ctx: &RequestContext, body: Bytes) -> HandlerResult {
         }
         ApiKey::DescribeUserScramCredentials => {
             let request: DescribeUserScramCredentialsRequest = codec::decode(ctx, body)?;
-            let users = request.users.into_iter().flatten().map(|user| with_message!(DescribeUserScramCredentialsResult).with_user(user.name));
+            let users =
+                request.users.into_iter().flatten().map(|user| with_message!(DescribeUserScramCredentialsResult).with_user(user.name));
             codec::encode(ctx, &with_message!(DescribeUserScramCredentialsResponse).with_results(users.collect()))
         }
         _ => Err(HandlerError::close(format!("{} may not use {api}", ctx.principal()))),

@@ -109,7 +109,8 @@ async fn accept_loop(shard: Rc<Shard>, net: Rc<Net>, listener: PollableFd<OwnedF
         let Some(place) = places.free_place().filter(|_| socket.set_nonblocking(true).is_ok()) else { continue };
         let peer = SocketAddr::from(([127, 0, 0, 1], 0));
         let state = ConnectionState::new(id, peer, Arc::from(LISTENER), Protocol::Plaintext, Principal::OPERATOR);
-        let serving = connection::serve(Rc::clone(&shard), Rc::clone(&net), Transport::plain(socket.into()), state, place, Stranger::known());
+        let serving =
+            connection::serve(Rc::clone(&shard), Rc::clone(&net), Transport::plain(socket.into()), state, place, Stranger::known());
         task_queue::spawn(Queue::Net, "receive", serving).detach();
     }
 }

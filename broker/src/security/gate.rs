@@ -91,7 +91,9 @@ impl<'a> Gate<'a> {
 
     /// Whether the request may do its work on this resource.
     pub fn allows(&self, resource: ResourceType, name: &str) -> bool {
-        self.is_off() || self.has_instead(resource) || self.row.operation(resource).is_some_and(|operation| self.check(operation, resource, name))
+        self.is_off()
+            || self.has_instead(resource)
+            || self.row.operation(resource).is_some_and(|operation| self.check(operation, resource, name))
     }
 
     /// The same, with the error code of a refusal.

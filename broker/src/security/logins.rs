@@ -144,7 +144,8 @@ impl Logins {
             let turn = self.turn().await;
             // After a restart all clients of a user wait here together.
             if !is_remembered() {
-                let fits = move || credentials::of_password(mechanism, password.expose(), stored.salt.expose(), stored.iterations) == stored;
+                let fits =
+                    move || credentials::of_password(mechanism, password.expose(), stored.salt.expose(), stored.iterations) == stored;
                 blocking::compute(fits).await.then_some(())?;
                 let mut checked = self.checked.borrow_mut();
                 if checked.len() >= CHECKED_PASSWORDS_MAX {

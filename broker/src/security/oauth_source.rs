@@ -10,6 +10,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_cli::tls;
+use coreline_cli::tls::pem::Pem;
+use coreline_cli::tls::trust::Trust;
 use coreline_tuning::text_file;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -54,7 +57,7 @@ impl Source {
             None => (authority, 443),
         };
         let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|_| wrong())?;
-        let tls = coreline_cli::tls::trusting(truststore)?;
+        let tls = tls::client_config(truststore.map_or_else(tls::system_trust, |path| Trust::new(&Pem::read(path)?))?, None)?;
         Ok(Source::Https(Address { authority: authority.to_owned(), host, port, target: format!("/{path}"), tls }))
     }
 
@@ -154,7 +157,9 @@ pub(super) fn body(answer: &[u8]) -> Result<Vec<u8>, String> {
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     match head.strip_prefix("http/1.").and_then(|line| line.split_whitespace().nth(1)?.parse::<u16>().ok()).ok_or_else(malformed)? {
         200 => {}
-        status @ 300..400 => return Err(format!("the answer is a redirect (HTTP {status}), which is not followed: name the final address")),
+        status @ 300..400 => {
+            return Err(format!("the answer is a redirect (HTTP {status}), which is not followed: name the final address"));
+        }
         status => return Err(format!("the answer is HTTP {status}")),
     }
     if !head.lines().any(|line| line.starts_with("transfer-encoding:") && line.contains("chunked")) {

@@ -79,6 +79,14 @@ pub const fn row(api: ApiKey) -> Row {
         Api::CreateAcls | Api::DeleteAcls | Api::UpdateFeatures | Api::UnregisterBroker => cluster(Alter),
         Api::AlterReplicaLogDirs | Api::ElectLeaders | Api::AlterPartitionReassignments => cluster(Alter),
 
+        Api::AlterUserScramCredentials => cluster(Alter),
+        // Only for the tokens of others.
+        Api::CreateDelegationToken => each(&[(User, CreateTokens)]),
+        Api::DescribeDelegationToken => each(&[(DelegationToken, Describe), (User, DescribeTokens)]),
+        // For the token's owner and renewers.
+        Api::RenewDelegationToken | Api::ExpireDelegationToken => FREE,
+
+        Api::SaslHandshake | Api::SaslAuthenticate => FREE,
         Api::ApiVersions | Api::DescribeCluster | Api::GetTelemetrySubscriptions | Api::PushTelemetry => FREE,
     }
 }

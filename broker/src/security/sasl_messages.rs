@@ -25,7 +25,8 @@ pub fn plain(message: &[u8]) -> Result<(&str, Secret), &'static str> {
 /// Reads `n,[a=NAME],^Aauth=Bearer TOKEN^A[KEY=VALUE^A...]^A` and returns the name, if there is one, and the token. Extensions are ignored.
 pub fn bearer(message: &[u8]) -> Result<(Option<String>, &str), &'static str> {
     let (acts_as, rest) = split_header(std::str::from_utf8(message).map_err(|_| "the OAUTHBEARER message is not UTF-8")?)?;
-    let fields = rest.strip_prefix('\u{1}').and_then(|rest| rest.strip_suffix("\u{1}\u{1}")).ok_or("the OAUTHBEARER message is malformed")?;
+    let fields =
+        rest.strip_prefix('\u{1}').and_then(|rest| rest.strip_suffix("\u{1}\u{1}")).ok_or("the OAUTHBEARER message is malformed")?;
     let mut tokens = fields.split('\u{1}').filter_map(|field| field.strip_prefix("auth="));
     match (tokens.next().and_then(|value| value.split_once(' ')), tokens.next()) {
         (Some((scheme, token)), None) if scheme.eq_ignore_ascii_case("bearer") => Ok((acts_as, token.trim_start_matches(' '))),

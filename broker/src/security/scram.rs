@@ -35,7 +35,8 @@ impl ClientFirst {
         let mut fields = bare.split(',');
         let name = sasl_name(fields.next().and_then(|field| field.strip_prefix("n=")).ok_or("the first SCRAM message has no name")?)?;
         let is_nonce = |nonce: &&str| !nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic());
-        let nonce = fields.next().and_then(|field| field.strip_prefix("r=")).filter(is_nonce).ok_or("the first SCRAM message has no nonce")?;
+        let nonce =
+            fields.next().and_then(|field| field.strip_prefix("r=")).filter(is_nonce).ok_or("the first SCRAM message has no nonce")?;
         let mut by_token = false;
         for field in fields {
             let (key, value) = field.split_once('=').ok_or("the first SCRAM message has a malformed extension")?;

@@ -25,9 +25,6 @@ use producer_ids::ProducerIdBlock;
 
 pub use messages::{Mesh, ShardReply, ShardRequest};
 
-use crate::request::RequestContext;
-use crate::security::authorizer::{Authorizer, Policy};
-use crate::security::gate::Gate;
 use crate::config::live::LiveConfig;
 use crate::config::{Config, Settings, effective};
 use crate::controller::ControllerClient;
@@ -41,8 +38,11 @@ use crate::partition::serve::Partitions;
 use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
 use crate::random;
+use crate::request::RequestContext;
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, task_queue};
+use crate::security::authorizer::{Authorizer, Policy};
+use crate::security::gate::Gate;
 use crate::security::logins::Logins;
 use crate::sys;
 use crate::telemetry::TelemetryStore;

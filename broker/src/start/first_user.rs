@@ -50,7 +50,10 @@ fn request(path: &Path) -> Result<(String, SecurityRequest), String> {
     for mechanism in ScramMechanism::ALL {
         let mut salt = [0; SALT_CHARS];
         random::fill(&mut salt).map_err(|error| format!("cannot get random numbers: {error}"))?;
-        made.push((mechanism, credentials::of_password(mechanism, password.as_bytes(), letters(&salt).as_bytes(), *SCRAM_ITERATIONS.start())));
+        made.push((
+            mechanism,
+            credentials::of_password(mechanism, password.as_bytes(), letters(&salt).as_bytes(), *SCRAM_ITERATIONS.start()),
+        ));
     }
     Ok((user.to_owned(), SecurityRequest::Bootstrap { user: user.to_owned(), credentials: made }))
 }
@@ -60,7 +63,11 @@ fn name_and_password(text: &str) -> Result<(&str, &str), String> {
     let text = text.trim_end_matches('\n');
     let parts = text.split_once('\n').or_else(|| text.split_once(':')).map(|(user, password)| (user.trim(), password));
     let is_valid = |(user, password): &(&str, &str)| {
-        (1..=USER_NAME_BYTES_MAX).contains(&user.len()) && *user != "*" && !user.contains(':') && !password.is_empty() && !password.contains('\n')
+        (1..=USER_NAME_BYTES_MAX).contains(&user.len())
+            && *user != "*"
+            && !user.contains(':')
+            && !password.is_empty()
+            && !password.contains('\n')
     };
     parts.filter(is_valid).ok_or_else(|| "must have one line NAME:PASSWORD, or the name and the password on a line each".to_owned())
 }

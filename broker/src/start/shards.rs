@@ -149,9 +149,9 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     // Lock memory only after the start has released its temporary memory, because locked memory cannot be released.
     let duties = shutdown::Duties {
         before_serving: || {
- private_files::narrow(&DataDir::new(config.data_dir()));
- preflight::lock_memory(config.runtime_memory_lock)
-},
+            private_files::narrow(&DataDir::new(config.data_dir()));
+            preflight::lock_memory(config.runtime_memory_lock)
+        },
         reload: || match process.boot.get().map(|boot| &boot.config) {
             Some(config) => reload(config, &reloads, read_again().map(|fresh| fresh.with_node_id(config.broker_id()))),
             None if config.is_clustered() => tracing::error!("configuration not reloaded: this node has not joined its cluster yet"),
@@ -339,7 +339,9 @@ fn thread_main(setup: Setup) {
 
 /// Runs a shard from start to end.
 async fn shard_main(setup: Setup) -> Result<(), Fatal> {
-    let Setup { id, segment_files, sendfile, process, pulse, mesh, listeners, admin, operator, network, quota, reloads, memory_dir, .. } = setup;
+    let Setup {
+        id, segment_files, sendfile, process, pulse, mesh, listeners, admin, operator, network, quota, reloads, memory_dir, ..
+    } = setup;
     let (config, lifecycle) = (Arc::clone(&process.config), Arc::clone(&process.lifecycle));
     let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
     task_queue::create(Arc::clone(&pulse)).map_err(|error| failed("cannot create the task queues", &error))?;
@@ -374,7 +376,8 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let core = core.serve().await?;
     task_queue::stalls().count_into(Rc::clone(&shard.metrics));
 
-    let mut accepting = accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
+    let mut accepting =
+        accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
     if let Some(socket) = operator {
         accepting.push(operator::start(&shard, &net, socket).map_err(|error| failed("operator socket", &error))?);
     }

@@ -30,7 +30,13 @@ pub(super) static ALTER_USER_SCRAM_CREDENTIALS: Struct = Struct {
         field("deletions", structs![field("name", STRING), field("mechanism", I8)]),
         field(
             "upsertions",
-            structs![field("name", STRING), field("mechanism", I8), field("iterations", I32), field("salt", BYTES), field("salted_password", BYTES)],
+            structs![
+                field("name", STRING),
+                field("mechanism", I8),
+                field("iterations", I32),
+                field("salt", BYTES),
+                field("salted_password", BYTES)
+            ],
         ),
     ],
 };

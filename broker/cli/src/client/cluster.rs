@@ -86,12 +86,22 @@ impl Cluster {
                     return Ok(());
                 }
                 Err(ClientError::Interrupted) => return Err(ClientError::Interrupted),
-                Err(error @ ClientError::Tls { .. }) => refused = Some(error),
+                Err(error @ (ClientError::Tls { .. } | ClientError::Login { .. })) => refused = Some(error),
                 Err(error) => tried.push(error.to_string()),
             }
         }
         tried.dedup();
         Err(refused.unwrap_or(ClientError::Unreachable { tried }))
+    }
+
+    /// Whether it is reached through the operator socket.
+    pub(crate) fn is_local(&self) -> bool {
+        self.settings.security.local.is_some()
+    }
+
+    /// The user with whose password the client logs in.
+    pub(crate) fn own_user(&self) -> Option<&str> {
+        self.settings.security.sasl.as_ref()?.user()
     }
 
     /// The time limit of an operation.
@@ -222,7 +232,8 @@ impl Cluster {
 
     /// Drops a connection after an error; after an interrupted wait it stays usable.
     fn after<T>(&mut self, node: i32, lane: Lane, result: Result<T, ClientError>) -> Result<T, ClientError> {
-        if let Err(ClientError::Io { .. } | ClientError::Tls { .. } | ClientError::Protocol { .. } | ClientError::Timeout { .. }) = &result {
+        if let Err(ClientError::Io { .. } | ClientError::Tls { .. } | ClientError::Protocol { .. } | ClientError::Timeout { .. }) = &result
+        {
             self.connections.remove(&(node, lane));
         }
         result
@@ -249,6 +260,7 @@ impl Cluster {
     /// The id of the broker that receives a request.
     pub(super) fn route(&mut self, to: &To) -> Result<i32, ClientError> {
         match to {
+            _ if self.is_local() => Ok(BOOTSTRAP),
             To::Any => Ok(BOOTSTRAP),
             To::Controller => {
                 if self.controller.is_none() {

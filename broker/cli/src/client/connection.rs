@@ -6,9 +6,11 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
+use super::login::log_in;
+use super::sasl::Sasl;
 use super::stream::{self, Stream};
 use super::versions::{Versions, api_name};
 use super::{CONNECT_WAIT, ClientError, FRAME_BYTES_MAX, Settings, Stop, text};
@@ -34,6 +36,12 @@ pub(super) struct Connection {
     waiting: VecDeque<i32>,
     /// Received bytes that are not consumed yet.
     read: Vec<u8>,
+    /// Responses that were read to make way for a re-authentication, oldest first.
+    early: VecDeque<Bytes>,
+    /// The login, and the longest wait for one of its answers.
+    sasl: Option<(Sasl, Duration)>,
+    /// When the next request has to log in first (KIP-368).
+    login_due: Option<Instant>,
 }
 
 /// A request in flight.
@@ -44,8 +52,12 @@ pub(super) struct Sent {
 }
 
 impl Connection {
-    /// Connects to `HOST:PORT` and negotiates versions.
+    /// Connects to `HOST:PORT`, negotiates versions and logs in.
     pub(super) fn open(at: &str, settings: &Settings) -> Result<Connection, ClientError> {
+        if let Some(place) = &settings.security.local {
+            let socket = crate::local::connect(place).map_err(|error| ClientError::Login { at: at.to_owned(), why: error.to_string() })?;
+            return Connection::over(Stream::local(socket), at, settings, settings.timeout);
+        }
         let failed = |error| ClientError::Io { at: at.to_string(), error };
         let wait = settings.timeout.min(CONNECT_WAIT);
         let addresses = at.to_socket_addrs().map_err(failed)?;
@@ -63,8 +75,12 @@ impl Connection {
         let Some(stream) = stream else { return Err(failed(last)) };
         stream.set_nodelay(true).map_err(failed)?;
         stream.set_write_timeout(Some(settings.timeout)).map_err(failed)?;
+        Connection::over(Stream::open(stream, at, settings.security.tls.as_ref(), wait)?, at, settings, wait)
+    }
+
+    fn over(stream: Stream, at: &str, settings: &Settings, wait: Duration) -> Result<Connection, ClientError> {
         let mut connection = Connection {
-            stream: Stream::open(stream, at, settings.security.tls.as_ref(), wait)?,
+            stream,
             at: at.to_string(),
             client_id: settings.client_id.clone(),
             stop: settings.stop.clone(),
@@ -73,9 +89,35 @@ impl Connection {
             next_correlation: 0,
             waiting: VecDeque::new(),
             read: Vec::new(),
+            early: VecDeque::new(),
+            sasl: settings.security.sasl.clone().map(|sasl| (sasl, settings.timeout)),
+            login_due: None,
         };
         connection.agree(wait)?;
+        connection.log_in()?;
         Ok(connection)
+    }
+
+    /// Logs in, for the first time or again. The broker answers earlier requests first; their responses are kept.
+    fn log_in(&mut self) -> Result<(), ClientError> {
+        let Some((sasl, wait)) = self.sasl.clone() else { return Ok(()) };
+        while self.early.len() < self.waiting.len() {
+            let frame = self.next_frame(Instant::now() + wait, "an earlier request", wait)?;
+            self.early.push_back(frame);
+        }
+        let kept = (std::mem::take(&mut self.waiting), std::mem::take(&mut self.early));
+        let began = Instant::now();
+        self.login_due = None;
+        // Half of a login is of no use: without its stream the connection fails, and is opened again.
+        let lifetime = log_in(self, &sasl, wait).inspect_err(|_| self.stream.close())?;
+        self.login_due = lifetime.and_then(|lifetime| began.checked_add(lifetime / 4 * 3));
+        (self.waiting, self.early) = kept;
+        Ok(())
+    }
+
+    /// The broker's address.
+    pub(super) fn address(&self) -> &str {
+        &self.at
     }
 
     /// Requests the broker's versions. A broker that does not support the version of this request responds in version 0 with the versions
@@ -122,6 +164,9 @@ impl Connection {
 
     /// Sends a request in the negotiated version.
     pub(super) fn send<R: Request>(&mut self, make: impl FnOnce(i16) -> R) -> Result<Sent, ClientError> {
+        if self.login_due.is_some_and(|due| due <= Instant::now()) {
+            self.log_in()?;
+        }
         let version = self.version::<R>()?;
         self.send_at(version, &make(version))
     }
@@ -152,12 +197,10 @@ impl Connection {
     fn answer_body(&mut self, sent: Sent, api: &str, wait: Duration) -> Result<Bytes, ClientError> {
         let deadline = Instant::now() + wait;
         loop {
-            let frame = self.read_frame(deadline).map_err(|error| match error.kind() {
-                ErrorKind::TimedOut => ClientError::Timeout { at: self.at.clone(), api: api.to_string(), after: wait },
-                ErrorKind::Interrupted => ClientError::Interrupted,
-                ErrorKind::InvalidInput => ClientError::Protocol { at: self.at.clone(), why: error.to_string() },
-                _ => self.broken(error),
-            })?;
+            let frame = match self.early.pop_front() {
+                Some(frame) => frame,
+                None => self.next_frame(deadline, api, wait)?,
+            };
             let got = frame.get(..4).map(|b| i32::from_be_bytes([b[0], b[1], b[2], b[3]]));
             match self.waiting.pop_front() {
                 Some(expected) if got == Some(expected) && expected == sent.correlation => return Ok(frame),
@@ -165,6 +208,15 @@ impl Connection {
                 _ => return Err(ClientError::Protocol { at: self.at.clone(), why: "received a response without a request".into() }),
             }
         }
+    }
+
+    fn next_frame(&mut self, deadline: Instant, api: &str, wait: Duration) -> Result<Bytes, ClientError> {
+        self.read_frame(deadline).map_err(|error| match error.kind() {
+            ErrorKind::TimedOut => ClientError::Timeout { at: self.at.clone(), api: api.to_string(), after: wait },
+            ErrorKind::Interrupted => ClientError::Interrupted,
+            ErrorKind::InvalidInput => ClientError::Protocol { at: self.at.clone(), why: error.to_string() },
+            _ => self.broken(error),
+        })
     }
 
     fn decode<R: Request>(&self, mut body: Bytes, version: i16) -> Result<R::Response, ClientError> {
@@ -215,6 +267,12 @@ impl Connection {
         let error = match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset if self.next_correlation == 1 && !self.stream.is_tls() => {
                 io::Error::new(error.kind(), "the broker closed the connection at once; if this listener has TLS, add --tls")
+            }
+            ErrorKind::UnexpectedEof
+                if self.next_correlation == 2 && self.sasl.is_none() && self.version::<SaslHandshakeRequest>().is_ok() =>
+            {
+                let how = "if this listener has SASL, set security.protocol and sasl.username with -X or -F";
+                io::Error::new(ErrorKind::UnexpectedEof, format!("the broker closed the connection at the first request; {how}"))
             }
             ErrorKind::UnexpectedEof => io::Error::new(ErrorKind::UnexpectedEof, "the broker closed the connection"),
             _ => error,

@@ -30,6 +30,14 @@ pub(crate) enum ClientError {
         /// The reason, with advice.
         why: String,
     },
+    /// The client is not let in, by SASL or by the operator socket.
+    #[error("{at}: {why}")]
+    Login {
+        /// The broker's address.
+        at: String,
+        /// The reason, with advice.
+        why: String,
+    },
     /// The response timed out.
     #[error("{at}: no response to {api} within {} s", .after.as_secs_f32())]
     Timeout {

@@ -9,6 +9,7 @@
 //! | `address`, `versions`, `backoff` | decisions without I/O: parsing addresses, choosing versions, retry delays |
 //! | `stop` | interruption by a signal |
 //! | `security`, `stream` | the settings of TLS; a socket with or without it |
+//! | `sasl`, `login` | the settings of SASL; logging in |
 //! | `connection` | one socket: requests and responses |
 //! | `cluster` | all connections: routing and retries |
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
@@ -26,12 +27,14 @@ mod error;
 pub(crate) mod fetch;
 pub(crate) mod group_survey;
 pub(crate) mod groups;
+mod login;
 pub(crate) mod member;
 pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod partitioner;
 pub(crate) mod produce;
 pub(crate) mod records;
+pub(crate) mod sasl;
 pub(crate) mod security;
 mod stop;
 mod stream;

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::sasl::Sasl;
 use crate::tls::pem::Pem;
 use crate::tls::trust::Trust;
 use crate::tls::{client_config, system_trust};
@@ -49,6 +51,10 @@ impl fmt::Debug for SecurityProperties {
 pub(crate) struct Security {
     /// Set for SSL and SASL_SSL.
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
+    /// Set for SASL_PLAINTEXT and SASL_SSL.
+    pub(crate) sasl: Option<Sasl>,
+    /// The data directory or socket of `--local`, which replaces the addresses.
+    pub(crate) local: Option<PathBuf>,
 }
 
 impl Security {
@@ -58,10 +64,8 @@ impl Security {
         if !PROTOCOLS.contains(&protocol.as_str()) {
             return Err(format!("{PROTOCOL}={protocol} is not one of {}", PROTOCOLS.join(", ")));
         }
-        if protocol.starts_with("SASL") {
-            return Err(format!("{PROTOCOL}={protocol}: SASL is not supported"));
-        }
-        Ok(Security { tls: protocol.ends_with("SSL").then(|| tls(properties)).transpose()? })
+        let tls = protocol.ends_with("SSL").then(|| tls(properties)).transpose()?;
+        Ok(Security { tls, sasl: protocol.starts_with("SASL").then(|| Sasl::new(properties)).transpose()?, local: None })
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +41,16 @@ impl Stream {
         Ok(Stream { socket, tls: Some(Box::new(tls)) })
     }
 
+    /// The operator socket. Reading, writing and their timeouts are the same calls as for TCP.
+    pub(super) fn local(socket: UnixStream) -> Stream {
+        Stream { socket: OwnedFd::from(socket).into(), tls: None }
+    }
+
+    /// Makes all further calls fail.
+    pub(super) fn close(&self) {
+        let _ = self.socket.shutdown(std::net::Shutdown::Both);
+    }
+
     pub(super) fn is_tls(&self) -> bool {
         self.tls.is_some()
     }
@@ -66,7 +78,9 @@ pub(super) fn failure(at: &str, error: io::Error) -> ClientError {
     };
     let advice = match tls {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => "; name its authority with -X ssl.truststore.location=FILE",
-        Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => "; use one of its names, also in advertised.listeners",
+        Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
+            "; use one of its names, also in advertised.listeners"
+        }
         Error::AlertReceived(AlertDescription::CertificateRequired) => "; name yours with -X ssl.keystore.location=FILE",
         Error::InvalidMessage(_) => "; does this listener have TLS?",
         _ => "",

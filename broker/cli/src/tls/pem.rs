@@ -63,12 +63,14 @@ impl Pem {
             "EC PRIVATE KEY" => Some(PrivateKeyDer::Sec1(der.into())),
             _ => None,
         });
-        let key = key.ok_or_else(|| format!("{place} has no private key (BEGIN PRIVATE KEY); a keystore has the key and the certificates"))?;
+        let key =
+            key.ok_or_else(|| format!("{place} has no private key (BEGIN PRIVATE KEY); a keystore has the key and the certificates"))?;
         let key = super::provider().key_provider.load_private_key(key);
         let key = key.map_err(|_| format!("the key in {place} cannot be used: take RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519"))?;
         let (mut certificates, public) = (chain.certificates()?, key.public_key());
         let fits = |der: &CertificateDer<'_>| Certificate::parse(der).is_some_and(|own| Some(own.key_info) == public.as_deref());
-        let own = certificates.iter().position(fits).ok_or_else(|| format!("no certificate in {} belongs to the key in {place}", chain.place))?;
+        let own =
+            certificates.iter().position(fits).ok_or_else(|| format!("no certificate in {} belongs to the key in {place}", chain.place))?;
         certificates[..=own].rotate_right(1);
         Ok(Arc::new(CertifiedKey::new(certificates, Arc::clone(&key))))
     }
@@ -78,7 +80,9 @@ impl Pem {
         let (place, text) = (&self.place, String::from_utf8_lossy(&self.bytes));
         if self.bytes.starts_with(&JKS_MAGIC) {
             let first = format!("keytool -importkeystore -srckeystore {place} -destkeystore store.p12 -deststoretype PKCS12");
-            return Err(format!("{place} is JKS, and only PEM is read; convert it: {first} && openssl pkcs12 -in store.p12 {option} -out store.pem"));
+            return Err(format!(
+                "{place} is JKS, and only PEM is read; convert it: {first} && openssl pkcs12 -in store.p12 {option} -out store.pem"
+            ));
         }
         if self.bytes.first() == Some(&DER_SEQUENCE) && !text.contains("-----BEGIN ") {
             return Err(format!("{place} is PKCS12, and only PEM is read; convert it: openssl pkcs12 -in {place} {option} -out store.pem"));

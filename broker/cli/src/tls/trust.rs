@@ -54,10 +54,13 @@ impl Trust {
                 return Ok(false);
             }
             let is_free = |subject: &[u8]| self.roots.roots.iter().all(|root| *root.subject != *subject || root.name_constraints.is_none());
-            let mut issuers = self.certificates.iter().filter_map(|der| Certificate::parse(der)).filter(|issuer| issuer.subject == own.issuer);
+            let mut issuers =
+                self.certificates.iter().filter_map(|der| Certificate::parse(der)).filter(|issuer| issuer.subject == own.issuer);
             let algorithms = || self.algorithms.all.iter().copied().filter(|one| *one.signature_alg_id() == *own.signature_algorithm);
             // A trusted certificate of a single client or server is no authority.
-            if !is_free(own.issuer) || !issuers.any(|issuer| issuer.is_authority && has_signed(&issuer, algorithms(), own.signed, own.signature)) {
+            if !is_free(own.issuer)
+                || !issuers.any(|issuer| issuer.is_authority && has_signed(&issuer, algorithms(), own.signed, own.signature))
+            {
                 return Err(CertificateError::UnknownIssuer.into());
             }
         }
@@ -69,7 +72,12 @@ impl Trust {
     }
 
     /// Verifies that the other end has the key of its certificate, in TLS 1.2.
-    fn has_key_12(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn has_key_12(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         match has_signed(&parse(der)?, of_scheme.flat_map(|(_, algorithms)| algorithms.iter().copied()), message, signed.signature()) {
             true => Ok(HandshakeSignatureValid::assertion()),
@@ -78,7 +86,12 @@ impl Trust {
     }
 
     /// The same in TLS 1.3.
-    fn has_key_13(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn has_key_13(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         verify_tls13_signature_with_raw_key(message, &parse(der)?.key_info.into(), signed, &self.algorithms)
     }
 }
@@ -127,11 +140,21 @@ impl ServerCertVerifier for Trust {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.has_key_12(message, own, signed)
     }
 
-    fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.has_key_13(message, own, signed)
     }
 
@@ -149,18 +172,33 @@ impl ClientCertVerifier for Trust {
         self.of_clients.root_hint_subjects()
     }
 
-    fn verify_client_cert(&self, own: &CertificateDer<'_>, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<ClientCertVerified, Error> {
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
         match self.is_trusted_directly(own, now)? {
             true => Ok(ClientCertVerified::assertion()),
             false => self.of_clients.verify_client_cert(own, chain, now),
         }
     }
 
-    fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.has_key_12(message, own, signed)
     }
 
-    fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.has_key_13(message, own, signed)
     }
 

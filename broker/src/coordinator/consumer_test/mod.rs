@@ -31,5 +31,11 @@ pub(super) fn cluster(topics: &[(&str, u8, usize)], position: u64) -> Cluster {
 
 /// A change to this cluster that concerns all of its topics.
 pub(super) fn change(cluster: Cluster, names: &[&str]) -> ClusterChange {
-    ClusterChange { cluster, topics: names.iter().map(|name| (*name).to_owned()).collect(), deleted: Rc::default(), names_changed: true, rights_changed: false }
+    ClusterChange {
+        cluster,
+        topics: names.iter().map(|name| (*name).to_owned()).collect(),
+        deleted: Rc::default(),
+        names_changed: true,
+        rights_changed: false,
+    }
 }

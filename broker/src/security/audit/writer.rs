@@ -115,7 +115,8 @@ fn run(receiver: &Receiver<Message>, mut file: Option<(PathBuf, File)>) {
         if finished.is_some() || time::now() >= minute_ends {
             minute_ends = time::now() + MINUTE;
             lines.extend(tally::take());
-            lines.extend(Some(DROPPED.swap(0, Ordering::Relaxed)).filter(|count| *count > 0).map(|count| Line::new("dropped").times(count)));
+            lines
+                .extend(Some(DROPPED.swap(0, Ordering::Relaxed)).filter(|count| *count > 0).map(|count| Line::new("dropped").times(count)));
         }
         match &mut file {
             Some((path, file)) if !lines.is_empty() => write(path, file, &lines),

@@ -16,7 +16,8 @@ use coreline_cli::nearest::nearest;
 use coreline_storage::data_dir;
 
 /// Files that Coreline creates before it writes the directory's identity (`storage/FORMAT.md`), and the ballast file of `coreline-tune`.
-const OURS: [&str; 10] = ["lock", coreline_cli::local::SOCKET_NAME, "journal", "topics", "quorum", "checkpoint", ".flush", "meta.new", "ballast", TRIAL];
+const OURS: [&str; 10] =
+    ["lock", coreline_cli::local::SOCKET_NAME, "journal", "topics", "quorum", "checkpoint", ".flush", "meta.new", "ballast", TRIAL];
 /// Files that file systems and tools create in otherwise empty directories.
 const HARMLESS: [&str; 7] = ["lost+found", ".snapshot", ".snapshots", ".zfs", ".gitkeep", ".gitignore", ".keep"];
 /// A test file, created and removed at each start.

@@ -9,9 +9,9 @@ use super::reconcile::{Fenced, reconcile};
 use super::state::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::target::{follow_epoch, is_within, raise_epoch};
 use super::{Deadline, Verdict, View, regex};
-use crate::security::authorizer::Sight;
 use crate::coordinator::consumer_record::{CurrentValue, MemberState, MemberValue, RegexValue};
 use crate::coordinator::consumer_request::{ConsumerHeartbeat, ConsumerHeartbeatAnswer, without_epochs};
+use crate::security::authorizer::Sight;
 
 /// Checks that need only the request, not the group.
 pub(super) fn validate(request: &ConsumerHeartbeat, bytes_max: usize) -> Result<(), Verdict> {
@@ -190,7 +190,8 @@ pub(super) fn follow_regexes(view: &View<'_>, draft: &mut Draft<'_>, member_id: 
             draft.set_regex(&pattern, None);
             continue;
         }
-        if view.stale && let Some(topics) = matches(&pattern)
+        if view.stale
+            && let Some(topics) = matches(&pattern)
             && draft.state().regexes.get(&pattern).is_some_and(|known| known.topics != topics)
         {
             let value = RegexValue { topics, version: view.cluster.version(), timestamp_ms: view.now.wall_ms };

@@ -1,0 +1,204 @@
+//! `coreline user list|create|password|delete`: users who log in with a password. Passwords are salted here and never sent.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use coreline_wire::ErrorCode;
+use kafka_protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
+use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use serde::Serialize;
+
+use super::failure::Failure;
+use super::local::LocalRemote;
+use super::out::{Row, harmless, quoted};
+use super::outcome::{self, Outcome, report};
+use super::remote::Session;
+use super::scram::{self, Hash};
+use super::{acl, acl_rights, password};
+use crate::client::{ClientError, Cluster, To, text};
+
+/// The mechanisms with Kafka's codes. A password is set for both, so that it works with every client.
+const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
+
+/// Manage users.
+#[derive(Args, Debug)]
+pub struct UserArgs {
+    #[command(flatten)]
+    remote: LocalRemote,
+    #[command(subcommand)]
+    command: UserCommand,
+}
+
+#[derive(Subcommand, Debug)]
+enum UserCommand {
+    /// List the users and their mechanisms.
+    List,
+    /// Create a user. The password is asked for, or read from standard input.
+    Create {
+        #[command(flatten)]
+        new: NewPassword,
+        /// Leave the password of a user who exists already.
+        #[arg(long)]
+        if_not_exists: bool,
+    },
+    /// Give a user a new password. Clients that are logged in stay connected.
+    Password(NewPassword),
+    /// Delete users and their tokens, and close their connections. Their ACLs stay.
+    Delete {
+        /// Names of the users.
+        #[arg(required = true, value_name = "USER", value_parser = name)]
+        users: Vec<String>,
+    },
+}
+
+#[derive(Args, Debug)]
+struct NewPassword {
+    /// Name of the user.
+    #[arg(value_parser = name)]
+    user: String,
+    /// Also allow the user everything, by ACLs.
+    #[arg(long)]
+    admin: bool,
+    /// Read the password from this file.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Rounds of hashing; more make guessing and logging in slower.
+    #[arg(long, value_name = "N", default_value_t = 4096, value_parser = clap::value_parser!(u32).range(4096..=16384))]
+    iterations: u32,
+}
+
+/// A user's name, also written as a principal.
+pub(crate) fn name(text: &str) -> Result<String, String> {
+    match text.strip_prefix("User:").unwrap_or(text) {
+        "" => Err("the name is empty".into()),
+        name => Ok(name.to_owned()),
+    }
+}
+
+#[derive(Serialize)]
+struct UserRow {
+    name: String,
+    /// Iterations by mechanism.
+    mechanisms: BTreeMap<&'static str, i32>,
+}
+
+impl Row for UserRow {
+    const HEAD: &'static [&'static str] = &["NAME", "MECHANISMS"];
+    fn cells(&self) -> Vec<String> {
+        vec![self.name.clone(), self.mechanisms.keys().copied().collect::<Vec<_>>().join(",")]
+    }
+}
+
+/// Runs a command.
+pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
+    let mut session = args.remote.remote().open()?;
+    let outcome = match &args.command {
+        UserCommand::List => return session.out.rows(&describe(&mut session.cluster, None)?).and_then(|()| session.out.flush()),
+        UserCommand::Delete { users } => return outcome::each(&mut session, "user", users, delete),
+        UserCommand::Create { new, if_not_exists } => create(&mut session.cluster, new, *if_not_exists)?,
+        UserCommand::Password(new) if describe(&mut session.cluster, Some(&new.user))?.is_empty() => {
+            return Err(Failure::Failed(format!("user '{}' does not exist; create it with `coreline user create`", new.user)));
+        }
+        UserCommand::Password(new) => set_password(&mut session.cluster, new).map(|()| Outcome::done(&new.user, "changed"))?,
+    };
+    report(&mut session.out, "user", &[outcome])
+}
+
+fn create(cluster: &mut Cluster, new: &NewPassword, if_not_exists: bool) -> Result<Outcome, Failure> {
+    let user = &new.user;
+    // In an ACL these mean everybody, and everybody who has not logged in.
+    if user == "*" || user == "ANONYMOUS" {
+        return Err(Failure::Usage(format!("the name {user} is reserved; choose another one")));
+    }
+    let status = match describe(cluster, Some(user))?.is_empty() {
+        true => set_password(cluster, new).map(|()| "created")?,
+        false if if_not_exists && new.admin => acl::grant_admin(cluster, user).map(|()| "unchanged")?,
+        false if if_not_exists => "unchanged",
+        // The way back after a lock-out, whether the password or the rights were lost.
+        false if new.admin && cluster.is_local() => set_password(cluster, new).map(|()| "reset")?,
+        false => {
+            let how = format!("add --if-not-exists to keep it, or use `coreline user password {}`", quoted(user));
+            return Err(Failure::Failed(format!("user '{user}' already exists; {how}")));
+        }
+    };
+    Ok(Outcome::done(user, status))
+}
+
+/// Kafka takes one credential of a user per request.
+fn set_password(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure> {
+    if new.admin && new.user == "*" {
+        return Err(Failure::Usage("--admin for the user * would allow everybody everything".into()));
+    }
+    let password = password::new_one(&new.user, new.password_file.as_deref()).map_err(Failure::Usage)?;
+    for (code, hash) in MECHANISMS {
+        let salt = scram::random_letters().map_err(Failure::Failed)?;
+        let credential = ScramCredentialUpsertion::default()
+            .with_name(text(&new.user))
+            .with_mechanism(code)
+            .with_iterations(new.iterations.cast_signed())
+            .with_salted_password(hash.salted(password.as_bytes(), salt.as_bytes(), new.iterations).into())
+            .with_salt(salt.into());
+        alter(cluster, &AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential])).inspect_err(|_| {
+            if hash != MECHANISMS[0].1 {
+                eprintln!("coreline: the password is set for one mechanism only; set it again with `coreline user password`");
+            }
+        })?;
+    }
+    if new.admin { acl::grant_admin(cluster, &new.user) } else { Ok(()) }
+}
+
+fn delete(session: &mut Session, user: &str) -> Result<Outcome, ClientError> {
+    let cluster = &mut session.cluster;
+    if cluster.own_user() == Some(user) {
+        let why = "you are logged in as this user; delete it as another one, or with --local";
+        return Ok(Outcome { message: Some(why.into()), ..Outcome::done(user, "failed") });
+    }
+    let Some(known) = describe(cluster, Some(user))?.pop() else {
+        return Ok(Outcome::failed(user, ErrorCode::ResourceNotFound.code(), Some("there is no such user")));
+    };
+    for (code, _) in MECHANISMS.into_iter().filter(|(_, hash)| known.mechanisms.contains_key(hash.mechanism())) {
+        let deletion = ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(code);
+        match alter(cluster, &AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])) {
+            // An earlier try has done it.
+            Ok(()) | Err(ClientError::Kafka { code: ErrorCode::ResourceNotFound, .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let principal = format!("User:{user}");
+    if acl_rights::describe(cluster).is_ok_and(|acls| acls.iter().any(|acl| acl.principal == principal)) {
+        let user = harmless(&quoted(user));
+        eprintln!("coreline: a new user {user} would get the ACLs of the old one; `coreline acl remove {user} --all` removes them");
+    }
+    Ok(Outcome::done(user, "deleted"))
+}
+
+fn alter(cluster: &mut Cluster, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
+    cluster.ask(
+        &To::Any,
+        |_| request.clone(),
+        |answer| {
+            let mut results = answer.results.iter();
+            results.try_for_each(|of| ClientError::check(of.error_code, of.error_message.as_deref(), || format!("user '{}'", of.user)))
+        },
+    )
+}
+
+/// All users by name, or this one if it exists.
+fn describe(cluster: &mut Cluster, only: Option<&str>) -> Result<Vec<UserRow>, ClientError> {
+    let users = only.map(|user| vec![UserName::default().with_name(text(user))]);
+    let make = |_| DescribeUserScramCredentialsRequest::default().with_users(users.clone());
+    cluster.ask(&To::Any, make, |answer| {
+        ClientError::check(answer.error_code, answer.error_message.as_deref(), || "users".into())?;
+        let mut rows = Vec::new();
+        for found in answer.results.iter().filter(|found| found.error_code != ErrorCode::ResourceNotFound.code()) {
+            ClientError::check(found.error_code, found.error_message.as_deref(), || format!("user '{}'", found.user))?;
+            let iterations = |code| found.credential_infos.iter().find(|info| info.mechanism == code).map(|info| info.iterations);
+            let mechanisms = MECHANISMS.into_iter().filter_map(|(code, hash)| Some((hash.mechanism(), iterations(code)?)));
+            rows.push(UserRow { name: found.user.to_string(), mechanisms: mechanisms.collect() });
+        }
+        rows.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(rows)
+    })
+}
