@@ -36,12 +36,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     for (_, token) in image.security.tokens.iter().filter(|(_, token)| !token.is_expired(now_ms)) {
         pace.steps(4).await;
         let is_asked = owners.as_ref().is_none_or(|owners| token.users().any(|user| owners.contains(user)));
-        let may_see = || {
-            user.is_none_or(|user| token.belongs_to(user))
-                || gate.allows(ResourceType::DelegationToken, &token.id)
+        let is_granted = || {
+            gate.allows(ResourceType::DelegationToken, &token.id)
                 || gate.allows(ResourceType::User, &format!("{}:{}", Principal::KIND, token.owner))
         };
-        if is_asked && may_see() {
+        // Diverges: without authorization Kafka shows everybody's HMACs, which would still work after it is switched on.
+        if is_asked && (user.is_none_or(|user| token.belongs_to(user)) || (gate.is_on() && is_granted())) {
             response.tokens.push(described(token, &key));
         }
     }
