@@ -8,5 +8,17 @@ mod common;
 mod certificates;
 #[path = "security/listeners.rs"]
 mod listeners;
+#[path = "security/logins.rs"]
+mod logins;
+#[path = "security/oauth.rs"]
+mod oauth;
+#[path = "security/provider.rs"]
+mod provider;
 #[path = "security/server.rs"]
 mod server;
+#[path = "security/talker.rs"]
+mod talker;
+#[path = "security/tokens.rs"]
+mod tokens;
+#[path = "security/users.rs"]
+mod users;
