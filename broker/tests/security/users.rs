@@ -106,7 +106,7 @@ fn the_bootstrap_file_counts_once_and_no_secret_is_shown_or_readable() {
     broker.stop();
     assert!(files().count() > 1 && files().all(|path| mode(&path) & 0o077 == 0));
 
-    let dump = sh("coreline log metadata d 2>&1 || coreline log --help");
+    let dump = sh("coreline log dump d");
     assert!(
         dump.contains(r#"user: "alice""#) && dump.contains("salt: [hidden], iterations: 4096, stored_key: [hidden], server_key: [hidden]"),
         "{dump}"
