@@ -46,11 +46,14 @@ use crate::security::gate::Gate;
 use crate::security::logins::Logins;
 use crate::sys;
 use crate::telemetry::TelemetryStore;
+use crate::tls::Certificates;
 
 /// The operations that a shard needs on its accepted connections.
 pub trait Connections {
     /// Applies the connection limits from the settings.
     fn set_limits(&self, settings: &Settings);
+    /// The keys and certificates of the ports with TLS.
+    fn certificates(&self) -> Arc<Certificates>;
     /// Updates the gauges of connections before they are read.
     fn observe(&self);
 }

@@ -192,7 +192,7 @@ fn the_command_line_authenticates_again_while_it_produces_and_consumes() {
     let produce = format!("for i in $(seq 25); do echo $i; sleep 0.1; done | coreline produce t {options}");
     let read = shell(home.path(), &format!("{produce} & timeout 60 coreline consume t -o start -n 25 {options} && wait $!")).unwrap();
     assert_eq!(read, (1..=25).map(|i| format!("{i}\n")).collect::<String>());
-    assert!(broker.metric("coreline_logins_total") > broker.metric("coreline_connections_accepted_total") - 2.0);
+    assert!(broker.metric("coreline_reauthentications_total") > 0.0);
 }
 
 #[test]

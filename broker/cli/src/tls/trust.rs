@@ -22,7 +22,10 @@ use super::pem::Pem;
 pub struct Trust {
     certificates: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
-    of_clients: Arc<dyn ClientCertVerifier>,
+    /// Told to clients, which choose their certificate by them.
+    issuers: Vec<DistinguishedName>,
+    /// `None` without an authority.
+    of_clients: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
     /// As a client: the certificate must name the host that was dialled.
     pub checks_host: bool,
@@ -34,11 +37,17 @@ impl Trust {
     /// Trusts the certificates of this text, with all checks on.
     pub fn new(truststore: &Pem) -> Result<Trust, String> {
         let (certificates, mut roots, provider) = (truststore.certificates()?, RootCertStore::empty(), Arc::new(super::provider()));
-        roots.add_parsable_certificates(certificates.iter().cloned());
+        let parsed = || certificates.iter().filter_map(|der| Some((der, Certificate::parse(der)?)));
+        // The holder of a trusted certificate that is no authority must not be able to issue others.
+        roots.add_parsable_certificates(parsed().filter(|(_, own)| own.is_authority).map(|(der, _)| der.clone()));
+        let hint = |own: Certificate<'_>| DistinguishedName::in_sequence(if own.is_authority { own.subject } else { own.issuer });
+        let issuers: Vec<_> = parsed().map(|(_, own)| hint(own)).collect();
+        if issuers.is_empty() {
+            return Err(format!("{} has no certificate that can be read", truststore.place()));
+        }
         let (roots, algorithms) = (Arc::new(roots), provider.signature_verification_algorithms);
-        let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build();
-        let of_clients = of_clients.map_err(|_| format!("{} has no certificate that can be read", truststore.place()))?;
-        Ok(Trust { certificates, roots, of_clients, algorithms, checks_host: true, is_required: true })
+        let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build().ok();
+        Ok(Trust { certificates, roots, issuers, of_clients, algorithms, checks_host: true, is_required: true })
     }
 
     /// Whether both trust some authority.
@@ -57,7 +66,6 @@ impl Trust {
             let mut issuers =
                 self.certificates.iter().filter_map(|der| Certificate::parse(der)).filter(|issuer| issuer.subject == own.issuer);
             let algorithms = || self.algorithms.all.iter().copied().filter(|one| *one.signature_alg_id() == *own.signature_algorithm);
-            // A trusted certificate of a single client or server is no authority.
             if !is_free(own.issuer)
                 || !issuers.any(|issuer| issuer.is_authority && has_signed(&issuer, algorithms(), own.signed, own.signature))
             {
@@ -169,7 +177,7 @@ impl ClientCertVerifier for Trust {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.of_clients.root_hint_subjects()
+        &self.issuers
     }
 
     fn verify_client_cert(
@@ -180,7 +188,7 @@ impl ClientCertVerifier for Trust {
     ) -> Result<ClientCertVerified, Error> {
         match self.is_trusted_directly(own, now)? {
             true => Ok(ClientCertVerified::assertion()),
-            false => self.of_clients.verify_client_cert(own, chain, now),
+            false => self.of_clients.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(own, chain, now),
         }
     }
 

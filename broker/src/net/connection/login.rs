@@ -139,7 +139,7 @@ impl Reader {
             Ok(lifetime) => lifetime,
             Err(reason) => return self.refuse(mechanism, &Refusal { claimed: Some(principal.name().to_owned()), reason }, began).await,
         };
-        self.net.metrics.inc(Counter::Logins);
+        self.net.metrics.inc(if known.login.get().is_none() { Counter::Logins } else { Counter::Reauthentications });
         audit::login(&principal, known.peer.ip(), &known.listener, mechanism.name());
         if known.login.set(principal).is_ok() {
             // ApiVersions was counted as anonymous.
