@@ -13,11 +13,11 @@ use super::oauth_keys::KeySet;
 use super::sasl_messages::is_name;
 
 /// The reason for a token whose key may be newer than the set.
-pub const UNKNOWN_KEY: &str = "the token names a key that the provider has not published";
+pub(super) const UNKNOWN_KEY: &str = "the token names a key that the provider has not published";
 
 /// What a listener expects of tokens.
 #[derive(Clone, Debug)]
-pub struct Expected {
+pub(super) struct Expected {
     /// The one value of `iss`.
     pub issuer: String,
     /// `aud` must have one of these.
@@ -31,7 +31,7 @@ pub struct Expected {
 }
 
 /// Returns the user's name and the time that the token has left.
-pub fn check(token: &str, keys: &KeySet, expected: &Expected, now_ms: i64) -> Result<(String, Duration), &'static str> {
+pub(super) fn check(token: &str, keys: &KeySet, expected: &Expected, now_ms: i64) -> Result<(String, Duration), &'static str> {
     let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
     let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
     let (header, signature) = (object(header)?, URL_SAFE_NO_PAD.decode(signature).map_err(|_| MALFORMED)?);

@@ -14,7 +14,7 @@ const RSA_BYTES_MIN: usize = 256;
 
 /// The keys of a set that can check signatures.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct KeySet(Vec<Key>);
+pub(super) struct KeySet(Vec<Key>);
 
 #[derive(Debug, PartialEq, Eq)]
 struct Key {
@@ -34,7 +34,7 @@ enum Public {
 
 impl KeySet {
     /// Reads a set. Keys for encryption, symmetric keys and those of other types are left out.
-    pub fn parse(text: &str) -> Result<KeySet, String> {
+    pub(super) fn parse(text: &str) -> Result<KeySet, String> {
         let set: Value = serde_json::from_str(text).map_err(|error| format!("is not JSON: {error}"))?;
         let keys = set.get("keys").and_then(Value::as_array).ok_or("is not a JSON Web Key Set: it has no list \"keys\"")?;
         if keys.len() > KEYS_MAX {
@@ -44,12 +44,12 @@ impl KeySet {
     }
 
     /// Number of keys.
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.0.len()
     }
 
     /// Whether one of the keys with this id made the signature; `None` if there is no such key.
-    pub fn verify(&self, id: Option<&str>, algorithm: &str, message: &[u8], signature: &[u8]) -> Option<bool> {
+    pub(super) fn verify(&self, id: Option<&str>, algorithm: &str, message: &[u8], signature: &[u8]) -> Option<bool> {
         let mut named = self.0.iter().filter(|key| id.is_none() || key.id.as_deref() == id).take(TRIES_MAX).peekable();
         named.peek()?;
         Some(named.any(|key| key.verify(algorithm, message, signature)))

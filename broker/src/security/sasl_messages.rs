@@ -6,7 +6,7 @@ use crate::limits::USER_NAME_BYTES_MAX;
 use crate::secret::Secret;
 
 /// Reads `[AUTHORIZATION ID] NUL NAME NUL PASSWORD`.
-pub fn plain(message: &[u8]) -> Result<(&str, Secret), &'static str> {
+pub(super) fn plain(message: &[u8]) -> Result<(&str, Secret), &'static str> {
     let mut parts = message.split(|byte| *byte == 0);
     let (Some(acts_as), Some(name), Some(password), None) = (parts.next(), parts.next(), parts.next(), parts.next()) else {
         return Err("the PLAIN message does not have three parts");
@@ -23,7 +23,7 @@ pub fn plain(message: &[u8]) -> Result<(&str, Secret), &'static str> {
 }
 
 /// Reads `n,[a=NAME],^Aauth=Bearer TOKEN^A[KEY=VALUE^A...]^A` and returns the name, if there is one, and the token. Extensions are ignored.
-pub fn bearer(message: &[u8]) -> Result<(Option<String>, &str), &'static str> {
+pub(super) fn bearer(message: &[u8]) -> Result<(Option<String>, &str), &'static str> {
     let (acts_as, rest) = split_header(std::str::from_utf8(message).map_err(|_| "the OAUTHBEARER message is not UTF-8")?)?;
     let fields =
         rest.strip_prefix('\u{1}').and_then(|rest| rest.strip_suffix("\u{1}\u{1}")).ok_or("the OAUTHBEARER message is malformed")?;

@@ -16,7 +16,7 @@ const FIRST_BYTES_MAX: usize = 8 * 1024;
 
 /// The client's first message.
 #[derive(Debug)]
-pub struct ClientFirst {
+pub(super) struct ClientFirst {
     /// Name of the user, or id of the token.
     pub name: String,
     /// The extension `tokenauth=true` (KIP-48).
@@ -28,7 +28,7 @@ pub struct ClientFirst {
 
 impl ClientFirst {
     /// Reads `n,[a=NAME],n=NAME,r=NONCE[,KEY=VALUE...]`.
-    pub fn parse(message: &[u8]) -> Result<ClientFirst, &'static str> {
+    pub(super) fn parse(message: &[u8]) -> Result<ClientFirst, &'static str> {
         let text = std::str::from_utf8(message).ok().filter(|text| text.len() <= FIRST_BYTES_MAX);
         let text = text.ok_or("the first SCRAM message is too long or not UTF-8")?;
         let (acts_as, bare) = split_header(text)?;
@@ -51,7 +51,7 @@ impl ClientFirst {
     }
 
     /// Answers with the salt. `own_nonce` is random and has no comma.
-    pub fn challenge(self, credential: &Credential, own_nonce: &str) -> Challenge {
+    pub(super) fn challenge(self, credential: &Credential, own_nonce: &str) -> Challenge {
         let nonce = format!("{}{own_nonce}", self.nonce);
         let message = format!("r={nonce},s={},i={}", STANDARD.encode(credential.salt.expose()), credential.iterations);
         Challenge { first: self, nonce, message }
@@ -60,7 +60,7 @@ impl ClientFirst {
 
 /// An exchange that waits for the client's proof.
 #[derive(Debug)]
-pub struct Challenge {
+pub(super) struct Challenge {
     /// What the client has said.
     pub first: ClientFirst,
     nonce: String,
@@ -70,7 +70,7 @@ pub struct Challenge {
 
 impl Challenge {
     /// Checks `c=HEADER,r=NONCE[,KEY=VALUE...],p=PROOF` and returns the broker's last message.
-    pub fn verify(self, mechanism: ScramMechanism, credential: &Credential, message: &[u8]) -> Result<String, &'static str> {
+    pub(super) fn verify(self, mechanism: ScramMechanism, credential: &Credential, message: &[u8]) -> Result<String, &'static str> {
         let text = std::str::from_utf8(message).map_err(|_| "the last SCRAM message is not UTF-8")?;
         let (signed, proof) = text.rsplit_once(",p=").ok_or("the last SCRAM message has no proof")?;
         let mut fields = signed.split(',');
@@ -97,4 +97,4 @@ impl Challenge {
 }
 
 /// The reason for a proof or password that does not fit.
-pub const WRONG_PASSWORD: &str = "wrong password, or no such user";
+pub(super) const WRONG_PASSWORD: &str = "wrong password, or no such user";
