@@ -36,21 +36,37 @@ mod certificates;
 mod clients;
 #[path = "security/listeners.rs"]
 mod listeners;
+#[path = "security/logins.rs"]
+mod logins;
 #[path = "security/matrix.rs"]
 mod matrix;
 #[path = "security/matrix_cases.rs"]
 mod matrix_cases;
 #[path = "security/nodes.rs"]
 mod nodes;
+#[path = "security/oauth.rs"]
+mod oauth;
+#[path = "security/provider.rs"]
+mod provider;
 #[path = "security/rights.rs"]
 mod rights;
+#[path = "security/sasl_clients.rs"]
+mod sasl_clients;
 #[path = "security/server.rs"]
 mod server;
 #[path = "security/strangers.rs"]
 mod strangers;
 #[path = "security/stream.rs"]
 mod stream;
+#[path = "security/talker.rs"]
+mod talker;
 #[path = "security/tls.rs"]
 mod tls;
 #[path = "security/tls_clients.rs"]
 mod tls_clients;
+#[path = "security/tokens.rs"]
+mod tokens;
+#[path = "security/users.rs"]
+mod users;
+#[path = "security/users_cluster.rs"]
+mod users_cluster;

@@ -3,8 +3,8 @@
 //! A decision reads the image and returns records and an answer; it changes nothing itself. `controller/driver.rs` passes an image that
 //! includes all earlier decisions, committed or not.
 
-use super::on_behalf;
 use super::decision::{Decision, Env};
+use super::on_behalf;
 use super::{
     broker, client_quota, config, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration, security,
     topic,

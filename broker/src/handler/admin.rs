@@ -39,13 +39,12 @@ pub async fn ask_controller(
 }
 
 /// Sends a request to the controller in the name of the client, without a timeout of its own.
-pub async fn submit(
-    shard: &Shard,
-    ctx: &RequestContext,
-    request: ControllerRequest,
-) -> Result<ControllerResponse, ApiError> {
+pub async fn submit(shard: &Shard, ctx: &RequestContext, request: ControllerRequest) -> Result<ControllerResponse, ApiError> {
     // Without any security the request goes bare, so that a controller of an earlier release understands it.
-    let is_bare = shard.gate(ctx).is_off() && ctx.principal().is_anonymous() && !audit::is_kept() && !matches!(request, ControllerRequest::Security(_));
+    let is_bare = shard.gate(ctx).is_off()
+        && ctx.principal().is_anonymous()
+        && !audit::is_kept()
+        && !matches!(request, ControllerRequest::Security(_));
     let request = if is_bare { request } else { ControllerRequest::OnBehalf { caller: Caller::of(ctx), request: Box::new(request) } };
     match shard.controller.submit(request).await {
         Ok(ControllerResponse::Refused(error)) => Err(error),

@@ -19,8 +19,8 @@ use super::{admin, codec};
 use crate::config::Config;
 use crate::config::alter::{self, AlterError};
 use crate::config::resource;
-use crate::controller::api::{ConfigAlteration, ControllerRequest, ControllerResponse};
 use crate::controller::ApiError;
+use crate::controller::api::{ConfigAlteration, ControllerRequest, ControllerResponse};
 use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
@@ -114,12 +114,7 @@ pub(super) fn doubled<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> Vec
 }
 
 /// Submits the plans to the controller; returns one result per plan, in order.
-pub(super) async fn submit(
-    shard: &Shard,
-    ctx: &RequestContext,
-    plans: Vec<Plan>,
-    validate_only: bool,
-) -> Vec<Result<(), ApiError>> {
+pub(super) async fn submit(shard: &Shard, ctx: &RequestContext, plans: Vec<Plan>, validate_only: bool) -> Vec<Result<(), ApiError>> {
     let (mut resources, mut results, mut waiting) = (Vec::new(), Vec::with_capacity(plans.len()), Vec::new());
     for (i, plan) in plans.into_iter().enumerate() {
         match plan {

@@ -51,6 +51,11 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         }
     }
     let mut answer = answer(&shard.image(), &request, ctx.api_version, &gate);
+    if ctx.principal().is_operator() {
+        // The operator socket has no address and leads to this node alone.
+        answer.controller_id = BrokerId(shard.node_id().get());
+        answer.brokers = vec![MetadataResponseBroker::default().with_node_id(answer.controller_id).with_host("localhost".into())];
+    }
     for topic in &mut answer.topics {
         if let Some(name) = topic.name.as_ref().and_then(|name| not_creatable.get(name.as_str())) {
             *topic = forbidden(name);

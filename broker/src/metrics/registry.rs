@@ -76,6 +76,14 @@ metrics! {
         TlsHandshakes = "coreline_tls_handshakes_total",
         /// TLS handshakes with clients that failed: no TLS, a certificate that one side refuses, or too slow.
         TlsHandshakeFailures = "coreline_tls_handshake_failures_total",
+        /// Connections whose client has logged in by SASL.
+        Logins = "coreline_logins_total",
+        /// Times that a client has authenticated again on its connection.
+        Reauthentications = "coreline_reauthentications_total",
+        /// Failed SASL logins, including re-authentications.
+        LoginsFailed = "coreline_failed_logins_total",
+        /// Times that the ACLs did not allow something, whether it was refused or only reported.
+        AuthorizationRefusals = "coreline_authorization_refusals_total",
         /// Produce requests throttled by the producer_byte_rate quota.
         ProduceThrottled = "coreline_produce_throttled_total",
         /// Fetch requests throttled by the consumer_byte_rate quota.

@@ -29,8 +29,9 @@ fn changes_are_listed_and_refusals_summed_up() {
 
     admin.topic("t");
     admin.add_acls(&[rule(APP, Permission::Deny, Operation::Write, ResourceType::Topic, "t")]);
-    let mut app = Client::new(broker.addr, APP);
+    let (mut app, before) = (Client::new(broker.addr, APP), broker.metric("coreline_authorization_refusals_total"));
     (0..100).for_each(|_| assert_eq!(app.produce("t"), 29));
+    assert_eq!(broker.metric("coreline_authorization_refusals_total"), 100.0 + before);
     app.call(12, &kafka_protocol::messages::MetadataRequest::default().with_topics(None));
     ok(broker.addr, "acl mode report");
     assert_eq!(app.produce("t"), 0);

@@ -115,7 +115,11 @@ fn kafkas_tools_manage_rules_and_quotas_of_users() {
     tool(acls, "--add --deny-principal User:alice --deny-host 127.0.0.1 --operation Write --topic pay-eu");
     assert_eq!(alice.produce("pay-eu"), 29);
     let listed = tool(acls, "--list --topic pay-eu --resource-pattern-type match");
-    let parts = ["name=pay, patternType=PREFIXED", "User:alice, host=127.0.0.1, operation=WRITE, permissionType=DENY", "User:root, host=*, operation=ALL"];
+    let parts = [
+        "name=pay, patternType=PREFIXED",
+        "User:alice, host=127.0.0.1, operation=WRITE, permissionType=DENY",
+        "User:root, host=*, operation=ALL",
+    ];
     assert!(parts.iter().all(|part| listed.contains(part)), "{listed}");
     tool(acls, "--remove --force --topic pay-eu");
     assert_eq!(alice.produce("pay-eu"), 0);

@@ -219,7 +219,8 @@ fn a_user_without_rights_learns_nothing_and_changes_nothing() {
             assert_eq!(of_existing, masked, "{} v{version} tells what exists", case.name);
             assert!(!of_missing.contains(TOPIC) && !of_missing.contains(GROUP), "{} v{version}: {of_missing}", case.name);
             let said = summary(case, names, &of_existing);
-            let is_listing = case.name.ends_with("of all") || [ApiKey::ListGroups, ApiKey::DescribeLogDirs].map(ApiKey::code).contains(&case.key);
+            let is_listing =
+                case.name.ends_with("of all") || [ApiKey::ListGroups, ApiKey::DescribeLogDirs].map(ApiKey::code).contains(&case.key);
             assert!(
                 is_listing || said.split(',').any(|code| REFUSALS.contains(&code) || code == "100"),
                 "{} v{version}: {said}",

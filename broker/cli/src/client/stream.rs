@@ -2,6 +2,8 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +39,16 @@ impl Stream {
             })?;
         }
         Ok(Stream { socket, tls: Some(Box::new(tls)) })
+    }
+
+    /// The operator socket. Reading, writing and their timeouts are the same calls as for TCP.
+    pub(super) fn local(socket: UnixStream) -> Stream {
+        Stream { socket: OwnedFd::from(socket).into(), tls: None }
+    }
+
+    /// Makes all further calls fail.
+    pub(super) fn close(&self) {
+        let _ = self.socket.shutdown(std::net::Shutdown::Both);
     }
 
     pub(super) fn is_tls(&self) -> bool {
