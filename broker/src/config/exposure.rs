@@ -53,7 +53,7 @@ impl Config {
         };
         let listener = |listener: &Listener| {
             let (name, address) = (&listener.name, listener.bind_address());
-            port(name, format!("listener {name} on {address} has no authentication: whoever reaches it is served as User:ANONYMOUS"))
+            port(name, format!("listener {name} ({address}) has no authentication: whoever reaches it is served as User:ANONYMOUS"))
         };
         let mut ports: Vec<_> = self.open_listeners().map(listener).collect();
         let admin = self.admin_listen();

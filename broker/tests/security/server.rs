@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::common::{self, Broker};
 
@@ -23,6 +23,13 @@ pub(crate) fn command(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&
 /// Starts the broker of [`command`].
 pub(crate) fn start(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&str]) -> Broker {
     Broker::run(command(data_dir, listeners, settings))
+}
+
+/// The same as a service, for which SIGHUP means a reload.
+pub(crate) fn start_service(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&str]) -> Broker {
+    let (own, mut service) = (command(data_dir, listeners, settings), Command::new("setsid"));
+    service.arg(own.get_program()).args(own.get_args()).env("NO_COLOR", "1").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+    Broker::run(service)
 }
 
 /// The address of a listener other than the first.

@@ -152,7 +152,7 @@ fn a_certificate_is_no_use_without_its_key() {
 fn certificates_are_exchanged_without_a_closed_connection() {
     let (data, home, authority) = (dir(), dir(), Authority::new("ca"));
     let path = authority.issue("server", "/CN=first").keystore;
-    let broker = server::start(data.path(), &[("TLS", "SSL")], &[&format!("listener.name.tls.ssl.keystore.location={path}")]);
+    let broker = server::start_service(data.path(), &[("TLS", "SSL")], &[&format!("listener.name.tls.ssl.keystore.location={path}")]);
     let (at, config) = (server::address(&broker, "TLS"), stream::config(&authority.truststore(), None));
     let run = |line: &str| coreline(home.path(), &format!("{line} -b {}", broker.addr));
     let alter = |value: &str| run(&format!("config set broker 1 listener.name.tls.ssl.keystore.location={value}"));

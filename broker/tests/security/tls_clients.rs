@@ -26,7 +26,7 @@ fn five_clients_work_over_tls_and_are_refused_with_an_expired_certificate() {
         "group.initial.rebalance.delay.ms=0",
         "offsets.topic.num.partitions=1",
     ];
-    let broker = server::start(data.path(), &["TLS", "MUTUAL", "OLDER", "EXPIRED"].map(|name| (name, "SSL")), &settings);
+    let broker = server::start_service(data.path(), &["TLS", "MUTUAL", "OLDER", "EXPIRED"].map(|name| (name, "SSL")), &settings);
     let case = |listener: &str, shown: Option<&Issued>| Case {
         brokers: server::address(&broker, listener).to_string(),
         protocol: "SSL",
