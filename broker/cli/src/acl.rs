@@ -10,15 +10,16 @@ use super::acl_rights::{self, MODE_KEY, Rights, Rules};
 use super::acl_words::{self, Selection, principal};
 use super::config_rows::{self, Resource};
 use super::failure::Failure;
+use super::local::LocalRemote;
 use super::out::{Out, Row, harmless};
-use super::remote::{Remote, Session};
+use super::remote::Session;
 use crate::client::Cluster;
 
 /// Manage access rules.
 #[derive(Args, Debug)]
 pub struct AclArgs {
     #[command(flatten)]
-    remote: Remote,
+    remote: LocalRemote,
     #[command(subcommand)]
     command: AclCommand,
 }
@@ -139,7 +140,7 @@ impl Row for ChangedRow {
 
 /// Runs a command.
 pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
-    let open = || args.remote.open();
+    let open = || args.remote.remote().open();
     match &args.command {
         AclCommand::List { user, topic, group } => {
             let covered =

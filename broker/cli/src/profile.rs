@@ -56,6 +56,7 @@ impl Profile {
     /// The same with these settings. Paths become absolute, because the profile is used from any directory.
     fn with_security(mut self, file: Option<&Path>, options: &[String]) -> Result<Profile, Failure> {
         let absolute = |path: &Path| std::path::absolute(path).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())));
+        crate::client::sasl::refuse_passwords(options).map_err(Failure::Usage)?;
         self.command_config = file.map(absolute).transpose()?;
         for option in options {
             let (name, mut value) = crate::key_value(option)?;

@@ -43,6 +43,7 @@ use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, task_queue};
 use crate::security::authorizer::{Authorizer, Policy};
 use crate::security::gate::Gate;
+use crate::security::logins::Logins;
 use crate::sys;
 use crate::telemetry::TelemetryStore;
 use crate::tls::Certificates;
@@ -85,6 +86,8 @@ pub struct Shard {
     pub coordinator: Option<group::ShardGroupDriver>,
     /// Client quotas.
     pub quotas: Rc<ShardQuotas>,
+    /// Checks passwords and tokens.
+    pub logins: Logins,
     /// Metrics that clients push.
     pub telemetry: Arc<TelemetryStore>,
     /// Number of changes to the client metrics subscriptions; the same on all shards.
