@@ -97,7 +97,7 @@ pub static ABSENT: &[Absent] = &[
         "keys and certificates are PEM without a password",
     ),
     passed_over(&["ssl.*"], "these belong to Java's TLS"),
-    protects(&["security.inter.broker.protocol"], &["PLAINTEXT"], "nodes use a port of their own; see cluster.listen"),
+    passed_over(&["security.inter.broker.protocol"], "nodes use a port of their own; see cluster.ssl.keystore.location"),
     protects(&["sasl.server.callback.handler.class"], BUILT_IN_HANDLERS, "there are no Java plug-ins; OAUTHBEARER needs none"),
     passed_over(&["sasl.server.max.receive.size"], "a request before the login has at most 64 KiB"),
     passed_over(&["sasl.*"], "there is no Kerberos, and nodes do not log in to each other by SASL"),

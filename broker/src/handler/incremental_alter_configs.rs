@@ -42,7 +42,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     }
     let mut results = alter_configs::submit(&shard.controller, ctx, plans, request.validate_only).await;
     if !request.validate_only {
-        reload_certificates(shard, &request.resources, &mut results).await;
+        reload_certificates(shard, ctx, &request.resources, &mut results).await;
     }
     let responses = request.resources.into_iter().zip(results).map(|(asked, result)| {
         let (code, message) = alter_configs::code_and_message(result);
@@ -56,7 +56,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 }
 
 /// Reads the certificates again if an accepted change of this broker asks for it. Files that cannot be used become its error.
-async fn reload_certificates(shard: &Shard, resources: &[AlterConfigsResource], results: &mut [Result<(), ApiError>]) {
+async fn reload_certificates(
+    shard: &Shard,
+    ctx: &RequestContext,
+    resources: &[AlterConfigsResource],
+    results: &mut [Result<(), ApiError>],
+) {
     let image = shard.image();
     let asks = |asked: &AlterConfigsResource| {
         asked.configs.iter().any(|c| is_reload(&shard.config, c) == Ok(true))
@@ -66,6 +71,7 @@ async fn reload_certificates(shard: &Shard, resources: &[AlterConfigsResource], 
             )
     };
     if let Some((_, result)) = resources.iter().zip(results).find(|(asked, result)| result.is_ok() && asks(asked)) {
+        super::admin::announce(ctx, "reload-certificates", &shard.node_id().to_string(), String::new).await;
         let certificates = shard.net.certificates();
         *result = blocking::compute(move || certificates.reload()).await.map_err(|why| ApiError::new(ErrorCode::InvalidConfig, why));
     }

@@ -151,7 +151,9 @@ impl TlsSocket {
                 return Err(ErrorKind::WriteZero.into());
             }
         }
-        assert!(session.unconfirmed <= offered, "{} bytes are encrypted, but only {offered} are offered again", session.unconfirmed);
+        if session.unconfirmed > offered {
+            return Err(io::Error::new(ErrorKind::BrokenPipe, "earlier bytes were not sent completely"));
+        }
         session.flush(&self.socket, more_follows || session.unconfirmed < offered)?;
         Ok(std::mem::take(&mut session.unconfirmed))
     }

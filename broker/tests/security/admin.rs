@@ -2,9 +2,12 @@
 
 use std::io::{Read, Write};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
 use crate::certificates::Authority;
 use crate::common::{connect, dir};
-use crate::{server, stream};
+use crate::{server, stream, talker};
 
 const TOKEN: &str = "a-token-for-this-test";
 
@@ -21,7 +24,10 @@ fn metrics_need_the_token_or_a_user_and_probes_need_nothing() {
     broker.stop();
 
     let keystore = format!("admin.ssl.keystore.location={}", authority.issue("server", "/CN=server").keystore);
-    let broker = server::start(data.path(), &[], &[&token, &keystore]);
+    let broker = server::start(data.path(), &[], &[&token, &keystore, "authorization.mode=on"]);
+    for user in ["alice --admin", "bob"] {
+        talker::shell(data.path(), &format!("echo open-sesame | coreline user create {user} --local .")).unwrap();
+    }
     let https = |request: &str| {
         let (mut stream, mut text) = (stream::over(connect(broker.admin), &stream::config(&authority.truststore(), None)), String::new());
         stream.write_all(format!("{request}\r\n\r\n").as_bytes()).unwrap();
@@ -29,6 +35,8 @@ fn metrics_need_the_token_or_a_user_and_probes_need_nothing() {
         text.split(' ').nth(1).unwrap().parse::<u16>().unwrap()
     };
     assert_eq!([&right, &wrong, ""].map(|header| https(&with(header))), [200, 401, 401]);
+    let basic = |pair: &str| https(&with(&format!("Basic {}", STANDARD.encode(pair))));
+    assert_eq!(["alice:open-sesame", "bob:open-sesame", "alice:wrong", "carol:open-sesame"].map(basic), [200, 403, 401, 401]);
     assert_eq!(broker.http(&with(&right)).0, 403);
     assert_eq!([https("GET /ready HTTP/1.1"), broker.http("GET /ready HTTP/1.1").0, broker.http("GET /health HTTP/1.1").0], [200; 3]);
     broker.stop();

@@ -28,7 +28,13 @@ pub(crate) fn start(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&st
 /// The same as a service, for which SIGHUP means a reload.
 pub(crate) fn start_service(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&str]) -> Broker {
     let (own, mut service) = (command(data_dir, listeners, settings), Command::new("setsid"));
-    service.arg(own.get_program()).args(own.get_args()).env("NO_COLOR", "1").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+    service
+        .arg(own.get_program())
+        .args(own.get_args())
+        .env("NO_COLOR", "1")
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
     Broker::run(service)
 }
 

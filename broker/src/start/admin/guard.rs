@@ -3,16 +3,24 @@
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coreline_tuning::text_file;
+use coreline_wire::api::ApiKey;
 use ring::digest::{Digest, SHA256, digest};
 
 use crate::config::Config;
+use crate::runtime::clock;
+use crate::security::audit;
+use crate::security::authorizer::{Authorizer, Caller};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 use crate::tls::TlsContext;
 
+/// Its name in the audit log.
+const LISTENER: &str = "ADMIN";
 const TOKEN_CHARS_MIN: usize = 16;
 const TOKEN_BYTES_MAX: usize = 4096;
 
@@ -58,8 +66,15 @@ impl Guard {
         let pair = STANDARD.decode(value).ok().and_then(|pair| String::from_utf8(pair).ok());
         let pair = pair.filter(|_| is_tls && scheme.eq_ignore_ascii_case("Basic")).ok_or(Refusal::Unknown)?;
         let (user, password) = pair.split_once(':').ok_or(Refusal::Unknown)?;
-        let _ = (shard, peer, user, password, Refusal::NotAllowed);
-        Err(Refusal::Unknown)
+        let Some(principal) = shard.logins.check_password(&shard.image(), user, password.as_bytes()).await else {
+            audit::login_failed(Some(user), peer, LISTENER, "Basic", "wrong user or password");
+            clock::sleep(Duration::from_millis(shard.config.connection_failed_authentication_delay_ms.unsigned_abs().into())).await;
+            return Err(Refusal::Unknown);
+        };
+        // That API needs the same right, Describe on the cluster.
+        let caller = Caller { principal, address: peer, listener: LISTENER.to_owned(), api_key: ApiKey::DescribeLogDirs.code() };
+        let authorizer = Authorizer::clone(&shard.authorizer.borrow());
+        if Gate::of_caller(authorizer, &caller).admits() { Ok(()) } else { Err(Refusal::NotAllowed) }
     }
 }
 
