@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use clap::{Args, Subcommand, ValueEnum};
-use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, Operation, ResourceType, Verdict, admin_acls};
+use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, Operation, ResourceType, Verdict, WILDCARD, admin_acls};
 use serde::Serialize;
 
 use super::acl_rights::{self, MODE_KEY, Rights, Rules};
@@ -176,6 +176,9 @@ pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
 
 /// Gives a user the rules of an administrator.
 pub(crate) fn grant_admin(cluster: &mut Cluster, user: &str) -> Result<(), Failure> {
+    if user == WILDCARD {
+        return Err(Failure::Failed("no rules were added, because those of the user * would apply to everybody".to_owned()));
+    }
     let settings = Rules::settings(cluster)?;
     Ok(acl_rights::create(cluster, &admin_acls(user, settings.defaults.allows_everyone()))?)
 }
@@ -258,7 +261,7 @@ fn check(session: &mut Session, user: &str, host: Option<IpAddr>, asked: (Operat
         session.out.line(&format!("{}: {reason}{served}", if allowed { "allowed" } else { "denied" }))?;
     }
     session.out.flush()?;
-    if host.is_none() && rights.acls.iter().any(|acl| acl.host != "*" && acl.resource == asked.1 && acl.covers(asked.2)) {
+    if host.is_none() && rights.acls.iter().any(|acl| acl.host != WILDCARD && acl.resource == asked.1 && acl.covers(asked.2)) {
         eprintln!("coreline: some rules for it depend on the client's address; give one with --host");
     }
     if allowed { Ok(()) } else { Err(Failure::Reported) }

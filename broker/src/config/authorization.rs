@@ -57,6 +57,10 @@ pub fn note(config: &Config, image: &MetadataImage) -> Option<String> {
             stored.word(),
             given = given.word()
         )),
+        (None, Some(given)) if given != Mode::Off => Some(format!(
+            "{MODE_KEY} is {given} on this node only: set it for the whole cluster with `coreline acl mode {given}`",
+            given = given.word()
+        )),
         (None, None) if config.has_authenticating_listener() => Some(
             "authorization is off, so every user may do everything: `coreline acl mode report` shows which rules are needed".to_owned(),
         ),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coreline_wire::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType, admin_acls};
+use coreline_wire::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType, WILDCARD, admin_acls};
 use coreline_wire::error_code::ErrorCode;
 
 use super::api::{ApiError, ConfigAlteration};
@@ -56,8 +56,11 @@ pub(super) fn delete(known: &AclIndex, filters: &[AclFilter]) -> Decision<Vec<Re
     Decision { records: gone.into_iter().cloned().map(SecurityRecord::RemoveAcl).map(MetadataRecord::Security).collect(), answer }
 }
 
-/// The records that make a user an administrator.
+/// The records that make a user an administrator; none for the user `*`, whose rules would apply to everybody.
 pub fn admin_records(image: &MetadataImage, user: &str, env: &Env<'_>) -> Vec<MetadataRecord> {
+    if user == WILDCARD {
+        return Vec::new();
+    }
     create(&image.security.acls, &admin_acls(user, env.limits.policy.defaults.allows_everyone())).records
 }
 
@@ -104,4 +107,45 @@ fn check(acl: &Acl) -> Result<(), String> {
 
 fn too_many(message: String) -> ApiError {
     ApiError::new(ErrorCode::PolicyViolation, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::acl::{ANY, MATCH, Operation, PatternType};
+
+    use super::*;
+
+    fn reader(name: &str) -> Acl {
+        Acl::allow("User:a", Operation::Read, ResourceType::Topic, name)
+    }
+
+    fn codes<T>(results: &[Result<T, ApiError>]) -> Vec<i16> {
+        results.iter().map(|result| result.as_ref().map_or_else(|error| error.code.code(), |_| 0)).collect()
+    }
+
+    #[test]
+    fn an_invalid_rule_does_not_stop_the_others_and_each_is_written_once() {
+        let invalid = [
+            reader(""),
+            reader(&"n".repeat(2000)),
+            Acl { resource: ResourceType::Cluster, ..reader("c") },
+            Acl { principal: "a".into(), ..reader("t") },
+        ];
+        let decision =
+            create(&[reader("old")].into_iter().collect(), &[&invalid[..], &[reader("old"), reader("new"), reader("new")]].concat());
+        assert_eq!(codes(&decision.answer), [42, 42, 42, 42, 0, 0, 0]);
+        assert_eq!(decision.records, [MetadataRecord::Security(SecurityRecord::AddAcl(reader("new")))]);
+    }
+
+    #[test]
+    fn a_filter_removes_all_that_it_selects_or_nothing() {
+        let any = AclFilter { resource: ANY, pattern: ANY, name: None, principal: None, host: None, operation: ANY, permission: ANY };
+        let named = |pattern| AclFilter { pattern, name: Some("7".into()), ..any.clone() };
+        let others = [reader("*"), Acl { pattern: PatternType::Prefixed, ..reader("7") }];
+        let known = (0..ACLS_PER_REQUEST_MAX).map(|n| reader(&n.to_string())).chain(others).collect();
+        let decision = delete(&known, &[any.clone(), named(0), named(PatternType::Literal.code()), named(ANY), named(MATCH)]);
+        assert_eq!(codes(&decision.answer), [44, 42, 0, 0, 0]);
+        assert_eq!(decision.answer.iter().flatten().map(Vec::len).collect::<Vec<_>>(), [1, 2, 3]);
+        assert_eq!(decision.records.len(), 3);
+    }
 }

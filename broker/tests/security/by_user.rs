@@ -56,8 +56,10 @@ fn rights_sessions_and_quotas_belong_to_the_user_who_has_logged_in() {
     (0..12).for_each(|_| assert_eq!(log_in(to, "bob", "bob").unwrap().call(12, &next).error_code, 70));
     assert_eq!(alice.call(12, &next).error_code, 0);
 
-    let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=root -X sasl.password=root";
-    ok(to, &format!("quota set --user alice producer_byte_rate=1 {login}"));
+    let password = logs.path().join("password");
+    std::fs::write(&password, "root").unwrap();
+    let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=root -X sasl.password.location";
+    ok(to, &format!("quota set --user alice producer_byte_rate=1 {login}={}", password.display()));
     let throttle = |client: &mut Client| client.call(9, &produce("t", id, BatchBuilder::new())).throttle_time_ms;
     assert!(throttle(&mut root) == 0 && throttle(&mut alice) > 0);
 
@@ -93,15 +95,26 @@ fn the_tokens_of_others_need_rights() {
 fn kafkas_tools_manage_rules_and_quotas_of_users() {
     let Some(java) = toolchain::prepare(&recipe_tools::TOOLS) else { return };
     let (data, home) = (common::dir(), common::dir());
-    let (_broker, to) = start(data.path(), &[]);
-    let properties = home.path().join("client.properties");
-    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"root\" password=\"root\";";
-    std::fs::write(&properties, format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={module}\n")).unwrap();
+    let (_broker, to) = start(data.path(), &["offsets.topic.num.partitions=2"]);
+    for user in ["root", "alice"] {
+        let module = format!("org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" password=\"{user}\";");
+        std::fs::write(
+            home.path().join(user),
+            format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={module}\n"),
+        )
+        .unwrap();
+    }
     let mut machine = process::Ended(Command::new(&java[0]).args(&java[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
     let (mut input, mut output) = (machine.0.stdin.take().unwrap(), BufReader::new(machine.0.stdout.take().unwrap()).lines());
     let mut tool = |class: &str, line: &str| {
+        let properties = home.path().join(if class.contains("Console") { "alice" } else { "root" });
         let line = format!("{line} --bootstrap-server {to} --command-config {}", properties.display());
-        writeln!(input, "{}", json!({ "id": "1", "class": class, "args": line.split(' ').collect::<Vec<_>>(), "seconds": 60 })).unwrap();
+        writeln!(
+            input,
+            "{}",
+            json!({ "id": "1", "class": class, "args": line.split(' ').collect::<Vec<_>>(), "stdin": "by java\n", "seconds": 60 })
+        )
+        .unwrap();
         let answer = output.find_map(|line| serde_json::from_str::<Value>(&line.unwrap()).ok()).unwrap();
         assert_eq!(answer["exit"], 0, "{line}: {answer}");
         answer["out"].as_str().unwrap().to_owned()
@@ -109,6 +122,8 @@ fn kafkas_tools_manage_rules_and_quotas_of_users() {
     let (acls, configs) = ("org.apache.kafka.tools.AclCommand", "kafka.admin.ConfigCommand");
     let [mut root, mut alice, _] = users(to);
     root.topic("pay-eu");
+    root.topic("secret");
+    assert_eq!(root.produce("secret"), 0);
 
     tool(acls, "--add --allow-principal User:alice --producer --topic pay --resource-pattern-type prefixed");
     assert_eq!(alice.produce("pay-eu"), 0);
@@ -123,6 +138,12 @@ fn kafkas_tools_manage_rules_and_quotas_of_users() {
     assert!(parts.iter().all(|part| listed.contains(part)), "{listed}");
     tool(acls, "--remove --force --topic pay-eu");
     assert_eq!(alice.produce("pay-eu"), 0);
+
+    // The shortcuts are all that Java's clients need.
+    tool(acls, "--add --allow-principal User:alice --consumer --topic pay-eu --group shop");
+    tool("org.apache.kafka.tools.ConsoleProducer", "--topic pay-eu --sync");
+    let consume = "--include .* --group shop --from-beginning --max-messages 3 --command-property group.protocol=consumer";
+    assert_eq!(tool("org.apache.kafka.tools.consumer.ConsoleConsumer", consume), "value\nvalue\nby java\n");
 
     tool(configs, "--alter --entity-type users --entity-name alice --add-config producer_byte_rate=1024");
     let described = tool(configs, "--describe --entity-type users --entity-name alice");
