@@ -1,6 +1,6 @@
 //! Which ports are open to whoever reaches them: warnings for those that start, refusals for those that do not. Pure.
 //!
-//! `insecure.listeners` names the ports that are open on purpose. What started before there was authentication still starts, with a warning.
+//! `insecure.listeners` names the ports that are open on purpose. A broker with only plaintext listeners always starts.
 
 use super::key::{Key, Kind, Spec};
 use super::listener::Protocol;
