@@ -88,6 +88,11 @@ fn check(shards: &str, partitions: usize, setting: &str) {
     let broker = Broker::start(data.path(), &["--shards", shards, "--set", setting, "--set", &partitions_setting]);
     let at_start = broker.metric(ALLOCATIONS);
     assert!(command().args(["topic", "create", "t", "-b", &broker.addr.to_string()]).status().unwrap().success());
+    if setting.starts_with("authorization.mode") {
+        for line in ["acl add ANONYMOUS --admin", "acl add ANONYMOUS --deny all --topic u* --host 10.0.0.1", "acl mode on"] {
+            assert!(command().args(line.split(' ')).args(["-b", &broker.addr.to_string()]).status().unwrap().success());
+        }
+    }
     let (producer, consumer) = (broker.connect(), broker.connect());
     let mut clients = Clients { producer, consumer, offsets: vec![0; partitions], produced: 0, session: (0, 0) };
     let mut count = broker.metric(ALLOCATIONS);
@@ -119,4 +124,9 @@ fn partitions_of_two_shards_are_served_without_allocations() {
     for setting in ["log.durability.class=replicated", "log.durability.class=durable"] {
         check("2", 6, setting);
     }
+}
+
+#[test]
+fn authorization_adds_no_allocation() {
+    check("2", 6, "authorization.mode=report");
 }

@@ -111,6 +111,7 @@ fn every_setting_that_kafka_has_is_asked_about() {
         "listener.security.protocol.map",
         "controller.listener.names",
         "inter.broker.listener.name",
+        "authorizer.class.name",
         "ssl.*",
         "sasl.*",
         "delegation.token.*",

@@ -4,6 +4,7 @@
 //! includes all earlier decisions, committed or not.
 
 use super::decision::{Decision, Env};
+use super::on_behalf;
 use super::{
     broker, client_quota, config, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration, security,
     topic,
@@ -13,11 +14,19 @@ use crate::metadata::MetadataImage;
 
 /// Decides one request.
 pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
+    let refusal = match request {
+        ControllerRequest::OnBehalf { caller, request } => on_behalf::refusal(image, caller, request, env.limits),
+        bare => on_behalf::refusal_without_caller(image, bare),
+    };
+    match refusal {
+        Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
+        None => decide_allowed(image, request, env),
+    }
+}
+
+fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
     match request {
-        ControllerRequest::OnBehalf { caller, request } => match super::on_behalf::refusal(image, caller, request, env.limits) {
-            Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
-            None => decide(image, request, env),
-        },
+        ControllerRequest::OnBehalf { request, .. } => decide_allowed(image, request, env),
         ControllerRequest::CreateTopics { topics, validate_only } => {
             topic::create_topics(image, topics, *validate_only, env).map(ControllerResponse::CreateTopics)
         }

@@ -19,8 +19,8 @@ use super::{admin, codec};
 use crate::config::Config;
 use crate::config::alter::{self, AlterError};
 use crate::config::resource;
+use crate::controller::ApiError;
 use crate::controller::api::{ConfigAlteration, ControllerRequest, ControllerResponse};
-use crate::controller::{ApiError, ControllerClient};
 use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
@@ -34,7 +34,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let request: AlterConfigsRequest = codec::decode(ctx, body)?;
     let mut plans = plan(&shard.config, &shard.image(), &request.resources).await;
     authorize(&shard.gate(ctx), request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())), &mut plans);
-    let results = submit(&shard.controller, ctx, plans, request.validate_only).await;
+    let results = submit(shard, ctx, plans, request.validate_only).await;
     let responses = request.resources.into_iter().zip(results).map(|(asked, result)| {
         let (code, message) = code_and_message(result);
         AlterConfigsResourceResponse::default()
@@ -114,12 +114,7 @@ pub(super) fn doubled<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> Vec
 }
 
 /// Submits the plans to the controller; returns one result per plan, in order.
-pub(super) async fn submit(
-    controller: &ControllerClient,
-    ctx: &RequestContext,
-    plans: Vec<Plan>,
-    validate_only: bool,
-) -> Vec<Result<(), ApiError>> {
+pub(super) async fn submit(shard: &Shard, ctx: &RequestContext, plans: Vec<Plan>, validate_only: bool) -> Vec<Result<(), ApiError>> {
     let (mut resources, mut results, mut waiting) = (Vec::new(), Vec::with_capacity(plans.len()), Vec::new());
     for (i, plan) in plans.into_iter().enumerate() {
         match plan {
@@ -135,7 +130,7 @@ pub(super) async fn submit(
     if resources.is_empty() {
         return results;
     }
-    let answers = match admin::submit(controller, ctx, ControllerRequest::AlterConfigs { resources, validate_only }).await {
+    let answers = match admin::submit(shard, ctx, ControllerRequest::AlterConfigs { resources, validate_only }).await {
         Ok(ControllerResponse::AlterConfigs(answers)) if answers.len() == waiting.len() => answers,
         Ok(other) => {
             tracing::error!(?other, "unexpected response from the controller to AlterConfigs");

@@ -40,7 +40,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             broker_logger::apply(&changes);
         }
     }
-    let mut results = alter_configs::submit(&shard.controller, ctx, plans, request.validate_only).await;
+    let mut results = alter_configs::submit(shard, ctx, plans, request.validate_only).await;
     if !request.validate_only {
         reload_certificates(shard, ctx, &request.resources, &mut results).await;
     }

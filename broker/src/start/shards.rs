@@ -105,6 +105,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let pulses = Pulse::for_shards(count);
     let watchdog = u64::try_from(config.runtime_watchdog_ms).ok().filter(|ms| *ms > 0).map_or(Duration::MAX, Duration::from_millis);
     let _watchdog = Watchdog::start(pulses.clone(), watchdog, move |shard| {
+        crate::security::audit::finish();
         crate::start::logging::finish();
         eprintln!("coreline: shard {shard} has pending work and has not run for {} s; exiting", watchdog.as_secs());
         std::process::exit(1);

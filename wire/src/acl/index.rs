@@ -4,8 +4,8 @@
 //! `allow.everyone.if.no.acl.found` is set and no rule of anybody covers the resource. A decision takes one binary search for the name,
 //! one for `*` and one for each length that a prefix has. It allocates nothing.
 
+use core::net::IpAddr;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType, WILDCARD};
