@@ -429,7 +429,7 @@ fn profiles_and_usage() {
     user.run(&["profile", "use", "prod"]).fails(2, "there is no profile 'prod'");
     let file = user.home.path().join("coreline/profiles.toml");
     std::fs::write(&file, "[profile.p]\nbrokers = \"h\"\nsasl_mechanism = \"PLAIN\"\n").expect("written");
-    user.run(&["topic", "list"]).fails(2, "TLS and SASL are not supported");
+    user.run(&["topic", "list"]).fails(2, "unknown field `sasl_mechanism`, expected one of");
 }
 
 #[test]
