@@ -150,7 +150,7 @@ impl<'a> Gate<'a> {
 
     /// The client, for the group coordinator.
     pub fn sight(&self) -> Sight {
-        Sight(Some((Arc::clone(&self.authorizer.policy), self.who.principal.clone(), self.who.address)))
+        Sight(Some(Box::new((Arc::clone(&self.authorizer.policy), self.who.principal.clone(), self.who.address))))
     }
 
     fn has_instead(&self, resource: ResourceType) -> bool {
