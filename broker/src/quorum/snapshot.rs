@@ -358,7 +358,9 @@ mod tests {
     #[test]
     fn access_rules_survive_a_snapshot() {
         let mut image = sample();
-        coreline_wire::acl::admin_acls("root", false).into_iter().for_each(|acl| image.security.replay(&SecurityRecord::AddAcl(acl)));
+        coreline_wire::acl::admin_acls("root", false)
+            .into_iter()
+            .for_each(|acl| Arc::make_mut(&mut image.security).replay(&SecurityRecord::AddAcl(acl)));
         let bytes = content(&image).to_bytes();
         let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
         assert_eq!((read.security.acls.len(), &read.security), (6, &image.security));

@@ -100,7 +100,8 @@ pub struct Sight(pub(super) Option<Box<(Arc<Policy>, Principal, IpAddr)>>);
 impl Sight {
     /// Tells of a topic's name whether the member may describe it, by the rules of this image.
     pub fn topics(&self, image: &MetadataImage) -> impl Fn(&str) -> bool {
-        let member = self.0.as_deref().map(|(policy, principal, address)| (Authorizer::new(Arc::clone(policy), image), principal, *address));
+        let member =
+            self.0.as_deref().map(|(policy, principal, address)| (Authorizer::new(Arc::clone(policy), image), principal, *address));
         move |name| member.as_ref().is_none_or(|(rules, who, from)| rules.lets(who, *from, Operation::Describe, ResourceType::Topic, name))
     }
 }
