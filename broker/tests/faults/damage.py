@@ -160,7 +160,7 @@ def main():
             records, end = fill(rng, f"{work}/data")
             for _ in range(DAMAGES_PER_ROUND):
                 copy = f"{work}/copy"
-                shutil.copytree(f"{work}/data", copy)
+                shutil.copytree(f"{work}/data", copy, ignore=shutil.ignore_patterns("operator.sock"))
                 how, what = damage(rng, copy)
                 outcome, wrong = judge(copy, records)
                 outcomes[how, outcome] += 1
