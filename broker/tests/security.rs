@@ -20,8 +20,16 @@ mod recipes;
 #[path = "interop/toolchain.rs"]
 mod toolchain;
 
+#[path = "security/acl_command.rs"]
+mod acl_command;
 #[path = "security/admin.rs"]
 mod admin;
+#[path = "security/asking.rs"]
+mod asking;
+#[path = "security/audit.rs"]
+mod audit;
+#[path = "security/by_user.rs"]
+mod by_user;
 #[path = "security/certificates.rs"]
 mod certificates;
 #[path = "security/clients.rs"]
@@ -30,12 +38,18 @@ mod clients;
 mod listeners;
 #[path = "security/logins.rs"]
 mod logins;
+#[path = "security/matrix.rs"]
+mod matrix;
+#[path = "security/matrix_cases.rs"]
+mod matrix_cases;
 #[path = "security/nodes.rs"]
 mod nodes;
 #[path = "security/oauth.rs"]
 mod oauth;
 #[path = "security/provider.rs"]
 mod provider;
+#[path = "security/rights.rs"]
+mod rights;
 #[path = "security/sasl_clients.rs"]
 mod sasl_clients;
 #[path = "security/server.rs"]

@@ -50,6 +50,7 @@ impl Mode {
 
 /// The warning for a node whose settings do not say what is in force.
 pub fn note(config: &Config, image: &MetadataImage) -> Option<String> {
+    let has_way_in = !config.super_users.is_empty() || config.allow_everyone_if_no_acl_found || config.bootstrap_user_file.is_some();
     match (Mode::stored(image), Mode::given(config)) {
         (Some(stored), Some(given)) if stored != given => Some(format!(
             "{MODE_KEY} is {} for the whole cluster, although this node's settings ask for {given}: change it with `coreline acl mode {given}`",
@@ -59,7 +60,7 @@ pub fn note(config: &Config, image: &MetadataImage) -> Option<String> {
         (None, None) if config.has_authenticating_listener() => Some(
             "authorization is off, so every user may do everything: `coreline acl mode report` shows which rules are needed".to_owned(),
         ),
-        (Some(Mode::On), _) if image.security.acls.is_empty() && config.super_users.is_empty() && !config.allow_everyone_if_no_acl_found => {
+        (Some(Mode::On), _) if image.security.acls.is_empty() && !has_way_in => {
             Some("authorization is on and there are no ACLs, so no client may do anything: create an administrator with `coreline user create NAME --admin --local DATA_DIR`".to_owned())
         }
         _ => None,

@@ -13,7 +13,8 @@ use super::api::{ApiError, ConfigAlteration, ControllerRequest, TopicSelector};
 use super::decision::ControllerLimits;
 use super::security::SecurityRequest;
 use super::security_tokens::TokenChange;
-use crate::config::authorization::MODE_KEY;
+use crate::config::authorization::{MODE_KEY, Mode};
+use crate::metadata::image::is_internal_topic;
 use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::security::authorizer::{Authorizer, Caller};
 use crate::security::gate::Gate;
@@ -51,6 +52,20 @@ pub(super) fn refusal(image: &MetadataImage, caller: &Caller, request: &Controll
     code.map(|code| ApiError::new(code, "Authorization failed."))
 }
 
+/// A node that does not know yet that authorization is on passes on the requests of anonymous clients without saying so.
+pub(super) fn refusal_without_caller(image: &MetadataImage, request: &ControllerRequest) -> Option<ApiError> {
+    use ControllerRequest::*;
+    let is_of_client = match request {
+        // Nodes create the internal ones.
+        CreateTopics { topics, .. } => !topics.iter().all(|topic| is_internal_topic(&topic.name)),
+        DeleteTopics { .. } | CreatePartitions { .. } | AlterConfigs { .. } | AlterClientQuotas { .. } => true,
+        ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } => true,
+        _ => false,
+    };
+    let message = "Authorization is on, and the node that received this request has not said who sent it.";
+    (is_of_client && Mode::stored(image) == Some(Mode::On)).then(|| ApiError::new(ErrorCode::ClusterAuthorizationFailed, message))
+}
+
 fn name_of<'a>(image: &'a MetadataImage, selector: &'a TopicSelector) -> Option<&'a str> {
     match selector {
         TopicSelector::Name(name) => Some(name),
@@ -67,5 +82,34 @@ fn config_refusal(gate: &Gate<'_>, alteration: &ConfigAlteration) -> Option<Erro
         ConfigResourceKind::Group => gate.refusal(ResourceType::Group, name),
         _ if switches && !gate.as_for(ApiKey::CreateAcls).admits() => Some(ErrorCode::ClusterAuthorizationFailed),
         ConfigResourceKind::Broker | ConfigResourceKind::ClientMetrics => gate.refusal(ResourceType::Cluster, CLUSTER_NAME),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::testing::World;
+    use crate::controller::{ControllerResponse, NewTopic};
+    use crate::metadata::ConfigResource;
+    use crate::request::{Principal, RequestContext};
+
+    #[test]
+    fn a_node_that_knows_no_rules_gets_nothing_past_the_controller() {
+        let mut world = World::with_topics(&["t"]);
+        world.set(ConfigResource::broker_default(), MODE_KEY, Some("on")).expect("set");
+        let create = |name| ControllerRequest::CreateTopics { topics: vec![NewTopic::with_defaults(name)], validate_only: false };
+        let by = |principal, request| ControllerRequest::OnBehalf {
+            caller: Caller { principal, ..Caller::of(&RequestContext::for_test(19, 7)) },
+            request: Box::new(request),
+        };
+        let delete = ControllerRequest::DeleteTopics { topics: vec![TopicSelector::Id(world.first_of("t").topic)] };
+        let fence = ControllerRequest::FenceBroker { id: 1.into(), epoch: world.epoch(1) };
+        for request in [create("u"), delete.clone(), by(Principal::user("(operator)"), delete.clone()), by(Principal::OPERATOR, fence)] {
+            let decision = world.decide(&request);
+            assert!(decision.records.is_empty() && matches!(decision.answer, ControllerResponse::Refused(_)), "{request:?}");
+        }
+        for request in [create("__consumer_offsets"), by(Principal::OPERATOR, delete)] {
+            assert!(!world.decide(&request).records.is_empty(), "{request:?}");
+        }
     }
 }

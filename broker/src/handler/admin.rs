@@ -9,7 +9,7 @@ use coreline_wire::ids::TopicId;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::controller::{ApiError, ControllerClient, ControllerError, ControllerRequest, ControllerResponse};
+use crate::controller::{ApiError, ControllerError, ControllerRequest, ControllerResponse};
 use crate::request::RequestContext;
 use crate::runtime::clock;
 use crate::security::audit::{self, Change};
@@ -34,17 +34,19 @@ pub async fn ask_controller(
     if limit.is_zero() {
         return Err(ApiError { code: ControllerError::TimedOut.code(), message: None });
     }
-    let answer = clock::within(limit, submit(&shard.controller, ctx, request)).await;
+    let answer = clock::within(limit, submit(shard, ctx, request)).await;
     answer.unwrap_or(Err(ApiError { code: ControllerError::TimedOut.code(), message: None }))
 }
 
 /// Sends a request to the controller in the name of the client, without a timeout of its own.
-pub async fn submit(
-    controller: &ControllerClient,
-    ctx: &RequestContext,
-    request: ControllerRequest,
-) -> Result<ControllerResponse, ApiError> {
-    match controller.submit(ControllerRequest::OnBehalf { caller: Caller::of(ctx), request: Box::new(request) }).await {
+pub async fn submit(shard: &Shard, ctx: &RequestContext, request: ControllerRequest) -> Result<ControllerResponse, ApiError> {
+    // Without any security the request goes bare, so that a controller of an earlier release understands it.
+    let is_bare = shard.gate(ctx).is_off()
+        && ctx.principal().is_anonymous()
+        && !audit::is_kept()
+        && !matches!(request, ControllerRequest::Security(_));
+    let request = if is_bare { request } else { ControllerRequest::OnBehalf { caller: Caller::of(ctx), request: Box::new(request) } };
+    match shard.controller.submit(request).await {
         Ok(ControllerResponse::Refused(error)) => Err(error),
         answer => answer.map_err(|error| ApiError::from(&error)),
     }

@@ -88,7 +88,7 @@ fn missing_topics(image: &MetadataImage, request: &MetadataRequest) -> Vec<Strin
 async fn create(shard: &Shard, ctx: &RequestContext, names: Vec<String>) {
     let topics = names.iter().map(|name| NewTopic::with_defaults(name)).collect();
     let request = ControllerRequest::CreateTopics { topics, validate_only: false };
-    match clock::within(CREATE_WITHIN, submit(&shard.controller, ctx, request)).await {
+    match clock::within(CREATE_WITHIN, submit(shard, ctx, request)).await {
         Some(Ok(results)) => tracing::debug!(?names, ?results, "created topics on request of a client"),
         Some(Err(error)) => tracing::warn!(?names, error = error.message, "cannot create topics on request of a client"),
         None => tracing::warn!(?names, "creating topics on request of a client takes long"),

@@ -82,6 +82,8 @@ metrics! {
         Reauthentications = "coreline_reauthentications_total",
         /// Failed SASL logins, including re-authentications.
         LoginsFailed = "coreline_failed_logins_total",
+        /// Times that the ACLs did not allow something, whether it was refused or only reported.
+        AuthorizationRefusals = "coreline_authorization_refusals_total",
         /// Produce requests throttled by the producer_byte_rate quota.
         ProduceThrottled = "coreline_produce_throttled_total",
         /// Fetch requests throttled by the consumer_byte_rate quota.

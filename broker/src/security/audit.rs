@@ -8,6 +8,7 @@ mod line;
 mod tally;
 mod writer;
 
+use std::cell::Cell;
 use std::net::IpAddr;
 
 use coreline_wire::acl::{Operation, ResourceType, Verdict};
@@ -17,6 +18,9 @@ use self::line::Line;
 pub use self::writer::{finish, has_room, is_kept, start};
 use super::authorizer::Caller;
 use crate::request::Principal;
+
+/// Most characters of a name that a client without rights has chosen; every topic's name is shorter.
+const NAME_CHARS_MAX: usize = 256;
 
 /// The client that an event is about.
 #[derive(Clone, Copy, Debug)]
@@ -50,15 +54,29 @@ pub fn login(principal: &Principal, address: IpAddr, listener: &str, mechanism: 
 /// A client has failed to prove who it is. `user` is the name that it has claimed, and `reason` must not hold a secret.
 pub fn login_failed(user: Option<&str>, address: IpAddr, listener: &str, mechanism: &str, reason: &str) {
     tally::count(tally::Class::Failure, address, || {
-        let line = user.into_iter().fold(Line::new("login-failed"), |line, user| line.with("user", user));
+        let line =
+            user.into_iter().fold(Line::new("login-failed"), |line, user| line.with("user", format_args!("{user:.NAME_CHARS_MAX$}")));
         line.with("address", address.to_canonical()).with("listener", listener).with("mechanism", mechanism).with("reason", reason)
     });
 }
 
+thread_local! {
+    static REFUSALS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// The number of refusals on this thread, enforced or not.
+pub fn refusals() -> u64 {
+    REFUSALS.get()
+}
+
 pub(super) fn refused(who: Who<'_>, refusal: &Refusal<'_>, verdict: Verdict<'_>) {
+    REFUSALS.set(REFUSALS.get() + 1);
     tally::count(tally::Class::Refusal, (who.principal.name(), who.address, refusal), || {
         let line = about(if refusal.enforced { "refused" } else { "would-refuse" }, who).with("api", api_name(refusal.api_key));
-        let line = line.with("operation", refusal.operation).with("resource", refusal.resource).with("name", refusal.name);
+        let line = line
+            .with("operation", refusal.operation)
+            .with("resource", refusal.resource)
+            .with("name", format_args!("{:.NAME_CHARS_MAX$}", refusal.name));
         if let Verdict::Rule(acl) = verdict { line.with("acl", acl) } else { line.with("acl", "none") }
     });
 }

@@ -192,6 +192,7 @@ impl Shard {
         let metrics = &self.metrics;
         task_queue::stalls().observe();
         metrics.total(Counter::Rescues, self.pulse.rescues());
+        metrics.total(Counter::AuthorizationRefusals, crate::security::audit::refusals());
         metrics.total(Counter::Allocations, sys::allocations());
         self.partitions.observe();
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);

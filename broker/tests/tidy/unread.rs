@@ -17,6 +17,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     // These turn settings into addresses, ages, predicates and the configuration of logs, which counts as a use.
     let users = [
         "broker/src/config/mod.rs",
+        "broker/src/config/authorization.rs",
         "broker/src/config/effective.rs",
         "broker/src/config/exposure.rs",
         "broker/src/config/durability.rs",

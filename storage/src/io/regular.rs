@@ -43,6 +43,10 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
             Err(e) => return Err(e),
         };
         let kind = metadata.file_type();
+        // The operator socket is bound before a new data directory is looked at.
+        if kind.is_socket() && name.ends_with(".sock") {
+            continue;
+        }
         if !(kind.is_file() || kind.is_dir() || kind.is_symlink()) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{name}: {}", not_a_file(kind))));
         }
