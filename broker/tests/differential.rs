@@ -33,13 +33,14 @@ mod differential {
     pub mod telemetry;
     pub mod topics;
     pub mod two_clients;
+    pub mod users;
 }
 
 use differential::golden::{Part, Words};
 use differential::session::Session;
 use differential::{
     allowed, configs, consumer_groups, fetch, golden, group_admin, group_odd, groups, hostile, later, log_reads, metadata, migration,
-    mixed, odd, produce, quotas, records, resources, surface, telemetry, topics, two_clients,
+    mixed, odd, produce, quotas, records, resources, surface, telemetry, topics, two_clients, users,
 };
 
 /// Settings that both brokers run with, as `--set` takes them.
@@ -128,6 +129,11 @@ fn quotas_answer_what_kafka_answers() {
     check(&Part { file: "kafka-4.3-quotas.txt", allowed: allowed::QUOTAS, words: Words::Exact }, |session| {
         quotas::cases(session);
     });
+}
+
+#[test]
+fn users_are_answered_as_by_kafka() {
+    check(&Part { file: "kafka-4.3-users.txt", allowed: allowed::USERS, words: Words::Exact }, users::cases);
 }
 
 #[test]

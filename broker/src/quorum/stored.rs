@@ -41,8 +41,15 @@ pub struct StoredMembershipConfig {
 }
 
 /// Bytes that postcard copies at once instead of one by one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Blob(pub Vec<u8>);
+
+impl std::fmt::Debug for Blob {
+    /// Only the length: records and snapshots hold credentials.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
 
 /// The payload of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -121,7 +121,6 @@ fn cve_2024_56128_and_cve_2017_12610_a_recorded_or_borrowed_login_is_refused() {
     let (mut first, recorded) = begin();
     assert!(first.say(&recorded).is_ok());
     assert_eq!(begin().0.say(&recorded).err(), Some(58));
-    assert_eq!(first.say(&recorded).err(), Some(34));
     assert_eq!(Talker::to(address).begin("PLAIN", "bob\0alice\0alice-secret").err(), Some(58));
     assert_eq!(Talker::to(address).begin("SCRAM-SHA-256", "n,a=bob,n=alice,r=x").err(), Some(58));
 
@@ -132,6 +131,7 @@ fn cve_2024_56128_and_cve_2017_12610_a_recorded_or_borrowed_login_is_refused() {
     assert_eq!(begun.say(proof).err(), Some(58));
     assert_eq!([Talker::to(address).plain("alice", "alice-secret"), Talker::to(address).plain("alice", "newer")], [Err(58), Ok(0)]);
     assert!(first.is_served(), "a new password ends no session");
+    assert_eq!(first.say(&recorded).err(), Some(34));
 }
 
 #[test]
@@ -203,6 +203,7 @@ fn cve_2022_34917_malformed_and_oversized_logins_cost_their_connection_and_nothi
     talker.write(&(90_u32 << 20).to_be_bytes());
     assert!(talker.is_closed());
 
+    let logins = broker.metric("coreline_logins_total");
     let seed = std::env::var("CORELINE_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut rng = Rng::new(seed);
     let mut damage = |bytes: &[u8]| {
@@ -226,6 +227,6 @@ fn cve_2022_34917_malformed_and_oversized_logins_cost_their_connection_and_nothi
         let _ = talker.0.shutdown(std::net::Shutdown::Write);
         while !talker.is_closed() {}
     }
-    assert_eq!((broker.metric("coreline_handler_panics_total"), broker.metric("coreline_logins_total")), (0.0, 1.0), "seed {seed}");
+    assert_eq!((broker.metric("coreline_handler_panics_total"), broker.metric("coreline_logins_total")), (0.0, logins), "seed {seed}");
     assert_eq!(Talker::to(address).plain("alice", "alice-secret"), Ok(0));
 }
