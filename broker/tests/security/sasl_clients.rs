@@ -72,6 +72,7 @@ fn five_clients_log_in_in_every_way_and_authenticate_again_under_traffic() {
             served.len(),
             refused.len()
         );
+        broker.log.text().lines().filter(|line| line.contains("closed a connection")).for_each(|line| println!("{}: {line}", client.name));
         assert!(again >= served.len() / 2 && failed > 0, "{}: {again} {failed}\n{}", client.name, broker.log.text());
     });
 }
