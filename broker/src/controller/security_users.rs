@@ -92,7 +92,7 @@ fn record(
     if user.is_empty() {
         return unacceptable("Username must not be empty");
     }
-    let mechanism = change.mechanism.ok_or(ApiError { code: ErrorCode::UnsupportedSaslMechanism, message: None })?;
+    let mechanism = change.mechanism.ok_or_else(|| ApiError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"))?;
     let Some(credential) = change.credential.clone() else {
         return match known.and_then(|known| known.credential(mechanism)) {
             Some(_) => Ok(SecurityRecord::RemoveCredential { user, mechanism }),

@@ -24,11 +24,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         None | Some("") => (Principal::KIND, user),
         Some(name) => (request.owner_principal_type.as_deref().unwrap_or_default(), name),
     };
-    let response = CreateDelegationTokenResponse::default()
-        .with_principal_type(kind.to_owned().into())
-        .with_principal_name(owner.to_owned().into())
-        .with_token_requester_principal_type(Principal::KIND.into())
-        .with_token_requester_principal_name(user.to_owned().into());
+    let mut response =
+        CreateDelegationTokenResponse::default().with_principal_type(kind.to_owned().into()).with_principal_name(owner.to_owned().into());
+    if ctx.api_version >= tokens::REQUESTER_VERSION {
+        response.token_requester_principal_type = Principal::KIND.into();
+        response.token_requester_principal_name = user.to_owned().into();
+    }
     let created = async {
         let token = tokens::change(shard, ctx, creation(shard, ctx, &request, (kind, owner))?).await?;
         let key = TokenKey::of(&shard.config, &shard.image().security).ok_or(ErrorCode::UnknownServerError)?;

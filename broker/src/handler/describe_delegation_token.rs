@@ -42,21 +42,22 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         };
         // Diverges: without authorization Kafka shows everybody's HMACs, which would still work after it is switched on.
         if is_asked && (user.is_none_or(|user| token.belongs_to(user)) || (gate.is_on() && is_granted())) {
-            response.tokens.push(described(token, &key));
+            response.tokens.push(described(token, &key, ctx.api_version));
         }
     }
     codec::encode(ctx, &response)
 }
 
-fn described(token: &DelegationToken, key: &TokenKey) -> DescribedDelegationToken {
+fn described(token: &DelegationToken, key: &TokenKey, version: i16) -> DescribedDelegationToken {
     let renewer = |name: &String| {
         DescribedDelegationTokenRenewer::default().with_principal_type(Principal::KIND.into()).with_principal_name(name.clone().into())
     };
+    let (kind, requester) = if version >= tokens::REQUESTER_VERSION { (Principal::KIND, &*token.requester) } else { ("", "") };
     DescribedDelegationToken::default()
         .with_principal_type(Principal::KIND.into())
         .with_principal_name(token.owner.clone().into())
-        .with_token_requester_principal_type(Principal::KIND.into())
-        .with_token_requester_principal_name(token.requester.clone().into())
+        .with_token_requester_principal_type(kind.into())
+        .with_token_requester_principal_name(requester.to_owned().into())
         .with_issue_timestamp(token.issued_ms)
         .with_expiry_timestamp(token.expires_ms)
         .with_max_timestamp(token.max_ms)

@@ -31,7 +31,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         results.extend(asked.remove(name).map(|times| describe(&image.security, name, times)));
         pace.steps(1).await;
     }
-    codec::encode(ctx, &DescribeUserScramCredentialsResponse::default().with_error_message(None).with_results(results))
+    codec::encode(ctx, &DescribeUserScramCredentialsResponse::default().with_results(results))
 }
 
 fn describe(image: &SecurityImage, name: &str, times: usize) -> DescribeUserScramCredentialsResult {
@@ -41,7 +41,7 @@ fn describe(image: &SecurityImage, name: &str, times: usize) -> DescribeUserScra
             let infos = user.credentials().map(|(mechanism, credential)| {
                 CredentialInfo::default().with_mechanism(mechanism as i8).with_iterations(credential.iterations.cast_signed())
             });
-            return result.with_error_message(text(Some(String::new()))).with_credential_infos(infos.collect());
+            return result.with_credential_infos(infos.collect());
         }
         (1, None) => (ErrorCode::ResourceNotFound, "Attempt to describe a user credential that does not exist"),
         _ => (ErrorCode::DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request"),

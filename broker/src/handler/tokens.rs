@@ -18,6 +18,9 @@ use crate::time;
 /// The requests have no timeout field.
 const TIMEOUT_MS: i32 = 30_000;
 
+/// The first version of the responses that name who has asked for a token.
+pub(super) const REQUESTER_VERSION: i16 = 3;
+
 /// Name of the user who asks; `None` for the operator. Anonymous clients may not ask, nor those who came by a token: it would never end.
 pub(super) fn asking(ctx: &RequestContext) -> Result<Option<&str>, ErrorCode> {
     let principal = ctx.principal();

@@ -104,14 +104,16 @@ impl Broker {
 
     /// Starts a command that has all its arguments, and waits until the broker is ready.
     pub fn run(mut command: Command) -> Broker {
-        let (mut child, log) = spawn(&mut command);
-        let ready = log.wait_for(" ready");
-        if ready.is_none() {
-            let status = child.wait().unwrap();
-            panic!("the broker ended instead of starting ({status}):\n{}", log.text());
+        let ((child, log), nowhere) = (spawn(&mut command), SocketAddr::from(([127, 0, 0, 1], 0)));
+        // Made first, so that a process that never gets ready is killed too.
+        let mut broker = Broker { addr: nowhere, admin: nowhere, child, log };
+        if broker.log.wait_for(" ready").is_none() {
+            let status = broker.child.wait().unwrap();
+            panic!("the broker ended instead of starting ({status}):\n{}", broker.log.text());
         }
-        let address = |marker| log.wait_for(marker).unwrap().trim().parse().unwrap();
-        Broker { addr: address("listening on "), admin: address("admin on http://"), child, log }
+        let address = |marker| broker.log.wait_for(marker).unwrap().trim().parse().unwrap();
+        (broker.addr, broker.admin) = (address("listening on "), address("admin on http://"));
+        broker
     }
 
     /// Process id.

@@ -164,6 +164,12 @@ fn a_re_authentication_is_a_barrier_and_keeps_the_user() {
     clock.write(&long_poll(2100));
     clock.receive::<FetchRequest>(11).unwrap();
     assert!(!late.is_served());
+    for version in 0..=2 {
+        let mut talker = Talker::to(server::address(&broker, "BRIEF"));
+        assert_eq!(talker.call(1, &handshake("PLAIN")).error_code, 0);
+        let answer = talker.call(version, &message("\0bob\0bob-secret"));
+        assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, if version == 0 { 0 } else { 2000 }));
+    }
     assert!(again.scram(Sha256, "bob", "bob-secret") == Ok(2000) && again.is_served());
 }
 

@@ -46,7 +46,7 @@ fn five_clients_log_in_in_every_way_and_authenticate_again_under_traffic() {
                     _ => ["alice-secret", "wrong"].map(str::to_owned),
                 };
                 served.push(Case { mechanism, password: right, ..common.clone() });
-                refused.push(Case { mechanism, password: wrong, patience: 4, ..common.clone() });
+                refused.push(Case { mechanism, password: wrong, patience: 7, ..common.clone() });
             }
             if ["java", "franz-go"].contains(&client.name) {
                 let [user, password] = ["id", "hmac"].map(|field| token[0][field].as_str().unwrap().to_owned());

@@ -74,5 +74,15 @@ fn a_token_gives_the_rights_of_its_owner_until_it_ends() {
     for line in EXAMPLES.iter().filter(|(command, _)| command.starts_with("token ")).flat_map(|(_, lines)| *lines) {
         sh(&format!("TOKEN_ID={id}; {line}")).unwrap();
     }
+    let mut bob = Talker::to(address);
+    assert_eq!(bob.scram(Sha512, "bob", "bob-secret"), Ok(0));
+    for version in 1..=3 {
+        let created = bob.call(version, &CreateDelegationTokenRequest::default());
+        let listed = bob.call(version, &DescribeDelegationTokenRequest::default().with_owners(None)).tokens;
+        assert!(listed.len() == 1 && listed[0].hmac == created.hmac && created.principal_name.as_str() == "bob", "v{version}");
+        let renewal = RenewDelegationTokenRequest::default().with_hmac(created.hmac.clone());
+        let expiry = ExpireDelegationTokenRequest::default().with_hmac(created.hmac).with_expiry_time_period_ms(-1);
+        assert_eq!([bob.call(version.min(2), &renewal).error_code, bob.call(version.min(2), &expiry).error_code], [0; 2]);
+    }
     assert!(!broker.log.text().contains(&hmac));
 }

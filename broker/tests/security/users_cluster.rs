@@ -21,7 +21,9 @@ fn all_nodes_know_the_same_users_and_tokens() {
             .current_dir(home.path());
         command
     };
-    let nodes = [1, 2, 3].map(command).map(|command| std::thread::spawn(|| Broker::run(command))).map(|thread| thread.join().unwrap());
+    // All threads end before a failure counts, so that each takes its process with it.
+    let nodes =
+        [1, 2, 3].map(command).map(|command| std::thread::spawn(|| Broker::run(command))).map(|thread| thread.join()).map(Result::unwrap);
     let to = |node: &Broker| Talker::to(server::address(node, "SASL"));
     assert!(nodes.iter().all(|node| to(node).scram(Sha256, "root", "root-secret").is_ok()));
 
