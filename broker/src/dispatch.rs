@@ -1,6 +1,7 @@
 //! Maps API keys and versions to handlers, adds response headers, and rejects unsupported APIs and versions.
 //!
-//! `coreline_wire::api` declares the versions; a test checks that every API there has a handler here.
+//! `coreline_wire::api` declares the versions; a test checks that every API there has a handler here. `security/rules.rs` has the
+//! rights that each needs.
 
 use std::rc::Rc;
 
@@ -15,6 +16,7 @@ use crate::request::Outgoing;
 use crate::request::turn::RequestKind;
 use crate::request::{Begun, Chunk, RequestContext, Response};
 use crate::runtime::task_queue::Queue;
+use crate::security::rules;
 use crate::shard::Shard;
 use crate::spare::{self, List};
 
@@ -36,6 +38,9 @@ macro_rules! handlers {
 
         /// Starts a request; when this returns, its ordered part is complete.
         pub async fn begin(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
+            if rules::row(api).request.is_some() && !shard.gate(&ctx).admits() {
+                return Begun::Done(handler::refused::answer(api, &ctx, body));
+            }
             match api {
                 $(ApiKey::$api => handlers!(@$kind $module, shard, ctx, body),)*
                 #[allow(unreachable_patterns)]
@@ -90,6 +95,13 @@ handlers! {
     DescribeClientQuotas => handle describe_client_quotas,
     AlterClientQuotas => handle alter_client_quotas,
     DescribeUserScramCredentials => handle describe_user_scram_credentials,
+    SaslHandshake => handle sasl_handshake,
+    SaslAuthenticate => handle sasl_authenticate,
+    CreateDelegationToken => handle create_delegation_token,
+    RenewDelegationToken => handle renew_delegation_token,
+    ExpireDelegationToken => handle expire_delegation_token,
+    DescribeDelegationToken => handle describe_delegation_token,
+    AlterUserScramCredentials => handle alter_user_scram_credentials,
     DescribeQuorum => handle describe_quorum,
     UpdateFeatures => handle update_features,
     DescribeCluster => handle describe_cluster,

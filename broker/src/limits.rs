@@ -52,6 +52,22 @@ pub const FRAME_PROGRESS_PARTS: usize = 128;
 pub const CONNECTIONS_PER_SECOND: u32 = 500;
 /// Most connections that a shard delays because of `connection_creation_rate`; further ones are closed immediately.
 pub const HELD_CONNECTIONS_MAX: i64 = 1024;
+/// Largest request before a client has logged in; a larger one closes the connection.
+pub const STRANGER_FRAME_BYTES_MAX: usize = 64 * 1024;
+/// Time for the TLS handshake and the login together, without the time that the broker takes; then the connection is closed.
+pub const STRANGER_TIME: std::time::Duration = std::time::Duration::from_secs(10);
+/// Connections that may be in their handshake or login, in all and from one address, however low `max.connections` is.
+pub const STRANGERS_MIN: usize = 32;
+/// Most addresses whose failed handshakes and logins are logged in a minute; further ones are only counted.
+pub const STRANGERS_LOGGED_MAX: usize = 1024;
+/// Steps of TLS handshakes with clients that a shard runs on its pool threads at a time; further ones wait in their order.
+pub const HANDSHAKE_STEPS_AT_ONCE: usize = 1;
+/// Most steps of one handshake, which usually has two; more close the connection.
+pub const HANDSHAKE_STEPS_MAX: usize = 32;
+/// Bytes that are read from a socket or a file, or encrypted, at a time on a connection with TLS.
+pub const TLS_STEP_BYTES: usize = 64 * 1024;
+/// How often the files of keys and certificates are compared with those in use.
+pub const CERTIFICATES_CHECKED_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
 /// Smallest backlog of the listener, so that the kernel does not reject bursts within the accept rate.
 pub const LISTEN_BACKLOG_MIN: i32 = 1024;
 /// How long a start waits for a process that has just ended to release the address, before it fails.
@@ -72,6 +88,29 @@ pub const ADMIN_SECONDS: u64 = 10;
 pub const FRAME_PROGRESS_SECONDS: u64 = 30;
 /// How long a connection that is closing, because the client closed it or violated the protocol, is kept to send pending responses.
 pub const LAST_ANSWERS: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Most users with credentials; further ones get POLICY_VIOLATION.
+pub const USERS_MAX: usize = 100_000;
+/// Longest name of a user in bytes; a longer one can neither be created nor log in.
+pub const USER_NAME_BYTES_MAX: usize = 1024;
+/// Rounds of PBKDF2 that a credential may have, as in Kafka. The least is the default.
+pub const SCRAM_ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16_384;
+/// Longest salt of a credential in bytes; a longer one gets UNACCEPTABLE_CREDENTIAL.
+pub const SCRAM_SALT_BYTES_MAX: usize = 256;
+/// Most users whose password a shard remembers as checked; then it forgets all of them.
+pub const CHECKED_PASSWORDS_MAX: usize = 10_000;
+/// Logins whose password or signature a shard checks on pool threads at the same time; further ones wait.
+pub const LOGIN_CHECKS_MAX: usize = 1;
+/// Largest SASL message in bytes, also in a re-authentication; a longer one fails the login.
+pub const SASL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
+/// Most connections to the operator socket; further ones are closed immediately.
+pub const OPERATOR_CONNECTIONS_MAX: usize = 64;
+/// Most delegation tokens that have not expired; further ones get POLICY_VIOLATION.
+pub const TOKENS_MAX: usize = 20_000;
+/// The same for those that one user has asked for.
+pub const TOKENS_PER_USER_MAX: usize = 2000;
+/// The same for the renewers of one token.
+pub const TOKEN_RENEWERS_MAX: usize = 16;
 
 /// Most lists, boxes or buffers of one kind that a shard keeps for later requests; further ones are freed.
 pub const SPARES_MAX: usize = 512;

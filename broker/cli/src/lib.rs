@@ -6,20 +6,26 @@
 //! | file | owns |
 //! |---|---|
 //! | `remote`, `profile`, `client_config` | the selected cluster and the client settings |
+//! | `tls/` | keys, certificates and trust, also for the broker |
 //! | `out`, `failure` | output and errors |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
 //! | `template*`, `record_json`, `console_property` | parsing and printing of records and their formats |
 //! | `pattern`, `offset_file`, `kafka_words` | name patterns, offsets files, and options of Kafka's own tools |
 //! | `input` | the input of `produce` |
-//! | `topic*`, `group*`, `offsets`, `config*`, `quota`, `cluster*`, `produce*`, `consume*` | the commands |
+//! | `topic*`, `group*`, `offsets`, `config*`, `quota`, `acl*`, `cluster*`, `produce*`, `consume*` | the commands |
+//! | `user`, `token`, `password`, `scram`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
+mod acl;
+mod acl_rights;
+mod acl_words;
 mod client;
 mod client_config;
 mod cluster;
 mod cluster_decommission;
 mod cluster_elect;
+mod cluster_exposure;
 mod cluster_health;
 mod cluster_move;
 mod cluster_nodes;
@@ -44,12 +50,14 @@ mod group_show;
 pub mod help;
 mod input;
 pub mod kafka_words;
+pub mod local;
 mod moment;
 pub mod nearest;
 mod offset_file;
 mod offsets;
 pub mod out;
 mod outcome;
+mod password;
 mod pattern;
 mod produce;
 mod produce_send;
@@ -59,12 +67,16 @@ mod quota;
 mod range;
 mod record_json;
 mod remote;
+pub mod scram;
 mod template;
 mod template_read;
 mod template_write;
+pub mod tls;
+mod token;
 mod topic;
 mod topic_change;
 mod topic_show;
+mod user;
 
 use clap::Subcommand;
 
@@ -93,6 +105,15 @@ pub enum ToolCommand {
     Offsets(offsets::OffsetsArgs),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
+    #[command(alias = "users")]
+    /// Manage users: list, create, password, delete.
+    User(user::UserArgs),
+    #[command(alias = "tokens")]
+    /// Manage delegation tokens: create, list, renew, expire.
+    Token(token::TokenArgs),
+    #[command(alias = "acls")]
+    /// Manage access rules: list, add, remove, check, mode.
+    Acl(acl::AclArgs),
     /// Manage profiles, which are named clusters.
     Profile(profile::ProfileArgs),
 }
@@ -107,6 +128,9 @@ pub fn run(command: &ToolCommand) -> i32 {
         ToolCommand::Group(args) => group::run(args),
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Quota(args) => quota::run(args),
+        ToolCommand::User(args) => user::run(args),
+        ToolCommand::Token(args) => token::run(args),
+        ToolCommand::Acl(args) => acl::run(args),
         ToolCommand::Profile(args) => profile::run(args),
     };
     exit_code(result)

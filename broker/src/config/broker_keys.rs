@@ -3,9 +3,11 @@
 //! A setting that Kafka has keeps Kafka's name, unit and default; "Diverges:" marks the few other defaults. "Accepted, has no effect:"
 //! marks a setting that is checked, stored and shown, and that nothing reads. Kafka's other settings are in `kafka_absent.rs`.
 
+use super::authorization::{check_authorizer, check_super_users};
 use super::cluster::{check_address, check_addresses};
 use super::key::{Spec, Unit, settings};
 use super::listener::{check_host_port, check_listeners, check_overrides};
+use super::sasl::{ALGORITHMS, check_jaas};
 use super::topic_keys::{CLEANUP_POLICIES, COMPRESSION_TYPES, DURABILITY_CLASSES, TIMESTAMP_TYPES, gzip_level};
 
 /// Server-side assignors, see `coordinator/group/consumer/assignor`.
@@ -28,10 +30,10 @@ settings! {
         /// Addresses of the Kafka listeners: `HOST:PORT`, or `NAME://HOST:PORT,...` for several, each with its own name and port. Port 0
         /// takes a free port; without a host a listener binds all IPv4 addresses.
         listeners: String = "listeners" => Spec::new("PLAINTEXT://127.0.0.1:9092").check(check_listeners);
-        /// Addresses that clients connect to, in the form of `listeners`; by default the listeners' own. Required for a listener that binds
-        /// all addresses (0.0.0.0 or [::]). Clients see the address of the listener that they are connected to.
+        /// Addresses that clients connect to, in the form of `listeners`; by default the listeners' own, or this host's name for one that
+        /// binds all addresses (0.0.0.0 or [::]). Clients see the address of the listener that they are connected to.
         advertised_listeners: Option<String> = "advertised.listeners" => Spec::unset().check(check_listeners);
-        /// Protocols of listeners, `NAME:PROTOCOL,...`. Only PLAINTEXT is supported.
+        /// Protocols of listeners, `NAME:PROTOCOL,...`. The protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.
         listener_security_protocol_map: String = "listener.security.protocol.map" =>
             Spec::new("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT");
         /// Listeners of Kafka's controllers, by default `CONTROLLER`. They are ignored in `listeners` and `advertised.listeners`.
@@ -40,26 +42,128 @@ settings! {
         inter_broker_listener_name: Option<String> = "inter.broker.listener.name" => Spec::unset();
         /// Address of the HTTP listener for /metrics, /health and /ready, `HOST:PORT`. Port 0 takes a free port.
         admin_listen: String = "admin.listen" => Spec::new("127.0.0.1:9644").check(check_host_port);
+        /// PEM file with a key and its certificates for HTTPS on `admin.listen`. With it, /metrics needs HTTPS and either a user who may
+        /// describe the cluster (Basic) or the token of `admin.token.file`. /health and /ready stay free, also over HTTP. Coreline's own.
+        admin_ssl_keystore_location: Option<String> = "admin.ssl.keystore.location" => Spec::unset();
+        /// File with a secret of at least 16 characters. With it, /metrics needs `Authorization: Bearer` and that secret. Coreline's own.
+        admin_token_file: Option<String> = "admin.token.file" => Spec::unset();
         /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process may run on. Can change at any
         /// restart: data does not depend on it.
         shards: i32 = "shards" => Spec::new("0").range(0, 1024);
         /// Rack of this broker, as clients see it in metadata.
         broker_rack: Option<String> = "broker.rack" => Spec::unset();
 
+        /// Listeners that other hosts may use without authentication or encryption, on purpose: the broker does not warn of them or refuse
+        /// to start. `ADMIN` is `admin.listen`, `CLUSTER` the port between nodes. Coreline's own.
+        insecure_listeners: Option<Vec<String>> = "insecure.listeners" => Spec::unset();
+        /// PEM file with the private key and the certificate chain of TLS listeners. It is read again when it changes.
+        ssl_keystore_location: Option<String> = "ssl.keystore.location" => Spec::unset().per_listener();
+        /// The private key itself, in PEM and without a password, instead of `ssl.keystore.location`.
+        ssl_keystore_key: Option<String> = "ssl.keystore.key" => Spec::unset().per_listener().sensitive();
+        /// The certificate chain of `ssl.keystore.key`, in PEM.
+        ssl_keystore_certificate_chain: Option<String> = "ssl.keystore.certificate.chain" => Spec::unset().per_listener();
+        /// Format of the keystore. Accepted, has no effect: the content decides, and only PEM is read. Diverges: Kafka's default is JKS.
+        ssl_keystore_type: String = "ssl.keystore.type" => Spec::new("PEM").per_listener();
+        /// PEM file with the authorities whose client certificates are accepted. It is read again when it changes.
+        ssl_truststore_location: Option<String> = "ssl.truststore.location" => Spec::unset().per_listener();
+        /// The certificates of these authorities themselves, in PEM, instead of `ssl.truststore.location`.
+        ssl_truststore_certificates: Option<String> = "ssl.truststore.certificates" => Spec::unset().per_listener();
+        /// Format of the truststore. Accepted, has no effect: the content decides, and only PEM is read. Diverges: Kafka's default is JKS.
+        ssl_truststore_type: String = "ssl.truststore.type" => Spec::new("PEM").per_listener();
+        /// Whether clients show a certificate. On an SSL listener it says who they are; without one a client is `User:ANONYMOUS`. As in
+        /// Kafka, a SASL_SSL listener follows only its own value.
+        ssl_client_auth: String = "ssl.client.auth" => Spec::new("none").one_of_any_case(&["required", "requested", "none"]).per_listener();
+        /// Rules that make a user's name of a certificate's subject: `RULE:PATTERN/REPLACEMENT/`, with `L` or `U` at the end for lower or
+        /// upper case, or `DEFAULT` for the whole subject. The first rule that matches applies; without one the client is refused.
+        ssl_principal_mapping_rules: String = "ssl.principal.mapping.rules" => Spec::new("DEFAULT").per_listener();
+        /// Versions of TLS. Those before 1.2 are never used.
+        ssl_enabled_protocols: Vec<String> = "ssl.enabled.protocols" => Spec::new("TLSv1.2,TLSv1.3").per_listener();
+        /// Cipher suites under their Java names, the preferred one first; by default all with AES-GCM or ChaCha20-Poly1305 and forward
+        /// secrecy. Others are never used.
+        ssl_cipher_suites: Vec<String> = "ssl.cipher.suites" => Spec::new("").per_listener();
+
+        /// How clients log in on SASL listeners: any of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER. Diverges: Kafka's default is
+        /// GSSAPI, which is not offered.
+        sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms" => Spec::new("SCRAM-SHA-256,SCRAM-SHA-512").per_listener();
+        /// Kafka's login module. Accepted, has no effect: users are created with `coreline user create`. A list of users is refused.
+        sasl_jaas_config: Option<String> = "sasl.jaas.config" => Spec::unset().per_listener().sensitive().check(check_jaas);
+        /// Time after which a SASL client must authenticate again on its connection; 0 never, unless its token ends.
+        connections_max_reauth_ms: i64 = "connections.max.reauth.ms" => Spec::new("0").unit(Unit::Ms).per_listener();
+        /// Time before a failed login is answered.
+        connection_failed_authentication_delay_ms: i32 = "connection.failed.authentication.delay.ms" =>
+            Spec::new("100").at_least(0).unit(Unit::Ms);
+        /// Where the public keys (JWKS) for OAUTHBEARER are: `https://HOST/PATH` or `file:PATH`.
+        sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url" => Spec::unset().per_listener();
+        /// PEM file with the authorities for that address; by default the system's. Coreline's own.
+        sasl_oauthbearer_jwks_truststore_location: Option<String> = "sasl.oauthbearer.jwks.truststore.location" =>
+            Spec::unset().per_listener();
+        /// How often the keys are read again. A token with an unknown key causes a read too, at most once a minute.
+        sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "sasl.oauthbearer.jwks.endpoint.refresh.ms" =>
+            Spec::new("3600000").at_least(100).unit(Unit::Ms).per_listener();
+        /// First pause before the start tries the address of the keys again; it doubles each time.
+        sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: i64 = "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" =>
+            Spec::new("100").range(1, 3_600_000).unit(Unit::Ms).per_listener();
+        /// How long the start tries that address before it fails.
+        sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms: i64 = "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" =>
+            Spec::new("10000").range(0, 3_600_000).unit(Unit::Ms).per_listener();
+        /// The claim `iss` of accepted tokens. Required for OAUTHBEARER.
+        sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer" => Spec::unset().per_listener();
+        /// The claim `aud` of accepted tokens has one of these. Required for OAUTHBEARER.
+        sasl_oauthbearer_expected_audience: Option<Vec<String>> = "sasl.oauthbearer.expected.audience" => Spec::unset().per_listener();
+        /// The claim of a token that has the user's name.
+        sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name" => Spec::new("sub").per_listener();
+        /// Tolerated difference between the clocks of the identity provider and the broker.
+        sasl_oauthbearer_clock_skew_seconds: i32 = "sasl.oauthbearer.clock.skew.seconds" =>
+            Spec::new("30").at_least(0).unit(Unit::Seconds).per_listener();
+        /// The algorithms with which tokens may be signed. Coreline's own.
+        sasl_oauthbearer_algorithms: Vec<String> = "sasl.oauthbearer.algorithms" =>
+            Spec::new("RS256,RS384,RS512,PS256,PS384,PS512,ES256,ES384,EdDSA").list_of(ALGORITHMS, false).per_listener();
+        /// Key of the delegation tokens, the same on all nodes; another key ends all tokens. Diverges: without it tokens work too, with a
+        /// secret in the metadata log.
+        delegation_token_secret_key: Option<String> = "delegation.token.secret.key" => Spec::unset().sensitive();
+        /// Time after which a delegation token ends unless it is renewed.
+        delegation_token_expiry_time_ms: i64 = "delegation.token.expiry.time.ms" => Spec::new("86400000").at_least(1).unit(Unit::Ms);
+        /// Time after which a delegation token ends at the latest.
+        delegation_token_max_lifetime_ms: i64 = "delegation.token.max.lifetime.ms" => Spec::new("604800000").at_least(1).unit(Unit::Ms);
+        /// File with `NAME:PASSWORD` of the first administrator. It is used once in the life of a cluster. Coreline's own.
+        bootstrap_user_file: Option<String> = "bootstrap.user.file" => Spec::unset();
+        /// Path of the Unix socket for `--local`; by default `operator.sock` in the data directory. Coreline's own.
+        operator_socket: Option<String> = "operator.socket" => Spec::unset();
+
         /// Makes this node part of a cluster: `HOST[:PORT],...` of nodes, port 9093 unless given. One that answers is enough to join. A new
         /// cluster is founded by the first one when all of them answer and are empty. Coreline's own.
         cluster_join: Option<Vec<String>> = "cluster.join" => Spec::unset().check(check_addresses);
-        /// Address of the port between nodes, `HOST[:PORT]`; by default port 9093 on the host of the first listener. It has neither
-        /// encryption nor authentication and belongs in a private network. A node that runs alone does not open it. Coreline's own.
+        /// Address of the port between nodes, `HOST[:PORT]`; by default port 9093 on the host of the first listener. Without
+        /// `cluster.ssl.keystore.location` it belongs in a private network. A node that runs alone does not open it. Coreline's own.
         cluster_listen: Option<String> = "cluster.listen" => Spec::unset().check(check_address);
         /// Address at which other nodes reach `cluster.listen`; by default its own, or the host that clients are told if it binds all
         /// addresses. Coreline's own.
         cluster_advertise: Option<String> = "cluster.advertise" => Spec::unset().check(check_address);
+        /// PEM file with this node's key and its certificate for `CN=node-ID`. It turns on mutual TLS between nodes, and needs `node.id`.
+        /// Coreline's own.
+        cluster_ssl_keystore_location: Option<String> = "cluster.ssl.keystore.location" => Spec::unset();
+        /// PEM file with the authority that issues the certificates of nodes, and no others. Coreline's own.
+        cluster_ssl_truststore_location: Option<String> = "cluster.ssl.truststore.location" => Spec::unset();
         /// A node that sends no heartbeat for this long is fenced, and other nodes lead its partitions. A process that has ended is noticed
         /// at once. Diverges: Kafka's default is 9000.
         broker_session_timeout_ms: i32 = "broker.session.timeout.ms" => Spec::new("3000").at_least(1).unit(Unit::Ms);
         /// Time between two heartbeats of a node to the controller. Diverges: Kafka's default is 2000.
         broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms" => Spec::new("500").at_least(1).unit(Unit::Ms);
+
+        /// Whether ACLs are enforced (`on`), only logged where they would refuse (`report`), or not used (`off`). One value for the whole
+        /// cluster, changed by `coreline acl mode`; a node's own counts until the cluster has one. By default `on` in a cluster that is
+        /// founded with a listener that authenticates, otherwise `off`. Coreline's own.
+        authorization_mode: Option<String> = "authorization.mode" =>
+            Spec::unset().one_of(&["off", "report", "on"]).dynamic().only_when_set();
+        /// Kafka's `org.apache.kafka.metadata.authorizer.StandardAuthorizer` means `authorization.mode=on`. Other classes are refused.
+        authorizer_class_name: String = "authorizer.class.name" => Spec::new("").check(check_authorizer).only_when_set();
+        /// Principals that may do everything, whatever the ACLs say: `User:alice;User:bob`. Give all nodes the same value.
+        super_users: String = "super.users" => Spec::new("").check(check_super_users).only_when_set();
+        /// Allow everything on a resource that no ACL covers, by any pattern and for any principal. Give all nodes the same value.
+        allow_everyone_if_no_acl_found: bool = "allow.everyone.if.no.acl.found" => Spec::new("false").only_when_set();
+        /// File for the audit log: logins, refusals and changes as JSON lines. Without it, failed logins and refusals go to the ordinary
+        /// log. Coreline's own.
+        audit_log_path: Option<String> = "audit.log.path" => Spec::unset().only_when_set();
 
         /// Partitions of a new topic if the request does not say how many, or if the topic is created automatically.
         num_partitions: i32 = "num.partitions" => Spec::new("1").at_least(1);

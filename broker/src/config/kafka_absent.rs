@@ -44,6 +44,7 @@ impl Absent {
 /// The row of an unsupported Kafka setting. A prefix `listener.name.NAME.` is ignored.
 pub fn find(name: &str) -> Option<&'static Absent> {
     let own = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(name, |(_, own)| own);
+    let own = super::per_listener::without_mechanism(own);
     ABSENT.iter().chain(GONE).find(|absent| absent.has(own))
 }
 
@@ -55,7 +56,11 @@ pub fn matches(pattern: &str, name: &str) -> bool {
     }
 }
 
-const NO_SECURITY: &str = "there is no TLS, SASL or authorization";
+/// The classes that make Kafka check OAuth tokens as this broker always does.
+const BUILT_IN_HANDLERS: &[&str] = &[
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+];
 const OWN_REPLICATION: &str = "replication has its own protocol and adjusts itself";
 
 /// Unsupported broker settings of Kafka 4.3.
@@ -86,36 +91,18 @@ pub static ABSENT: &[Absent] = &[
         ],
         OWN_REPLICATION,
     ),
-    protects(
-        &[
-            "ssl.keystore.*",
-            "ssl.truststore.*",
-            "ssl.key.password",
-            "ssl.client.auth",
-            "ssl.engine.factory.class",
-            "sasl.enabled.mechanisms",
-            "sasl.jaas.config",
-            "sasl.server.callback.handler.class",
-            "sasl.oauthbearer.jwks.endpoint.url",
-            "security.inter.broker.protocol",
-            "authorizer.class.name",
-            "delegation.token.secret.key",
-        ],
-        &["none", "PLAINTEXT", "GSSAPI", "JKS", "PKCS12"],
-        NO_SECURITY,
-    ),
+    protects(&["ssl.engine.factory.class"], &[], "there are no Java plug-ins"),
     passed_over(
-        &[
-            "ssl.*",
-            "sasl.*",
-            "security.*",
-            "connection.failed.authentication.delay.ms",
-            "connections.max.reauth.ms",
-            "principal.builder.class",
-            "delegation.token.*",
-        ],
-        NO_SECURITY,
+        &["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"],
+        "keys and certificates are PEM without a password",
     ),
+    passed_over(&["ssl.*"], "these belong to Java's TLS"),
+    passed_over(&["security.inter.broker.protocol"], "nodes use a port of their own; see cluster.ssl.keystore.location"),
+    protects(&["sasl.server.callback.handler.class"], BUILT_IN_HANDLERS, "there are no Java plug-ins; OAUTHBEARER needs none"),
+    passed_over(&["sasl.server.max.receive.size"], "a request before the login has at most 64 KiB"),
+    passed_over(&["sasl.*"], "there is no Kerberos, and nodes do not log in to each other by SASL"),
+    passed_over(&["security.*", "principal.builder.class"], "there are no Java plug-ins"),
+    passed_over(&["delegation.token.*"], "expired tokens are removed when a new one is created"),
     passed_over(&["transaction.*", "transactional.id.expiration.ms", "add.partitions.to.txn.*"], "there are no transactions"),
     passed_over(&["share.*", "group.share.*", "group.streams.*"], "there are no share groups and no streams groups"),
     passed_over(
@@ -193,7 +180,6 @@ pub static GONE: &[Absent] = &[
         ],
         "Kafka 4 does not have them either",
     ),
-    passed_over(&["super.users", "allow.everyone.if.no.acl.found"], NO_SECURITY),
     passed_over(&["confluent.*"], "these belong to Confluent's additions to Kafka"),
 ];
 
@@ -226,7 +212,6 @@ pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, Spec::unset().at_least(1)),
     no_effect("remote.log.manager.follower.thread.pool.size", Kind::Int, Spec::unset().at_least(1)),
     no_effect("remote.log.reader.threads", Kind::Int, Spec::unset().at_least(1)),
-    no_effect("sasl.enabled.mechanisms", Kind::List, Spec::unset().of_one_broker()),
     no_effect("sasl.kerberos.kinit.cmd", Kind::String, Spec::unset().of_one_broker()),
     no_effect("sasl.kerberos.min.time.before.relogin", Kind::Long, Spec::unset().of_one_broker()),
     no_effect("sasl.kerberos.principal.to.local.rules", Kind::List, Spec::unset().of_one_broker()),
@@ -239,9 +224,6 @@ pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("sasl.login.refresh.window.jitter", Kind::Double, Spec::unset().of_one_broker()),
     no_effect("sasl.mechanism.inter.broker.protocol", Kind::String, Spec::unset().of_one_broker()),
     no_effect("share.coordinator.cached.buffer.max.bytes", Kind::Int, Spec::unset().at_least(512 * 1024)),
-    no_effect("ssl.cipher.suites", Kind::List, Spec::unset().of_one_broker()),
-    no_effect("ssl.client.auth", Kind::String, Spec::unset().one_of(&["required", "requested", "none"]).of_one_broker()),
-    no_effect("ssl.enabled.protocols", Kind::List, Spec::unset().of_one_broker()),
     no_effect("ssl.endpoint.identification.algorithm", Kind::String, Spec::unset().of_one_broker()),
     no_effect("ssl.keymanager.algorithm", Kind::String, Spec::unset().of_one_broker()),
     no_effect("ssl.protocol", Kind::String, Spec::unset().of_one_broker()),
@@ -269,9 +251,8 @@ mod tests {
     #[test]
     fn what_protects_is_refused_unless_it_asks_for_nothing() {
         let may_be = |name: &str, value: &str| find(name).map(|absent| absent.may_be(value));
-        assert_eq!(may_be("ssl.keystore.location", "/a.jks"), Some(false));
-        assert_eq!(may_be("listener.name.external.ssl.keystore.location", "/a.jks"), Some(false));
-        assert_eq!(may_be("authorizer.class.name", ""), Some(true));
+        assert_eq!(may_be("ssl.engine.factory.class", "a.B"), Some(false));
+        assert_eq!(may_be("listener.name.external.ssl.engine.factory.class", "a.B"), Some(false));
         assert_eq!(may_be("ssl.protocol", "TLSv1.3"), Some(true));
         assert_eq!(may_be("security.inter.broker.protocol", "PLAINTEXT"), Some(true));
         assert_eq!(may_be("num.io.threads", "8"), Some(true));

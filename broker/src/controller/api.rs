@@ -7,7 +7,9 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use super::security::{SecurityRequest, SecurityResponse};
 use crate::metadata::{ConfigResource, Endpoint, NodeFacts};
+use crate::security::authorizer::Caller;
 
 /// A request to the controller.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -140,6 +142,15 @@ pub enum ControllerRequest {
         /// Replicas that it has reported before, and has emptied or removed since.
         mended: Vec<TopicPartition>,
     },
+    /// Change users, tokens or rights.
+    Security(SecurityRequest),
+    /// What a client asks for. The controller authorizes it again and answers as to `request`, or with `Refused`.
+    OnBehalf {
+        /// The client.
+        caller: Caller,
+        /// Its request.
+        request: Box<ControllerRequest>,
+    },
 }
 
 /// The answer to a [`ControllerRequest`].
@@ -192,6 +203,10 @@ pub enum ControllerResponse {
     Maintained,
     /// To `ReportRoom` and `ReportDamage`.
     DiskReported,
+    /// To `Security`.
+    Security(SecurityResponse),
+    /// To `OnBehalf`: nothing was done.
+    Refused(ApiError),
 }
 
 /// A topic to create.

@@ -4,8 +4,9 @@
 //! includes all earlier decisions, committed or not.
 
 use super::decision::{Decision, Env};
+use super::on_behalf;
 use super::{
-    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration,
+    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration, security,
     topic,
 };
 use crate::controller::api::{ControllerRequest, ControllerResponse};
@@ -13,7 +14,19 @@ use crate::metadata::MetadataImage;
 
 /// Decides one request.
 pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
+    let refusal = match request {
+        ControllerRequest::OnBehalf { caller, request } => on_behalf::refusal(image, caller, request, env.limits),
+        bare => on_behalf::refusal_without_caller(image, bare),
+    };
+    match refusal {
+        Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
+        None => decide_allowed(image, request, env),
+    }
+}
+
+fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
     match request {
+        ControllerRequest::OnBehalf { request, .. } => decide_allowed(image, request, env),
         ControllerRequest::CreateTopics { topics, validate_only } => {
             topic::create_topics(image, topics, *validate_only, env).map(ControllerResponse::CreateTopics)
         }
@@ -28,7 +41,11 @@ pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<
             client_quota::alter_client_quotas(image, entries, *validate_only).map(ControllerResponse::AlterClientQuotas)
         }
         ControllerRequest::AllocateProducerIds { broker } => producer_id::allocate_block(image, *broker),
-        ControllerRequest::RegisterBroker(registration) => broker::register(image, registration, env.random),
+        ControllerRequest::RegisterBroker(registration) => {
+            let mut decision = broker::register(image, registration, env.random);
+            decision.records.extend(super::security_acls::first_mode(image, env.limits));
+            decision
+        }
         ControllerRequest::RegisterNode(node) => registration::register(image, node, env).map(ControllerResponse::NodeRegistered),
         ControllerRequest::UnfenceBroker { id, epoch } => liveness::unfence(image, *id, *epoch),
         ControllerRequest::FenceBroker { id, epoch } if image.is_cluster() => liveness::fence(image, *id, *epoch),
@@ -49,6 +66,7 @@ pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<
         ControllerRequest::UpdateFeatures { updates, validate_only, node } => {
             features::update_features(image, updates, *validate_only, *node).map(ControllerResponse::UpdateFeatures)
         }
+        ControllerRequest::Security(request) => security::decide(image, request, env).map(ControllerResponse::Security),
         ControllerRequest::UnregisterBroker { id } => broker::unregister(image, *id).map(ControllerResponse::UnregisterBroker),
     }
 }

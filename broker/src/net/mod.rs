@@ -2,12 +2,16 @@
 
 pub mod accept;
 pub mod connection;
+pub mod handshake;
 pub mod memory;
+pub mod operator;
 pub mod pipeline;
 pub mod quota;
 pub mod read_ahead;
 pub mod receive_buffer;
 pub mod send;
 pub mod sendfile;
+pub mod strangers;
 pub mod throttle;
+pub mod tls;
 pub mod transport;

@@ -1,6 +1,6 @@
 //! What a handler knows about a request beside its body, and what is measured of it while it runs.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::principal::Principal;
+use crate::config::Protocol;
 use crate::quota::shard::{QuotaClient, ResolvedCell};
 use crate::runtime::parked::parked;
 use crate::runtime::planted_delay;
@@ -46,10 +47,15 @@ impl RequestContext {
         self.track.stamps.set(stamps);
     }
 
+    /// Who sent the request.
+    pub fn principal(&self) -> &Principal {
+        self.connection.principal()
+    }
+
     /// The client as quotas see it.
     pub fn quota_client(&self) -> QuotaClient<'_> {
         let connection = &*self.connection;
-        QuotaClient { user: &connection.principal.name, client_id: self.client_id.as_ref(), kept: &connection.quotas }
+        QuotaClient { user: connection.principal().name(), client_id: self.client_id.as_ref(), kept: &connection.quotas }
     }
 
     /// Waits out a delay planted in the stage just ended, see `runtime/planted_delay.rs`.
@@ -97,14 +103,7 @@ impl RequestContext {
             correlation_id: 1,
             client_id: Some(Rc::from("test")),
             peer,
-            connection: Rc::new(ConnectionState {
-                id: 1,
-                peer,
-                principal: Principal::ANONYMOUS,
-                listener: Arc::from("PLAINTEXT"),
-                client_software: RefCell::new(None),
-                quotas: ResolvedCell::default(),
-            }),
+            connection: Rc::new(ConnectionState::new(1, peer, Arc::from("PLAINTEXT"), Protocol::Plaintext, Principal::ANONYMOUS)),
             received_at: time::now(),
             track: Track::start(monotonic_us(), None),
         }
@@ -175,12 +174,37 @@ pub struct ConnectionState {
     pub id: u64,
     /// Address of the client.
     pub peer: SocketAddr,
-    /// Who the client is.
+    /// Who the client is without SASL: by its certificate, or by the socket that it came through. Ask [`ConnectionState::principal`].
     pub principal: Principal,
+    /// Who has logged in by SASL. Re-authentication cannot change it.
+    pub login: OnceCell<Principal>,
     /// Name of the listener that it came in by: clients are told the addresses of that one.
     pub listener: Arc<str>,
+    /// The protocol of that listener.
+    pub protocol: Protocol,
     /// Name and version of the client library, as told by ApiVersions v3 and later.
     pub client_software: RefCell<Option<(String, String)>>,
     /// The quotas that bind its client.
     pub quotas: ResolvedCell,
+}
+
+impl ConnectionState {
+    /// The state before the first request. The principal is that of the client's certificate, or the anonymous one.
+    pub fn new(id: u64, peer: SocketAddr, listener: Arc<str>, protocol: Protocol, principal: Principal) -> ConnectionState {
+        ConnectionState {
+            id,
+            peer,
+            principal,
+            login: OnceCell::new(),
+            listener,
+            protocol,
+            client_software: RefCell::new(None),
+            quotas: ResolvedCell::default(),
+        }
+    }
+
+    /// Who the client is.
+    pub fn principal(&self) -> &Principal {
+        self.login.get().unwrap_or(&self.principal)
+    }
 }

@@ -38,15 +38,22 @@ use crate::partition::serve::Partitions;
 use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
 use crate::random;
+use crate::request::RequestContext;
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, task_queue};
+use crate::security::authorizer::{Authorizer, Policy};
+use crate::security::gate::Gate;
+use crate::security::logins::Logins;
 use crate::sys;
 use crate::telemetry::TelemetryStore;
+use crate::tls::Certificates;
 
 /// The operations that a shard needs on its accepted connections.
 pub trait Connections {
     /// Applies the connection limits from the settings.
     fn set_limits(&self, settings: &Settings);
+    /// The keys and certificates of the ports with TLS.
+    fn certificates(&self) -> Arc<Certificates>;
     /// Updates the gauges of connections before they are read.
     fn observe(&self);
 }
@@ -65,6 +72,8 @@ pub struct Shard {
     pub config: Rc<LiveConfig>,
     /// The cluster metadata; each publication replaces the whole image.
     pub image: RefCell<Arc<MetadataImage>>,
+    /// Decides what clients may do; replaced with the image.
+    pub authorizer: RefCell<Rc<Authorizer>>,
     /// The partitions that this shard owns.
     pub partitions: Rc<dyn Partitions<ShardReply>>,
     /// Client of the controller.
@@ -77,6 +86,8 @@ pub struct Shard {
     pub coordinator: Option<group::ShardGroupDriver>,
     /// Client quotas.
     pub quotas: Rc<ShardQuotas>,
+    /// Checks passwords and tokens.
+    pub logins: Logins,
     /// Metrics that clients push.
     pub telemetry: Arc<TelemetryStore>,
     /// Number of changes to the client metrics subscriptions; the same on all shards.
@@ -103,6 +114,15 @@ impl Shard {
         self.image.borrow().clone()
     }
 
+    /// What the client of a request may do, by the current metadata.
+    pub fn gate<'a>(&self, ctx: &'a RequestContext) -> Gate<'a> {
+        Gate::new(Rc::clone(&self.authorizer.borrow()), ctx)
+    }
+
+    fn renew_authorizer(&self) {
+        self.authorizer.replace(Rc::new(Authorizer::new(Arc::new(Policy::of(&self.config)), &self.image())));
+    }
+
     /// Applies a publication: first to the partitions, then to the image that requests see.
     pub async fn publish(&self, publication: &Publication) -> Result<(), StorageError> {
         self.partitions.apply(&publication.image, &publication.delta).await?;
@@ -117,6 +137,7 @@ impl Shard {
             self.net.set_limits(&effective::broker_settings(&self.config, &publication.image));
         }
         *self.image.borrow_mut() = publication.image.clone();
+        self.renew_authorizer();
         if let Some(groups) = &self.coordinator {
             groups.follow(publication, self.node_id());
             if let Some(change) = ClusterChange::of(publication) {
@@ -129,6 +150,7 @@ impl Shard {
     /// Applies a reloaded configuration: its dynamic settings take effect for all partitions and connections.
     pub async fn reconfigure(&self, config: &'static Config) -> Result<(), StorageError> {
         self.config.replace(config);
+        self.renew_authorizer();
         let delta = MetadataDelta { configs_changed: [ConfigResource::broker_default()].into(), ..MetadataDelta::default() };
         loop {
             let image = self.image();
@@ -170,6 +192,7 @@ impl Shard {
         let metrics = &self.metrics;
         task_queue::stalls().observe();
         metrics.total(Counter::Rescues, self.pulse.rescues());
+        metrics.total(Counter::AuthorizationRefusals, crate::security::audit::refusals());
         metrics.total(Counter::Allocations, sys::allocations());
         self.partitions.observe();
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);

@@ -9,13 +9,6 @@ pub const NOT_SERVED: &[(&str, &str)] = &[
     ("WriteTxnMarkers", "the same"),
     ("DescribeTransactions", "the same"),
     ("ListTransactions", "the same"),
-    ("SaslHandshake", "there is no authentication yet"),
-    ("SaslAuthenticate", "the same"),
-    ("AlterUserScramCredentials", "the same"),
-    ("CreateDelegationToken", "there are no delegation tokens"),
-    ("RenewDelegationToken", "the same"),
-    ("ExpireDelegationToken", "the same"),
-    ("DescribeDelegationToken", "the same"),
     ("ShareGroupHeartbeat", "there are no share groups"),
     ("ShareGroupDescribe", "the same"),
     ("ShareFetch", "the same"),
@@ -96,6 +89,9 @@ pub const SURFACE: &[(&str, &str)] = &[
 
 /// Client quotas.
 pub const QUOTAS: &[(&str, &str)] = &[("not a number", "a rate is a number; Kafka stores none as 0, and lets nothing pass")];
+
+/// Users, logins and tokens.
+pub const USERS: &[(&str, &str)] = &[("SaslAuthenticate", "the sentence says that the listener has no SASL")];
 
 /// Telemetry of clients.
 pub const TELEMETRY: &[(&str, &str)] =

@@ -53,14 +53,7 @@ pub(crate) const ALLOWED: &[Allowed] = &[
         REFUSED,
         "no client could connect; Kafka refuses it too while the broker runs",
     ),
-    row(
-        &["connections.max.idle.ms"],
-        &[],
-        &["1"],
-        REFUSED,
-        TAKEN,
-        "Kafka requires more than `connection.failed.authentication.delay.ms`, which Coreline does not have",
-    ),
+    row(&["connections.max.idle.ms"], &[], &["1"], REFUSED, TAKEN, "Kafka requires more than `connection.failed.authentication.delay.ms`"),
     row(
         &["max.connections.per.ip.overrides"],
         &[],
@@ -152,12 +145,20 @@ pub(crate) const ALLOWED: &[Allowed] = &[
         "lists have no empty items, as in other settings of Kafka",
     ),
     row(
-        &["config.providers", "log.cleanup.policy", "sasl.*", "ssl.*"],
+        &["ssl.cipher.suites", "ssl.client.auth", "ssl.enabled.protocols", "sasl.enabled.mechanisms"],
+        DYNAMIC,
+        &[],
+        TAKEN,
+        REFUSED,
+        "they change at a restart",
+    ),
+    row(
+        &["config.providers", "log.cleanup.policy", "sasl.kerberos.*"],
         DYNAMIC,
         &["a,a", "compact,compact"],
         "keeps duplicates",
         "removes duplicates",
         "the same list",
     ),
-    row(&["sasl.jaas.config"], &["broker"], &[], TAKEN, REFUSED, "a secret that has no effect is not stored"),
+    row(&["sasl.jaas.config"], &["broker"], &[], TAKEN, REFUSED, "it changes at a restart, and has no effect"),
 ];

@@ -94,6 +94,7 @@ impl World {
             protocols: vec![("range".into(), subscription(&client.topics))],
             requires_known_member_id: false,
             supports_skip_assignment: true,
+            sight: Default::default(),
         };
         self.request(who, GroupRequest::Join(request));
     }

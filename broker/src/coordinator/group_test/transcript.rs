@@ -223,6 +223,7 @@ impl Runner {
             protocols: protocols.split(',').filter(|word| !word.is_empty()).map(protocol).collect(),
             requires_known_member_id: version >= 4,
             supports_skip_assignment: version >= 9,
+            sight: Default::default(),
         };
         self.request(label, GroupRequest::Join(request));
     }
