@@ -67,7 +67,8 @@ fn strangers_have_few_places_little_time_and_small_frames() {
 
 #[test]
 fn a_crowd_of_handshakes_is_served_beside_a_producer() {
-    let count: usize = std::env::var("CORELINE_HANDSHAKES").map_or(300, |count| count.parse().unwrap());
+    let measured: Option<usize> = std::env::var("CORELINE_HANDSHAKES").ok().map(|count| count.parse().unwrap());
+    let count = measured.unwrap_or(300);
     let most = getrlimit(Resource::RLIMIT_NOFILE).unwrap().1;
     setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
     let (data, authority) = (dir(), Authority::new("ca"));
@@ -93,8 +94,8 @@ fn a_crowd_of_handshakes_is_served_beside_a_producer() {
     let before = resident();
     let (crowded, at_peak) = std::thread::scope(|scope| {
         let crowd = scope.spawn(|| {
-            // The crowd stands for other machines, so it leaves the processors to the broker and the producer.
-            (0..4).for_each(|_| coreline_broker::sys::lower_this_thread());
+            // In a measurement the crowd stands for other machines and gives way. On a busy machine it would miss its 10 s that way.
+            (0..4).filter(|_| measured.is_some()).for_each(|_| coreline_broker::sys::lower_this_thread());
             let begin = |i: usize| {
                 let mut stream = stream::over(connect_from(2 + (i % 50) as u8, at), &config);
                 stream.conn.write_tls(&mut stream.sock).unwrap();
