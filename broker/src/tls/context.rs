@@ -61,7 +61,7 @@ struct Texts {
 impl TlsContext {
     /// A certificate that has expired does not stop the start, because the other listeners may still be needed.
     pub(super) fn load(name: &str, sources: Sources) -> Result<Arc<TlsContext>, String> {
-        let loaded = Texts::read(&sources).and_then(|texts| Loaded::new(&sources, texts)).map_err(|why| format!("TLS of {name}: {why}"))?;
+        let loaded = Texts::read(&sources).and_then(|texts| Loaded::new(&sources, texts)).map_err(|why| format!("listener {name}: {why}"))?;
         if let Source::File(path) = &sources.key
             && std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0)
         {
@@ -140,7 +140,7 @@ impl TlsContext {
             fresh.may_follow(&old, time::now_ms() / 1000)?;
             Ok(Arc::new(fresh))
         });
-        let refusal = fresh.as_ref().err().map(|why| format!("TLS of {} keeps its old certificates: {why}", self.name));
+        let refusal = fresh.as_ref().err().map(|why| format!("listener {} keeps its old certificates: {why}", self.name));
         *self.current() = Current { loaded: Arc::clone(fresh.as_ref().unwrap_or(&old)), refusal: refusal.clone() };
         match (&fresh, &refusal) {
             (Ok(fresh), _) if !Arc::ptr_eq(fresh, &old) => fresh.log(&self.name, "now uses"),
@@ -219,7 +219,7 @@ impl Loaded {
 
     fn log(&self, name: &str, uses: &str) {
         let subject = self.certificates().next().and_then(|own| own.subject_name()).unwrap_or_default();
-        let what = format!("TLS of {name} {uses} the certificate of {subject} in {}", self.texts.key.place());
+        let what = format!("listener {name} {uses} the certificate of {subject} in {}", self.texts.key.place());
         match self.days_left(time::now_ms()) {
             days if days < 0.0 => tracing::error!("{what}, which has expired: clients refuse it"),
             days if days < WARNED_DAYS => tracing::warn!("{what}, which expires in {days} days"),

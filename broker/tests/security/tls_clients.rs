@@ -62,7 +62,7 @@ fn five_clients_work_over_tls_and_are_refused_with_an_expired_certificate() {
         tried
     });
     assert!(tried.is_ok());
-    broker.log.wait_for("TLS of TLS now uses the certificate of CN=spare").unwrap();
+    broker.log.wait_for("listener TLS now uses the certificate of CN=spare").unwrap();
     assert_eq!(broker.metric("coreline_connections_closed_by_broker_total"), 0.0, "{}", broker.log.text());
     broker.stop();
 }
