@@ -9,7 +9,7 @@ coreline=$(realpath "$1") megabytes=${2:-1000} plain=${3:-29092}
 tls=$((plain + 1)) controller=$((plain + 2)) server=
 work=$(mktemp -d)
 stop() { [ -z "$server" ] || { kill "$server"; wait "$server" || true; server=; }; }
-trap 'stop; rm -rf "$work"' EXIT
+trap '[ $? = 0 ] || tail -n 20 ./*.log; stop; rm -rf "$work"' EXIT
 cd "$work"
 
 openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out ca.pem -subj /CN=localhost -addext subjectAltName=IP:127.0.0.1 2>/dev/null
@@ -21,6 +21,7 @@ process.roles=broker,controller
 node.id=1
 controller.quorum.voters=1@127.0.0.1:$controller
 controller.listener.names=CONTROLLER
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT
 listeners=PLAINTEXT://127.0.0.1:$plain,SSL://127.0.0.1:$tls,CONTROLLER://127.0.0.1:$controller
 log.dirs=data
 num.partitions=4
@@ -45,7 +46,7 @@ ticks() { awk '{ print $14 + $15 }' "/proc/$server/stat"; }
 measure() {
   local before
   before=$(ticks)
-  "$2" "$3" >tool.log 2>&1 || { cat tool.log; exit 1; }
+  "$2" "$3" >tool.log 2>&1
   awk -v ticks=$(($(ticks) - before)) -v hz="$(getconf CLK_TCK)" -v mb="$megabytes" -v what="$1 $2 $4" \
     'BEGIN { s = ticks / hz / mb * 1000; printf "%-28s %6.2f CPU-s/GB  %5.2f GB/s per core\n", what, s, 1 / s }'
 }
@@ -60,7 +61,7 @@ for broker in coreline kafka; do
       --set tail.memory.bytes=33554432 >server.log 2>&1 &
   fi
   server=$!
-  until "$coreline" topic list -b "127.0.0.1:$plain" >/dev/null 2>&1; do kill -0 "$server" || { cat server.log; exit 1; }; sleep 0.5; done
+  until "$coreline" topic list -b "127.0.0.1:$plain" >/dev/null 2>&1; do kill -0 "$server"; sleep 0.5; done
   produce "$tls" >tool.log 2>&1
   consume "$tls" >tool.log 2>&1
   for step in produce consume; do
