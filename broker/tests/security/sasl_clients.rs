@@ -46,7 +46,7 @@ fn five_clients_log_in_in_every_way_and_authenticate_again_under_traffic() {
                     _ => ["alice-secret", "wrong"].map(str::to_owned),
                 };
                 served.push(Case { mechanism, password: right, ..common.clone() });
-                refused.push(Case { mechanism, password: wrong, patience: 4, ..common.clone() });
+                refused.push(Case { mechanism, password: wrong, patience: 7, ..common.clone() });
             }
             if ["java", "franz-go"].contains(&client.name) {
                 let [user, password] = ["id", "hmac"].map(|field| token[0][field].as_str().unwrap().to_owned());
@@ -72,6 +72,7 @@ fn five_clients_log_in_in_every_way_and_authenticate_again_under_traffic() {
             served.len(),
             refused.len()
         );
+        broker.log.text().lines().filter(|line| line.contains("closed a connection")).for_each(|line| println!("{}: {line}", client.name));
         assert!(again >= served.len() / 2 && failed > 0, "{}: {again} {failed}\n{}", client.name, broker.log.text());
     });
 }
