@@ -61,7 +61,8 @@ struct Texts {
 impl TlsContext {
     /// A certificate that has expired does not stop the start, because the other listeners may still be needed.
     pub(super) fn load(name: &str, sources: Sources) -> Result<Arc<TlsContext>, String> {
-        let loaded = Texts::read(&sources).and_then(|texts| Loaded::new(&sources, texts)).map_err(|why| format!("listener {name}: {why}"))?;
+        let loaded =
+            Texts::read(&sources).and_then(|texts| Loaded::new(&sources, texts)).map_err(|why| format!("listener {name}: {why}"))?;
         if let Source::File(path) = &sources.key
             && std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0)
         {
