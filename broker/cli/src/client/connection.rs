@@ -269,6 +269,12 @@ impl Connection {
                 let advice = if self.stream.is_tls() { "its log says why" } else { "if this listener has TLS, add --tls" };
                 io::Error::new(error.kind(), format!("the broker closed the connection at once; {advice}"))
             }
+            ErrorKind::UnexpectedEof
+                if self.next_correlation == 2 && self.sasl.is_none() && self.version::<SaslHandshakeRequest>().is_ok() =>
+            {
+                let how = "if this listener has SASL, set security.protocol and sasl.username with -X or -F";
+                io::Error::new(ErrorKind::UnexpectedEof, format!("the broker closed the connection at the first request; {how}"))
+            }
             ErrorKind::UnexpectedEof => io::Error::new(ErrorKind::UnexpectedEof, "the broker closed the connection"),
             _ => error,
         };
