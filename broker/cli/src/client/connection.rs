@@ -265,8 +265,9 @@ impl Connection {
 
     fn broken(&self, error: io::Error) -> ClientError {
         let error = match error.kind() {
-            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset if self.next_correlation == 1 && !self.stream.is_tls() => {
-                io::Error::new(error.kind(), "the broker closed the connection at once; if this listener has TLS, add --tls")
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe if self.next_correlation == 1 => {
+                let advice = if self.stream.is_tls() { "its log says why" } else { "if this listener has TLS, add --tls" };
+                io::Error::new(error.kind(), format!("the broker closed the connection at once; {advice}"))
             }
             ErrorKind::UnexpectedEof
                 if self.next_correlation == 2 && self.sasl.is_none() && self.version::<SaslHandshakeRequest>().is_ok() =>
