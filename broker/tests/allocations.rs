@@ -16,10 +16,11 @@ use coreline_wire::record::BatchBuilder;
 
 const ALLOCATIONS: &str = "coreline_foreground_allocations_total";
 /// Each round is one produce and at least one fetch.
-const ROUNDS: u32 = 100;
+const ROUNDS: u32 = 20;
 /// Now and then a log needs memory to grow, or the journal saves its state. So of this many series of rounds, some must allocate nothing.
-const SERIES_MAX: usize = 100;
-const SERIES_WITHOUT: usize = 3;
+/// A series is short, so that on a busy machine it still fits between two checkpoints.
+const SERIES_MAX: usize = 500;
+const SERIES_WITHOUT: usize = 15;
 
 /// A producer, and a consumer that waits at the end of all partitions with a session.
 struct Clients {
@@ -102,7 +103,7 @@ fn check(shards: &str, partitions: usize, setting: &str) {
         let before = std::mem::replace(&mut count, broker.metric(ALLOCATIONS));
         (count - before) as u64
     };
-    during(ROUNDS);
+    during(5 * ROUNDS);
     let of_reading = (0..5).map(|_| during(0)).min().unwrap();
     let mut series = Vec::new();
     while series.iter().filter(|allocations| **allocations == 0).count() < SERIES_WITHOUT {

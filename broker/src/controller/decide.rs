@@ -6,8 +6,8 @@
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
-    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration, security,
-    topic,
+    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration,
+    security, topic,
 };
 use crate::controller::api::{ControllerRequest, ControllerResponse};
 use crate::metadata::MetadataImage;

@@ -21,7 +21,7 @@ pub(crate) const EXPECTED: [&str; 2] =
 
 /// A key with its id.
 pub(crate) enum Signer {
-    Rsa(&'static str, RsaKeyPair),
+    Rsa(&'static str, Box<RsaKeyPair>),
     Ec(&'static str, Box<EcdsaKeyPair>),
 }
 
@@ -29,7 +29,7 @@ impl Signer {
     pub(crate) fn rsa(id: &'static str, authority: &Authority) -> Signer {
         authority.openssl("genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048 -out rsa.key", &[]);
         authority.openssl("pkcs8 -topk8 -nocrypt -in rsa.key -outform DER -out rsa.der", &[]);
-        Signer::Rsa(id, RsaKeyPair::from_pkcs8(&std::fs::read(authority.path("rsa.der")).unwrap()).unwrap())
+        Signer::Rsa(id, Box::new(RsaKeyPair::from_pkcs8(&std::fs::read(authority.path("rsa.der")).unwrap()).unwrap()))
     }
 
     pub(crate) fn ec(id: &'static str) -> Signer {
