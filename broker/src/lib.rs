@@ -24,6 +24,7 @@ pub mod metrics;
 pub mod net;
 pub mod partition;
 pub mod peer;
+pub mod planted;
 pub mod purgatory;
 pub mod quorum;
 pub mod quota;

@@ -22,6 +22,9 @@ mod seeds;
 #[path = "simulation/world.rs"]
 mod world;
 
+#[global_allocator]
+static ALLOCATOR: coreline_broker::sys::Allocator = coreline_broker::sys::Allocator;
+
 use seeds::{explore, outcome};
 use world::Plan;
 
@@ -52,11 +55,4 @@ fn a_cluster_keeps_its_promises() {
 fn one_seed_twice_gives_the_same_cluster() {
     let run = |seed| outcome(cluster::run, seed, Plan::default()).unwrap();
     (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
-}
-
-#[test]
-fn records_that_only_the_leader_has_are_found_lost() {
-    let is_loss = |error: String| error.contains(" lost") || error.contains("OutOfOrderSequenceNumber");
-    let found = (0..100).find(|seed| outcome(cluster::run, *seed, Plan { lies: true }).is_err_and(is_loss));
-    assert!(found.is_some(), "a failover loses records that were acknowledged with acks=1, but no seed detected it");
 }

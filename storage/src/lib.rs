@@ -2,14 +2,14 @@
 //!
 //! Knows batches and disks; never sockets, groups or replicas. Only `io/` touches the kernel.
 
-/// True where a bug is planted; false, at no cost, in every normal build.
-#[cfg(feature = "planted-bugs")]
+/// True where a bug is planted; false, at no cost, in a release build.
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
 macro_rules! planted {
     ($bug:ident) => {
         crate::planted::is_planted(crate::planted::Bug::$bug)
     };
 }
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(any(feature = "planted-bugs", debug_assertions)))]
 macro_rules! planted {
     ($bug:ident) => {
         false
@@ -26,7 +26,7 @@ pub mod journal;
 pub mod limits;
 pub mod log;
 mod notify;
-#[cfg(feature = "planted-bugs")]
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
 pub mod planted;
 pub mod recovery;
 pub mod segment;

@@ -1,6 +1,6 @@
-//! Deliberate bugs that the crash explorer must find. Built only with the feature `planted-bugs`.
+//! Deliberate bugs that the crash explorer must find. Built only with debug assertions or the feature `planted-bugs`.
 //!
-//! `planted!(Name)` marks the place of a bug and is false in every normal build. One bug at a time is active, chosen per thread with
+//! `planted!(Name)` marks the place of a bug and is false in a release build. One bug at a time is active, chosen per thread with
 //! [`plant`]. `TESTING.md` says what finds each of them, and how fast.
 
 use std::cell::Cell;
@@ -101,6 +101,8 @@ bugs! {
     IndexNotCut,
     /// A cut leaves the list of segments that compaction has replaced.
     CompactionNotCut,
+    /// Retention removes records above the high watermark. The broker's simulation of a cluster finds this one.
+    RetentionAboveWatermark,
 }
 
 thread_local! {

@@ -32,6 +32,7 @@ use crate::controller::api::NodeRegistration;
 use crate::error::{Fatal, judge_metadata_log, judge_storage};
 use crate::metadata::{Endpoint, MetadataImage, NodeFacts};
 use crate::peer::{Peers, Purpose};
+use crate::planted::planted;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
 use crate::random;
 use crate::runtime::clock;
@@ -262,6 +263,8 @@ impl<D: Disk> Joining<D> {
             self.find_cluster().await?;
         }
         let (node, new_member, mut notice) = (Rc::clone(&self.node), new_member_id()?, Notice::new());
+        let of_address = || u64::from(crc32fast::hash(node.peers.identity().get().address.as_bytes())) | 1 << 62;
+        let new_member = if planted!(MemberIdKept) { of_address() } else { new_member };
         let is_first = node.registered_at.replace(u64::MAX) == 0;
         let (id, file, index) = loop {
             let mut admission = self.ask_to_register(new_member, is_first, &damaged).await;

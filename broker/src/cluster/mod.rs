@@ -111,6 +111,11 @@ impl<D: Disk> Node<D> {
         self.member.borrow().clone()
     }
 
+    /// The metadata log, if it is open.
+    pub fn quorum(&self) -> Option<QuorumHandle<D>> {
+        self.member().map(|member| member.quorum.clone())
+    }
+
     /// The applied image, which the shards may not have yet.
     fn image(&self) -> Arc<MetadataImage> {
         self.member().map_or_else(|| Arc::new(MetadataImage::empty()), |member| member.quorum.image())

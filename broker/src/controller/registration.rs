@@ -25,6 +25,7 @@ use crate::controller::api::{ApiError, NodeRegistration};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
+use crate::planted::planted;
 
 /// Registers a node and answers with its id and broker epoch.
 pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut Env<'_>) -> Decision<Result<(BrokerId, i64), ApiError>> {
@@ -130,7 +131,7 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
     let same_boot = node.facts.boot_id != [0; 16] && previous.node.as_ref().is_some_and(|was| was.boot_id == node.facts.boot_id);
     let survives = |class: DurabilityClass| match class {
         DurabilityClass::Durable => true,
-        DurabilityClass::Replicated => node.clean || same_run || same_boot,
+        DurabilityClass::Replicated => node.clean || same_run || same_boot || planted!(UncleanNodeEligible),
         DurabilityClass::Memory => node.clean || same_run,
     };
     let damaged: BTreeSet<TopicPartition> = node.damaged.iter().copied().collect();

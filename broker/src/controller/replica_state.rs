@@ -10,6 +10,7 @@ use coreline_wire::ids::BrokerId;
 use crate::config::promise::Promise;
 use crate::metadata::partition::min_isr;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::planted::planted;
 
 /// The nodes as a decision sees them, including its own changes.
 pub(super) struct Nodes {
@@ -107,7 +108,7 @@ impl<'a> ReplicaState<'a> {
         if let Some(id) = self.best(&self.now.isr) {
             return self.lead(id);
         }
-        if let Some(id) = self.best(&self.now.elr) {
+        if let Some(id) = self.best(&self.now.elr).or_else(|| self.best(&self.now.replicas).filter(|_| planted!(LeaderFromOutside))) {
             self.set_isr(&[id]);
             return self.lead(id);
         }
@@ -172,7 +173,7 @@ impl<'a> ReplicaState<'a> {
         self.elect(self.promise.unclean_leader_election_enable);
         self.complete_move();
         self.elect(false);
-        if self.now.isr.len() >= self.now.min_isr(self.promise.min_insync_replicas) {
+        if self.now.isr.len() >= self.now.min_isr(self.promise.min_insync_replicas) && !planted!(ElrKept) {
             self.now.elr = Arc::default();
         }
         if self.new_epoch {

@@ -187,7 +187,9 @@ async fn place<D: Disk>(
     };
     loop {
         // After each wait: the lead may have been lost, or won again in another epoch.
-        partition.check_epoch(appender.leader_epoch()).map_err(refuse)?;
+        if !crate::planted::planted!(AppendAfterLostLead) {
+            partition.check_epoch(appender.leader_epoch()).map_err(refuse)?;
+        }
         if let Some(left) = held_for(partitions, &partition) {
             // Ends when the lead has moved. Later requests in the append queue wait too.
             clock::within(left, partition.high_watermark.at_least(Offset::MAX)).await;
@@ -317,6 +319,7 @@ impl<D: Disk> Placed<D> {
         let mark = match acks {
             Acks::None => return Ok(ErrorCode::None),
             Acks::Leader => &partition.ack_end,
+            Acks::All if crate::planted::planted!(AcknowledgedBeforeFollowers) => &partition.ack_end,
             Acks::All => &partition.high_watermark,
         };
         let lost = partition.lost_leads.get();

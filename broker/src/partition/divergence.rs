@@ -7,7 +7,7 @@ use coreline_storage::Log;
 use coreline_storage::io::Disk;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
-use super::planted::planted;
+use crate::planted::planted;
 
 /// The offsets and epochs of a log.
 pub trait LogShape {

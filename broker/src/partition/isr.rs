@@ -7,8 +7,8 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, Offset};
 
 use super::leader::{Follower, LeaderState};
-use super::planted::planted;
 use crate::controller::IsrChange;
+use crate::planted::planted;
 
 /// A leader counts as cut off when its request to shrink the ISR is open for this long, longer than the election of a controller takes.
 const CUT_OFF_AFTER_US: u64 = 3_000_000;

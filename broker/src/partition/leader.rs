@@ -11,8 +11,8 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::changes::Number;
 use super::divergence::{self, LogPosition, LogShape, Mismatch};
-use super::planted::planted;
 use crate::metadata::PartitionImage;
+use crate::planted::planted;
 
 /// Identifies one subscription of a follower to one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

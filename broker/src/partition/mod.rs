@@ -17,7 +17,6 @@ pub mod lookup;
 pub mod manager;
 pub mod messages;
 mod moves;
-pub(crate) mod planted;
 pub mod recode;
 pub mod role;
 pub mod serve;

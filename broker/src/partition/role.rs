@@ -4,8 +4,8 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::divergence::LogPosition;
 use super::leader::LeaderState;
-use super::planted::planted;
 use crate::metadata::PartitionImage;
+use crate::planted::planted;
 
 /// The role that the metadata assigns to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]

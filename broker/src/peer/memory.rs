@@ -57,6 +57,11 @@ impl MemoryNetwork {
         self.0.cut.borrow_mut().insert((from.to_owned(), to.to_owned()));
     }
 
+    /// Ends one cut.
+    pub fn mend(&self, from: &str, to: &str) {
+        self.0.cut.borrow_mut().retain(|cut| cut.0 != from || cut.1 != to);
+    }
+
     /// Ends all cuts.
     pub fn heal(&self) {
         self.0.cut.borrow_mut().clear();

@@ -19,6 +19,7 @@ use super::log_content::LogContent;
 use super::log_file::{LogFileConfig, LogFiles};
 use super::stored::{FrameBody, StoredEntry};
 use super::types::{Entry, LogId, QuorumTypes, Vote};
+use crate::planted::planted;
 
 /// A message to another member with this many records takes no further entry.
 const RECORDS_PER_MESSAGE: usize = 20_000;
@@ -133,7 +134,9 @@ impl<D: Disk> RaftLogStorage<QuorumTypes> for LogStore<D> {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.write(FrameBody::Vote(vote.into())).await?;
+        if vote.committed || !planted!(VoteNotFlushed) {
+            self.write(FrameBody::Vote(vote.into())).await?;
+        }
         self.content.borrow_mut().vote = Some(*vote);
         Ok(())
     }
@@ -146,7 +149,7 @@ impl<D: Disk> RaftLogStorage<QuorumTypes> for LogStore<D> {
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         let content = self.content.borrow();
-        Ok(if self.sole_voter { content.last() } else { content.committed })
+        Ok(if self.sole_voter || planted!(AppliedBeforeCommitted) { content.last() } else { content.committed })
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<QuorumTypes>) -> Result<(), io::Error>

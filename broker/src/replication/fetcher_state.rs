@@ -11,7 +11,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use super::messages::{ANSWERS_AHEAD_MAX, Change, ENTRIES_MAX, Fetch, HEARTBEAT_US};
 use crate::partition::changes::{Changes, Number};
 use crate::partition::divergence::LogPosition;
-use crate::partition::planted::planted;
+use crate::planted::planted;
 
 /// Pause before a partition is subscribed again. It doubles with each failure, up to the second value.
 const RETRY_US: (u64, u64) = (4_000, 1_000_000);

@@ -57,6 +57,9 @@ pub struct Volume {
 
 /// Reads the size of a directory's file system.
 pub async fn volume(dir: PathBuf) -> io::Result<Volume> {
+    if simulation::is_running() {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
     glommio::executor()
         .spawn_blocking(move || {
             let found = nix::sys::statvfs::statvfs(&dir)?;

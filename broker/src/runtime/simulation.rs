@@ -15,6 +15,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use hashbrown::HashMap;
+
 use crate::random;
 use crate::time;
 
@@ -57,8 +59,7 @@ pub fn node() -> Node {
 /// Ends a node at once by dropping its tasks. A task of this node must not call this.
 pub fn kill(node: Node) {
     let Some(world) = current() else { return };
-    let tasks: Vec<u64> = world.tasks.borrow().iter().filter(|(_, held)| held.node == node).map(|(id, _)| *id).collect();
-    tasks.into_iter().for_each(|task| world.remove(task));
+    world.remove_all(|owner| owner == node);
     resume(node);
 }
 
@@ -75,6 +76,13 @@ pub fn resume(node: Node) {
     woken.into_iter().flatten().for_each(|(_, waker)| waker.wake());
 }
 
+/// Lets a node's clocks gain `per_mille` of the time since the start, or lose them. Call it before the node has a task.
+pub fn set_drift(node: Node, per_mille: i64) {
+    if let Some(world) = current() {
+        world.rates.borrow_mut().insert(node, 1000u64.saturating_add_signed(per_mille).max(1));
+    }
+}
+
 /// The simulation of this thread; dropping it ends the simulation.
 pub struct Simulation(Rc<World>);
 
@@ -84,12 +92,14 @@ pub(super) struct World {
     trace: Cell<u64>,
     node: Cell<Node>,
     next_task: Cell<u64>,
-    tasks: RefCell<BTreeMap<u64, Held>>,
+    tasks: RefCell<HashMap<u64, Held>>,
     woken: Arc<Woken>,
     next_wait: Cell<u64>,
     waits: RefCell<BTreeMap<(Duration, u64), Waker>>,
     /// The paused nodes, and their tasks that were woken meanwhile.
     paused: RefCell<BTreeMap<Node, BTreeMap<u64, Waker>>>,
+    /// The speed of the clocks that drift, per mille.
+    rates: RefCell<BTreeMap<Node, u64>>,
 }
 
 impl std::fmt::Debug for World {
@@ -146,21 +156,27 @@ impl Simulation {
             next_wait: Cell::default(),
             waits: RefCell::default(),
             paused: RefCell::default(),
+            rates: RefCell::default(),
         });
         CURRENT.with_borrow_mut(|current| *current = Some(Rc::clone(&world)));
         Simulation(world)
     }
 
     /// Runs until the task ends. Returns `None` if the task was cancelled, or if no task can run and no timer is left.
-    pub fn run<T: 'static>(&self, mut task: SimulatedTask<T>) -> Option<T> {
-        let mut cx = Context::from_waker(Waker::noop());
-        loop {
-            match Pin::new(&mut task).poll(&mut cx) {
-                Poll::Ready(output) => return output,
-                Poll::Pending if self.0.step() => {}
-                Poll::Pending => return None,
+    pub fn run<T: 'static>(&self, task: SimulatedTask<T>) -> Option<T> {
+        self.run_watched(task, |_| {})
+    }
+
+    /// The same, and calls `watch` with the node of each task that has had a turn, before any other task runs.
+    pub fn run_watched<T: 'static>(&self, task: SimulatedTask<T>, mut watch: impl FnMut(Node)) -> Option<T> {
+        while !task.result.over.get() {
+            match self.0.next_task() {
+                Some(id) => self.0.step(id).into_iter().for_each(&mut watch),
+                None if self.0.pass_time() => {}
+                None => return None,
             }
         }
+        task.result.output.take()
     }
 
     /// A hash of the run: which task was polled when.
@@ -176,8 +192,8 @@ impl Simulation {
 
 impl Drop for Simulation {
     fn drop(&mut self) {
-        while let Some((task, _)) = { self.0.tasks.borrow().first_key_value().map(|(id, held)| (*id, held.node)) } {
-            self.0.remove(task);
+        while !self.0.tasks.borrow().is_empty() {
+            self.0.remove_all(|_| true);
         }
         CURRENT.with_borrow_mut(Option::take);
         random::simulate(None);
@@ -201,23 +217,22 @@ impl World {
         SimulatedTask { id, world: Rc::downgrade(self), result, cancels: true }
     }
 
-    /// Runs one task or moves the time. Returns false if no task can run and no timer is left.
-    fn step(self: &Rc<Self>) -> bool {
-        let Some(id) = self.next_task() else { return self.pass_time() };
-        if let Some(held) = self.tasks.borrow().get(&id)
-            && let Some(woken) = self.paused.borrow_mut().get_mut(&held.node)
-        {
-            woken.insert(id, held.waker.clone());
-            return true;
-        }
-        let turn =
-            self.tasks.borrow_mut().get_mut(&id).and_then(|held| Some((held.future.take()?, held.waker.clone(), held.node, held.name)));
-        let Some((mut future, waker, node, name)) = turn else { return true };
+    /// Gives a task its turn and returns its node, unless it has ended or is paused.
+    fn step(&self, id: u64) -> Option<Node> {
+        let (mut future, waker, node, name) = {
+            let mut tasks = self.tasks.borrow_mut();
+            let held = tasks.get_mut(&id)?;
+            if let Some(woken) = self.paused.borrow_mut().get_mut(&held.node) {
+                woken.insert(id, held.waker.clone());
+                return None;
+            }
+            (held.future.take()?, held.waker.clone(), held.node, held.name)
+        };
         let polls = self.polls_without_time.get() + 1;
         assert!(polls < POLLS_WITHOUT_TIME_MAX, "{name} and perhaps other tasks run in an endless loop");
         self.polls_without_time.set(polls);
         self.note(id);
-        self.node.set(node);
+        self.enter(node);
         let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
         match polled {
             Poll::Ready(()) => {
@@ -235,8 +250,15 @@ impl World {
                 drop(left);
             }
         }
-        self.node.set(0);
-        true
+        self.enter(0);
+        Some(node)
+    }
+
+    /// Makes a node the current one, with its clock.
+    fn enter(&self, node: Node) {
+        self.node.set(node);
+        let (now, rate) = (self.since_begin.get(), self.rates.borrow().get(&node).copied());
+        time::simulate(Some(rate.map_or(now, |rate| Duration::from_nanos(now.as_nanos() as u64 * rate / 1000))));
     }
 
     fn pass_time(&self) -> bool {
@@ -254,7 +276,8 @@ impl World {
         let mut woken = self.woken.0.lock().unwrap_or_else(PoisonError::into_inner);
         let count = woken.len() as u64;
         // In a simulation, the thread's random numbers come from the seed.
-        (count > 0).then(|| woken.remove(random::number().map_or(0, |number| (number % count) as usize)))
+        let any = || random::number().map_or(0, |number| (number % count) as usize);
+        (count > 0).then(|| woken.remove(if count == 1 { 0 } else { any() }))
     }
 
     fn note(&self, what: u64) {
@@ -269,9 +292,21 @@ impl World {
         drop(held);
     }
 
+    /// Drops the tasks of some nodes, the oldest first.
+    fn remove_all(&self, of: impl Fn(Node) -> bool) {
+        let mut tasks: Vec<u64> = self.tasks.borrow().iter().filter(|(_, held)| of(held.node)).map(|(id, _)| *id).collect();
+        tasks.sort_unstable();
+        tasks.into_iter().for_each(|task| self.remove(task));
+    }
+
     /// Starts a timer that wakes `waker` when the thread's clock reaches `until`. The returned key ends the timer.
     pub(super) fn wait(&self, until: std::time::Instant, waker: &Waker) -> (Duration, u64) {
-        let key = (self.since_begin.get() + until.saturating_duration_since(time::now()), self.next_wait.get());
+        let mut left = until.saturating_duration_since(time::now());
+        if let Some(rate) = self.rates.borrow().get(&self.node.get()) {
+            // Rounded up, so that it is never early.
+            left = left * 1000 / *rate as u32 + Duration::from_nanos(2);
+        }
+        let key = (self.since_begin.get() + left, self.next_wait.get());
         self.next_wait.set(key.1 + 1);
         self.waits.borrow_mut().insert(key, waker.clone());
         key
@@ -405,6 +440,17 @@ mod tests {
         })
         .detach();
         assert_eq!((simulation.run(node), simulation.since_begin()), (Some(()), Duration::from_secs(5)), "its timer was due in the pause");
+    }
+
+    #[test]
+    fn a_node_with_a_fast_clock_wakes_early() {
+        let simulation = Simulation::new(1);
+        set_drift(1, 250);
+        let slept = simulation.run(spawn_on(1, async {
+            clock::sleep(Duration::from_secs(5)).await;
+            time::monotonic_us() / 1000
+        }));
+        assert_eq!((slept, simulation.since_begin().as_millis()), (Some(5000), 4000));
     }
 
     #[test]

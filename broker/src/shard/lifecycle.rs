@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::Sender;
 use std::task::{Poll, Waker};
 
+use futures_util::task::AtomicWaker;
+
 use crate::error::Fatal;
 use crate::runtime::ShardId;
 
@@ -79,12 +81,14 @@ pub struct Lifecycle {
     phase: AtomicU8,
     waiting: Mutex<Vec<Waker>>,
     events: Sender<Event>,
+    /// Woken by each event. A simulated main thread waits here, because it cannot block on the channel.
+    pub reported: AtomicWaker,
 }
 
 impl Lifecycle {
     /// Starts in `Boot`. `events` leads to the main thread.
     pub fn new(events: Sender<Event>) -> Self {
-        Lifecycle { phase: AtomicU8::new(Phase::Boot as u8), waiting: Mutex::default(), events }
+        Lifecycle { phase: AtomicU8::new(Phase::Boot as u8), waiting: Mutex::default(), events, reported: AtomicWaker::new() }
     }
 
     /// The current phase.
@@ -126,6 +130,7 @@ impl Lifecycle {
     pub fn report(&self, event: Event) {
         // The main thread outlives the shards; if it is gone the process is ending.
         let _ = self.events.send(event);
+        self.reported.wake();
     }
 }
 

@@ -22,6 +22,7 @@ use crate::partition::lookup::marker;
 use crate::partition::messages::{
     Acks, Appender, EpochQuery, FetchPart, OffsetQuery, PartitionReply, PartitionRequest, ProducePart, Source,
 };
+use crate::planted::planted;
 use crate::request::Chunk;
 use crate::runtime::placement::owner_shard;
 use crate::runtime::{blocking, clock};
@@ -94,6 +95,7 @@ impl CoordinatorLog for TopicLog {
 
     async fn append(&self, partition: i32, epoch: LeaderEpoch, batch: Bytes) -> Result<Offset, ErrorCode> {
         let id = self.locate(partition)?;
+        let epoch = if planted!(OldCoordinatorAppends) { LeaderEpoch::NONE } else { epoch };
         // No deadline: an append that timed out could still appear in the log later, and the coordinator must know its result. The driver
         // answers its clients in time anyway.
         let request = PartitionRequest::Produce {

@@ -23,6 +23,7 @@ use crate::metrics::ShardMetrics;
 use crate::partition::{PartitionConfig, PartitionManager};
 use crate::peer::Peers;
 use crate::purgatory::Watermark;
+use crate::quorum::QuorumHandle;
 use crate::quota::{QuotaRegistry, ShardQuotas};
 use crate::random;
 use crate::replication::Replication;
@@ -202,6 +203,11 @@ impl<D: Disk> Core<D> {
     /// The shard's partitions.
     pub(super) fn partitions(&self) -> &Rc<PartitionManager<D>> {
         &self.partitions
+    }
+
+    /// On the metadata shard of a node of a cluster: its metadata log.
+    pub(super) fn quorum(&self) -> Option<QuorumHandle<D>> {
+        self.metadata.as_ref()?.node()?.quorum()
     }
 
     /// Starts the background tasks. Returns when all cores are ready.

@@ -5,9 +5,10 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
+use std::task::Poll;
 use std::time::Duration;
 
 use coreline_storage::io::sim::SharedTime;
@@ -22,9 +23,10 @@ use crate::net::connection;
 use crate::net::memory::MemorySocket;
 use crate::net::quota::{ConnectionLimits, ConnectionQuota};
 use crate::net::transport::Transport;
-use crate::partition::{Partition, PartitionManager};
+use crate::partition::PartitionManager;
 use crate::peer::memory::MemoryNetwork;
 use crate::peer::{Hello, Identity, Peers};
+use crate::quorum::store::LogReader;
 use crate::quota::shard::ResolvedCell;
 use crate::quota::{QuotaRegistry, WindowSpec};
 use crate::random;
@@ -48,8 +50,8 @@ const SEGMENT_FILES: usize = 8;
 const LISTENER: &str = "PLAINTEXT";
 /// Bytes in transit in each direction of a connection.
 const SOCKET_BYTES: usize = 64 * 1024;
-/// Time between two checks for events by the supervisor.
-const SUPERVISED_EVERY: Duration = Duration::from_millis(2);
+/// Time that the supervisor takes for an event.
+const SUPERVISED_AFTER: Duration = Duration::from_micros(300);
 
 /// A running broker. Dropping it does not stop the broker: call `stop`, or kill its node.
 pub struct SimulatedBroker {
@@ -62,13 +64,19 @@ pub struct SimulatedBroker {
 }
 
 struct ConnectedCore {
-    shard: Rc<Shard>,
     net: Rc<Net>,
-    partitions: OpenedPartitions,
+    opened: Rc<OnceCell<OpenCore>>,
 }
 
-/// Set when a core has opened its partitions.
-type OpenedPartitions = Rc<OnceCell<Rc<PartitionManager<SimDisk>>>>;
+/// A core that has opened its partitions, for a look at its state.
+pub struct OpenCore {
+    /// Its shard.
+    pub shard: Rc<Shard>,
+    /// Its partitions.
+    pub partitions: Rc<PartitionManager<SimDisk>>,
+    /// On the metadata shard of a node of a cluster: its metadata log.
+    pub quorum: Option<LogReader>,
+}
 
 /// The main thread. It ends when the process would end, and returns the error that the process would report.
 pub type Main = Task<Result<(), Fatal>>;
@@ -92,11 +100,12 @@ impl SimulatedBroker {
     /// # Errors
     /// The error that would end the process.
     pub async fn start(config: Config, disk: &SimDisk, shards: u16) -> Result<(SimulatedBroker, Main), Fatal> {
-        SimulatedBroker::launch(config, disk, shards, None).await
+        let (broker, mut main) = SimulatedBroker::launch(config, disk, shards, None).await?;
+        broker.ready(&mut main).await.map(|()| (broker, main))
     }
 
     /// Starts a node of a cluster, whose configuration has `cluster.join`. Its addresses are those of a real one. `boot_id` changes with a
-    /// power cut. Returns when the node is ready, which needs the other nodes; it may be killed before.
+    /// power cut. Returns before the node is [ready](SimulatedBroker::ready), which needs the other nodes.
     ///
     /// # Errors
     /// The error that would end the process.
@@ -154,14 +163,14 @@ impl SimulatedBroker {
         let supervisor = Supervisor::new(usize::from(shards), cluster.is_some());
         let main = task_queue::spawn(Queue::Background, "main", supervise(received, Arc::clone(&lifecycle), supervisor));
         let pulses = Pulse::for_shards(shards);
-        let mut cores: Vec<(Rc<OnceCell<Weak<Shard>>>, Rc<Net>, OpenedPartitions)> = Vec::new();
+        let mut cores = Vec::new();
         for (i, end) in mesh::ends::<ShardRequest, ShardReply>(&pulses).into_iter().enumerate() {
             let (process, disk, pulse) = (process.clone(), disk.clone(), Arc::clone(&pulses[i]));
             let id = ShardId(i as u16);
             let metrics = Rc::new(ShardMetrics::new(id.0));
             let net = Net::new(&process.config, Rc::clone(&metrics), Arc::clone(&quota));
-            let (shard, partitions) = (Rc::default(), OpenedPartitions::default());
-            cores.push((Rc::clone(&shard), Rc::clone(&net), Rc::clone(&partitions)));
+            let opened = Rc::default();
+            cores.push(ConnectedCore { net: Rc::clone(&net), opened: Rc::clone(&opened) });
             let peers = peers.get(i).cloned();
             let life = async move {
                 let place = Place {
@@ -173,30 +182,29 @@ impl SimulatedBroker {
                     metrics,
                     connections: net.clone(),
                     peers,
-                    known: shard,
+                    known: Rc::default(),
                 };
                 let lifecycle = Arc::clone(&process.lifecycle);
-                match live(process, place, disk, net, partitions).await {
+                match live(process, place, disk, net, opened).await {
                     Ok(()) => lifecycle.report(Event::Ended(id)),
                     Err(fatal) => lifecycle.fail(fatal),
                 }
             };
             task_queue::spawn(Queue::Net, "shard", life).detach();
         }
-        let mut main = main;
-        let ready = futures_lite::future::or(
-            async {
-                lifecycle.reached(Phase::Serving).await;
-                Ok(())
-            },
-            async { Err((&mut main).await.err().unwrap_or_else(|| Fatal::new("ended before it was ready"))) },
-        );
-        ready.await?;
-        let cores = cores
-            .into_iter()
-            .filter_map(|(shard, net, partitions)| Some(ConnectedCore { shard: shard.get()?.upgrade()?, net, partitions }))
-            .collect();
         Ok((SimulatedBroker { node: simulation::node(), lifecycle, quota, cores, connections: Cell::new(0) }, main))
+    }
+
+    /// Waits until the broker accepts clients.
+    ///
+    /// # Errors
+    /// The error that ends the process before.
+    pub async fn ready(&self, main: &mut Main) -> Result<(), Fatal> {
+        let serving = async {
+            self.lifecycle.reached(Phase::Serving).await;
+            Ok(())
+        };
+        futures_lite::future::or(serving, async { Err(main.await.err().unwrap_or_else(|| Fatal::new("ended before it was ready"))) }).await
     }
 
     /// Connects to a core: the client's end of the connection.
@@ -213,24 +221,25 @@ impl SimulatedBroker {
             client_software: RefCell::new(None),
             quotas: ResolvedCell::default(),
         };
-        // A broker that stops accepts nobody: the client's end is closed at once.
-        if self.lifecycle.phase() < Phase::Draining
+        // A broker that starts or stops accepts nobody: the client's end is closed at once.
+        if (Phase::Serving..Phase::Draining).contains(&self.lifecycle.phase())
+            && let Some(opened) = core.opened.get()
             && let Some(place) = self.quota.free_place()
         {
-            let serving = connection::serve(Rc::clone(&core.shard), Rc::clone(&core.net), Transport::Memory(ours), state, place);
+            let serving = connection::serve(Rc::clone(&opened.shard), Rc::clone(&core.net), Transport::Memory(ours), state, place);
             simulation::spawn_on(self.node, serving).detach();
         }
         Transport::Memory(theirs)
     }
 
-    /// The shards, for a look at their state.
-    pub fn shards(&self) -> Vec<Rc<Shard>> {
-        self.cores.iter().map(|core| Rc::clone(&core.shard)).collect()
+    /// The cores that have opened their partitions. In a cluster they do so after the node's registration.
+    pub fn cores(&self) -> impl Iterator<Item = &OpenCore> {
+        self.cores.iter().filter_map(|core| core.opened.get())
     }
 
-    /// The partitions of each shard, for a look at their logs.
-    pub fn partitions(&self) -> Vec<Vec<Rc<Partition<SimDisk>>>> {
-        self.cores.iter().map(|core| core.partitions.get().map_or_else(Vec::new, |partitions| partitions.all())).collect()
+    /// Their shards.
+    pub fn shards(&self) -> Vec<Rc<Shard>> {
+        self.cores().map(|core| Rc::clone(&core.shard)).collect()
     }
 
     /// Requests a clean stop, as SIGTERM does.
@@ -240,11 +249,15 @@ impl SimulatedBroker {
 }
 
 /// Runs a core from its start to its end.
-async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>, partitions: OpenedPartitions) -> Result<(), Fatal> {
+async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>, opened: Rc<OnceCell<OpenCore>>) -> Result<(), Fatal> {
     let (id, mesh) = (place.id, place.mesh.clone());
     let drained_within = Duration::from_millis(u64::try_from(process.config.shutdown_drain_ms).unwrap_or(0));
     let core = Core::open(&process, place, disk).await?;
-    partitions.get_or_init(|| Rc::clone(core.partitions()));
+    opened.get_or_init(|| OpenCore {
+        shard: core.shard(),
+        partitions: Rc::clone(core.partitions()),
+        quorum: core.quorum().map(|quorum| quorum.log()),
+    });
     let serving = core.serve().await?;
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
     serving.until_stopped().await;
@@ -259,13 +272,16 @@ async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>, parti
 /// Runs the main thread's supervisor.
 async fn supervise(events: Receiver<Event>, lifecycle: Arc<Lifecycle>, mut supervisor: Supervisor) -> Result<(), Fatal> {
     loop {
-        while let Ok(event) = events.try_recv() {
-            match supervisor.on(event) {
-                Some(Action::Advance(phase)) => lifecycle.advance(phase),
-                Some(Action::End(outcome)) => return outcome,
-                Some(Action::Reload) | None => {}
-            }
+        let event = std::future::poll_fn(|cx| {
+            lifecycle.reported.register(cx.waker());
+            events.try_recv().map_or(Poll::Pending, Poll::Ready)
+        });
+        let event = event.await;
+        clock::sleep(SUPERVISED_AFTER).await;
+        match supervisor.on(event) {
+            Some(Action::Advance(phase)) => lifecycle.advance(phase),
+            Some(Action::End(outcome)) => return outcome,
+            Some(Action::Reload) | None => {}
         }
-        clock::sleep(SUPERVISED_EVERY).await;
     }
 }

@@ -17,6 +17,8 @@ pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Sockets and the clock, real or simulated.
 pub(crate) trait Network: Clone + 'static {
     type Connection;
+    /// How long a client waits before it retries.
+    const BACK_OFF: Duration = Duration::from_millis(20);
     /// The addresses of all nodes, running or not.
     fn addresses(&self) -> Vec<String>;
     async fn connect(&self, address: &str) -> Option<Self::Connection>;
@@ -142,7 +144,7 @@ impl<N: Network> Client<N> {
 
     /// Waits a moment and asks for metadata, as clients do before they retry.
     pub(crate) async fn back_off(&mut self) {
-        self.network.sleep(Duration::from_millis(20)).await;
+        self.network.sleep(N::BACK_OFF).await;
         self.coordinators.clear();
         self.refresh().await;
     }

@@ -45,10 +45,11 @@ impl Machines {
             let config = Config::with(&settings[..settings.len() - usize::from(!joins)]).unwrap();
             let (disk, network) = (self.disks[*i].clone(), self.network.clone());
             spawn_on(*i as u32 + 1, async move {
-                match joins {
-                    true => SimulatedBroker::start_node(config, &disk, 2, &network, [1; 16]).await,
-                    false => SimulatedBroker::start(config, &disk, 2).await,
+                if !joins {
+                    return SimulatedBroker::start(config, &disk, 2).await;
                 }
+                let (broker, mut main) = SimulatedBroker::start_node(config, &disk, 2, &network, [1; 16]).await?;
+                broker.ready(&mut main).await.map(|()| (broker, main))
             })
         });
         let started = clock::within(PATIENCE, join_all(starts.collect::<Vec<_>>())).await.expect("the nodes get ready");

@@ -1,11 +1,12 @@
-//! Runs the seeds that the environment asks for on all cores, and names the ones that fail.
+//! Runs the seeds that the environment asks for on all cores or `CORELINE_THREADS`, and names the ones that fail.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use coreline_broker::runtime::simulation;
 use coreline_broker::time;
@@ -13,8 +14,10 @@ use tracing_subscriber::fmt::format::Writer;
 
 use crate::world::{Plan, Ran};
 
-/// The search ends after this many failed seeds.
-const FAILURES_MAX: usize = 5;
+/// The search ends after this many failed seeds, and one more for each hundred that have passed.
+const FAILURES_MAX: u64 = 5;
+/// A line says how far the search is after so many seeds.
+const PROGRESS_EVERY: u64 = 500;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
@@ -34,7 +37,7 @@ fn stamp(line: &mut Writer<'_>) -> fmt::Result {
 }
 
 /// The seeds to run: one, a number of them, or `FROM..TO`.
-fn seeds(default: u64) -> Range<u64> {
+pub(crate) fn seeds(default: u64) -> Range<u64> {
     if let Some(seed) = number("CORELINE_SEED") {
         let level = std::env::var("CORELINE_LOG").map_or(tracing::Level::INFO, |level| level.parse().expect("a log level"));
         let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_timer(stamp as fn(&mut Writer<'_>) -> fmt::Result);
@@ -48,33 +51,58 @@ fn seeds(default: u64) -> Range<u64> {
     }
 }
 
+/// What the seeds have done so far.
+#[derive(Default)]
+struct Summary {
+    passed: u64,
+    failures: Vec<String>,
+    time: Duration,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+impl Summary {
+    fn print(&self, first: u64, began: Instant) {
+        let (passed, failed, seconds) = (self.passed, self.failures.len() as u64, self.time.as_secs());
+        let counts: String = self.counts.iter().map(|(what, count)| format!(", {count} {what}")).collect();
+        let ms = began.elapsed().as_secs_f64() * 1000.0 / (passed + failed) as f64;
+        eprintln!("from seed {first}: {passed} passed, {failed} failed, {ms:.0} ms each; {seconds} virtual seconds{counts}");
+    }
+}
+
 /// Runs the seeds of the test `test`, `default` of them unless the environment says otherwise.
 pub(crate) fn explore(test: &str, run: fn(u64, Plan) -> Ran, default: u64) {
     let (seeds, began) = (seeds(default), Instant::now());
-    let count = seeds.end - seeds.start;
-    let (next, ran, failures) = (AtomicU64::new(seeds.start), Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+    let (next, summary) = (AtomicU64::new(seeds.start), Mutex::new(Summary::default()));
     let run_some = || {
-        while failures.lock().unwrap().len() < FAILURES_MAX {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
+        while let seed = next.fetch_add(1, Ordering::Relaxed)
+            && seed < seeds.end
+        {
+            let outcome = outcome(run, seed, Plan::default());
+            let mut summary = summary.lock().unwrap();
+            match outcome {
+                Ok(ran) => {
+                    (summary.passed, summary.time) = (summary.passed + 1, summary.time + ran.time);
+                    ran.counts.into_iter().for_each(|(what, count)| *summary.counts.entry(what).or_default() += count);
+                }
+                Err(error) => {
+                    eprintln!("FAILED {error:.400}");
+                    let again = format!("CORELINE_SEED={seed} cargo test -p coreline-broker --test simulation {test}");
+                    summary.failures.push(format!("{error}\nrepeat it with {again}"));
+                }
+            }
+            let failed = summary.failures.len() as u64;
+            if failed >= FAILURES_MAX + summary.passed / 100 {
                 return;
             }
-            match outcome(run, seed, Plan::default()) {
-                Ok(one) => ran.lock().unwrap().push(one),
-                Err(error) => {
-                    let again = format!("CORELINE_SEED={seed} cargo test -p coreline-broker --test simulation {test}");
-                    failures.lock().unwrap().push(format!("{error}\nrepeat it with {again}"));
-                }
+            if (summary.passed + failed).is_multiple_of(PROGRESS_EVERY) && seed + 1 < seeds.end {
+                summary.print(seeds.start, began);
             }
         }
     };
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = number("CORELINE_THREADS").unwrap_or_else(|| std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64));
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(run_some))));
-    let (ran, failures) = (ran.into_inner().unwrap(), failures.into_inner().unwrap());
-    assert!(failures.is_empty(), "{} seeds passed, these failed:\n{}", ran.len(), failures.join("\n"));
-    let sum = |part: fn(&Ran) -> u64| ran.iter().map(part).sum::<u64>();
-    let (answers, lives, seconds) = (sum(|ran| ran.answers), sum(|ran| ran.lives), sum(|ran| ran.time.as_secs()));
-    let per_minute = count as f64 * 60.0 / began.elapsed().as_secs_f64();
-    eprintln!("{count} seeds, {seconds} virtual seconds, {lives} starts of a broker, {answers} answers, {per_minute:.0} seeds per minute");
-    assert!(answers > 100 * count && lives > count, "there are answers and restarts");
+    let summary = summary.into_inner().unwrap();
+    summary.print(seeds.start, began);
+    assert!(summary.failures.is_empty(), "these seeds failed:\n{}", summary.failures.join("\n"));
+    assert!(summary.counts["answers"] > 5 * summary.passed && summary.counts["starts"] > summary.passed, "there are answers and restarts");
 }

@@ -1,6 +1,7 @@
 //! One run of the simulation: a broker that starts several times on one disk, the faults in between, and the clients.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::load::{self, DURABLE, Load, PARTITIONS, WEAK};
 /// Options of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Plan {
-    /// Acknowledgements promise less than the checks assume: a single broker's disk ignores flushes, a cluster's producers use acks=1.
+    /// A single broker's disk ignores flushes, so that acknowledgements promise less than the checks assume.
     pub(crate) lies: bool,
 }
 
@@ -26,8 +27,8 @@ pub(crate) struct Plan {
 pub(crate) struct Ran {
     pub(crate) trace: u64,
     pub(crate) time: Duration,
-    pub(crate) answers: u64,
-    pub(crate) lives: u64,
+    /// How often things have happened.
+    pub(crate) counts: BTreeMap<&'static str, u64>,
 }
 
 /// Files are small, so that they are rolled, recycled and compacted.
@@ -47,7 +48,11 @@ pub(crate) fn run(seed: u64, plan: Plan) -> Ran {
     let lives = Rc::new(Cell::new(0));
     let main = spawn_on(0, live(seed, plan, Rc::clone(&address), Rc::clone(&lives)));
     assert_eq!(simulation.run(main), Some(()), "all tasks wait, but no timer is left");
-    let ran = Ran { trace: simulation.trace(), time: simulation.since_begin(), answers: address.answers(), lives: lives.get() };
+    let ran = Ran {
+        trace: simulation.trace(),
+        time: simulation.since_begin(),
+        counts: [("answers", address.answers()), ("starts", lives.get())].into(),
+    };
     address.set(None);
     ran
 }

@@ -88,7 +88,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["purgatory"],
     &["metrics"],
     &["spare"],
-    &["error", "limits", "log_level", "random", "stage", "sys", "time", "visible"],
+    &["error", "limits", "log_level", "planted", "random", "stage", "sys", "time", "visible"],
 ];
 
 fn layer_of(layers: &[&[&str]], path: &str) -> Option<usize> {

@@ -18,6 +18,7 @@ use crate::coordinator::batch::{self, Skipped};
 use crate::coordinator::machine::{Event, Machine};
 use crate::coordinator::timer::TimerSet;
 use crate::coordinator::{CoordinatorLog, LogRead, Runtime};
+use crate::planted::planted;
 
 /// Number of partitions loaded at once.
 pub(super) const LOADERS: usize = 8;
@@ -75,13 +76,13 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
 
     pub(super) fn elected(self: &Rc<Self>, partition: i32, epoch: LeaderEpoch) {
         let known = self.served.borrow().get(&partition).map(|served| served.term.epoch);
-        if known.is_none_or(|known| known < epoch) {
+        if known.is_none_or(|known| known < epoch && !planted!(OldCoordinatorAppends)) {
             self.begin(partition, epoch);
         }
     }
 
     pub(super) fn resigned(self: &Rc<Self>, partition: i32) {
-        if self.served.borrow_mut().remove(&partition).is_some() {
+        if !planted!(OldCoordinatorAppends) && self.served.borrow_mut().remove(&partition).is_some() {
             self.apply(Event::Resigned { partition });
             self.refuse_callers(partition);
         }
@@ -162,7 +163,10 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
                 break;
             }
             match read {
-                Ok(read) if read.batches.is_empty() && load.end.is_some_and(|end| read.high_watermark < end) => {
+                Ok(read)
+                    if read.batches.is_empty()
+                        && load.end.is_some_and(|end| read.high_watermark < end && !planted!(CoordinatorHalfLoaded)) =>
+                {
                     return Some(double(&mut load.poll, COMMITTED_POLL_MAX));
                 }
                 Ok(read) if read.batches.is_empty() => {

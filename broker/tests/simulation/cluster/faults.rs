@@ -1,66 +1,145 @@
-//! `Faults`: rounds of faults that overlap and then heal. They stay within what the class `durable` survives.
+//! `Faults`: rounds of faults that overlap and then heal. They stay within what the class `durable` survives: between two times at which
+//! the cluster is whole, at most one disk is lost, restored or has errors.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_broker::runtime::{clock, simulation};
-use coreline_storage::io::sim::Rng;
+use coreline_broker::metadata::PartitionImage;
+use coreline_broker::runtime::clock;
+use coreline_broker::runtime::simulation::{self, spawn_on};
+use coreline_storage::io::sim::{CrashMode, Fault, Rng};
+use coreline_storage::io::{IoOp, SimDisk};
 
 use super::client::OFFSETS_TOPIC;
 use super::load::Load;
+use super::moments::Moment;
 use super::nodes::{Loss, Nodes, State, address, number};
-use super::{DURABLE, WEAK, replicas, wait_for, wait_until_whole};
+use super::shape::{Shape, pick};
+use super::{DURABLE, WEAK, keys, operator, replicas, wait_until_whole};
+
+macro_rules! kinds {
+    ($($(#[doc = $doc:literal])* $kind:ident = $name:literal,)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum Kind {
+            $($(#[doc = $doc])* $kind,)+
+        }
+
+        pub(super) const KINDS: &[Kind] = &[$(Kind::$kind),+];
+        const NAMES: &[&str] = &[$($name),+];
+    };
+}
+
+kinds! {
+    Kill = "kills",
+    PowerCut = "power cuts",
+    /// Kill or power cut of all nodes.
+    Blackout = "blackouts",
+    Stop = "controlled stops",
+    Pause = "pauses",
+    /// A node is mute, deaf or both.
+    CutOff = "nodes cut off",
+    CutLink = "links cut",
+    BrokenConnections = "connections broken",
+    /// A leader ends after its successor has fallen behind another follower.
+    Overtaking = "failovers to a lagging replica",
+    SlowDisk = "slow disks",
+    FullDisk = "full disks",
+    DiskError = "disks with errors",
+    Wipe = "disks wiped",
+    Restore = "disks restored",
+    Decommission = "decommissions",
+}
+
+/// A copy of a node's disk.
+struct Backup {
+    node: usize,
+    disk: SimDisk,
+    /// The number of the node's disks at the time.
+    disks: u64,
+}
 
 pub(super) struct Faults {
     nodes: Nodes,
+    shape: Shape,
     weak: Arc<Load>,
     rng: Rng,
-    /// Power cuts and lost disks since the cluster was last whole. The weak topic survives one.
+    /// Faults that take records of the weak topic from a node, since the cluster was last whole. The topic survives one.
     losses: usize,
-    /// Whether the cluster has been whole since its founding or the last lost disk.
-    may_wipe: bool,
+    /// Whether the cluster has been whole since its founding, or the last time that a disk was spoiled.
+    may_spoil: bool,
+    may_decommission: bool,
+    backup: Option<Backup>,
 }
 
 impl Faults {
-    pub(super) fn new(nodes: &Nodes, weak: &Arc<Load>, seed: u64) -> Faults {
-        Faults { nodes: nodes.clone(), weak: Arc::clone(weak), rng: Rng::new(seed), losses: 0, may_wipe: false }
+    pub(super) fn new(nodes: &Nodes, shape: &Shape, weak: &Arc<Load>, seed: u64) -> Faults {
+        let (nodes, shape, weak) = (nodes.clone(), shape.clone(), Arc::clone(weak));
+        Faults { nodes, shape, weak, rng: Rng::new(seed), losses: 0, may_spoil: false, may_decommission: false, backup: None }
     }
 
     /// Starts the empty nodes. Some are killed while they found or join the cluster.
     pub(super) async fn found(&mut self) {
         for node in self.nodes.all() {
             self.nodes.start(node);
-            clock::sleep(Duration::from_millis(self.rng.below(30))).await;
+            self.wait(Duration::from_millis(30)).await;
         }
-        while self.rng.percent(25) {
-            clock::sleep(Duration::from_millis(self.rng.below(1_500))).await;
-            let (node, loss) = (self.any(), self.either(Loss::Process, Loss::Power));
+        while self.rng.percent(15) {
+            self.wait(Duration::from_millis(600)).await;
+            let (node, loss) = (self.any(), pick(&mut self.rng, &[Loss::Process, Loss::Power]));
             tracing::info!("FAULT: n{} loses its {loss:?} during the founding", number(node));
+            self.nodes.count("faults in the founding");
             self.nodes.kill(node, loss);
             self.nodes.start(node);
         }
-        if self.rng.percent(70) {
+        if self.rng.percent(85) {
             self.wait_until_whole().await;
         }
     }
 
-    /// A few faults, some in quick succession; then the network heals and all nodes run again.
+    /// Copies a disk for a later fault. The cluster can tell a copy only if the node has run again since.
+    pub(super) async fn back_up(&mut self) {
+        let node = self.any();
+        if self.shape.kinds.contains(&Kind::Restore) && self.nodes.state(node) == State::Ready {
+            self.wait(Duration::from_millis(200)).await;
+            let disk = self.nodes.disk(node).crash(self.rng.next_u64(), CrashMode::Mixed);
+            self.backup = Some(Backup { node, disk, disks: self.nodes.disks(node) });
+            self.kill(node, Loss::Process);
+            self.wait_until_whole().await;
+        }
+    }
+
+    /// A few faults, some in quick succession or aimed at a moment; then everything heals and all nodes run again.
     pub(super) async fn round(&mut self) {
-        clock::sleep(Duration::from_millis(300 + self.rng.below(1_000))).await;
-        for _ in 0..1 + self.rng.below(5) {
-            self.fault();
-            let longest_ms = [20, 300, 1_500, 5_000][self.rng.below(4) as usize];
-            clock::sleep(Duration::from_micros(self.rng.below(longest_ms * 1_000))).await;
+        self.wait(self.shape.calm / 5).await;
+        let (mut aimed, mut left) = (None, 1 + self.rng.below(6));
+        while left > 0 {
+            let (kind, node) = (pick(&mut self.rng, &self.shape.kinds), aimed.take().unwrap_or_else(|| self.victim()));
+            if !self.fault(kind, node).await {
+                continue;
+            }
+            tracing::info!("FAULT: {kind:?} at n{}", number(node));
+            self.nodes.count(NAMES[kind as usize]);
+            left -= 1;
+            // A node often returns while other faults last.
+            for node in self.nodes.all() {
+                if self.nodes.state(node) == State::Down && self.rng.percent(50) {
+                    self.nodes.start(node);
+                }
+            }
+            if left > 0 && self.rng.percent(50) {
+                let kinds = self.rng.next_u64() & self.rng.next_u64() | 1 << self.rng.below(5);
+                aimed = clock::within(self.shape.calm / 2, self.nodes.moments().next(kinds)).await;
+                aimed.inspect(|_| self.nodes.count("aimed faults"));
+                let longest = pick(&mut self.rng, &[Duration::ZERO, Duration::from_micros(200), 3 * self.shape.latency]);
+                self.wait(longest).await;
+                aimed = aimed.filter(|_| self.rng.percent(75));
+            } else {
+                let part = pick(&mut self.rng, &[100, 10, 2, 1]);
+                self.wait(self.shape.calm / part).await;
+            }
         }
         tracing::info!("FAULT: everything heals");
-        self.nodes.network().heal();
-        self.nodes.all().for_each(|node| simulation::resume(number(node)));
-        let nodes = self.nodes.clone();
-        wait_for("the end of controlled stops", async || {
-            nodes.all().filter(|node| nodes.state(*node) == State::Down).for_each(|node| nodes.start(node));
-            nodes.all().find(|node| nodes.state(*node) == State::Stopping).map_or(Ok(()), |node| Err(format!("n{}", number(node))))
-        })
-        .await;
+        self.nodes.heal();
         if self.rng.percent(60) {
             self.wait_until_whole().await;
         }
@@ -68,102 +147,166 @@ impl Faults {
 
     async fn wait_until_whole(&mut self) {
         wait_until_whole(&self.nodes, &self.weak).await;
-        (self.losses, self.may_wipe) = (0, true);
+        (self.losses, self.may_spoil, self.may_decommission) = (0, true, self.nodes.all().len() > 3);
+    }
+
+    async fn wait(&mut self, longest: Duration) {
+        clock::sleep(self.up_to(longest)).await;
+    }
+
+    fn up_to(&mut self, longest: Duration) -> Duration {
+        Duration::from_micros(self.rng.below(longest.as_micros() as u64))
     }
 
     fn any(&mut self) -> usize {
         self.rng.below(self.nodes.all().len() as u64) as usize
     }
 
-    fn either<T>(&mut self, one: T, other: T) -> T {
-        if self.rng.percent(50) { one } else { other }
+    /// A partition that has clients.
+    fn partition(&mut self) -> Option<PartitionImage> {
+        let image = replicas::newest_image(&self.nodes)?;
+        let topics = [DURABLE, DURABLE, WEAK, keys::TOPIC, OFFSETS_TOPIC].map(|name| image.topic_by_name(name)?.partition(0));
+        let partitions: Vec<&PartitionImage> = topics.into_iter().flatten().collect();
+        (!partitions.is_empty()).then(|| pick(&mut self.rng, &partitions).clone())
     }
 
     /// Mostly a node that leads something.
     fn victim(&mut self) -> usize {
-        let image = replicas::newest_image(&self.nodes);
-        let id = image.as_ref().and_then(|image| match self.rng.below(6) {
-            0 => Some(image.controller_id),
-            choice @ 1..=4 => {
-                let topic = [DURABLE, DURABLE, WEAK, OFFSETS_TOPIC][choice as usize - 1];
-                Some(image.topic_by_name(topic)?.partition(0)?.leader)
-            }
+        let id = match self.rng.below(6) {
+            0 => replicas::newest_image(&self.nodes).map(|image| image.controller_id),
+            1..=3 => self.partition().map(|partition| partition.leader),
             _ => None,
-        });
-        let has_id = |node: &usize| self.nodes.broker(*node).is_some_and(|broker| Some(broker.shards()[0].node_id()) == id);
-        self.nodes.all().find(has_id).unwrap_or_else(|| self.any())
+        };
+        id.and_then(|id| self.nodes.with_id(id)).unwrap_or_else(|| self.any())
+    }
+
+    fn count_loss(&mut self) {
+        self.losses += 1;
+        if self.losses > 1 {
+            self.weak.history().excuse();
+        }
     }
 
     fn kill(&mut self, node: usize, loss: Loss) {
         tracing::info!("FAULT: n{} loses its {loss:?}", number(node));
-        self.losses += usize::from(loss != Loss::Process);
-        if self.losses > 1 {
-            self.weak.history().excuse();
+        if loss != Loss::Process || self.shape.weak == Some("memory") {
+            self.count_loss();
         }
         self.nodes.kill(node, loss);
     }
 
-    /// Cuts the links from `node` to all others, to it, or both.
-    fn cut_off(&self, node: usize, mute: bool, deaf: bool) {
-        tracing::info!(mute, deaf, "FAULT: n{} is cut off", number(node));
-        for other in self.nodes.all().filter(|other| *other != node) {
-            let links = [mute.then_some((node, other)), deaf.then_some((other, node))];
-            links.into_iter().flatten().for_each(|(from, to)| self.nodes.network().cut(&address(from), &address(to)));
+    /// Cuts one direction of a link until the round ends, or for a shorter time.
+    fn cut(&self, from: usize, to: usize, lasts: Option<Duration>) {
+        if from == to {
+            return;
+        }
+        tracing::info!(?lasts, "FAULT: the link from n{} to n{} is cut", number(from), number(to));
+        let network = self.nodes.network().clone();
+        network.cut(&address(from), &address(to));
+        if let Some(lasts) = lasts {
+            let mending = async move {
+                clock::sleep(lasts).await;
+                network.mend(&address(from), &address(to));
+            };
+            spawn_on(0, mending).detach();
         }
     }
 
-    fn fault(&mut self) {
-        let (nodes, node, other) = (self.nodes.clone(), self.victim(), self.any());
-        let (name, other_name) = (number(node), number(other));
-        match self.rng.below(20) {
-            0..=2 => self.kill(node, Loss::Process),
-            3..=4 => {
+    /// Cuts the links from `node` to all others, to it, or both.
+    fn cut_off(&self, node: usize, (mute, deaf): (bool, bool), lasts: Option<Duration>) {
+        for other in self.nodes.all() {
+            let links = [mute.then_some((node, other)), deaf.then_some((other, node))];
+            links.into_iter().flatten().for_each(|(from, to)| self.cut(from, to, lasts));
+        }
+    }
+
+    /// Returns false if this fault is not possible now.
+    async fn fault(&mut self, kind: Kind, node: usize) -> bool {
+        let (nodes, other, loss) = (self.nodes.clone(), self.victim(), pick(&mut self.rng, &[Loss::Process, Loss::Power]));
+        let lasts = Some(self.up_to(self.shape.calm)).filter(|_| self.rng.percent(50));
+        match kind {
+            Kind::Kill => self.kill(node, Loss::Process),
+            Kind::PowerCut => {
                 self.kill(node, Loss::Power);
-                if self.rng.percent(50) {
+                if self.rng.percent(30) {
                     // Nobody is told that the connections have ended.
-                    self.cut_off(node, true, true);
+                    self.cut_off(node, (true, true), lasts);
                 }
             }
-            5 => {
-                let loss = self.either(Loss::Process, Loss::Power);
-                nodes.all().for_each(|node| self.kill(node, loss));
+            Kind::Blackout => nodes.all().for_each(|node| self.kill(node, loss)),
+            Kind::Stop if nodes.state(node) == State::Ready => nodes.stop(node),
+            Kind::Pause => simulation::pause(number(node)),
+            Kind::CutOff => {
+                let directions = pick(&mut self.rng, &[(true, true), (true, false), (false, true)]);
+                self.cut_off(node, directions, lasts);
             }
-            6..=7 if self.may_wipe => {
-                self.may_wipe = false;
+            Kind::CutLink if node != other => self.cut(node, other, lasts),
+            Kind::BrokenConnections if node != other => nodes.network().break_connections(&address(node), &address(other)),
+            Kind::Overtaking => self.overtake(node, loss).await,
+            Kind::SlowDisk => nodes.disk(node).set_delay(pick(&mut self.rng, &[200, 2_000, 10_000])),
+            Kind::FullDisk => {
+                // A node that cannot write may end.
+                if self.shape.weak == Some("memory") {
+                    self.count_loss();
+                }
+                let disk = nodes.ailing_disk(node);
+                disk.set_capacity(Some(disk.used_bytes() + pick(&mut self.rng, &[0, 8_192, 65_536])));
+            }
+            Kind::DiskError if self.may_spoil => {
+                self.may_spoil = false;
+                self.count_loss();
+                // Flushes fail for files only: a file system that cannot flush a directory becomes read-only.
+                let errors = [(IoOp::Write, ""), (IoOp::Sync, ".frames"), (IoOp::Sync, ".log"), (IoOp::Read, ""), (IoOp::Open, "")];
+                let ((op, path), skip, times) = (pick(&mut self.rng, &errors), self.rng.below(20), pick(&mut self.rng, &[1, 1, 1_000]));
+                if op == IoOp::Read {
+                    // A node that runs has its few records in memory.
+                    nodes.kill(node, Loss::Process);
+                }
+                tracing::info!(?op, path, skip, times, "FAULT: n{} gets errors", number(node));
+                nodes.ailing_disk(node).inject(Fault { op, path_part: path.to_owned(), skip, times, errno: libc::EIO });
+            }
+            Kind::Wipe if self.may_spoil => {
+                self.may_spoil = false;
+                if self.rng.percent(50) {
+                    // This node is not told that the connections have ended.
+                    self.cut(node, other, None);
+                }
                 self.kill(node, Loss::Disk);
             }
-            8..=9 if nodes.state(node) == State::Ready => {
-                tracing::info!("FAULT: n{name} is stopped");
-                nodes.stop(node);
+            Kind::Restore if self.may_spoil => {
+                let Some(Backup { node, disk, .. }) = self.backup.take().filter(|backup| backup.disks == nodes.disks(backup.node)) else {
+                    return false;
+                };
+                self.may_spoil = false;
+                self.kill(node, Loss::Disk);
+                nodes.restore(node, disk);
             }
-            10 => {
-                tracing::info!("FAULT: n{name} is paused");
-                simulation::pause(name);
+            Kind::Decommission if self.may_decommission => {
+                let Some(id) = nodes.id(node) else { return false };
+                self.may_decommission = false;
+                nodes.expect_removal(node);
+                spawn_on(0, operator::decommission(nodes, other, id)).detach();
             }
-            11..=13 => {
-                let (mute, deaf) = [(true, true), (true, false), (false, true)][self.rng.below(3) as usize];
-                self.cut_off(node, mute, deaf);
-            }
-            14..=15 if node != other => {
-                let (from, to) = self.either((node, other), (other, node));
-                tracing::info!("FAULT: the link from n{} to n{} is cut", number(from), number(to));
-                nodes.network().cut(&address(from), &address(to));
-            }
-            16 => {
-                tracing::info!("FAULT: the connections between n{name} and n{other_name} break");
-                nodes.network().break_connections(&address(node), &address(other));
-            }
-            _ => {
-                let loss = self.either(Loss::Process, Loss::Power);
-                self.kill(node, loss);
-            }
+            _ => return false,
         }
-        // A node often returns while other faults last.
-        for node in nodes.all() {
-            if nodes.state(node) == State::Down && self.rng.percent(40) {
-                tracing::info!("FAULT: n{} starts", number(node));
-                nodes.start(node);
-            }
+        true
+    }
+
+    /// Holds back a leader's records from its successor and ends the leader, so that the other follower has to truncate. That one may
+    /// reach the successor late. Without three replicas in sync it only ends `otherwise`.
+    async fn overtake(&mut self, otherwise: usize, loss: Loss) {
+        let in_sync = self.partition().map_or_else(Vec::new, |partition| {
+            let followers = partition.isr.iter().filter(|id| **id != partition.leader);
+            [&partition.leader].into_iter().chain(followers).filter_map(|id| self.nodes.with_id(*id)).collect()
+        });
+        let [leader, successor, third, ..] = in_sync[..] else { return self.kill(otherwise, loss) };
+        self.cut(leader, successor, Some(self.shape.calm / 3));
+        self.wait(self.shape.calm / 6).await;
+        self.kill(leader, loss);
+        if self.rng.percent(50) {
+            let _ = clock::within(self.shape.calm, self.nodes.moments().next(1 << Moment::Elected as u32)).await;
+            let lasts = self.up_to(self.shape.calm / 3);
+            self.cut(third, successor, Some(lasts));
         }
     }
 }

@@ -8,17 +8,22 @@ mod faults;
 #[path = "../../cluster/history.rs"]
 mod history;
 mod invariants;
+mod keys;
 #[path = "../../cluster/load.rs"]
 mod load;
 #[path = "../../cluster/member.rs"]
 mod member;
+mod moments;
 mod nodes;
 mod operator;
+#[cfg(debug_assertions)]
+mod planted;
 mod replicas;
 mod replication;
 #[path = "../../cluster/requests.rs"]
 mod requests;
 mod scene;
+mod shape;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,20 +38,27 @@ use crate::world::{Plan, Ran};
 use client::{Client, Failed, Network};
 use faults::Faults;
 use history::Verdict;
+use invariants::Watch;
 use load::Load;
 use member::GROUPS;
 use nodes::Nodes;
+use shape::Shape;
 
 /// After the last fault, everything must be at rest within this time.
 const REST_WITHIN: Duration = Duration::from_secs(60);
 const DURABLE: &str = "durable";
-/// A topic of the class `replicated`: its records survive the end of all processes, but not the power cut of all machines.
+/// A topic of the class `replicated` or `memory`, whose records survive fewer faults.
 const WEAK: &str = "weak";
 
-pub(crate) fn run(seed: u64, plan: Plan) -> Ran {
-    let simulation = Simulation::new(seed);
-    let (answers, lives) = simulation.run(spawn_on(0, live(seed, plan))).expect("all tasks wait, but no timer is left");
-    Ran { trace: simulation.trace(), time: simulation.since_begin(), answers, lives }
+pub(crate) fn run(seed: u64, _: Plan) -> Ran {
+    let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
+    let shape = Shape::new(&mut rng);
+    tracing::info!(?shape);
+    let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
+    let mut watch = Watch::new(&nodes, &weak);
+    let main = spawn_on(0, live(nodes.clone(), shape, weak, rng));
+    simulation.run_watched(main, |node| watch.look(node)).expect("all tasks wait, but no timer is left");
+    Ran { trace: simulation.trace(), time: simulation.since_begin(), counts: nodes.end() }
 }
 
 /// Runs a client. A broken promise ends the simulation.
@@ -59,72 +71,85 @@ async fn wait_for(what: &str, mut attempt: impl AsyncFnMut() -> Verdict) {
     let deadline = coreline_broker::time::now() + REST_WITHIN;
     while let Err(why) = attempt().await {
         assert!(coreline_broker::time::now() < deadline, "gave up waiting for {what}: {why}");
-        clock::sleep(Duration::from_millis(200)).await;
+        clock::sleep(Duration::from_millis(50)).await;
     }
 }
 
+/// Starts the nodes that are down or end meanwhile, until all are live and all replicas in sync.
 async fn wait_until_whole(nodes: &Nodes, weak: &Load) {
     let (mut client, addresses) = (Client::new(nodes), nodes.addresses());
     wait_for("a whole cluster", async || {
+        nodes.start_all();
         if weak.history().is_excused() {
             operator::give_up_lost_records(&mut client, WEAK).await;
         }
+        replicas::are_in_sync(nodes)?;
         client.whole(&addresses).await
     })
     .await;
 }
 
-/// Returns the number of responses and of starts of nodes.
-async fn live(seed: u64, plan: Plan) -> (u64, u64) {
-    let mut rng = Rng::new(seed);
-    let nodes = Nodes::new(&mut rng);
-    let (durable, weak) = (Load::with_acks(DURABLE, 3, if plan.lies { 1 } else { -1 }), Load::new(WEAK, 1));
-    let watching = spawn_on(0, invariants::watch(nodes.clone(), Arc::clone(&weak)));
-    let mut faults = Faults::new(&nodes, &weak, rng.next_u64());
-    faults.found().await;
-
-    let mut client = Client::new(&nodes);
-    for (load, class) in [(&durable, "durable"), (&weak, "replicated")] {
-        let configs = [("internal.segment.bytes", "65536"), ("durability.class", class)];
-        wait_for("a new topic", async || match client.create_topic(load.topic, load.partitions, 3, &configs).await {
+async fn create_topics(nodes: &Nodes, shape: &Shape) {
+    let small = ("internal.segment.bytes", "65536");
+    let mut topics = vec![(DURABLE, shape.partitions, shape.replicas, vec![small, ("min.insync.replicas", shape.min_isr)])];
+    topics.extend(shape.weak.map(|class| (WEAK, 1, 3, vec![small, ("durability.class", class)])));
+    topics.extend(shape.keyed.map(|cleanup| (keys::TOPIC, 1, 3, cleanup.configs().to_vec())));
+    let mut client = Client::new(nodes);
+    for (topic, partitions, replicas, configs) in topics {
+        wait_for("a new topic", async || match client.create_topic(topic, partitions, replicas, &configs).await {
             Ok(()) | Err(Failed::Refused(ErrorCode::TopicAlreadyExists)) => Ok(()),
             Err(failed) => Err(format!("{failed:?}")),
         })
         .await;
     }
-    let pause = Duration::from_millis(100 + rng.below(300));
+}
+
+async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
+    let mut faults = Faults::new(&nodes, &shape, &weak, rng.next_u64());
+    faults.found().await;
+    create_topics(&nodes, &shape).await;
+
+    let (durable, pause) = (Load::new(DURABLE, shape.partitions), shape.pause);
+    let loads: Vec<&Arc<Load>> = [&durable].into_iter().chain(shape.weak.map(|_| &weak)).collect();
     let mut producers = Vec::new();
-    for load in [&durable, &weak] {
-        for id in 0..2 * load.partitions {
-            producers.push(spawn(Arc::clone(load).produce(nodes.clone(), id / 2, id as u32, pause, seed)));
+    for load in &loads {
+        for id in 0..=load.partitions {
+            producers.push(spawn(Arc::clone(load).produce(nodes.clone(), id % load.partitions, id as u32, pause, rng.next_u64())));
         }
     }
-    let member = |number: u32| spawn(member::consume(Arc::clone(&durable), nodes.clone(), GROUPS[number as usize % 2], number, 2 * pause));
-    let mut others: Vec<_> = (0..4).map(member).collect();
-    others.push(spawn(operator::operate(nodes.clone(), Arc::clone(&durable), rng.next_u64())));
+    let keyed = shape.keyed.map(|_| spawn_on(0, keys::write(nodes.clone(), Arc::clone(&durable), pause / 2)));
+    let member =
+        |(number, group): (u32, &usize)| spawn(member::consume(Arc::clone(&durable), nodes.clone(), GROUPS[*group], number, pause));
+    let members: Vec<_> = (0..).zip(&shape.members).map(member).collect();
+    producers.extend(shape.operator.map(|pause| spawn(operator::operate(nodes.clone(), Arc::clone(&durable), pause, rng.next_u64()))));
+    wait_for("the first record", async || if durable.history().records() > 0 { Ok(()) } else { Err(String::new()) }).await;
 
-    for _ in 0..2 + rng.below(3) {
+    faults.back_up().await;
+    for _ in 0..shape.rounds {
         faults.round().await;
     }
 
     tracing::info!("FAULT: no more");
-    [&durable, &weak].iter().for_each(|load| load.is_written.store(true, Ordering::Relaxed));
+    loads.iter().for_each(|load| load.is_written.store(true, Ordering::Relaxed));
+    // A node may still end: one that stops, has had errors, or is taken out.
+    let restarting = spawn_on(0, nodes.clone().keep_started());
     wait_until_whole(&nodes, &weak).await;
     let written = clock::within(REST_WITHIN, futures_util::future::join_all(producers)).await;
     assert!(written.is_some(), "a producer has no acknowledgement {REST_WITHIN:?} after the cluster is whole");
-    let behind = || GROUPS.into_iter().find(|group| !durable.is_consumed(group));
+    let behind = || shape.members.iter().map(|group| GROUPS[*group]).find(|group| !durable.is_consumed(group));
     wait_for("the groups", async || behind().map_or(Ok(()), |group| Err(format!("group {group} is behind")))).await;
     durable.is_over.store(true, Ordering::Relaxed);
-    futures_util::future::join_all(others).await;
-    for load in [&durable, &weak] {
+    futures_util::future::join_all(members).await;
+    let fates = futures_util::future::OptionFuture::from(keyed).await.flatten().unwrap_or_default();
+    for load in &loads {
         load.check(&nodes).await.unwrap_or_else(|promise| panic!("topic {}: {promise}", load.topic));
+        nodes.add("records", load.history().records() as u64);
     }
-    wait_for("equal replicas", async || replicas::are_at_rest(&nodes)).await;
-    replicas::compare(&nodes).await;
-    if rng.percent(10) {
+    wait_for("equal replicas", async || replicas::are_in_sync(&nodes).and_then(|()| replicas::are_at_rest(&nodes))).await;
+    replicas::compare(&nodes, &fates).await;
+    wait_for("the release of files and connections", async || replicas::hold_nothing_else(&nodes).await).await;
+    if shape.is_long && rng.percent(25) {
         wait_for("the preferred leaders", async || replicas::are_led_by_preferred(&nodes)).await;
     }
-    drop(watching);
-    tracing::info!(durable = durable.history().records(), weak = weak.history().records(), "all records are checked");
-    nodes.end()
+    drop(restarting);
 }

@@ -1,6 +1,7 @@
 //! `Nodes`: the machines of a simulated cluster with their disks and processes, and the way of clients to them.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,8 +14,12 @@ use coreline_broker::start::simulated::SimulatedBroker;
 use coreline_broker::time;
 use coreline_storage::io::SimDisk;
 use coreline_storage::io::sim::{CrashMode, Rng};
+use coreline_wire::ids::BrokerId;
 
 use super::client::{Failed, Network};
+use super::invariants::check_vote_on_disk;
+use super::moments::Moments;
+use super::shape::Shape;
 use crate::client::Connection;
 use crate::world::SETTINGS;
 
@@ -43,17 +48,28 @@ pub(super) enum Loss {
 
 struct Machine {
     disk: RefCell<SimDisk>,
+    /// Number of times that it has got another disk.
+    disks: Cell<u64>,
     boot_id: Cell<u8>,
     state: Cell<State>,
     broker: RefCell<Option<Rc<SimulatedBroker>>>,
     /// Number of starts.
     lives: Cell<u64>,
+    /// Its disk has been full or has had errors in this life, so the process may end.
+    ails: Cell<bool>,
+    /// Its decommission was asked for, so the process may end or be refused.
+    may_be_removed: Cell<bool>,
+    /// Its member id in the quorum, as of its last registration.
+    member: Cell<Option<u64>>,
+    /// What it has lost since then, and the first boot after that.
+    loss: Cell<Option<(Loss, u8)>>,
 }
 
 impl Machine {
     fn new(rng: &mut Rng) -> Machine {
         let (disk, state) = (RefCell::new(SimDisk::new(rng.next_u64())), Cell::new(State::Down));
-        Machine { disk, boot_id: Cell::new(1), state, broker: RefCell::default(), lives: Cell::new(0) }
+        let (disks, broker, lives, ails, may_be_removed, member, loss) = Default::default();
+        Machine { disk, disks, boot_id: Cell::new(1), state, broker, lives, ails, may_be_removed, member, loss }
     }
 }
 
@@ -61,8 +77,10 @@ struct Shared {
     machines: Vec<Machine>,
     network: MemoryNetwork,
     settings: Vec<String>,
+    shards_max: u64,
     rng: RefCell<Rng>,
-    answers: Cell<u64>,
+    moments: Moments,
+    counts: RefCell<BTreeMap<&'static str, u64>>,
 }
 
 /// Clones share the machines. A machine is named by its index here, and by the index + 1 in addresses and in the simulation.
@@ -84,28 +102,28 @@ pub(super) fn number(node: usize) -> simulation::Node {
 }
 
 impl Nodes {
-    /// Three to five machines with empty disks. None is started.
-    pub(super) fn new(rng: &mut Rng) -> Nodes {
-        let machines = (0..[3, 3, 4, 5][rng.below(4) as usize]).map(|_| Machine::new(rng)).collect();
-        let mut settings: Vec<String> = SETTINGS.iter().map(|setting| (*setting).to_owned()).collect();
-        settings.extend(["cluster.join=n1,n2,n3".to_owned(), "group.initial.rebalance.delay.ms=0".to_owned()]);
-        // With a short lag time the leader shrinks the ISR before the controller fences a node.
-        settings.push(format!("replica.lag.time.max.ms={}", [1_500, 10_000][rng.below(2) as usize]));
-        if rng.percent(50) {
-            // The offsets topic is compacted, so that followers get logs with gaps.
-            settings.push("log.roll.ms=2000".to_owned());
+    /// Machines with empty disks. None is started.
+    pub(super) fn new(shape: &Shape, seed: u64) -> Nodes {
+        let nodes = Nodes::with(shape.nodes, shape.settings.clone(), (shape.shards_max, shape.latency), seed);
+        for node in nodes.all().filter(|_| shape.drift > 0) {
+            simulation::set_drift(number(node), (nodes.random() % (2 * shape.drift + 1)) as i64 - shape.drift as i64);
         }
-        let network = MemoryNetwork::new(Duration::from_micros([100, 1_000, 5_000, 20_000][rng.below(4) as usize]));
-        Nodes(Rc::new(Shared { machines, network, settings, rng: RefCell::new(Rng::new(rng.next_u64())), answers: Cell::new(0) }))
+        nodes
     }
 
     /// Machines whose `node.id` is their index, with further settings. `{n}` in a setting stands for that index.
     pub(super) fn fixed(count: usize, more: &[&str], seed: u64) -> Nodes {
-        let mut rng = Rng::new(seed);
+        let settings = [&["cluster.join=n1,n2,n3", "node.id={n}"], more].concat().into_iter().map(str::to_owned).collect();
+        Nodes::with(count, settings, (3, Duration::from_millis(1)), seed)
+    }
+
+    fn with(count: usize, mut settings: Vec<String>, (shards_max, latency): (u64, Duration), seed: u64) -> Nodes {
+        let key = |setting: &str| setting.split('=').next().map(str::to_owned);
+        let common: Vec<_> = SETTINGS.iter().filter(|common| settings.iter().all(|own| key(own) != key(common))).collect();
+        settings.extend(common.into_iter().map(|setting| (*setting).to_owned()));
+        let (mut rng, network, (moments, counts)) = (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
         let machines = (0..count).map(|_| Machine::new(&mut rng)).collect();
-        let settings = [SETTINGS, &["cluster.join=n1,n2,n3", "node.id={n}"], more].concat().into_iter().map(str::to_owned).collect();
-        let network = MemoryNetwork::new(Duration::from_millis(1));
-        Nodes(Rc::new(Shared { machines, network, settings, rng: RefCell::new(rng), answers: Cell::new(0) }))
+        Nodes(Rc::new(Shared { machines, network, settings, shards_max, rng: RefCell::new(rng), moments, counts }))
     }
 
     pub(super) fn all(&self) -> std::ops::Range<usize> {
@@ -129,44 +147,138 @@ impl Nodes {
         self.0.machines[node].lives.get()
     }
 
-    /// The broker of a node that has become ready.
+    /// The number of times that a node has got another disk.
+    pub(super) fn disks(&self, node: usize) -> u64 {
+        self.0.machines[node].disks.get()
+    }
+
+    /// The broker of a node that runs.
     pub(super) fn broker(&self, node: usize) -> Option<Rc<SimulatedBroker>> {
         self.0.machines[node].broker.borrow().clone()
+    }
+
+    /// The id of a node that runs and has registered.
+    pub(super) fn id(&self, node: usize) -> Option<BrokerId> {
+        Some(self.broker(node)?.cores().next()?.shard.node_id())
+    }
+
+    pub(super) fn with_id(&self, id: BrokerId) -> Option<usize> {
+        self.all().find(|node| self.id(*node) == Some(id))
+    }
+
+    pub(super) fn moments(&self) -> &Moments {
+        &self.0.moments
+    }
+
+    /// Counts something for the summary.
+    pub(super) fn count(&self, what: &'static str) {
+        self.add(what, 1);
+    }
+
+    pub(super) fn add(&self, what: &'static str, number: u64) {
+        *self.0.counts.borrow_mut().entry(what).or_default() += number;
     }
 
     fn random(&self) -> u64 {
         self.0.rng.borrow_mut().next_u64()
     }
 
-    /// Starts a node that is down, with one to three shards. It must not end unless it is stopped.
+    /// Starts a node that is down. It must not end without a reason.
     pub(super) fn start(&self, node: usize) {
+        tracing::info!("FAULT: n{} starts", number(node));
         let machine = &self.0.machines[node];
         assert_eq!(machine.state.replace(State::Starting), State::Down);
         machine.lives.set(machine.lives.get() + 1);
+        self.count("starts");
         let listeners = format!("listeners={}:9092", host(node));
         let settings: Vec<String> =
             self.0.settings.iter().chain([&listeners]).map(|setting| setting.replace("{n}", &node.to_string())).collect();
         let config = Config::with(&settings.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
-        let (disk, shards, nodes) = (machine.disk.borrow().clone(), 1 + (self.random() % 3) as u16, self.clone());
+        let (disk, shards, nodes) = (self.disk(node), 1 + (self.random() % self.0.shards_max) as u16, self.clone());
         let mut boot_id = [machine.boot_id.get(); 16];
         boot_id[0] = node as u8;
         let life = async move {
-            let started = SimulatedBroker::start_node(config, &disk, shards, &nodes.0.network, boot_id).await;
-            let (broker, main) = started.unwrap_or_else(|fatal| panic!("{} does not start: {fatal}", host(node)));
             let machine = &nodes.0.machines[node];
-            machine.state.set(State::Ready);
-            machine.broker.replace(Some(Rc::new(broker)));
-            let ended = main.await;
-            assert!(ended.is_ok() && machine.state.get() == State::Stopping, "{} ends: {ended:?}", host(node));
-            let life = machine.lives.get();
-            let reap = async move {
-                if nodes.life(node) == life {
-                    nodes.kill(node, Loss::Process);
-                }
+            let running = async {
+                let (broker, mut main) = SimulatedBroker::start_node(config, &disk, shards, &nodes.0.network, boot_id).await?;
+                let broker = Rc::new(broker);
+                machine.broker.replace(Some(Rc::clone(&broker)));
+                broker.ready(&mut main).await?;
+                machine.state.set(State::Ready);
+                main.await
             };
-            spawn_on(0, reap).detach();
+            let ended = running.await.map_err(|fatal| fatal.to_string());
+            spawn_on(0, nodes.clone().reap(node, machine.lives.get(), ended)).detach();
         };
         spawn_on(number(node), life).detach();
+    }
+
+    /// Judges the end of a process. A node that was taken out of the cluster gets an empty disk, with which it joins as a new one.
+    async fn reap(self, node: usize, life: u64, ended: Result<(), String>) {
+        let (machine, state) = (&self.0.machines[node], self.state(node));
+        if self.life(node) != life || state == State::Down {
+            return;
+        }
+        tracing::info!("FAULT: n{} has ended: {ended:?}", number(node));
+        let is_out = match &ended {
+            Ok(()) => state != State::Stopping,
+            Err(why) => why.contains("taken out of the cluster") || why.contains("ended before it was ready"),
+        };
+        let is_expected = if is_out { machine.may_be_removed.get() } else { ended.is_ok() || machine.ails.get() };
+        assert!(is_expected, "{} ends while it is {state:?}: {ended:?}", host(node));
+        if is_out {
+            self.count("nodes taken out");
+        }
+        self.kill(node, if is_out { Loss::Disk } else { Loss::Process });
+    }
+
+    pub(super) fn start_all(&self) {
+        self.all().filter(|node| self.state(*node) == State::Down).for_each(|node| self.start(node));
+    }
+
+    /// Starts the nodes that end, until it is dropped.
+    pub(super) async fn keep_started(self) {
+        loop {
+            self.start_all();
+            clock::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Ends all faults of links and disks, and all pauses. Starts the nodes that are down.
+    pub(super) fn heal(&self) {
+        self.network().heal();
+        for node in self.all() {
+            simulation::resume(number(node));
+            let disk = self.disk(node);
+            disk.clear_faults();
+            disk.set_capacity(None);
+            disk.set_delay(3);
+        }
+        self.start_all();
+    }
+
+    /// A node's disk, for a fault that may end its process. The fault ends with the process.
+    pub(super) fn ailing_disk(&self, node: usize) -> SimDisk {
+        self.0.machines[node].ails.set(true);
+        self.disk(node)
+    }
+
+    /// Puts a copy in place of the disk that a node has just lost.
+    pub(super) fn restore(&self, node: usize, copy: SimDisk) {
+        self.0.machines[node].disk.replace(copy);
+    }
+
+    pub(super) fn expect_removal(&self, node: usize) {
+        self.0.machines[node].may_be_removed.set(true);
+    }
+
+    /// If a registration with this boot id is the node's first after a loss: what it has lost, and its member id before.
+    pub(super) fn take_loss(&self, node: usize, boot_id: [u8; 16], member: u64) -> Option<(Loss, Option<u64>)> {
+        let machine = Some(&self.0.machines[node]).filter(|_| usize::from(boot_id[0]) == node)?;
+        let before = machine.member.replace(Some(member));
+        let (loss, _) = machine.loss.get().filter(|(_, boot)| *boot <= boot_id[1])?;
+        machine.loss.set(None);
+        Some((loss, before))
     }
 
     /// Begins the controlled stop of a node that is ready.
@@ -178,7 +290,8 @@ impl Nodes {
     /// Ends a node's process at once, if it has one.
     pub(super) fn kill(&self, node: usize, loss: Loss) {
         let machine = &self.0.machines[node];
-        machine.state.set(State::Down);
+        let was_ready = machine.state.replace(State::Down) == State::Ready;
+        machine.ails.set(false);
         // The disk is taken first, so that nothing is written while the tasks are dropped.
         let (disk, seed) = (machine.disk.borrow().clone(), self.random());
         machine.disk.replace(match loss {
@@ -187,19 +300,32 @@ impl Nodes {
             Loss::Disk => SimDisk::new(seed),
         });
         machine.boot_id.set(machine.boot_id.get() + u8::from(loss != Loss::Process));
-        drop(machine.broker.take());
+        machine.disks.set(machine.disks.get() + u64::from(loss == Loss::Disk));
+        // A node that is not ready may have the mark of a clean stop, and so may one that is taken out.
+        if loss == Loss::Disk || loss == Loss::Power && was_ready && machine.loss.get().is_none() && !machine.may_be_removed.get() {
+            machine.loss.set(Some((loss, machine.boot_id.get())));
+        }
+        let vote = machine.broker.take().and_then(|broker| broker.cores().next()?.quorum.as_ref()?.with(|content| content.vote));
         simulation::kill(number(node));
+        // Only while an election is open, to save time.
+        if let Some(vote) = vote.filter(|vote| !vote.committed && loss != Loss::Disk) {
+            spawn_on(0, check_vote_on_disk(self.disk(node).fork(seed), vote)).detach();
+        }
     }
 
-    /// Kills all nodes. Returns the number of responses to clients and of starts.
-    pub(super) fn end(&self) -> (u64, u64) {
-        self.all().for_each(|node| self.kill(node, Loss::Process));
-        (self.0.answers.get(), self.all().map(|node| self.life(node)).sum())
+    /// Ends all nodes. Returns what was counted.
+    pub(super) fn end(&self) -> BTreeMap<&'static str, u64> {
+        for node in self.all() {
+            drop(self.0.machines[node].broker.take());
+            simulation::kill(number(node));
+        }
+        self.0.counts.take()
     }
 }
 
 impl Network for Nodes {
     type Connection = Connection;
+    const BACK_OFF: Duration = Duration::from_millis(100);
 
     fn addresses(&self) -> Vec<String> {
         self.all().map(|node| format!("{}:9092", host(node))).collect()
@@ -208,13 +334,14 @@ impl Network for Nodes {
     async fn connect(&self, address: &str) -> Option<Connection> {
         clock::sleep(LATENCY).await;
         let node = self.addresses().iter().position(|known| known == address).unwrap_or_else(|| panic!("nobody has {address}"));
-        Some(Connection::new(self.broker(node)?.connect(self.random() as usize)))
+        let broker = self.broker(node).filter(|_| self.state(node) != State::Starting)?;
+        Some(Connection::new(broker.connect(self.random() as usize)))
     }
 
     async fn exchange(&self, connection: &mut Connection, frame: &[u8], timeout: Duration) -> Result<Bytes, Failed> {
         clock::sleep(LATENCY).await;
         let response = clock::within(timeout, connection.exchange(&frame[4..])).await.ok_or(Failed::TimedOut)?.ok_or(Failed::Closed)?;
-        self.0.answers.set(self.0.answers.get() + 1);
+        self.count("answers");
         Ok(response)
     }
 

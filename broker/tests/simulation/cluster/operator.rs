@@ -1,24 +1,29 @@
-//! An operator who deletes old records, moves partitions, elects leaders, and creates and deletes a topic, whatever faults there are.
+//! An operator who deletes records, moves partitions, elects leaders, changes topics and settings and asks questions, whatever faults there are.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coreline_broker::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
 use coreline_storage::io::sim::Rng;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, DeleteTopicsRequest, ElectLeadersRequest,
+    self, AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, DeleteTopicsRequest, ElectLeadersRequest,
 };
 
 use super::client::{Client, Network, OFFSETS_TOPIC, TIMEOUT, text};
 use super::history::Verdict;
 use super::load::Load;
+use super::member::GROUPS;
 use super::nodes::Nodes;
 use super::replicas::newest_image;
+use super::shape::pick;
 
-const SHORT_LIVED: &str = "short-lived";
+pub(super) const SHORT_LIVED: &str = "short-lived";
 
 /// Asks for an unclean election of partition 0, if it waits for one: no replica is eligible, and the disk of its last leader is gone.
 pub(super) async fn give_up_lost_records(client: &mut Client<Nodes>, topic: &str) {
@@ -31,12 +36,66 @@ pub(super) async fn give_up_lost_records(client: &mut Client<Nodes>, topic: &str
     }
 }
 
+/// Resource types of settings.
+const OF_TOPIC: i8 = 2;
+const OF_NODE: i8 = 4;
+
+async fn set(client: &mut Client<Nodes>, address: &str, (kind, resource): (i8, &str), name: &str, value: &str) {
+    tracing::info!("FAULT: {name} of {resource} becomes {value}");
+    let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
+    let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(resource)).with_configs(vec![config]);
+    let _ = client.call(address, 1, &messages::IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), TIMEOUT).await;
+}
+
+/// Asks once, through the node `via`, for the decommission of a node.
+pub(super) async fn decommission(nodes: Nodes, via: usize, id: coreline_wire::ids::BrokerId) {
+    set(&mut Client::new(&nodes), &nodes.addresses()[via], (OF_NODE, &id.to_string()), DECOMMISSION_KEY, "true").await;
+}
+
+/// Sends a request that changes nothing that other clients rely on.
+async fn ask(client: &mut Client<Nodes>, address: &str, topic: &str, rng: &mut Rng) {
+    use messages::*;
+    let groups = || GROUPS.map(|group| text(group).into()).to_vec();
+    macro_rules! call {
+        ($version:literal, $request:expr) => {
+            drop(client.call(address, $version, &$request, TIMEOUT).await)
+        };
+    }
+    match rng.below(11) {
+        0 => call!(2, DescribeLogDirsRequest::default().with_topics(None)),
+        1 => call!(0, ListPartitionReassignmentsRequest::default().with_topics(None)),
+        2 => call!(1, DescribeClusterRequest::default()),
+        3 => call!(0, DescribeTopicPartitionsRequest::default()),
+        4 => call!(4, ListGroupsRequest::default()),
+        5 => call!(5, DescribeGroupsRequest::default().with_groups(groups())),
+        6 => call!(0, ConsumerGroupDescribeRequest::default().with_group_ids(groups())),
+        7 => call!(2, DeleteGroupsRequest::default().with_groups_names(vec![text("unused").into()])),
+        8 => {
+            let topic = describe_producers_request::TopicRequest::default().with_name(text(topic).into()).with_partition_indexes(vec![0]);
+            call!(0, DescribeProducersRequest::default().with_topics(vec![topic]));
+        }
+        9 => {
+            let topic = describe_configs_request::DescribeConfigsResource::default().with_resource_name(text(topic));
+            call!(4, DescribeConfigsRequest::default().with_resources(vec![topic.with_resource_type(OF_TOPIC)]));
+        }
+        _ => {
+            use alter_client_quotas_request::{EntityData, EntryData, OpData};
+            let entity = EntityData::default().with_entity_type(text("client-id")).with_entity_name(Some(text("unused")));
+            let rate = OpData::default().with_key(text("producer_byte_rate")).with_value((1 + rng.below(1000)) as f64);
+            call!(
+                1,
+                AlterClientQuotasRequest::default().with_entries(vec![EntryData::default().with_entity(vec![entity]).with_ops(vec![rate])])
+            );
+        }
+    }
+}
+
 /// Runs until the producers end. Any of the requests may fail.
-pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict {
+pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed: u64) -> Verdict {
     let (mut rng, mut client) = (Rng::new(seed), Client::new(&nodes));
     let timeout_ms = TIMEOUT.as_millis() as i32;
     loop {
-        nodes.sleep(Duration::from_millis(rng.below(3_000))).await;
+        nodes.sleep(Duration::from_millis(rng.below(pause.as_millis() as u64))).await;
         let address = nodes.addresses().swap_remove(rng.below(nodes.all().len() as u64) as usize);
         let metadata = client.metadata(&address).await;
         if load.is_written.load(Ordering::Relaxed) {
@@ -44,7 +103,9 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict
         }
         let Ok(metadata) = metadata else { continue };
         let partition = rng.below(load.partitions as u64) as i32;
-        match rng.below(6) {
+        let has_topic = metadata.topics.iter().any(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == SHORT_LIVED));
+        nodes.count("admin requests");
+        match rng.below(12) {
             0 | 1 => {
                 let Ok((leader, _)) = client.leader(load.topic, partition) else { continue };
                 let end = load.history().end(partition);
@@ -54,10 +115,13 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict
                 let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
                 let _ = client.call(&leader, 2, &request, TIMEOUT).await;
             }
-            2 | 3 if metadata.brokers.len() >= 3 => {
+            2..=5 if metadata.brokers.len() >= 3 => {
                 let mut brokers: Vec<BrokerId> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
-                let target: Vec<BrokerId> = (0..3).map(|_| brokers.swap_remove(rng.below(brokers.len() as u64) as usize)).collect();
-                let (topic, partition) = if rng.percent(70) { (load.topic, partition) } else { (OFFSETS_TOPIC, partition % 2) };
+                let (topic, partition, replicas) = match rng.percent(75) {
+                    true => (load.topic, partition, pick(&mut rng, &[2, 3, 3, 4]).min(brokers.len())),
+                    false => (OFFSETS_TOPIC, 0, 3),
+                };
+                let target: Vec<BrokerId> = (0..replicas).map(|_| brokers.swap_remove(rng.below(brokers.len() as u64) as usize)).collect();
                 let target = Some(target).filter(|_| rng.percent(85));
                 tracing::info!(topic, partition, ?target, "FAULT: a move begins or is cancelled");
                 let part = ReassignablePartition::default().with_partition_index(partition).with_replicas(target);
@@ -65,15 +129,26 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict
                 let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
                 let _ = client.call(&address, 0, &request, TIMEOUT).await;
             }
-            4 => {
+            6 => {
                 let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(timeout_ms);
                 let _ = client.call(&address, 2, &request, TIMEOUT).await;
             }
-            _ if metadata.topics.iter().any(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == SHORT_LIVED)) => {
+            7 => set(&mut client, &address, (OF_TOPIC, load.topic), "min.insync.replicas", pick(&mut rng, &["2", "3"])).await,
+            8 => {
+                set(&mut client, &address, (OF_NODE, &(1 + rng.below(3)).to_string()), DRAINED_KEY, pick(&mut rng, &["true", "false"]))
+                    .await
+            }
+            9 => ask(&mut client, &address, load.topic, &mut rng).await,
+            10 if has_topic => {
+                let topic = CreatePartitionsTopic::default().with_name(text(SHORT_LIVED).into()).with_count(2).with_assignments(None);
+                let request = messages::CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
+                let _ = client.call(&address, 2, &request, TIMEOUT).await;
+            }
+            _ if has_topic => {
                 let request = DeleteTopicsRequest::default().with_topic_names(vec![text(SHORT_LIVED).into()]).with_timeout_ms(timeout_ms);
                 let _ = client.call(&address, 5, &request, TIMEOUT).await;
             }
-            _ => drop(client.create_topic(SHORT_LIVED, 2, 3, &[]).await),
+            _ => drop(client.create_topic(SHORT_LIVED, 1, 3, &[]).await),
         }
     }
 }

@@ -5,8 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use coreline_broker::metadata::{MetadataImage, PartitionImage};
+use coreline_broker::metadata::MetadataImage;
+use coreline_broker::metrics::Gauge;
 use coreline_broker::partition::Partition;
+use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::SimDisk;
 use coreline_storage::log::ReadSpan;
 use coreline_wire::TopicPartition;
@@ -14,32 +16,55 @@ use coreline_wire::ids::BrokerId;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::{Batches, Records};
 
-use super::client::OFFSETS_TOPIC;
 use super::history::Verdict;
-use super::nodes::Nodes;
+use super::keys::{self, Fates};
+use super::nodes::{Nodes, State};
 
 /// One copy of a partition.
 pub(super) struct Replica {
     pub(super) node_id: BrokerId,
     pub(super) partition: Rc<Partition<SimDisk>>,
-    /// The partition in the image of its shard.
-    pub(super) image: Option<PartitionImage>,
 }
 
-/// The replicas of a node that has become ready.
+/// The replicas that a node has opened.
 pub(super) fn replicas(nodes: &Nodes, node: usize) -> Vec<Replica> {
-    let Some(broker) = nodes.broker(node) else { return Vec::new() };
-    let mut all = Vec::new();
-    for (shard, partitions) in broker.shards().into_iter().zip(broker.partitions()) {
-        let (node_id, image) = (shard.node_id(), shard.image());
-        all.extend(partitions.into_iter().map(|partition| Replica { node_id, image: image.partition(partition.id).cloned(), partition }));
-    }
-    all
+    let Some((broker, node_id)) = nodes.broker(node).zip(nodes.id(node)) else { return Vec::new() };
+    broker.cores().flat_map(|core| core.partitions.all()).map(|partition| Replica { node_id, partition }).collect()
 }
 
-/// The newest image of any node that is ready.
+/// The newest image of any node.
 pub(super) fn newest_image(nodes: &Nodes) -> Option<Arc<MetadataImage>> {
-    nodes.all().filter_map(|node| Some(nodes.broker(node)?.shards()[0].image())).max_by_key(|image| image.position.index)
+    nodes.all().filter_map(|node| Some(nodes.broker(node)?.cores().next()?.shard.image())).max_by_key(|image| image.position.index)
+}
+
+/// Checks that all nodes are ready and stay, and that all replicas are in sync.
+pub(super) fn are_in_sync(nodes: &Nodes) -> Verdict {
+    if let Some(node) = nodes.all().find(|node| nodes.state(*node) != State::Ready) {
+        return Err(format!("n{} is {:?}", node + 1, nodes.state(node)));
+    }
+    let image = newest_image(nodes).ok_or("no node is ready")?;
+    if let Some(id) = nodes.all().filter_map(|node| nodes.id(node)).find(|id| image.is_decommissioning(*id) || !image.is_active(*id)) {
+        return Err(format!("node {id} is fenced or being decommissioned"));
+    }
+    let behind = image.partitions().find(|(_, partition)| partition.isr.len() < partition.replicas.len());
+    behind.map_or(Ok(()), |(id, partition)| Err(format!("{:?}-{}: {partition:?}", image.topic_name(id.topic), id.partition)))
+}
+
+/// Checks that no node has files of a partition that it has not opened, or a connection of the clients, which have all ended.
+pub(super) async fn hold_nothing_else(nodes: &Nodes) -> Verdict {
+    for node in nodes.all() {
+        let stored = DataDir::new("/data").list_partitions(&nodes.disk(node)).await.map_err(|error| error.to_string())?;
+        let open = replicas(nodes, node);
+        if let Some(id) = stored.iter().find(|id| open.iter().all(|replica| replica.partition.id != **id)) {
+            return Err(format!("n{} still has files of {id}", node + 1));
+        }
+        for shard in nodes.broker(node).iter().flat_map(|broker| broker.shards()) {
+            if shard.metrics.gauge(Gauge::Connections) > 0 {
+                return Err(format!("n{} still has a connection of a client", node + 1));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn by_partition(nodes: &Nodes) -> BTreeMap<TopicPartition, Vec<Replica>> {
@@ -64,10 +89,11 @@ pub(super) fn are_at_rest(nodes: &Nodes) -> Verdict {
     all.keys().next().map_or(Ok(()), |id| Err(format!("the deleted partition {id} is still open")))
 }
 
-/// Checks that the first replica of each partition leads it.
+/// Checks that the first replica of each partition leads it, unless its node is drained.
 pub(super) fn are_led_by_preferred(nodes: &Nodes) -> Verdict {
     let image = newest_image(nodes).ok_or("no node is ready")?;
-    let other = image.partitions().find(|(_, partition)| partition.leader != partition.replicas[0]);
+    let other =
+        image.partitions().find(|(_, partition)| partition.leader != partition.replicas[0] && !image.is_drained(partition.replicas[0]));
     other.map_or(Ok(()), |(id, partition)| Err(format!("{id}: {partition:?}")))
 }
 
@@ -97,16 +123,29 @@ async fn read(partition: &Partition<SimDisk>) -> BTreeMap<i64, Stored> {
     records
 }
 
-/// Compares the logs of all replicas record by record. Of compacted logs, the last record of each key counts.
-pub(super) async fn compare(nodes: &Nodes) {
+/// Compares the logs of all replicas record by record. Of compacted logs, the last value of each key counts.
+pub(super) async fn compare(nodes: &Nodes, fates: &Fates) {
     for replicas in by_partition(nodes).into_values() {
+        let (is_keyed, is_compacted) =
+            (*replicas[0].partition.topic == *keys::TOPIC, replicas[0].partition.config().log.cleanup_policy.compact);
+        if is_keyed && !is_compacted {
+            // Retention removes the records while they are read.
+            continue;
+        }
         let start = replicas.iter().map(|replica| replica.partition.log.log_start_offset().get()).max().unwrap_or(0);
         let mut logs = Vec::new();
-        for replica in &replicas {
-            let mut log = read(&replica.partition).await.split_off(&start);
-            if *replica.partition.topic == *OFFSETS_TOPIC {
+        for Replica { node_id, partition } in &replicas {
+            let mut log = read(partition).await.split_off(&start);
+            if is_compacted {
                 let last: BTreeMap<_, _> = log.iter().map(|(offset, (_, key, _))| (key.clone(), *offset)).collect();
-                log.retain(|offset, (_, key, _)| last[key] == *offset);
+                log.retain(|offset, (_, key, value)| last[key] == *offset && value.is_some());
+            }
+            for (key, stays) in fates.iter().filter(|_| is_keyed) {
+                let has_it = log.values().any(|(_, known, _)| known.as_deref() == Some(key.as_bytes()));
+                assert!(has_it == *stays, "node {node_id}: key {key} {}", if has_it { "was deleted, but has a value" } else { "is lost" });
+            }
+            for (offset, (epoch, ..)) in log.iter().filter(|_| !is_compacted) {
+                assert_eq!(partition.log.leader_epoch_at((*offset).into()).get(), *epoch, "{partition:?}: the epoch of offset {offset}");
             }
             logs.push(log);
         }

@@ -163,7 +163,7 @@ impl Scene {
     pub(super) async fn come_to_rest(&self) {
         wait_until_whole(&self.nodes).await;
         wait_for("equal replicas", async || replicas::are_at_rest(&self.nodes)).await;
-        replicas::compare(&self.nodes).await;
+        replicas::compare(&self.nodes, &Default::default()).await;
     }
 
     pub(super) fn counter(&self, node: usize, counter: Counter) -> u64 {

@@ -103,7 +103,8 @@ async fn decide<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, now_ms: i6
                     last_append_ms: s.last_append_ms.unwrap_or(now_ms),
                 })
                 .collect();
-            let high_watermark = state.high_watermark.min(state.durable_end);
+            let high_watermark =
+                if planted!(RetentionAboveWatermark) { state.durable_end } else { state.high_watermark.min(state.durable_end) };
             let decision = plan(&log.config.borrow(), &ages, state.log_start, high_watermark, now_ms);
             if let RetentionPlan::MoveLogStart { roll: true, .. } = decision {
                 state.roll_active();

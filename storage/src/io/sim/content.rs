@@ -47,6 +47,10 @@ impl Content {
             let number = place / PAGE as u64;
             if bytes == ZEROS {
                 self.pages.remove(&number);
+            } else if take == PAGE
+                && let Ok(page) = Rc::<[u8]>::from(bytes).try_into()
+            {
+                self.pages.insert(number, page);
             } else {
                 let page = self.pages.entry(number).or_insert_with(|| Rc::new([0; PAGE]));
                 Rc::make_mut(page)[within..within + take].copy_from_slice(bytes);

@@ -203,6 +203,16 @@ impl SimDisk {
         self.0.borrow_mut().faults.push(fault);
     }
 
+    /// Removes the injected errors that have not happened yet.
+    pub fn clear_faults(&self) {
+        self.0.borrow_mut().faults.clear();
+    }
+
+    /// Bytes of all files.
+    pub fn used_bytes(&self) -> u64 {
+        used_bytes(&self.0.borrow().model)
+    }
+
     /// Lets the write after the next `skip` writes fail once with `errno`.
     pub fn fail_write(&self, skip: u64, errno: i32) {
         self.fail(IoOp::Write, skip, errno);
@@ -487,7 +497,10 @@ impl State {
         if self.is_halted() {
             return false;
         }
-        self.look_at_memory();
+        // Otherwise only `kill` needs the memory, and looks itself.
+        if self.shared_time.is_none() || self.recording.is_some() || self.halt_after_events.is_some() {
+            self.look_at_memory();
+        }
         self.stats.events += 1;
         self.keep(event);
         true
@@ -510,9 +523,8 @@ impl State {
     }
 
     fn fault(&mut self, kind: IoOp, path: &Path) -> Option<i32> {
-        let path = path.to_string_lossy();
         for fault in &mut self.faults {
-            if fault.op != kind || fault.times == 0 || !path.contains(&fault.path_part) {
+            if fault.op != kind || fault.times == 0 || !path.to_string_lossy().contains(&fault.path_part) {
                 continue;
             }
             if fault.skip > 0 {

@@ -1,0 +1,159 @@
+//! `Logs`: the rules for the replicas of one partition: their leaders, high watermarks and ends.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use coreline_broker::metadata::PartitionImage;
+use coreline_broker::partition::Partition;
+use coreline_broker::runtime::simulation::spawn_on;
+use coreline_storage::io::SimDisk;
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+
+use super::super::DURABLE;
+use super::super::moments::Moment;
+use super::super::nodes::{Nodes, number};
+
+/// One replica at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Look {
+    start: Offset,
+    high_watermark: Offset,
+    settled: Offset,
+    end: Offset,
+    epoch: LeaderEpoch,
+    /// On the leader: the size of its ISR, and whether that is below the minimum.
+    led: Option<(usize, bool)>,
+}
+
+impl Look {
+    pub(super) fn at(partition: &Partition<SimDisk>) -> Look {
+        let (log, epoch) = (&partition.log, partition.leader_epoch());
+        let led = partition.as_leader(|leader| (leader.in_sync_count(), leader.in_sync_count() < leader.min_isr()));
+        let (start, settled, end) = (log.log_start_offset(), log.ack_end_offset(), log.log_end_offset());
+        Look { start, high_watermark: partition.high_watermark.get(), settled, end, epoch, led }
+    }
+}
+
+/// The last look at a replica, which may be from an earlier life of its node.
+#[derive(Clone, Copy, Debug)]
+struct Last {
+    look: Look,
+    /// The epoch of its last batch.
+    last_epoch: LeaderEpoch,
+    life: u64,
+    disks: u64,
+}
+
+pub(super) struct Logs {
+    name: String,
+    /// The partition in the newest metadata of any node.
+    newest: PartitionImage,
+    leaders: BTreeMap<LeaderEpoch, BrokerId>,
+    /// The highest high watermark of a leader since the last unclean election.
+    committed: Offset,
+    /// Leader epochs of records below a high watermark.
+    epochs: BTreeMap<Offset, LeaderEpoch>,
+    /// How far the replica of each node id was last settled.
+    settled: BTreeMap<BrokerId, Offset>,
+    /// By machine.
+    last: BTreeMap<usize, Last>,
+}
+
+impl Logs {
+    pub(super) fn new(name: String, newest: &PartitionImage) -> Logs {
+        let (leaders, epochs, settled, last) = Default::default();
+        Logs { name, newest: newest.clone(), leaders, committed: Offset::ZERO, epochs, settled, last }
+    }
+
+    pub(super) fn metadata_changed(&mut self, newest: &PartitionImage) {
+        if newest.unclean_epoch != self.newest.unclean_epoch {
+            self.committed = Offset::ZERO;
+        }
+        self.newest = newest.clone();
+        self.check_eligible();
+    }
+
+    pub(super) fn replica_removed(&mut self, node: usize) {
+        self.last.remove(&node);
+    }
+
+    pub(super) fn replica_changed(&mut self, nodes: &Nodes, node: usize, partition: &Rc<Partition<SimDisk>>, look: Look) {
+        let (id, last_epoch) = (nodes.id(node).expect("it has partitions"), partition.log.latest_epoch());
+        let now = Last { look, last_epoch, life: nodes.life(node), disks: nodes.disks(node) };
+        let last = self.last.insert(node, now).filter(|last| last.disks == now.disks);
+        let (before, name) = (last.filter(|last| last.life == now.life).map(|last| last.look), &self.name);
+        if let Some(last) = last.filter(|_| before.is_none() && look.start < look.end) {
+            let is_prefix = look.end <= last.look.end && last_epoch <= last.last_epoch;
+            assert!(is_prefix, "{name} on node {id}: records that were cut have returned: {last:?}, after a restart {now:?}");
+        }
+        assert!(look.settled <= look.end, "{name} on node {id}: more is settled than the log has: {look:?}");
+        assert!(last_epoch <= look.epoch, "{name} on node {id}: it has records of epoch {last_epoch}, which it does not know: {look:?}");
+        let leading = before.filter(|before| before.led.is_some() && before.epoch == look.epoch);
+        if let Some((in_sync, is_below_min)) = look.led {
+            assert!(look.start <= look.high_watermark, "{name}: the leader has deleted records above its high watermark: {look:?}");
+            assert_eq!(*self.leaders.entry(look.epoch).or_insert(id), id, "{name}: two leaders in epoch {}", look.epoch);
+            match leading {
+                None => note(nodes, Moment::Elected, node, "elections of partitions"),
+                Some(before) => {
+                    assert!(before.high_watermark <= look.high_watermark, "{name}: the high watermark falls: {before:?}, then {look:?}");
+                    let stands = is_below_min && before.led == look.led;
+                    assert!(!stands || before.high_watermark == look.high_watermark, "{name}: the high watermark moves below min ISR");
+                    if before.led.is_some_and(|(was, _)| was != in_sync) {
+                        note(nodes, Moment::IsrChanged, node, "changes of an ISR");
+                    }
+                }
+            }
+            if look.epoch >= self.newest.unclean_epoch {
+                self.committed = self.committed.max(look.high_watermark);
+            }
+        }
+        if before.is_some_and(|before| look.end < before.end) && self.newest.replicas.contains(&id) {
+            note(nodes, Moment::Truncated, node, "truncations");
+            if *partition.topic == *DURABLE {
+                spawn_on(number(node), check_producers(Rc::clone(partition))).detach();
+            }
+        } else if before.is_some_and(|before| look.end > before.end) {
+            nodes.moments().note(Moment::Appended, node);
+        }
+        self.settled.insert(id, look.settled);
+        self.check_eligible();
+        if before.is_none_or(|before| before.high_watermark != look.high_watermark) {
+            self.check_agreement(id, partition, look);
+        }
+    }
+
+    /// Every member of the ISR and the ELR has settled everything below the high watermark, even one that is down.
+    fn check_eligible(&self) {
+        for id in self.newest.isr.iter().chain(&*self.newest.elr) {
+            let (Logs { name, committed, newest, .. }, end) = (self, self.settled.get(id).copied().unwrap_or(Offset::ZERO));
+            assert!(end >= *committed, "{name}: node {id} may be elected, but has {end} of {committed} committed records: {newest:?}");
+        }
+    }
+
+    /// Replicas have the same epochs below their high watermarks.
+    fn check_agreement(&mut self, id: BrokerId, partition: &Partition<SimDisk>, look: Look) {
+        // Compaction may remove the record before the high watermark, and its epoch.
+        let may_differ = self.newest.unclean_epoch != LeaderEpoch::NONE || partition.config().log.cleanup_policy.compact;
+        if may_differ || look.high_watermark <= look.start || look.high_watermark > look.end {
+            return;
+        }
+        let last = Offset::new(look.high_watermark.get() - 1);
+        let (epoch, Logs { name, epochs, .. }) = (partition.log.leader_epoch_at(last), self);
+        let below = epochs.range(..=last).next_back().is_none_or(|(_, other)| *other <= epoch);
+        let above = epochs.range(last..).next().is_none_or(|(_, other)| epoch <= *other);
+        assert!(below && above, "{name} on node {id}: offset {last} is committed in epoch {epoch}, but others have {epochs:?}");
+        epochs.insert(last, epoch);
+    }
+}
+
+fn note(nodes: &Nodes, moment: Moment, node: usize, counted: &'static str) {
+    nodes.count(counted);
+    nodes.moments().note(moment, node);
+}
+
+/// Each sequence number of each producer has an offset of its own, so a log knows no more of them than it has offsets.
+async fn check_producers(partition: Rc<Partition<SimDisk>>) {
+    let Ok(producers) = partition.log.producers().await else { return };
+    let (sent, end) = (producers.iter().map(|known| i64::from(known.last_sequence) + 1).sum::<i64>(), partition.log.log_end_offset());
+    assert!(sent <= end.get(), "{partition:?} ends at {end}, but its producers have records that were cut: {producers:?}");
+}

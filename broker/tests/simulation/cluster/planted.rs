@@ -1,0 +1,71 @@
+//! The planted bugs that the simulation of a cluster must find, and the search for each.
+
+use coreline_broker::planted::bugs::{Bug, PLANTED};
+use coreline_storage::planted::{Bug as OfStorage, plant};
+
+use crate::seeds::{outcome, seeds};
+use crate::world::Plan;
+
+/// Seeds within which each bug must show.
+const SEEDS: u64 = 1000;
+
+const OF_BROKER: [Bug; 17] = [
+    Bug::AcknowledgedBeforeFollowers,
+    Bug::WatermarkByArrivedEnd,
+    Bug::MinIsrIgnored,
+    Bug::PendingShrinkCounts,
+    Bug::DivergingCounts,
+    Bug::OldSubscriptionAccepted,
+    Bug::StaleBrokerEpochAdmits,
+    Bug::ElrKept,
+    Bug::UncleanNodeEligible,
+    Bug::TruncatedAtWatermark,
+    Bug::MemberIdKept,
+    Bug::VoteNotFlushed,
+    Bug::AppliedBeforeCommitted,
+    Bug::CoordinatorHalfLoaded,
+    Bug::OldCoordinatorAppends,
+    Bug::AppendAfterLostLead,
+    Bug::LeaderFromOutside,
+];
+const OF_STORAGE: [OfStorage; 6] = [
+    OfStorage::CutEntriesRedone,
+    OfStorage::OldCompletionCounts,
+    OfStorage::ProducersNotCut,
+    OfStorage::EpochsNotCut,
+    OfStorage::RetentionAboveWatermark,
+    OfStorage::TombstonesAtOnce,
+];
+
+/// Searches the bugs with these names, or all. Prints the first seed that finds each, and what it has seen.
+fn search(names: Option<&str>) {
+    let all = OF_BROKER.map(|bug| (format!("{bug:?}"), Some(bug), None));
+    let all = all.into_iter().chain(OF_STORAGE.map(|bug| (format!("{bug:?}"), None, Some(bug))));
+    let chosen: Vec<_> = all.filter(|(name, ..)| names.is_none_or(|names| names.split(',').any(|wanted| wanted == name))).collect();
+    assert!(names.is_none_or(|names| names.split(',').count() == chosen.len()), "not all of {names:?} are planted bugs");
+    let mut missed = Vec::new();
+    for (name, of_broker, of_storage) in chosen {
+        let run = |seed, is_planted| {
+            PLANTED.set(of_broker.filter(|_| is_planted));
+            plant(of_storage.filter(|_| is_planted));
+            outcome(super::run, seed, Plan::default())
+        };
+        // A seed that also fails without the bug proves nothing.
+        match seeds(SEEDS).find_map(|seed| run(seed, true).err().filter(|_| run(seed, false).is_ok())) {
+            Some(found) => eprintln!("{name}: {:.200}", found.lines().next().unwrap_or_default()),
+            None => missed.push(name),
+        }
+    }
+    assert!(missed.is_empty(), "not found: {missed:?}");
+}
+
+#[test]
+#[ignore = "takes minutes even when it is optimized"]
+fn every_planted_bug_is_found() {
+    search(std::env::var("CORELINE_PLANTED").ok().as_deref());
+}
+
+#[test]
+fn the_plainest_bugs_are_found() {
+    search(Some("AcknowledgedBeforeFollowers,WatermarkByArrivedEnd"));
+}

@@ -1,0 +1,113 @@
+//! `Shape`: the size, settings, clients and kinds of faults of one seed.
+//!
+//! Most seeds are short and dense: few clients, short timeouts, and some kinds of faults, which then meet each other often. The others have
+//! all clients, all faults and the default timeouts.
+
+use std::time::Duration;
+
+use coreline_storage::io::sim::Rng;
+
+use super::faults::{KINDS, Kind};
+use super::keys::Cleanup;
+
+/// One of so many seeds is a long one.
+const LONG_EVERY: u64 = 50;
+
+#[derive(Clone, Debug)]
+pub(super) struct Shape {
+    pub(super) is_long: bool,
+    pub(super) nodes: usize,
+    pub(super) shards_max: u64,
+    pub(super) settings: Vec<String>,
+    pub(super) latency: Duration,
+    /// The clock of each node is wrong by up to this much, per mille.
+    pub(super) drift: u64,
+    /// Of the durable topic.
+    pub(super) partitions: i32,
+    pub(super) replicas: i16,
+    pub(super) min_isr: &'static str,
+    /// The class of the weak topic, if there is one.
+    pub(super) weak: Option<&'static str>,
+    pub(super) keyed: Option<Cleanup>,
+    /// Longest pause of a producer.
+    pub(super) pause: Duration,
+    /// The group of each consumer, as an index.
+    pub(super) members: Vec<usize>,
+    /// Longest pause of the operator, if there is one.
+    pub(super) operator: Option<Duration>,
+    pub(super) kinds: Vec<Kind>,
+    pub(super) rounds: u64,
+    /// Longest time between two faults.
+    pub(super) calm: Duration,
+}
+
+pub(super) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.below(choices.len() as u64) as usize]
+}
+
+impl Shape {
+    pub(super) fn new(rng: &mut Rng) -> Shape {
+        let is_long = rng.below(LONG_EVERY) == 0;
+        let mut kinds: Vec<Kind> = KINDS.iter().copied().filter(|_| is_long || rng.percent(30)).collect();
+        // One kind that is always possible.
+        kinds.push(pick(rng, &[Kind::Kill, Kind::PowerCut, Kind::Overtaking, Kind::CutOff, Kind::CutLink]));
+        let (replicas, min_isr) = pick(rng, &[(3, "2"), (3, "2"), (3, "2"), (3, "3"), (2, "2")]);
+        let short = Shape {
+            is_long,
+            nodes: pick(rng, if kinds.contains(&Kind::Decommission) { &[3, 4, 4, 5] } else { &[3, 3, 3, 3, 4, 5] }),
+            shards_max: pick(rng, &[1, 1, 2, 3]),
+            settings: settings(rng, is_long),
+            latency: Duration::from_micros(pick(rng, &[100, 1_000, 1_000, 5_000, 5_000, 20_000])),
+            drift: pick(rng, &[0, 0, 10, 100]),
+            partitions: pick(rng, &[1, 1, 1, 2]),
+            replicas,
+            min_isr,
+            weak: rng.percent(25).then(|| pick(rng, &["replicated", "replicated", "memory"])),
+            keyed: rng.percent(20).then(|| pick(rng, &[Cleanup::Compaction, Cleanup::Retention])),
+            pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),
+            members: pick::<&[usize]>(rng, &[&[], &[], &[], &[0], &[1], &[0], &[1], &[0, 1]]).to_vec(),
+            operator: rng.percent(40).then(|| Duration::from_millis(pick(rng, &[200, 800]))),
+            kinds,
+            rounds: pick(rng, &[1, 1, 2]),
+            calm: Duration::from_millis(1_500),
+        };
+        if !is_long {
+            return short;
+        }
+        Shape {
+            nodes: pick(rng, &[3, 3, 4, 5]),
+            shards_max: 3,
+            partitions: 3,
+            weak: Some("replicated"),
+            pause: Duration::from_millis(200 + rng.below(300)),
+            members: vec![0, 1, 0, 1],
+            operator: Some(Duration::from_secs(2)),
+            rounds: 2 + rng.below(3),
+            calm: Duration::from_secs(5),
+            ..short
+        }
+    }
+}
+
+fn settings(rng: &mut Rng, is_long: bool) -> Vec<String> {
+    let mut settings = vec![
+        "cluster.join=n1,n2,n3".to_owned(),
+        "group.initial.rebalance.delay.ms=0".to_owned(),
+        "log.retention.check.interval.ms=500".to_owned(),
+        format!("log.dir.free.min.bytes={}", pick(rng, &[0, 32_768])),
+        format!("journal.sync.mode={}", pick(rng, &["fua", "flush"])),
+        format!("journal.memory.bytes={}", pick(rng, &[0, 131_072])),
+        format!("journal.max.bytes={}", pick(rng, &[196_608, 262_144])),
+        // With a short lag time the leader shrinks the ISR before the controller fences a node.
+        format!("replica.lag.time.max.ms={}", pick(rng, if is_long { &[1_500, 10_000] } else { &[300, 600, 2_000] })),
+    ];
+    if !is_long {
+        settings.push(format!("broker.session.timeout.ms={}", pick(rng, &[700, 1_200])));
+        settings.extend(["broker.heartbeat.interval.ms=200", "offsets.topic.num.partitions=1"].map(str::to_owned));
+    }
+    if rng.percent(50) {
+        // The offsets topic is compacted, so that followers get logs with gaps.
+        settings.push("log.roll.ms=1000".to_owned());
+    }
+    settings
+}
