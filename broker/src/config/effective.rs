@@ -40,7 +40,8 @@ pub fn topic_settings(config: &Config, image: &MetadataImage, topic: &str) -> To
 
 /// The effective settings of this broker, including dynamic ones.
 pub fn broker_settings(config: &Config, image: &MetadataImage) -> Settings {
-    let values: Vec<Value> = BROKER_KEYS.iter().map(|key| broker_value(config, image, key)).collect();
+    let resolve = |overrides: &Overrides<'_>| BROKER_KEYS.iter().map(|key| config.resolve_broker_key(key, overrides).value).collect();
+    let values: Vec<Value> = with_topic_overrides(config, image, "", resolve);
     let mut settings = Settings::from_values(&values);
     // An older version may have stored this invalid combination, and then no client could connect to remove it.
     if settings.max_connections_per_ip == 0 && settings.max_connections_per_ip_overrides.is_empty() {

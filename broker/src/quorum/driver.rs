@@ -67,6 +67,12 @@ impl QuorumConfig {
             salt,
         }
     }
+
+    /// With small files, and by the salt with frequent snapshots, so that a short simulation has several of both.
+    pub fn shrunk(self) -> QuorumConfig {
+        let log = LogFileConfig { file_bytes_max: 128 * 1024, prewrite_bytes: 16 * 1024 };
+        QuorumConfig { log, snapshot_entries: if self.salt.is_multiple_of(3) { 8 } else { self.snapshot_entries }, ..self }
+    }
 }
 
 /// Errors of starting the quorum and of submitting records.

@@ -209,6 +209,8 @@ impl World {
         let returned = Returned(Rc::clone(&result));
         let waker = Waker::from(Arc::new(TaskWaker { task: id, woken: Arc::clone(&self.woken) }));
         waker.wake_by_ref();
+        // Boxed first, because the block below would hold and copy it twice.
+        let future = Box::pin(future);
         let future = Box::pin(async move {
             let returned = returned;
             returned.0.output.set(Some(future.await));

@@ -27,7 +27,7 @@ use crate::quorum::QuorumHandle;
 use crate::quota::{QuotaRegistry, ShardQuotas};
 use crate::random;
 use crate::replication::Replication;
-use crate::runtime::ShardId;
+use crate::runtime::{ShardId, simulation};
 use crate::runtime::placement::owner_shard;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
@@ -224,7 +224,10 @@ impl<D: Disk> Core<D> {
         if let Some(Metadata::Cluster(joined)) = &self.metadata {
             joined.node().go_live(joined.neighbours()).await;
         }
-        sys::give_back_memory();
+        // The nodes of a simulation share one heap.
+        if !simulation::is_running() {
+            sys::give_back_memory();
+        }
         enter(self.shard.id, &self.shard.lifecycle, Phase::Serving).await;
         Ok(Serving { core: self, replication, coordinating, maintaining, cleaning })
     }

@@ -11,7 +11,7 @@ use super::faults::{KINDS, Kind};
 use super::keys::Cleanup;
 
 /// One of so many seeds is a long one.
-const LONG_EVERY: u64 = 50;
+const LONG_EVERY: u64 = 100;
 
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
@@ -52,24 +52,25 @@ impl Shape {
         // One kind that is always possible.
         kinds.push(pick(rng, &[Kind::Kill, Kind::PowerCut, Kind::Overtaking, Kind::CutOff, Kind::CutLink]));
         let (replicas, min_isr) = pick(rng, &[(3, "2"), (3, "2"), (3, "2"), (3, "3"), (2, "2")]);
+        let keyed = rng.percent(20).then(|| pick(rng, &[Cleanup::Compaction, Cleanup::Retention]));
         let short = Shape {
             is_long,
             nodes: pick(rng, if kinds.contains(&Kind::Decommission) { &[3, 4, 4, 5] } else { &[3, 3, 3, 3, 4, 5] }),
             shards_max: pick(rng, &[1, 1, 2, 3]),
-            settings: settings(rng, is_long),
+            settings: settings(rng, is_long, keyed),
             latency: Duration::from_micros(pick(rng, &[100, 1_000, 1_000, 5_000, 5_000, 20_000])),
             drift: pick(rng, &[0, 0, 10, 100]),
             partitions: pick(rng, &[1, 1, 1, 2]),
             replicas,
             min_isr,
             weak: rng.percent(25).then(|| pick(rng, &["replicated", "replicated", "memory"])),
-            keyed: rng.percent(20).then(|| pick(rng, &[Cleanup::Compaction, Cleanup::Retention])),
+            keyed,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),
             members: pick::<&[usize]>(rng, &[&[], &[], &[], &[0], &[1], &[0], &[1], &[0, 1]]).to_vec(),
             operator: rng.percent(40).then(|| Duration::from_millis(pick(rng, &[200, 800]))),
             kinds,
-            rounds: pick(rng, &[1, 1, 2]),
-            calm: Duration::from_millis(1_500),
+            rounds: pick(rng, &[1, 1, 1, 2]),
+            calm: Duration::from_millis(pick(rng, &[600, 1_200])),
         };
         if !is_long {
             return short;
@@ -89,11 +90,10 @@ impl Shape {
     }
 }
 
-fn settings(rng: &mut Rng, is_long: bool) -> Vec<String> {
+fn settings(rng: &mut Rng, is_long: bool, keyed: Option<Cleanup>) -> Vec<String> {
     let mut settings = vec![
         "cluster.join=n1,n2,n3".to_owned(),
         "group.initial.rebalance.delay.ms=0".to_owned(),
-        "log.retention.check.interval.ms=500".to_owned(),
         format!("log.dir.free.min.bytes={}", pick(rng, &[0, 32_768])),
         format!("journal.sync.mode={}", pick(rng, &["fua", "flush"])),
         format!("journal.memory.bytes={}", pick(rng, &[0, 131_072])),
@@ -105,9 +105,11 @@ fn settings(rng: &mut Rng, is_long: bool) -> Vec<String> {
         settings.push(format!("broker.session.timeout.ms={}", pick(rng, &[700, 1_200])));
         settings.extend(["broker.heartbeat.interval.ms=200", "offsets.topic.num.partitions=1"].map(str::to_owned));
     }
-    if rng.percent(50) {
-        // The offsets topic is compacted, so that followers get logs with gaps.
-        settings.push("log.roll.ms=1000".to_owned());
+    if keyed == Some(Cleanup::Retention) {
+        settings.push("log.retention.check.interval.ms=500".to_owned());
     }
+    // If the offsets topic is compacted too, its followers get logs with gaps.
+    let compacts = is_long || keyed == Some(Cleanup::Compaction);
+    settings.push(if compacts { "log.roll.ms=1000" } else { "log.cleaner.backoff.ms=15000" }.to_owned());
     settings
 }

@@ -1,10 +1,27 @@
 //! `Content`: the bytes of a simulated file, sparse and cheap to clone. Also a small seeded random number generator.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 const PAGE: usize = 4096;
 static ZEROS: [u8; PAGE] = [0; PAGE];
+
+/// A copy of the bytes of a write. Writes of zeros, which prepare files, share one while their length stays the same.
+pub(super) fn shared(bytes: &[u8]) -> Rc<[u8]> {
+    thread_local! {
+        static LAST_ZEROS: RefCell<Rc<[u8]>> = RefCell::default();
+    }
+    if bytes.len() <= PAGE || bytes.chunks(PAGE).any(|page| page != ZEROS) {
+        return Rc::from(bytes);
+    }
+    LAST_ZEROS.with_borrow_mut(|zeros| {
+        if zeros.len() != bytes.len() {
+            *zeros = Rc::from(bytes);
+        }
+        Rc::clone(zeros)
+    })
+}
 
 /// A file's content. Missing pages are zeros; nothing is stored above the size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

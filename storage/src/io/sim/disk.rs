@@ -244,7 +244,7 @@ impl DiskFile for SimFile {
         }
         let end = position + buffer.0.len() as u64;
         self.disk.check_space(Some(self.inode), end, IoOp::Write, &self.path)?;
-        let write = Op::Write { inode: self.inode, position, data: Rc::from(&buffer.0[..]), dsync: self.dsync };
+        let write = Op::Write { inode: self.inode, position, data: super::content::shared(&buffer.0), dsync: self.dsync };
         self.disk.perform(write, IoOp::Write, &self.path, Some(position)).await
     }
 

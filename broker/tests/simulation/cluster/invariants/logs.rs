@@ -139,6 +139,10 @@ impl Logs {
         }
         let last = Offset::new(look.high_watermark.get() - 1);
         let (epoch, Logs { name, epochs, .. }) = (partition.log.leader_epoch_at(last), self);
+        // An empty replica takes its first batch after a gap.
+        if epoch == LeaderEpoch::NONE {
+            return;
+        }
         let below = epochs.range(..=last).next_back().is_none_or(|(_, other)| *other <= epoch);
         let above = epochs.range(last..).next().is_none_or(|(_, other)| epoch <= *other);
         assert!(below && above, "{name} on node {id}: offset {last} is committed in epoch {epoch}, but others have {epochs:?}");
