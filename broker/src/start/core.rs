@@ -27,10 +27,10 @@ use crate::quorum::QuorumHandle;
 use crate::quota::{QuotaRegistry, ShardQuotas};
 use crate::random;
 use crate::replication::Replication;
-use crate::runtime::{ShardId, simulation};
 use crate::runtime::placement::owner_shard;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
+use crate::runtime::{ShardId, simulation};
 use crate::shard::group::{self, ShardGroupDriver};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{self, Mesh};
@@ -221,8 +221,8 @@ impl<D: Disk> Core<D> {
         let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
-        if let Some(Metadata::Cluster(joined)) = &self.metadata {
-            joined.node().go_live(joined.neighbours()).await;
+        if let (Some(Metadata::Cluster(joined)), Some(boot)) = (&self.metadata, self.boot.get()) {
+            joined.node().go_live(joined.neighbours(), boot.claims.clone()).await;
         }
         // The nodes of a simulation share one heap.
         if !simulation::is_running() {
