@@ -42,6 +42,8 @@ kinds! {
     BrokenConnections = "connections broken",
     /// A leader ends after its successor has fallen behind another follower.
     Overtaking = "failovers to a lagging replica",
+    /// A follower gets no metadata while a move raises the epoch of its leader.
+    StaleFollower = "followers with old metadata",
     SlowDisk = "slow disks",
     FullDisk = "full disks",
     DiskError = "disks with errors",
@@ -243,6 +245,12 @@ impl Faults {
             Kind::CutLink if node != other => self.cut(node, other, lasts),
             Kind::BrokenConnections if node != other => nodes.network().break_connections(&address(node), &address(other)),
             Kind::Overtaking => self.overtake(node, loss).await,
+            Kind::StaleFollower => {
+                let Some((leader, follower, controller)) = self.apart() else { return false };
+                self.cut(controller, follower, lasts);
+                let target = [leader, follower].into_iter().filter_map(|node| nodes.id(node)).collect();
+                spawn_on(0, operator::reassign(nodes, controller, target)).detach();
+            }
             Kind::SlowDisk => nodes.disk(node).set_delay(pick(&mut self.rng, &[200, 2_000, 10_000])),
             Kind::FullDisk => {
                 // A node that cannot write may end.
@@ -267,11 +275,21 @@ impl Faults {
             }
             Kind::Wipe if self.may_spoil => {
                 self.may_spoil = false;
-                if self.rng.percent(50) {
-                    // This node is not told that the connections have ended.
-                    self.cut(node, other, None);
-                }
+                let apart = self.apart().filter(|_| self.rng.percent(25));
+                let node = apart.map_or(node, |(_, follower, _)| follower);
+                let disk = nodes.disk(node).crash(self.rng.next_u64(), CrashMode::Mixed);
+                let has_served = nodes.state(node) == State::Ready;
                 self.kill(node, Loss::Disk);
+                if has_served && self.backup.is_none() && self.rng.percent(50) {
+                    // The volume was only not mounted.
+                    self.backup = Some(Backup { node, disk, disks: nodes.disks(node) });
+                }
+                if let Some((leader, ..)) = apart {
+                    // The leader still has the subscriptions of the old disk when the empty one is back.
+                    self.cut(node, leader, None);
+                    nodes.start(node);
+                    clock::sleep(Duration::from_millis(2_500)).await;
+                }
             }
             Kind::Restore if self.may_spoil => {
                 let Some(Backup { node, disk, .. }) = self.backup.take().filter(|backup| backup.disks == nodes.disks(backup.node)) else {
@@ -292,21 +310,47 @@ impl Faults {
         true
     }
 
+    /// Three different nodes: the leader of a durable partition, a follower in sync, and the leader of the quorum.
+    fn apart(&self) -> Option<(usize, usize, usize)> {
+        let (nodes, image) = (&self.nodes, replicas::newest_image(&self.nodes)?);
+        let (partition, controller) = (image.topic_by_name(DURABLE)?.partition(0)?, image.controller_id);
+        let follower = partition.isr.iter().find(|id| ![partition.leader, controller].contains(id))?;
+        Some((nodes.with_id(partition.leader)?, nodes.with_id(*follower)?, nodes.with_id(controller)?)).filter(|roles| roles.0 != roles.2)
+    }
+
+    /// A failover before any record is committed, so that a follower has to give up its whole log.
+    pub(super) async fn overtake_at_once(&mut self) {
+        self.nodes.count(NAMES[Kind::Overtaking as usize]);
+        let node = self.any();
+        self.overtake(node, Loss::Process).await;
+        self.wait(self.shape.calm / 2).await;
+        self.nodes.heal();
+    }
+
     /// Holds back a leader's records from its successor and ends the leader, so that the other follower has to truncate. That one may
-    /// reach the successor late. Without three replicas in sync it only ends `otherwise`.
+    /// still be writing the records, or reach the successor late. Without three replicas in sync it only ends `otherwise`.
     async fn overtake(&mut self, otherwise: usize, loss: Loss) {
         let in_sync = self.partition().map_or_else(Vec::new, |partition| {
             let followers = partition.isr.iter().filter(|id| **id != partition.leader);
             [&partition.leader].into_iter().chain(followers).filter_map(|id| self.nodes.with_id(*id)).collect()
         });
         let [leader, successor, third, ..] = in_sync[..] else { return self.kill(otherwise, loss) };
-        self.cut(leader, successor, Some(self.shape.calm / 3));
-        self.wait(self.shape.calm / 6).await;
+        self.cut(leader, successor, Some(self.shape.calm));
+        self.moment(Moment::Appended).await;
+        self.nodes.disk(third).set_delay(pick(&mut self.rng, &[3, 20_000]));
+        clock::sleep(2 * self.shape.latency).await;
+        let part = pick(&mut self.rng, &[100, 6]);
+        self.wait(self.shape.calm / part).await;
+        self.nodes.disk(third).set_delay(3);
         self.kill(leader, loss);
         if self.rng.percent(50) {
-            let _ = clock::within(self.shape.calm, self.nodes.moments().next(1 << Moment::Elected as u32)).await;
+            self.moment(Moment::Elected).await;
             let lasts = self.up_to(self.shape.calm / 3);
             self.cut(third, successor, Some(lasts));
         }
+    }
+
+    async fn moment(&self, moment: Moment) {
+        clock::within(self.shape.calm / 2, self.nodes.moments().next(1 << moment as u32)).await;
     }
 }

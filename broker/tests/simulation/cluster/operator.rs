@@ -52,6 +52,21 @@ pub(super) async fn decommission(nodes: Nodes, via: usize, id: coreline_wire::id
     set(&mut Client::new(&nodes), &nodes.addresses()[via], (OF_NODE, &id.to_string()), DECOMMISSION_KEY, "true").await;
 }
 
+/// Asks once, through the node `via`, to move the first durable partition.
+pub(super) async fn reassign(nodes: Nodes, via: usize, target: Vec<coreline_wire::ids::BrokerId>) {
+    let target = target.into_iter().map(|id| id.get().into()).collect();
+    send_move(&mut Client::new(&nodes), &nodes.addresses()[via], super::DURABLE, 0, Some(target)).await;
+}
+
+/// Begins a move, or cancels it.
+async fn send_move(client: &mut Client<Nodes>, address: &str, topic: &str, partition: i32, target: Option<Vec<BrokerId>>) {
+    tracing::info!(topic, partition, ?target, "FAULT: a move begins or is cancelled");
+    let part = ReassignablePartition::default().with_partition_index(partition).with_replicas(target);
+    let topic = ReassignableTopic::default().with_name(text(topic).into()).with_partitions(vec![part]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT.as_millis() as i32);
+    let _ = client.call(address, 0, &request, TIMEOUT).await;
+}
+
 /// Sends a request that changes nothing that other clients rely on.
 async fn ask(client: &mut Client<Nodes>, address: &str, topic: &str, rng: &mut Rng) {
     use messages::*;
@@ -122,12 +137,7 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed
                     false => (OFFSETS_TOPIC, 0, 3),
                 };
                 let target: Vec<BrokerId> = (0..replicas).map(|_| brokers.swap_remove(rng.below(brokers.len() as u64) as usize)).collect();
-                let target = Some(target).filter(|_| rng.percent(85));
-                tracing::info!(topic, partition, ?target, "FAULT: a move begins or is cancelled");
-                let part = ReassignablePartition::default().with_partition_index(partition).with_replicas(target);
-                let topic = ReassignableTopic::default().with_name(text(topic).into()).with_partitions(vec![part]);
-                let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
-                let _ = client.call(&address, 0, &request, TIMEOUT).await;
+                send_move(&mut client, &address, topic, partition, Some(target).filter(|_| rng.percent(85))).await;
             }
             6 => {
                 let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(timeout_ms);
