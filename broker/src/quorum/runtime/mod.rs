@@ -49,7 +49,7 @@ impl AsyncRuntime for QuorumRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        let guarded = AssertUnwindSafe(future).catch_unwind();
+        let guarded = mpsc::numbered(Box::pin(AssertUnwindSafe(future).catch_unwind()));
         JoinHandle { task: Box::pin(task_queue::spawn_beside("quorum", guarded).detach()) }
     }
 

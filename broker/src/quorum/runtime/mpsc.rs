@@ -1,15 +1,38 @@
 //! A bounded channel from many senders to one receiver, all on one thread.
 //!
 //! A full channel makes senders wait; nothing is dropped. Waiting futures may be dropped at any time.
+//!
+//! Only the task that receives never waits, because nobody else would make room. The library's core sends itself a message for each write,
+//! and its channel is full after a disk has stalled for some seconds. It reads the channel after each round of writes, which bounds them.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use openraft::OptionalSend;
 use openraft_rt::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError};
+
+thread_local! {
+    /// Number of the library's task that is running; 0 for none.
+    static TASK: Cell<u64> = const { Cell::new(0) };
+    static LAST_TASK: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Gives a task a number, by which the channels know it.
+pub(super) async fn numbered<F: Future>(mut task: Pin<Box<F>>) -> F::Output {
+    let number = LAST_TASK.get() + 1;
+    LAST_TASK.set(number);
+    let turn = |cx: &mut Context<'_>| {
+        let outer = TASK.replace(number);
+        let polled = task.as_mut().poll(cx);
+        TASK.set(outer);
+        polled
+    };
+    std::future::poll_fn(turn).await
+}
 
 /// The library's type for these channels.
 pub struct LocalMpsc;
@@ -26,6 +49,7 @@ impl Mpsc for LocalMpsc {
             senders: 1,
             receiver_alive: true,
             receiver_waker: None,
+            receiving_task: None,
             waiting: BTreeMap::new(),
             next_wait: 0,
         }));
@@ -39,6 +63,8 @@ struct State<T> {
     senders: usize,
     receiver_alive: bool,
     receiver_waker: Option<Waker>,
+    /// The library's task that has last tried to receive.
+    receiving_task: Option<u64>,
     /// Senders that wait for space, in order of arrival. Bounded by the number of live send futures.
     waiting: BTreeMap<u64, Waker>,
     next_wait: u64,
@@ -97,7 +123,7 @@ impl<T> Unpin for SendFuture<T> {}
 impl<T> Future for SendFuture<T> {
     type Output = Result<(), SendError<T>>;
 
-    fn poll(mut self: std::pin::Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         let message = this.message.take().expect("a send future is not polled after it was ready");
         let waker = {
@@ -105,7 +131,7 @@ impl<T> Future for SendFuture<T> {
             if !state.receiver_alive {
                 return Poll::Ready(Err(SendError(message)));
             }
-            if state.queue.len() >= state.capacity {
+            if state.queue.len() >= state.capacity && state.receiving_task != Some(TASK.get()) {
                 let number = *this.wait.get_or_insert_with(|| {
                     state.next_wait += 1;
                     state.next_wait
@@ -141,6 +167,7 @@ impl<T> Receiver<T> {
     fn take(&mut self) -> Result<T, TryRecvError> {
         let (message, wakers) = {
             let mut state = self.state.borrow_mut();
+            state.receiving_task = Some(TASK.get()).filter(|task| *task != 0);
             match state.queue.pop_front() {
                 Some(message) => (message, state.take_waiting()),
                 None if state.senders == 0 => return Err(TryRecvError::Disconnected),

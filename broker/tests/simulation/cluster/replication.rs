@@ -9,8 +9,8 @@ use coreline_storage::segment::name::log_file;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::Batches;
-use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::{DeleteRecordsRequest, InitProducerIdRequest};
 
 use super::client::{Client, Failed, Network, text};
 use super::nodes::{Loss, State, address, number};
@@ -312,5 +312,22 @@ fn a_controlled_stop_loses_no_record_that_only_the_leader_has_acknowledged() {
         while scene.nodes.state(old) != State::Down {
             sleep_ms(10).await;
         }
+    });
+}
+
+#[test]
+fn a_leader_of_the_quorum_follows_its_successor_after_its_disk_has_stalled() {
+    play(&[], &[], async |scene| {
+        let (stalled, leader) = (scene.outsider, scene.replicas[0]);
+        // Each write takes up to 40 s, and the library's channels fill up.
+        scene.nodes.disk(stalled).set_delay(2_000_000);
+        let asked = scene.send(stalled, 1, InitProducerIdRequest::default().with_transactional_id(None));
+        sleep_ms(100).await;
+        drop(asked);
+        scene.nodes.disk(stalled).set_delay(3);
+        sleep_ms(40_000).await;
+        scene.set_config(None, "retention.ms", "1000000").await;
+        assert_eq!(scene.produce(leader, ALL, 10).await, Ok(0));
+        scene.come_to_rest().await;
     });
 }
