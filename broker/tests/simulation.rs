@@ -4,7 +4,7 @@
 //! lost, duplicated, changed or out of order.
 //!
 //! `CORELINE_SEEDS=1000` runs 1000 seeds, `CORELINE_SEEDS=1000..2000` the next ones. `CORELINE_SEED=7` runs one seed, with the brokers' log
-//! on standard error; `CORELINE_LOG=debug` makes it longer.
+//! on standard error; `CORELINE_LOG=debug` makes it longer. `CLUSTER.md` has the commands for long runs and for the planted bugs.
 #![allow(clippy::unwrap_used)]
 
 #[path = "simulation/client.rs"]

@@ -275,7 +275,9 @@ impl Faults {
             }
             Kind::Wipe if self.may_spoil => {
                 self.may_spoil = false;
-                let apart = self.apart().filter(|_| self.rng.percent(25));
+                // Below min ISR the high watermark stands, so what the leader knows of the old disk goes on looking complete.
+                let stands = self.shape.min_isr == self.shape.replicas.to_string();
+                let apart = self.apart().filter(|_| stands || self.rng.percent(10));
                 let node = apart.map_or(node, |(_, follower, _)| follower);
                 let disk = nodes.disk(node).crash(self.rng.next_u64(), CrashMode::Mixed);
                 let has_served = nodes.state(node) == State::Ready;
@@ -337,7 +339,7 @@ impl Faults {
         let [leader, successor, third, ..] = in_sync[..] else { return self.kill(otherwise, loss) };
         self.cut(leader, successor, Some(self.shape.calm));
         self.moment(Moment::Appended).await;
-        self.nodes.disk(third).set_delay(pick(&mut self.rng, &[3, 20_000]));
+        self.nodes.disk(third).set_delay(pick(&mut self.rng, &[3, 10_000, 80_000]));
         clock::sleep(2 * self.shape.latency).await;
         let part = pick(&mut self.rng, &[100, 6]);
         self.wait(self.shape.calm / part).await;

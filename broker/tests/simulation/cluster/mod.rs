@@ -124,7 +124,7 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
         |(number, group): (u32, &usize)| spawn(member::consume(Arc::clone(&durable), nodes.clone(), GROUPS[*group], number, pause));
     let members: Vec<_> = (0..).zip(&shape.members).map(member).collect();
     producers.extend(shape.operator.map(|pause| spawn(operator::operate(nodes.clone(), Arc::clone(&durable), pause, rng.next_u64()))));
-    if rng.percent(8) {
+    if rng.percent(10) {
         faults.overtake_at_once().await;
     }
     wait_for("the first record", async || if durable.history().records() > 0 { Ok(()) } else { Err(String::new()) }).await;
