@@ -133,7 +133,8 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed
             2..=5 if metadata.brokers.len() >= 3 => {
                 let mut brokers: Vec<BrokerId> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
                 let (topic, partition, replicas) = match rng.percent(75) {
-                    true => (load.topic, partition, pick(&mut rng, &[2, 3, 3, 4]).min(brokers.len())),
+                    // Four replicas on four nodes would rightly hold up a decommission for ever.
+                    true => (load.topic, partition, pick(&mut rng, &[2, 3, 3, 4]).min((brokers.len() - 1).max(3))),
                     false => (OFFSETS_TOPIC, 0, 3),
                 };
                 let target: Vec<BrokerId> = (0..replicas).map(|_| brokers.swap_remove(rng.below(brokers.len() as u64) as usize)).collect();
