@@ -4,7 +4,7 @@
 //! lost, duplicated, changed or out of order.
 //!
 //! `CORELINE_SEEDS=1000` runs 1000 seeds, `CORELINE_SEEDS=1000..2000` the next ones. `CORELINE_SEED=7` runs one seed, with the brokers' log
-//! on standard error; `CORELINE_LOG=debug` makes it longer.
+//! on standard error; `CORELINE_LOG=debug` makes it longer. `CLUSTER.md` has the commands for long runs and for the planted bugs.
 #![allow(clippy::unwrap_used)]
 
 #[path = "simulation/client.rs"]
@@ -21,6 +21,9 @@ mod membership;
 mod seeds;
 #[path = "simulation/world.rs"]
 mod world;
+
+#[global_allocator]
+static ALLOCATOR: coreline_broker::sys::Allocator = coreline_broker::sys::Allocator;
 
 use seeds::{explore, outcome};
 use world::Plan;
@@ -52,11 +55,4 @@ fn a_cluster_keeps_its_promises() {
 fn one_seed_twice_gives_the_same_cluster() {
     let run = |seed| outcome(cluster::run, seed, Plan::default()).unwrap();
     (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
-}
-
-#[test]
-fn records_that_only_the_leader_has_are_found_lost() {
-    let is_loss = |error: String| error.contains(" lost") || error.contains("OutOfOrderSequenceNumber");
-    let found = (0..100).find(|seed| outcome(cluster::run, *seed, Plan { lies: true }).is_err_and(is_loss));
-    assert!(found.is_some(), "a failover loses records that were acknowledged with acks=1, but no seed detected it");
 }

@@ -32,6 +32,7 @@ use crate::controller::api::NodeRegistration;
 use crate::error::{Fatal, judge_metadata_log, judge_storage};
 use crate::metadata::{Endpoint, MetadataImage, NodeFacts};
 use crate::peer::{Peers, Purpose};
+use crate::planted::planted;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
 use crate::random;
 use crate::runtime::clock;
@@ -192,6 +193,7 @@ impl<D: Disk> Joining<D> {
         let node = &self.node;
         let id = node.peers.identity().get().node_id;
         let settings = QuorumConfig::new(id, random::number().map_err(|error| QuorumError::Failed(error.to_string()))?);
+        let settings = if crate::runtime::simulation::is_running() { settings.shrunk() } else { settings };
         let network = Rc::new(Lines(Rc::downgrade(node)));
         let quorum = QuorumHandle::open_member(self.disk.clone(), &self.dir.quorum(), (member, founds), settings, network).await?;
         let controller = Controller::of_config(Rc::new(quorum.clone()), &Arc::new(node.config.with_node_id(id)));
@@ -262,6 +264,8 @@ impl<D: Disk> Joining<D> {
             self.find_cluster().await?;
         }
         let (node, new_member, mut notice) = (Rc::clone(&self.node), new_member_id()?, Notice::new());
+        let of_address = || u64::from(crc32fast::hash(node.peers.identity().get().address.as_bytes())) | 1 << 62;
+        let new_member = if planted!(MemberIdKept) { of_address() } else { new_member };
         let is_first = node.registered_at.replace(u64::MAX) == 0;
         let (id, file, index) = loop {
             let mut admission = self.ask_to_register(new_member, is_first, &damaged).await;

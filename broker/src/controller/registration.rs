@@ -29,6 +29,7 @@ use crate::metadata::partition::directory_mark;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
+use crate::planted::planted;
 
 /// In a directory's mark: a copy of any age will do.
 const ANY_EPOCH: i64 = -2;
@@ -146,7 +147,7 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
     let same_boot = node.facts.boot_id != [0; 16] && previous.node.as_ref().is_some_and(|was| was.boot_id == node.facts.boot_id);
     let survives = |class: DurabilityClass| match class {
         DurabilityClass::Durable => true,
-        DurabilityClass::Replicated => node.clean || same_run || same_boot,
+        DurabilityClass::Replicated => node.clean || same_run || same_boot || planted!(UncleanNodeEligible),
         DurabilityClass::Memory => node.clean || same_run,
     };
     let damaged: BTreeSet<TopicPartition> = node.damaged.iter().copied().collect();

@@ -23,13 +23,14 @@ use crate::metrics::ShardMetrics;
 use crate::partition::{PartitionConfig, PartitionManager};
 use crate::peer::Peers;
 use crate::purgatory::Watermark;
+use crate::quorum::QuorumHandle;
 use crate::quota::{QuotaRegistry, ShardQuotas};
 use crate::random;
 use crate::replication::Replication;
-use crate::runtime::ShardId;
 use crate::runtime::placement::owner_shard;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
+use crate::runtime::{ShardId, simulation};
 use crate::security::logins::Logins;
 use crate::security::oauth::Providers;
 use crate::shard::group::{self, ShardGroupDriver};
@@ -209,6 +210,11 @@ impl<D: Disk> Core<D> {
         &self.partitions
     }
 
+    /// On the metadata shard of a node of a cluster: its metadata log.
+    pub(super) fn quorum(&self) -> Option<QuorumHandle<D>> {
+        self.metadata.as_ref()?.node()?.quorum()
+    }
+
     /// Starts the background tasks. Returns when all cores are ready.
     pub(super) async fn serve(mut self) -> Result<Serving<D>, Fatal> {
         if let Some(metadata) = &self.metadata {
@@ -226,7 +232,10 @@ impl<D: Disk> Core<D> {
         if self.metadata.is_some() {
             first_user::create(&self.shard).await?;
         }
-        sys::give_back_memory();
+        // The nodes of a simulation share one heap.
+        if !simulation::is_running() {
+            sys::give_back_memory();
+        }
         enter(self.shard.id, &self.shard.lifecycle, Phase::Serving).await;
         Ok(Serving { core: self, replication, coordinating, maintaining, cleaning })
     }
