@@ -59,7 +59,15 @@ impl<D: Disk> Node<D> {
                 })
             }
             (_, None) => Reply::NotLeader,
-            (Call::Register { registration, old_log }, Some(member)) => Reply::Admission(self.admit(&member, *registration, old_log).await),
+            (Call::Register { registration, old_log }, Some(member)) => {
+                let (address, incarnation) = (registration.facts.address.clone(), registration.incarnation);
+                self.registering.borrow_mut().insert(address.clone(), incarnation);
+                let admission = self.admit(&member, *registration, old_log).await;
+                if self.is_registering(&address, incarnation) {
+                    self.registering.borrow_mut().remove(&address);
+                }
+                Reply::Admission(admission)
+            }
             (Call::Heartbeat { id, .. } | Call::HeartbeatOfFull { id, .. }, Some(member)) => {
                 let image = member.quorum.image();
                 Reply::Standing { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
@@ -71,6 +79,10 @@ impl<D: Disk> Node<D> {
             }
             (Call::DescribeQuorum, Some(member)) => Reply::Quorum(super::describing::view(&member.quorum.status(), &member.quorum.image())),
         }
+    }
+
+    fn is_registering(&self, address: &str, incarnation: [u8; 16]) -> bool {
+        self.registering.borrow().get(address) == Some(&incarnation)
     }
 
     async fn admit(&self, leader: &Member<D>, node: NodeRegistration, old_log: Option<u64>) -> Admission {
@@ -88,6 +100,10 @@ impl<D: Disk> Node<D> {
             }
             if !leader.quorum.is_up_to_date().await || !leader.quorum.image().is_cluster() {
                 return later("the leader of the metadata quorum is starting");
+            }
+            // The process may have ended during these waits. Its registration must not follow that of its successor, and end that one.
+            if !self.is_registering(&node.facts.address, node.incarnation) {
+                return later("another registration has come from this address");
             }
             let outdated = old_log.and_then(|old| admission::log_is_outdated(&leader.quorum.image(), &node, (old, own.generation)));
             if let Some(why) = outdated {

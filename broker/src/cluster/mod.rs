@@ -74,6 +74,8 @@ pub struct Node<D: Disk> {
     room: OnceCell<Claims>,
     /// Only on the leader.
     sessions: RefCell<Sessions>,
+    /// On the leader: the process that has last asked to register from each address, until it is answered.
+    registering: RefCell<BTreeMap<String, [u8; 16]>>,
     /// Connections to the leader that no request uses.
     idle: RefCell<Vec<Link>>,
     /// Each request that waits for the leader holds a clone.
@@ -105,6 +107,7 @@ impl<D: Disk> Node<D> {
             leaving: Cell::new(false),
             room: OnceCell::new(),
             sessions: RefCell::default(),
+            registering: RefCell::default(),
             idle: RefCell::default(),
             forwarded: Rc::default(),
             closed: Watermark::new(0),
