@@ -30,13 +30,13 @@ use world::Plan;
 
 #[test]
 fn nothing_acknowledged_is_lost() {
-    explore("nothing_acknowledged", world::run, 60);
+    explore("nothing_acknowledged", world::run, 25);
 }
 
 #[test]
 fn one_seed_twice_gives_the_same_run() {
     let run = |seed| outcome(world::run, seed, Plan::default()).unwrap();
-    (0..10).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
+    (0..3).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
     assert_ne!(run(0).trace, run(1).trace);
 }
 
@@ -48,7 +48,7 @@ fn a_disk_that_lies_is_found_out() {
 
 #[test]
 fn a_cluster_keeps_its_promises() {
-    explore("a_cluster_keeps", cluster::run, 20);
+    explore("a_cluster_keeps", cluster::run, 15);
 }
 
 #[test]

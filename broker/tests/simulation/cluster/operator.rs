@@ -1,4 +1,4 @@
-//! An operator who deletes records, moves partitions, elects leaders, changes topics and settings and asks questions, whatever faults there are.
+//! An operator who deletes records, moves partitions, elects leaders, changes topics and settings and asks questions, during the faults.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

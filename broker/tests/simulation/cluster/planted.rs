@@ -67,5 +67,5 @@ fn every_planted_bug_is_found() {
 
 #[test]
 fn the_plainest_bugs_are_found() {
-    search(Some("AcknowledgedBeforeFollowers,WatermarkByArrivedEnd"));
+    search(Some("AcknowledgedBeforeFollowers,ElrKept"));
 }
