@@ -148,9 +148,9 @@ impl SpaceGuard {
         self.publish(unflushed);
     }
 
-    /// As of the last look, bytes; 0 before the first.
+    /// As of the last look, bytes; 0 before the first, and while writes find no room.
     pub(crate) fn free_bytes(&self) -> u64 {
-        self.space.get().map_or(0, |space| space.free)
+        self.space.get().filter(|_| !self.full.get()).map_or(0, |space| space.free)
     }
 
     /// Everything that waited for room is written.
@@ -162,8 +162,6 @@ impl SpaceGuard {
     pub(crate) fn note_full(&self, error: &StorageError) {
         self.refused.set(true);
         self.full.set(true);
-        // The last look is out of date.
-        self.space.set(self.space.get().map(|space| DiskSpace { free: 0, ..space }));
         self.set_short(true);
         if !self.full_told.replace(true) {
             tracing::error!(%error, "disk full: produce requests are rejected until space is freed; acknowledged records are kept in the journal");
