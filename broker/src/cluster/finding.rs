@@ -46,7 +46,8 @@ impl<D: Disk> Node<D> {
 
     /// True if another node runs on a copy of its data directory from before its last run. Its log may have lost votes and entries.
     pub(super) fn is_old_copy(&self, other: &Hello) -> bool {
-        let image = self.image();
+        // After a start, the entries that prove it may wait for a leader before they are applied.
+        let image = self.member().map_or_else(|| self.image(), |member| member.quorum.brokers_of_whole_log());
         let known = image.broker(other.node_id).filter(|broker| broker.node.as_ref().is_some_and(|node| node.directory == other.directory));
         known.is_some_and(|broker| other.broker_epoch < broker.directory_epochs.served)
     }

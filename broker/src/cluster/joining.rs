@@ -18,7 +18,9 @@ use coreline_storage::data_dir::{DataDir, Meta};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 
 use super::calls::{Admission, Call, Reply, exchange};
 use super::finding::Leader;
@@ -44,6 +46,8 @@ use crate::time;
 const REGISTERED_WITHIN: Duration = Duration::from_secs(10);
 /// An empty node waits this long for those before it in `--join` to get their ids.
 const TURN_WITHIN: Duration = Duration::from_secs(3);
+/// A start waits this long for the others to say that its directory is an old copy. It is less than the shortest election timeout.
+const ASKED_WITHIN: Duration = Duration::from_millis(250);
 /// The directory of a metadata log that was replaced, in the data directory.
 pub const OLD_LOG: &str = "quorum.old";
 
@@ -153,19 +157,19 @@ impl<D: Disk> Joining<D> {
         stored(file.write(disk, dir).await)
     }
 
-    /// A log in which this node is the only voter needs nobody's consent, so the others are asked once whether they know better.
+    /// Asks the others whether they know better, before the log votes. The only voter needs nobody's consent later, so it waits for all.
     async fn is_old_copy(&self, image: &MetadataImage) -> bool {
-        let only_voter = |member: Rc<Member<D>>| member.quorum.status().voters == [[member.quorum.member()].into()];
         let own = self.node.peers.identity().get();
-        if own.cluster_id.is_empty() || !self.node.member().is_some_and(only_voter) {
-            return false;
-        }
-        let addresses = self.node.known_addresses();
-        let answers = join_all(addresses.iter().map(|address| self.node.ask(address))).await;
-        answers.into_iter().flatten().any(|(link, found)| {
+        let Some(member) = self.node.member().filter(|_| !own.cluster_id.is_empty()) else { return false };
+        let is_only_voter = member.quorum.status().voters == [[member.quorum.member()].into()];
+        let knows_better = async |address: String| {
+            let Ok((link, found)) = self.node.ask(&address).await else { return false };
             let has_joined = link.other().cluster_id == own.cluster_id && link.other().member.is_some();
-            found.asker_is_old_copy || has_joined && !image.is_cluster()
-        })
+            found.asker_is_old_copy && link.other().generation >= own.generation || is_only_voter && has_joined && !image.is_cluster()
+        };
+        let asking: FuturesUnordered<_> = self.node.known_addresses().into_iter().map(knows_better).collect();
+        let anybody = asking.any(async |knows| knows);
+        if is_only_voter { anybody.await } else { clock::within(ASKED_WITHIN, anybody).await.unwrap_or(false) }
     }
 
     /// Puts what the directory says into the Hello.

@@ -15,10 +15,10 @@ use coreline_storage::io::Disk;
 use openraft::impls::{BasicNode, ProgressResponder};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
-use openraft::{ChangeMembers, Precondition, Raft, ReadPolicy};
+use openraft::{ChangeMembers, EntryPayload, Precondition, Raft, ReadPolicy};
 use openraft_rt::{Instant, WatchReceiver};
 
-use super::driver::{QuorumConfig, QuorumError, QuorumHandle, check_together, fatal, library_config};
+use super::driver::{MetadataLog, QuorumConfig, QuorumError, QuorumHandle, check_together, fatal, library_config};
 use super::mark::{Mark, shorter_than_mark};
 use super::network::{Answer, Members, Message, QuorumNetwork};
 use super::snapshot::CONTENT_BYTES_MAX;
@@ -26,6 +26,9 @@ use super::state_machine::{self, StateMachine};
 use super::store::LogStore;
 use super::stored::StoredEntry;
 use super::types::{LogId, RecordBatch, Vote};
+use crate::metadata::record::MetadataRecord;
+use crate::metadata::replay::replay;
+use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::runtime::blocking::compute;
 use crate::runtime::clock;
 
@@ -163,6 +166,21 @@ impl<D: Disk> QuorumHandle<D> {
             committed: count(&metrics.local_committed),
             progress: progress.collect(),
         }
+    }
+
+    /// The image with the registrations and unfencings of all entries in the log, committed or not. Only its brokers mean anything.
+    pub fn brokers_of_whole_log(&self) -> Arc<MetadataImage> {
+        use MetadataRecord::{RegisterNode, UnfenceBroker};
+        let (mut image, mut delta) = (self.image(), MetadataDelta::default());
+        self.log.with(|content| {
+            for (_, entry) in content.entries.range(image.position.index + 1..) {
+                let EntryPayload::Normal(batch) = &entry.payload else { continue };
+                for record in batch.0.iter().filter(|record| matches!(record, RegisterNode { .. } | UnfenceBroker { .. })) {
+                    replay(Arc::make_mut(&mut image), &mut delta, record);
+                }
+            }
+        });
+        image
     }
 
     /// Moves the mark of the log. Call regularly.

@@ -208,6 +208,31 @@ fn a_volume_that_was_not_mounted_returns_with_the_only_copy() {
 }
 
 #[test]
+fn a_restored_voter_gets_no_vote_from_one_that_has_just_started() {
+    play(&[], &[], async |scene| {
+        let (nodes, witness) = (&scene.nodes, scene.replicas[2]);
+        let restored = nodes.all().find(|node| *node != scene.outsider && !scene.replicas.contains(node)).unwrap();
+        let member = || newest_image(nodes).unwrap().broker((restored as i32).into()).unwrap().node.as_ref().unwrap().member;
+        let (copy, old_member) = (nodes.disk(restored).crash(1, CrashMode::Mixed), member());
+        nodes.kill(restored, Loss::Process);
+        nodes.start(restored);
+        scene.come_to_rest().await;
+        // The witness has the proof of that run in its log, but does not know after its start that it is committed.
+        nodes.all().for_each(|node| nodes.kill(node, if node == restored { Loss::Disk } else { Loss::Process }));
+        nodes.restore(restored, copy);
+        for node in [restored, witness] {
+            nodes.start(node);
+            sleep_ms(100).await;
+        }
+        sleep_ms(10_000).await;
+        assert_eq!([restored, witness].map(|node| nodes.state(node)), [State::Starting; 2]);
+        nodes.start_all();
+        scene.come_to_rest().await;
+        assert_ne!(member(), old_member);
+    });
+}
+
+#[test]
 fn a_new_replica_keeps_a_pace_beside_producers_and_still_catches_up() {
     play(&[], &[], async |scene| {
         let [leader, second, third] = scene.replicas;
