@@ -6,8 +6,8 @@
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
-    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, producer_id, reassign, registration,
-    security, topic,
+    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, placement, producer_id, reassign,
+    registration, security, topic,
 };
 use crate::controller::api::{ControllerRequest, ControllerResponse};
 use crate::metadata::MetadataImage;
@@ -28,11 +28,13 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
     match request {
         ControllerRequest::OnBehalf { request, .. } => decide_allowed(image, request, env),
         ControllerRequest::CreateTopics { topics, validate_only } => {
-            topic::create_topics(image, topics, *validate_only, env).map(ControllerResponse::CreateTopics)
+            let created = topic::create_topics(image, topics, *validate_only, env);
+            placement::with_absent_eligible(image, created).map(ControllerResponse::CreateTopics)
         }
         ControllerRequest::DeleteTopics { topics } => topic::delete_topics(image, topics).map(ControllerResponse::DeleteTopics),
         ControllerRequest::CreatePartitions { topics, validate_only } => {
-            partitions::create_partitions(image, topics, *validate_only, env.limits).map(ControllerResponse::CreatePartitions)
+            let created = partitions::create_partitions(image, topics, *validate_only, env.limits);
+            placement::with_absent_eligible(image, created).map(ControllerResponse::CreatePartitions)
         }
         ControllerRequest::AlterConfigs { resources, validate_only } => {
             config::alter_configs(image, resources, *validate_only).map(ControllerResponse::AlterConfigs)

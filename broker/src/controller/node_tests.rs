@@ -283,6 +283,33 @@ fn a_move_is_not_cancelled_if_only_the_new_replica_is_in_sync() {
 }
 
 #[test]
+fn a_replaced_move_keeps_its_copies_until_min_isr_is_reached_without_them() {
+    for next in [None, Some(&[1, 2, 5][..])] {
+        let mut world = three();
+        [4, 5].into_iter().for_each(|id| world.join(id));
+        assert_eq!((reassign(&mut world, Some(&[1, 4, 5])), set_isr(&mut world, &[1, 4])), (Ok(()), Ok(())));
+        assert_eq!((reassign(&mut world, next), state(&world)), (Ok(()), (1, vec![1, 4], vec![])));
+        let target = next.unwrap_or(&[1, 2, 3]);
+        assert_eq!(set_isr(&mut world, &[target, &[4]].concat()), Ok(()));
+        assert_eq!((&numbers(&world.partition("t").replicas)[..], world.partition("t").is_moving()), (target, false));
+    }
+}
+
+#[test]
+fn replicas_that_are_absent_at_the_creation_are_eligible_while_nothing_can_be_committed() {
+    let mut world = World::cluster(3);
+    world.fence(3);
+    world.create_with_assignment("enough", vec![vec![1, 2, 3]]);
+    assert!(world.partition("enough").elr.is_empty());
+    world.fence(2);
+    world.create_with_assignment("t", vec![vec![1, 2, 3]]);
+    assert_eq!(state(&world), (1, vec![1], vec![2, 3]));
+    world.fence(1);
+    world.join(3);
+    assert_eq!((state(&world).0, world.partition("t").unclean_epoch), (3, LeaderEpoch::NONE));
+}
+
+#[test]
 fn a_node_copies_a_bounded_number_of_partitions_at_a_time() {
     let mut world = World::cluster(2);
     world.create_with_assignment("t", vec![vec![1]; 150]);
@@ -306,6 +333,7 @@ fn a_decommissioned_node_is_emptied_and_forgotten_when_it_no_longer_votes() {
     assert_eq!(decommission(&mut world, 1), Ok(()));
     assert!(decommission(&mut world, 2).is_err());
     assert!(world.create(NewTopic { replication_factor: 4, ..NewTopic::with_defaults("wide") }).is_err());
+    assert_eq!(reassign(&mut world, Some(&[1, 2, 3, 4])), Err(ErrorCode::InvalidReplicaAssignment), "node 1 could never leave");
     let empty = |world: &mut World, voters: &[u64]| {
         while maintain(world, &[], voters) > 0 {
             catch_up(world);

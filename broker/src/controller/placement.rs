@@ -7,10 +7,14 @@ use std::collections::BTreeMap;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
+use super::changes::Changes;
+use super::decision::Decision;
+use super::replica_state::Nodes;
 use super::spread::Spread;
 use crate::controller::api::{ApiError, NewTopic};
-use crate::metadata::MetadataImage;
 use crate::metadata::record::MetadataRecord;
+use crate::metadata::replay::replay_batch;
+use crate::metadata::{MetadataDelta, MetadataImage};
 
 /// The replicas of a new partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +44,27 @@ impl Replicas {
             leader_epoch: LeaderEpoch::ZERO,
         }
     }
+}
+
+/// Makes the absent replicas of new partitions eligible where the ISR begins below its minimum. Nothing can be committed without them.
+pub(super) fn with_absent_eligible<T>(image: &MetadataImage, mut created: Decision<T>) -> Decision<T> {
+    let incomplete = created.records.iter().filter_map(|record| match record {
+        MetadataRecord::Partition { topic, partition, replicas, isr, .. } if isr.len() < replicas.len() && image.is_cluster() => {
+            Some(TopicPartition { topic: TopicId(*topic), partition: *partition })
+        }
+        _ => None,
+    });
+    let incomplete: Vec<TopicPartition> = incomplete.collect();
+    if !incomplete.is_empty() {
+        let (mut after, nodes) = (image.clone(), Nodes::of(image));
+        replay_batch(&mut after, &mut MetadataDelta::default(), &created.records);
+        let mut changes = Changes::new(&after, &nodes);
+        for tp in incomplete {
+            changes.edit(tp, |state| state.now.elr = state.now.replicas.iter().copied().filter(|id| !state.now.isr.contains(id)).collect());
+        }
+        created.records.extend(changes.into_records());
+    }
+    created
 }
 
 /// Assigns `factor` replicas to each of `count` new partitions of a topic.

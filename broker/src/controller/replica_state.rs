@@ -157,34 +157,39 @@ impl<'a> ReplicaState<'a> {
     }
 
     /// Starts a reassignment, or replaces the one that runs. Returns false and changes nothing if that would drop the only replicas that
-    /// have all records, which can be those that the replaced reassignment has added.
+    /// have all records, which can be those that the replaced reassignment has added. If it would leave fewer of them than min ISR, they
+    /// stay until the new reassignment ends.
     pub(super) fn move_to(&mut self, target: &[BrokerId]) -> bool {
         let origin = self.now.origin();
-        let removing = select(&origin, |id| !target.contains(&id));
-        let replicas: Arc<[BrokerId]> = target.iter().chain(&*removing).copied().collect();
+        let stays = |id: &BrokerId| target.contains(id) || origin.contains(id);
         let complete: &[BrokerId] = match (&*self.now.isr, &*self.now.elr) {
             ([], []) if self.now.last_holder().is_none() => &[],
             ([], []) => &[self.now.last_leader],
             ([], elr) => elr,
             (isr, _) => isr,
         };
-        if !complete.is_empty() && !complete.iter().any(|id| replicas.contains(id)) {
+        if !complete.is_empty() && !complete.iter().any(stays) {
             return false;
         }
-        self.set_replicas(replicas);
-        (self.now.adding, self.now.removing, self.now.planned) = (select(target, |id| !origin.contains(&id)), removing, Arc::default());
+        let is_eligible = |id: &BrokerId| self.now.isr.contains(id) || self.now.elr.contains(id);
+        let too_few =
+            self.now.replicas.iter().filter(|id| stays(id) && is_eligible(id)).count() < self.now.min_isr(self.promise.min_insync_replicas);
+        let removing = select(&self.now.replicas, |id| !target.contains(&id) && (origin.contains(&id) || too_few && is_eligible(&id)));
+        self.set_replicas(target.iter().chain(&*removing).copied().collect());
+        self.now.adding = select(&self.now.replicas, |id| !origin.contains(&id));
+        (self.now.removing, self.now.planned) = (removing, Arc::default());
         true
     }
 
     /// Ends the reassignment if all added replicas are in sync, and if dropping the others leaves the partition as safe as it was.
     fn complete_move(&mut self) {
         let now = &self.now;
-        if !now.is_moving() || !now.adding.iter().all(|id| now.isr.contains(id)) {
+        if !now.is_moving() || !now.adding.iter().all(|id| now.isr.contains(id) || now.removing.contains(id)) {
             return;
         }
         let target = select(&now.replicas, |id| !now.removing.contains(&id));
         let staying = select(&now.isr, |id| target.contains(&id));
-        let as_before = (now.isr.len() - now.adding.len()).min(target.len());
+        let as_before = now.isr.iter().filter(|id| !now.adding.contains(id)).count().min(target.len());
         if staying.len() >= min_isr(self.promise.min_insync_replicas, target.len()).max(as_before) && self.best(&staying).is_some() {
             self.set_replicas(target);
             (self.now.adding, self.now.removing) = (Arc::default(), Arc::default());

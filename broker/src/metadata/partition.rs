@@ -33,7 +33,8 @@ pub struct PartitionImage {
     /// Replicas that a reassignment adds.
     #[serde(with = "stored_arc")]
     pub adding: Arc<[BrokerId]>,
-    /// Replicas that a reassignment removes when the added ones are in sync; they are the last of `replicas`.
+    /// Replicas that a reassignment removes when the added ones are in sync; they are the last of `replicas`. One that a replaced
+    /// reassignment has added can be among them, and is then also in `adding`.
     #[serde(with = "stored_arc")]
     pub removing: Arc<[BrokerId]>,
     /// The target of a reassignment that waits for its turn; otherwise empty.

@@ -140,7 +140,8 @@ impl<N: Network> Client<N> {
             }
             let quorum = self.quorum(address).await.map_err(|failed| format!("{address}: DescribeQuorum: {failed:?}"))?;
             let voters: Vec<i32> = quorum.current_voters.iter().map(|voter| *voter.replica_id).collect();
-            let is_complete = voters.len() == if live.len() < 3 { 1 } else { 3 } && voters.iter().all(|voter| live.contains(voter));
+            let has_enough = matches!((live.len(), voters.len()), (..3, 1) | (3.., 3) | (5.., 5));
+            let is_complete = has_enough && voters.iter().all(|voter| live.contains(voter));
             if !is_complete || !voters.contains(&quorum.leader_id) || voters.len() + quorum.observers.len() > live.len() {
                 return Err(format!("{address} says of the quorum: {quorum:?}"));
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_broker::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
+use coreline_broker::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
 use coreline_storage::io::sim::Rng;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -133,8 +133,7 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed
             2..=5 if metadata.brokers.len() >= 3 => {
                 let mut brokers: Vec<BrokerId> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
                 let (topic, partition, replicas) = match rng.percent(75) {
-                    // Four replicas on four nodes would rightly hold up a decommission for ever.
-                    true => (load.topic, partition, pick(&mut rng, &[2, 3, 3, 4]).min((brokers.len() - 1).max(3))),
+                    true => (load.topic, partition, pick(&mut rng, &[2, 3, 3, 4]).min(brokers.len())),
                     false => (OFFSETS_TOPIC, 0, 3),
                 };
                 let target: Vec<BrokerId> = (0..replicas).map(|_| brokers.swap_remove(rng.below(brokers.len() as u64) as usize)).collect();
@@ -145,6 +144,9 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed
                 let _ = client.call(&address, 2, &request, TIMEOUT).await;
             }
             7 => set(&mut client, &address, (OF_TOPIC, load.topic), "min.insync.replicas", pick(&mut rng, &["2", "3"])).await,
+            8 if metadata.brokers.len() >= 5 && rng.percent(60) => {
+                set(&mut client, &address, (OF_NODE, ""), VOTERS_KEY, pick(&mut rng, &["5", "5", "3"])).await
+            }
             8 => {
                 set(&mut client, &address, (OF_NODE, &(1 + rng.below(3)).to_string()), DRAINED_KEY, pick(&mut rng, &["true", "false"]))
                     .await
