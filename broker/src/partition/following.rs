@@ -99,6 +99,8 @@ impl<D: Disk> Partition<D> {
         let is_current = self.leader_to_follow().is_some_and(|(_, current)| current == epoch);
         let repaired = if is_current { self.change_log(epoch, mismatch).await } else { Ok(()) };
         self.repairing.set(false);
+        // A write may have ended meanwhile, also if the log was not changed.
+        self.ack_end.advance(self.log.ack_end_offset());
         self.take_role();
         repaired
     }
