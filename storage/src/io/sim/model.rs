@@ -313,7 +313,11 @@ impl Model {
                     }
                 }
                 Change::Extend(size) => file.durable.extend_to(*size),
-                Change::SetSize(size) => file.durable.set_size(*size),
+                Change::SetSize(size) => {
+                    file.durable.set_size(*size);
+                    // A file has one size, so what an earlier operation has failed to make of it cannot appear any more.
+                    file.pending.retain(|older| older.id > id || !older.doomed || matches!(older.change, Change::Data { .. }));
+                }
             }
         }
     }

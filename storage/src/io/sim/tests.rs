@@ -110,6 +110,21 @@ fn a_failed_flush_is_not_made_good_by_the_next() {
 }
 
 #[test]
+fn a_flushed_size_replaces_that_of_a_failed_write() {
+    block_on(async {
+        let disk = disk(4);
+        let file = disk.open(Path::new(FILE), OpenMode::CreateNew).await.unwrap();
+        disk.fail_write(0, libc::EIO);
+        write(&file, &disk, 0, 1, 4096).await.unwrap_err();
+        disk.sync_all().await.unwrap();
+        assert_eq!(disk.crash(0, CrashMode::KeepAll).peek(FILE).unwrap().len(), 4096);
+        file.truncate(100).await.unwrap();
+        file.sync().await.unwrap();
+        assert_eq!(disk.crash(0, CrashMode::KeepAll).peek(FILE).unwrap().len(), 100);
+    });
+}
+
+#[test]
 fn renames_replace_atomically_and_count_after_the_directory_flush() {
     block_on(async {
         let disk = disk(5);
