@@ -104,7 +104,10 @@ fn check(shards: &str, partitions: usize, setting: &str) {
         (count - before) as u64
     };
     during(5 * ROUNDS);
-    let of_reading = (0..5).map(|_| during(0)).min().unwrap();
+    // Reading the metric sometimes takes one allocation less than usual, and more beside a checkpoint, so the median counts.
+    let mut readings: Vec<u64> = (0..15).map(|_| during(0)).collect();
+    readings.sort_unstable();
+    let of_reading = readings[readings.len() / 2];
     let mut series = Vec::new();
     while series.iter().filter(|allocations| **allocations == 0).count() < SERIES_WITHOUT {
         assert!(series.len() < SERIES_MAX, "{shards} shards, {setting}: allocations per {ROUNDS} rounds: {series:?}");
