@@ -5,7 +5,7 @@
 //! node or another: CPU, disk or network. [`Allowance`] turns the rate into pieces for one connection.
 
 /// Bytes per second of a connection: at the beginning, at least, and at most. New records of the same partitions come on top.
-const RATE: (f64, f64, f64) = (8e6, 4e6, 1e9);
+const RATE: (f64, f64, f64) = (8e6, 2e6, 1e9);
 /// Without slow requests the rate doubles in this time.
 const DOUBLES_IN_US: f64 = 3e6;
 /// The part of the requests that may be slow.
@@ -57,7 +57,7 @@ impl Waits {
             self.counts[0][8 * shift as usize + (wait_us >> shift) as usize - 8] += 1;
             self.in_period += 1;
             if self.in_period >= PERIOD.1 && now_us - self.period_began_us >= PERIOD.0 {
-                self.slow_above_us = Some((self.percentile_us() * 5 / 4).max(SLOW_MIN_US));
+                self.slow_above_us = Some((self.percentile_us() * 9 / 8).max(SLOW_MIN_US));
                 (self.counts, self.in_period, self.period_began_us) = ([[0; BUCKETS], self.counts[0]], 0, now_us);
             }
         }
@@ -175,7 +175,7 @@ mod tests {
         // Each 50 MB/s delay one more request in a hundred.
         let (megabytes, p99) = copy(|number, rate| usual(number) + if number / 2_000 % 5_000 < rate / 1_000_000 { 20_000 } else { 0 });
         assert!((3_500..5_500).contains(&megabytes) && p99 < 6_000, "{megabytes} MB, {p99} us");
-        assert!((400..450).contains(&copy(|number, rate| usual(number) + rate.min(50_000)).0), "a copy that always harms goes on");
+        assert!((200..250).contains(&copy(|number, rate| usual(number) + rate.min(50_000)).0), "a copy that always harms goes on");
     }
 
     #[test]
