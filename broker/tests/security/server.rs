@@ -10,7 +10,9 @@ use crate::common::{self, Broker};
 pub(crate) fn command(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&str]) -> Command {
     let addresses: String = listeners.iter().map(|(name, _)| format!(",{name}://127.0.0.1:0")).collect();
     let protocols: String = listeners.iter().map(|(name, protocol)| format!(",{name}:{protocol}")).collect();
-    let mut command = common::command();
+    // Measurements name an optimized build, or a script that starts one under a limit.
+    let mut command = std::env::var("CORELINE_INTEROP_BINARY").map_or_else(|_| common::command(), Command::new);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).env("NO_COLOR", "1");
     command.args(["serve", "--shards", "2", "--set", "admin.listen=127.0.0.1:0", "--data-dir"]).arg(data_dir);
     command.args(["--set", &format!("listeners=PLAINTEXT://127.0.0.1:0{addresses}")]);
     command.args(["--set", &format!("listener.security.protocol.map=PLAINTEXT:PLAINTEXT{protocols}")]);

@@ -65,12 +65,49 @@ fn strangers_have_few_places_little_time_and_small_frames() {
     broker.stop();
 }
 
-#[test]
-fn a_crowd_of_handshakes_is_served_beside_a_producer() {
-    let measured: Option<usize> = std::env::var("CORELINE_HANDSHAKES").ok().map(|count| count.parse().unwrap());
-    let count = measured.unwrap_or(300);
+/// The size of a crowd in a measurement. It needs as many descriptors.
+fn measured_crowd() -> Option<usize> {
     let most = getrlimit(Resource::RLIMIT_NOFILE).unwrap().1;
     setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
+    std::env::var("CORELINE_HANDSHAKES").ok().map(|count| count.parse().unwrap())
+}
+
+#[test]
+fn strangers_that_send_all_they_may_hold_a_bounded_memory_beside_a_producer() {
+    let count = measured_crowd().unwrap_or(500);
+    let (data, authority) = (dir(), Authority::new("ca"));
+    let keystore = format!("ssl.keystore.location={}", authority.issue("server", "/CN=server").keystore);
+    let broker = server::start(data.path(), &[("TLS", "SSL"), ("LOGIN", "SASL_PLAINTEXT")], &[&keystore, "authorization.mode=off"]);
+    coreline(data.path(), &format!("topic create t -b {}", broker.addr)).unwrap();
+    let mut producer = connect(broker.addr);
+    let mut resident_after_a_record = || {
+        produce(&mut producer, "t", &[7; 1000]);
+        broker.metric("process_resident_memory_bytes") as usize
+    };
+    let before = resident_after_a_record();
+    // The largest request and the largest TLS message, each without its last bytes.
+    let request = [&65_536i32.to_be_bytes()[..], &[0; 65_000]].concat();
+    let hello = [&[1, 0, 0xff, 0][..], &[0; 64_000]].concat();
+    let hello = hello.chunks(16_000).flat_map(|part| [&[22, 3, 1][..], &(part.len() as u16).to_be_bytes(), part].concat()).collect();
+    let kinds: [(SocketAddr, Vec<u8>); 2] = [(server::address(&broker, "LOGIN"), request), (server::address(&broker, "TLS"), hello)];
+    let (mut crowd, mut peak) = (Vec::new(), 0);
+    for (number, (address, bytes)) in (0..count).zip(kinds.iter().cycle()) {
+        crowd.push(connect_from(2 + (number % 50) as u8, *address));
+        crowd[number].write_all(bytes).unwrap();
+        if number % 100 == 99 {
+            peak = peak.max(resident_after_a_record());
+        }
+    }
+    writeln!(std::io::stderr(), "{count} strangers with 64 KB each: resident {} MB, then {} MB", before / 1_000_000, peak / 1_000_000)
+        .unwrap();
+    assert!(peak < before + count * 160_000 + 32_000_000, "{before} bytes, then {peak}");
+    broker.stop();
+}
+
+#[test]
+fn a_crowd_of_handshakes_is_served_beside_a_producer() {
+    let measured = measured_crowd();
+    let count = measured.unwrap_or(300);
     let (data, authority) = (dir(), Authority::new("ca"));
     let keystore = format!("ssl.keystore.location={}", authority.issue("server", "/CN=server").keystore);
     let broker = server::start(data.path(), &[("TLS", "SSL")], &[&keystore]);

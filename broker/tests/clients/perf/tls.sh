@@ -3,7 +3,8 @@
 #
 #   KAFKA_LIBS=DIR broker/tests/clients/perf/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
 #
-# Each broker first takes and serves the same load unmeasured, so that Java's compiler has done its work. Records are read from files.
+# Each broker first takes and serves the same load unmeasured, Kafka for SECONDS_WARM (90), so that Java's compiler has done its work.
+# The first reader gets Coreline's records from the disk and Kafka's from the page cache; the second gets both from the page cache.
 set -euo pipefail
 coreline=$(realpath "$1") megabytes=${2:-1000} plain=${3:-29092}
 tls=$((plain + 1)) controller=$((plain + 2)) server=
@@ -25,6 +26,7 @@ listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT
 listeners=PLAINTEXT://127.0.0.1:$plain,SSL://127.0.0.1:$tls,CONTROLLER://127.0.0.1:$controller
 log.dirs=data
 num.partitions=4
+log.segment.delete.delay.ms=1000
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
 group.initial.rebalance.delay.ms=0
@@ -42,6 +44,7 @@ consume() {
   tool org.apache.kafka.tools.ConsumerPerformance --bootstrap-server "127.0.0.1:$1" --command-config "$1.properties" --topic "t$1" \
     --num-records $((megabytes * 1000)) --timeout 60000
 }
+again() { consume "$1"; }
 ticks() { awk '{ print $14 + $15 }' "/proc/$server/stat"; }
 measure() {
   local before
@@ -57,14 +60,20 @@ for broker in coreline kafka; do
     tool kafka.tools.StorageTool format -t 7HrZhZ2pQjS0lbcSgkBQ3w -c server.properties >server.log 2>&1
     java -Xmx1g -Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$KAFKA_LIBS/*" kafka.Kafka server.properties >server.log 2>&1 &
   else
-    "$coreline" serve --config server.properties --admin-listen 127.0.0.1:0 --set log.durability.class=replicated \
-      --set tail.memory.bytes=33554432 >server.log 2>&1 &
+    "$coreline" serve --config server.properties --admin-listen 127.0.0.1:0 --set log.durability.class=replicated >server.log 2>&1 &
   fi
   server=$!
   until "$coreline" topic list -b "127.0.0.1:$plain" >/dev/null 2>&1; do kill -0 "$server"; sleep 0.5; done
-  produce "$tls" >tool.log 2>&1
-  consume "$tls" >tool.log 2>&1
-  for step in produce consume; do
+  warm=$((SECONDS + $([ $broker = kafka ] && echo "${SECONDS_WARM:-90}" || echo 1)))
+  while [ $SECONDS -lt $warm ]; do
+    for port in "$tls" "$plain"; do
+      produce "$port" >tool.log 2>&1
+      consume "$port" >tool.log 2>&1
+      "$coreline" topic delete "t$port" -b "127.0.0.1:$plain" >tool.log 2>&1
+    done
+  done
+  sleep 3 && sync
+  for step in produce consume again; do
     measure $broker $step "$tls" TLS
     measure $broker $step "$plain" plain
   done
