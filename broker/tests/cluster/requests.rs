@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_wire::record::batch::HEADER_BYTES;
+use coreline_wire::record::batch::{BatchError, HEADER_BYTES};
 use coreline_wire::record::{BatchBuilder, Batches, Records};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -90,6 +90,10 @@ impl<N: Network> Client<N> {
         checked(part.error_code)?;
         let mut records = Vec::new();
         for batch in Batches::new(part.records.clone().unwrap_or_default()) {
+            // The protocol allows a response to end inside a batch.
+            if matches!(batch, Err(BatchError::Truncated { .. })) && !records.is_empty() {
+                break;
+            }
             let (header, batch) = batch.unwrap();
             for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap() {
                 let record = record.unwrap();
