@@ -202,7 +202,7 @@ struct Options {
     /// Number of shards, one core each [default: all CPUs the process may use].
     #[arg(long, value_name = "N")]
     shards: Option<String>,
-    /// Run as part of a cluster with these nodes; the same list on all of them (preview).
+    /// Run as part of a cluster with these nodes; the same list on all of them.
     #[arg(long, value_name = "HOST[:PORT],...")]
     join: Option<String>,
     /// Port between the nodes of a cluster [default: port 9093 on the listener's host].

@@ -262,7 +262,6 @@ fn bind_admin(config: &Config) -> Result<(Vec<Socket>, SocketAddr), Fatal> {
 
 /// Binds the port between nodes: each shard's part of the network, with the identity that they share.
 fn bind_cluster(config: &Config, certificates: &Certificates, shards: u16) -> Result<Vec<(Sockets, Identity)>, Fatal> {
-    tracing::warn!("--join is a preview: do not keep the only copy of important data in a cluster yet");
     let (sockets, bound) = accept::bind(resolve(&config.cluster_bind_address(), "cluster.listen")?, 1, "cluster.listen")?;
     let address = config.cluster_address(bound).to_string();
     tracing::info!("port between nodes on {bound}, reached as {address}");
