@@ -1,6 +1,7 @@
 //! Chooses the brokers for the replicas of new partitions, or checks the client's own assignment.
 //!
-//! `spread.rs` has the order in which nodes are chosen. Callers: `topic`, `partitions`.
+//! It also gives them their first ISR and ELR. `spread.rs` has the order in which nodes are chosen. Callers: `topic`, `partitions`,
+//! `reassign`, `decide`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Scenes in which a disk is full, fails, returns wrong bytes or is not mounted, and in which a replica catches up beside producers.
+//! Scenes in which a disk is full, fails, returns wrong bytes, is restored or not mounted, or a replica catches up beside producers.
 
 use coreline_broker::metadata::disks::Disks;
 use coreline_broker::metrics::Counter;
