@@ -125,6 +125,8 @@ pub const MESH_LANE_MESSAGES: usize = 256;
 pub const MESH_CREDITS: usize = 1024;
 /// Most open long polls from one shard to another; further callers wait.
 pub const MESH_PARKED_CREDITS: usize = 16 * 1024;
+/// Longest time that the cancellation of a long poll waits for a request to the same shard; then it is sent alone.
+pub const MESH_CANCEL_WITHIN: std::time::Duration = std::time::Duration::from_millis(100);
 /// Messages that the receiver of a lane handles before it yields.
 pub const MESH_MESSAGES_PER_TURN: usize = 128;
 
