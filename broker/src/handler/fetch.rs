@@ -6,10 +6,10 @@
 //! A consumer that names its rack may read from a follower there (KIP-392). Fetches with a replica id return NOT_LEADER_OR_FOLLOWER,
 //! because followers use the port between nodes. Not supported: aborted transactions.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_wire::acl::ResourceType;
@@ -29,6 +29,7 @@ use crate::metrics::Gauge;
 use crate::partition::messages::{FetchPart, Fetched, PartitionReply, PartitionRequest, Source};
 use crate::request::{Chunk, HandlerResult, RequestContext, Response};
 use crate::runtime::clock;
+use crate::runtime::mesh::MeshError;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::security::gate::Gate;
 use crate::shard::{Shard, ask, route};
@@ -111,7 +112,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let most = shard.quotas.fetch_bytes_max(ctx.quota_client());
         max_bytes = max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
     }
-    long_poll(shard, ctx, &mut rows, &request, max_bytes).await?;
+    let deadline = time::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    let is_at_end = wait_at_end(shard, ctx, &mut rows, (&request, &context), max_bytes, deadline).await?
+        || long_poll(shard, ctx, &mut rows, &request, max_bytes, deadline).await?;
+    if let FetchContext::Incremental { session_id } = context {
+        shard.sessions.borrow_mut().set_at_end(session_id, is_at_end);
+    }
     // A right may have ended during the wait.
     let now = shard.gate(ctx);
     if now.is_on() && !now.is_same(&gate) && follower.is_none() {
@@ -233,29 +239,77 @@ fn missing_id(shard: &Shard, gate: &Gate<'_>, image: &MetadataImage, context: &F
     }
 }
 
-/// Why a wait ended before its deadline.
-enum Waited {
-    /// A partition has new data.
-    Moved(ask::Answers),
-    /// The broker is stopping.
-    Stopping,
+/// Lets a session that has had to wait for its last records wait without reading first, which saves two wake-ups for each other shard.
+/// True if it got records. The shards that were still waiting had no news, so their rows stay out of the response.
+async fn wait_at_end(
+    shard: &Rc<Shard>,
+    ctx: &RequestContext,
+    rows: &mut [Row],
+    (request, context): (&FetchRequest, &FetchContext),
+    max_bytes: i32,
+    deadline: Instant,
+) -> Result<bool, HandlerError> {
+    let &FetchContext::Incremental { session_id } = context else { return Ok(false) };
+    let is_simple = request.min_bytes == 1 && request.max_wait_ms > 0 && max_bytes > 0 && rows.len() <= STEPS_PER_TURN;
+    if !is_simple || !shard.sessions.borrow().is_at_end(session_id) || rows.iter().any(|row| row.target.is_err()) {
+        return Ok(false);
+    }
+    let parts = rows.iter().enumerate().filter_map(|(i, row)| {
+        let (partition, told) = (row.target.ok()?, shard.sessions.borrow().told(session_id, &row.key));
+        Some((i, partition, (FetchPart { partition, want: row.want, source: row.source }, told)))
+    });
+    let shares = route::split(parts, shard.count);
+    ctx.mark(Stage::Validate);
+    let answers = {
+        let first =
+            pin!(async { ask::send(shard, shares, |parts| PartitionRequest::FetchAtEnd { parts, max_bytes }).await?.at_least(1).await });
+        park(shard, ctx, deadline, first).await?
+    };
+    let Some(answers) = answers.filter(|all| all.iter().all(|(_, reply)| matches!(reply, PartitionReply::Fetched(_)))) else {
+        return Ok(false);
+    };
+    rows.iter_mut().for_each(|row| row.is_sent = false);
+    answers.iter().flat_map(|(places, _)| places.iter()).for_each(|&place| rows[place].is_sent = true);
+    take_answers(rows, answers, max_bytes).await;
+    ctx.mark(Stage::Validate);
+    let has_records = rows.iter().any(|row| row.fetched.bytes > 0);
+    rows.iter_mut().for_each(|row| row.is_sent |= !has_records);
+    Ok(has_records)
 }
 
-/// Reads until there are enough bytes, no reason to wait, or no time left.
+/// Waits for the answers of owner shards; `None` at the deadline or when the broker stops. They come pinned, because each function that
+/// takes a future by value holds another copy of it.
+async fn park(
+    shard: &Shard,
+    ctx: &RequestContext,
+    deadline: Instant,
+    answers: Pin<&mut impl Future<Output = Result<ask::Answers, MeshError>>>,
+) -> Result<Option<ask::Answers>, MeshError> {
+    let stopping = async {
+        shard.stopping.at_least(1).await;
+        None
+    };
+    let left = deadline.saturating_duration_since(time::now());
+    let waited = pin!(clock::within(left, futures_lite::future::or(async { Some(answers.await) }, stopping)));
+    let _parked = shard.metrics.held(Gauge::DelayedOperations);
+    ctx.parked(waited).await.flatten().transpose()
+}
+
+/// Reads until there are enough bytes, no reason to wait, or no time left. True if there were no records at first.
 async fn long_poll(
     shard: &Rc<Shard>,
     ctx: &RequestContext,
     rows: &mut [Row],
     request: &FetchRequest,
     max_bytes: i32,
-) -> Result<(), HandlerError> {
-    let deadline = time::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    deadline: Instant,
+) -> Result<bool, HandlerError> {
     read(shard, rows, max_bytes).await?;
+    let was_at_end = rows.iter().all(|row| row.fetched.bytes == 0);
     loop {
         ctx.mark(Stage::Validate);
-        let left = deadline.saturating_duration_since(time::now());
-        if left.is_zero() || is_enough(rows, request.min_bytes.min(max_bytes)) {
-            return Ok(());
+        if time::now() >= deadline || is_enough(rows, request.min_bytes.min(max_bytes)) {
+            return Ok(was_at_end);
         }
         // If there are no records so far, the shard that gets some returns them at once, and the other shards have nothing to add.
         let then_read = rows.iter().all(|row| row.fetched.bytes == 0).then_some(max_bytes);
@@ -265,23 +319,12 @@ async fn long_poll(
             fetched.records = List::default();
             pace.step().await;
         }
-        let waited = {
-            let stopping = async {
-                shard.stopping.at_least(1).await;
-                Ok(Waited::Stopping)
-            };
-            // Pinned here: each function that takes a future by value would hold another copy of it.
-            let moved = pin!(wait(shard, rows, then_read));
-            let waited = pin!(clock::within(left, futures_lite::future::or(moved, stopping)));
-            let _parked = shard.metrics.held(Gauge::DelayedOperations);
-            ctx.parked(waited).await
-        };
+        let waited = park(shard, ctx, deadline, pin!(wait(shard, rows, then_read))).await?;
         match waited {
-            Some(Ok(Waited::Moved(answers))) if then_read.is_some() => take_answers(rows, answers, max_bytes).await,
-            Some(Ok(Waited::Moved(_))) => read(shard, rows, max_bytes).await?,
-            Some(Err(error)) => return Err(error),
+            Some(answers) if then_read.is_some() => take_answers(rows, answers, max_bytes).await,
+            Some(_) => read(shard, rows, max_bytes).await?,
             // Read a last time to include data below `min_bytes`.
-            Some(Ok(Waited::Stopping)) | None => return read(shard, rows, max_bytes).await,
+            None => return read(shard, rows, max_bytes).await.map(|()| was_at_end),
         }
     }
 }
@@ -347,7 +390,7 @@ async fn take_answers(rows: &mut [Row], answers: ask::Answers, max_bytes: i32) {
 }
 
 /// Waits until one of the rows has new data; returns an error if an owner shard is gone.
-async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result<Waited, HandlerError> {
+async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result<ask::Answers, MeshError> {
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
         let known = (row.fetched.error == ErrorCode::None).then_some(row.fetched.high_watermark)?;
         let partition = row.target.ok()?;
@@ -356,7 +399,7 @@ async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result
     let shares = route::split(parts, shard.count);
     Pace::new().steps(rows.len() / 2).await;
     let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchWait { parts, then_read }).await?;
-    Ok(Waited::Moved(asked.at_least(1).await?))
+    asked.at_least(1).await
 }
 
 async fn answer(
@@ -391,7 +434,9 @@ async fn answer(
                 let name = topic_name(image, &row.key);
                 shard.sessions.borrow_mut().remember(session_id, &row.key, row.want, outcome(row), name);
             }
-            FetchContext::Incremental { .. } => row.is_sent = shard.sessions.borrow_mut().must_send(session_id, &row.key, outcome(row)),
+            FetchContext::Incremental { .. } => {
+                row.is_sent = row.is_sent && shard.sessions.borrow_mut().must_send(session_id, &row.key, outcome(row))
+            }
         }
         match topics.last_mut() {
             _ if !row.is_sent => {}

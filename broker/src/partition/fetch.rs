@@ -12,6 +12,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
+use crate::fetch_session::Told;
 use crate::metadata::disks::Disks;
 use crate::partition::messages::{FetchPart, Fetched, Source};
 use crate::purgatory::WakeOnAny;
@@ -48,6 +49,19 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
         answers.push(fetched);
     }
     answers
+}
+
+/// True if a read would bring records, an error, another place to read from, or offsets that the client was not told. Reads nothing.
+pub async fn has_news<D: Disk>(partitions: &PartitionManager<D>, parts: &[(FetchPart, Told)]) -> bool {
+    for (part, told) in parts {
+        let Ok(partition) = partitions.get(part.partition) else { return true };
+        let f = read_one(&partition, part, 0, false).await;
+        let is_quiet = f.error == ErrorCode::None && !f.limited && f.diverging.is_none() && f.preferred_replica.is_none();
+        if !is_quiet || *told != (Told { high_watermark: f.high_watermark, log_start_offset: f.log_start_offset }) {
+            return true;
+        }
+    }
+    false
 }
 
 /// True if another replica is in sync and not known to be damaged.
@@ -158,11 +172,11 @@ pub fn into_chunk(span: ReadSpan) -> Chunk {
 }
 
 /// Waits until one of the partitions reaches the high watermark given for it, gets another leader or is deleted.
-pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: &[(FetchPart, Offset)]) {
+pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = (FetchPart, Offset)>) {
     let mut pace = Pace::new();
     let moved = WakeOnAny::default();
     let mut watched = List::default();
-    for &(part, at_least) in parts {
+    for (part, at_least) in parts {
         match partitions.get(part.partition) {
             Ok(partition) if partition.high_watermark.get() < at_least && check_source(&partition, &part).is_ok() => {
                 watched.push(Watched { key: partition.high_watermark.watch(at_least, moved.waker()), partition });

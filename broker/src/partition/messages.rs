@@ -8,7 +8,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
-use crate::fetch_session::FetchWant;
+use crate::fetch_session::{FetchWant, Told};
 use crate::request::Chunk;
 use crate::spare::List;
 use crate::stage::StageStamps;
@@ -267,6 +267,13 @@ pub enum PartitionRequest {
         parts: List<(FetchPart, Offset)>,
         /// If set, the answer is that of a `FetchRead` of so many bytes after the wait, which saves a message.
         then_read: Option<i32>,
+    },
+    /// `Moved` at once if a read would bring records or anything else that the client was not told; otherwise wait, then read.
+    FetchAtEnd {
+        /// From where.
+        parts: List<(FetchPart, Told)>,
+        /// As for `FetchRead`.
+        max_bytes: i32,
     },
     /// Look offsets up by time.
     ListOffsets(List<OffsetQuery>),

@@ -43,10 +43,18 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
                 reply!(PartitionReply::Fetched(fetch::read(&self, parts.iter(), max_bytes).await))
             }
             PartitionRequest::FetchWait { parts, then_read } => reply!({
-                fetch::wait(&self, &parts).await;
+                fetch::wait(&self, parts.iter().copied()).await;
                 match then_read {
                     Some(max_bytes) => PartitionReply::Fetched(fetch::read(&self, parts.iter().map(|(part, _)| part), max_bytes).await),
                     None => PartitionReply::Moved,
+                }
+            }),
+            PartitionRequest::FetchAtEnd { parts, max_bytes } => reply!({
+                if fetch::has_news(&self, &parts).await {
+                    PartitionReply::Moved
+                } else {
+                    fetch::wait(&self, parts.iter().map(|(part, told)| (*part, told.high_watermark.next()))).await;
+                    PartitionReply::Fetched(fetch::read(&self, parts.iter().map(|(part, _)| part), max_bytes).await)
                 }
             }),
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),

@@ -71,7 +71,7 @@ impl MeshRequest for ShardRequest {
     fn kind(&self) -> Kind {
         match self {
             ShardRequest::Group(request) if request.may_park() => Kind::Parked,
-            ShardRequest::Partition(PartitionRequest::FetchWait { .. }) => Kind::Parked,
+            ShardRequest::Partition(PartitionRequest::FetchWait { .. } | PartitionRequest::FetchAtEnd { .. }) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Kind::Append,
             // It waits for commit and publication, which may in turn wait for this shard.
             ShardRequest::Controller(_) | ShardRequest::Quorum => Kind::Parked,
