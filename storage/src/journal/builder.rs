@@ -1,6 +1,6 @@
 //! `FrameQueue`: collects entries into frames in memory. Each entry is copied once, into the buffer that is written.
 //!
-//! A frame that nobody waits for is kept open for [`GATHER_TIME`] or until it has [`GATHER_BYTES`].
+//! A frame that nobody waits for is kept open for a while or until it has enough bytes: [`GATHER`], [`GATHER_SHARED`].
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,10 +17,11 @@ use crate::limits::ALIGNMENT_MAX;
 /// needed.
 const FIRST_BUFFER_BYTES: usize = 16 * 1024;
 
-/// The longest that a frame is kept open while nobody waits for it: what a power cut takes of records that need not survive one.
-pub(super) const GATHER_TIME: Duration = Duration::from_millis(5);
-/// Bytes with which it is written at once: enough for the device, and still in the CPU's caches.
-const GATHER_BYTES: usize = 256 * 1024;
+/// The longest that a frame is kept open while nobody waits for it, which is what `kill -9` takes of class `memory`, and the bytes with
+/// which it is written at once: enough for the device, and still in the CPU's caches.
+const GATHER: (Duration, usize) = (Duration::from_millis(5), 256 * 1024);
+/// The same in shared memory, where a frame outlives the process anyway. Each write costs several wake-ups.
+const GATHER_SHARED: (Duration, usize) = (Duration::from_millis(20), 512 * 1024);
 
 /// Frames that were not handed to the writer yet: the one being built and those that are full.
 pub(super) struct FrameQueue<D: Disk> {
@@ -127,13 +128,13 @@ impl<D: Disk> FrameQueue<D> {
 
     /// Whether the next frame is to be written now: it is full, or somebody waits for it, or it was open for long enough.
     pub(super) fn is_due(&self, now: Duration) -> bool {
-        let is_due = |b: &Building<D>| b.durable || b.awaited || b.used >= GATHER_BYTES || now.saturating_sub(b.began) >= GATHER_TIME;
+        let is_due = |b: &Building<D>| b.durable || b.awaited || b.used >= b.gathers().1 || now >= b.began + b.gathers().0;
         !self.full.is_empty() || self.building.as_ref().is_some_and(is_due)
     }
 
-    /// When the frame began that is kept open.
-    pub(super) fn gathers_since(&self) -> Option<Duration> {
-        self.building.as_ref().map(|building| building.began)
+    /// When the frame that is kept open is due at the latest.
+    pub(super) fn gathers_until(&self) -> Option<Duration> {
+        self.building.as_ref().map(|building| building.began + building.gathers().0)
     }
 
     /// Largest entry that can ever be taken, in bytes of data.
@@ -305,6 +306,10 @@ impl<D: Disk> FrameQueue<D> {
 }
 
 impl<D: Disk> Building<D> {
+    fn gathers(&self) -> (Duration, usize) {
+        if matches!(self.buffer, FrameBuffer::Shared(_)) { GATHER_SHARED } else { GATHER }
+    }
+
     fn fits(&self, len: usize) -> bool {
         self.used + entry_bytes(len) <= self.place.len_max
     }

@@ -24,12 +24,12 @@ use crate::limits::{JOURNAL_FILES_MAX, JOURNAL_FILES_MIN};
 use crate::snapshot_file::SnapshotFile;
 use crate::space::budget::Claims;
 
-/// First step of writing zeros, in bytes. It is small because the first append waits for it.
-const FIRST_STEP_BYTES: u64 = 256 * 1024;
-/// Further steps, in bytes.
-const STEP_BYTES: u64 = 1024 * 1024;
-/// Steps per flush while no frame waits for the file, because each flush of fresh space costs a commit of the file system.
-const STEPS_AHEAD: usize = 8;
+/// Zeros are written in steps of this size, which is small because frames wait behind them in the device.
+const STEP_BYTES: u64 = 256 * 1024;
+/// Steps per flush in a file that is in use, and while no frame waits for the file: each flush of fresh space costs a commit of the file
+/// system.
+const STEPS_IN_USE: usize = 4;
+const STEPS_AHEAD: usize = 32;
 /// Longest wait of the first job for the first durable frame.
 const FIRST_JOB_AFTER: Duration = Duration::from_millis(50);
 /// Time without new durable frames after which the journal's state records the newest one.
@@ -240,8 +240,7 @@ async fn write_step<D: Disk>(
     file_bytes: u64,
     poison: &Poison,
 ) -> StorageResult<u64> {
-    let step = if from == 0 { FIRST_STEP_BYTES } else { STEP_BYTES };
-    let len = step.min(file_bytes - from) as usize;
+    let len = STEP_BYTES.min(file_bytes - from) as usize;
     let kept = zeros.borrow_mut().take().filter(|buffer| buffer.len() == len);
     let buffer = kept.unwrap_or_else(|| Rc::new(disk.buffer(len)));
     if from + (len as u64) < file_bytes {
@@ -345,7 +344,7 @@ impl<D: Disk> Files<D> {
         }
         let unfinished = |file: &&Rc<JournalFile<D>>| file.prewritten.get() < self.file_bytes;
         if let Some(file) = self.bound.iter().find(unfinished) {
-            return Some(Job::WriteZeros(file.clone(), 1));
+            return Some(Job::WriteZeros(file.clone(), STEPS_IN_USE));
         }
         if self.quiet || (self.reached < head_first && head_first <= completed) {
             return Some(Job::MarkReached);

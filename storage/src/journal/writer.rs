@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures_util::future::{try_join, try_join_all, try_join4};
 
-use super::builder::{FrameBuffer, GATHER_TIME, Sealed};
+use super::builder::{FrameBuffer, Sealed};
 use super::recycle::JournalFile;
 use super::shared::SharedFrames;
 use super::{FrameCost, Inner, SyncMode, Ticket};
@@ -241,16 +241,16 @@ impl<D: Disk> Inner<D> {
     /// Has frames written that were kept open for long enough.
     async fn write_what_was_gathered(&self) -> StorageResult<()> {
         loop {
-            let since = self.work.until(|| {
+            let due = self.work.until(|| {
                 let state = self.state.borrow();
-                if state.drained || state.ended { Some(None) } else { state.frames.gathers_since().map(Some) }
+                if state.drained || state.ended { Some(None) } else { state.frames.gathers_until().map(Some) }
             });
-            let Some(since) = since.await else { return Ok(()) };
-            let wait = (since + GATHER_TIME).saturating_sub(self.disk.now());
+            let Some(due) = due.await else { return Ok(()) };
+            let wait = due.saturating_sub(self.disk.now());
             if wait.is_zero() {
                 // Due, and perhaps the window of frames in flight is full: something else wakes the writer then.
                 self.work.notify();
-                self.work.until(|| (self.state.borrow().frames.gathers_since() != Some(since)).then_some(())).await;
+                self.work.until(|| (self.state.borrow().frames.gathers_until() != Some(due)).then_some(())).await;
             } else {
                 self.disk.sleep(wait).await;
             }
