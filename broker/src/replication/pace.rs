@@ -133,6 +133,10 @@ impl Allowance {
         }
     }
 
+    pub(super) fn is_limited(&self) -> bool {
+        self.rate.is_some()
+    }
+
     /// When the next piece is allowed.
     pub(super) fn due_us(&self) -> u64 {
         match (self.rate, u64::try_from(i64::from(PACED_BYTES) - self.bytes)) {

@@ -1,6 +1,7 @@
 //! Serves one replica connection as the leader: takes the follower's fetches, reads what `session_state.rs` asks for, and sends it.
 //!
-//! Records go from the log's memory or its files to the socket without a copy.
+//! Records go from the log's memory or its files to the socket without a copy. Only old records that are paced for the sake of producers
+//! are read into memory, piece by piece: reading ahead would keep the device busy in bursts.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -129,6 +130,11 @@ async fn read_log<D: Disk>(partition: &Partition<D>, read: &Read, chunks: &mut V
     let (log, Standing { high_watermark, log_end, .. }) = (&partition.log, read.standing);
     if let Some(next) = log.read_cached(read.from, read.max_bytes, log_end, true, |slice| chunks.push_back(Chunk::Tail(slice))) {
         return Ok(next);
+    }
+    if read.is_paced {
+        let plan = Box::pin(log.read_direct(read.from, read.max_bytes, log_end)).await?;
+        chunks.extend(plan.spans.into_iter().map(into_chunk));
+        return Ok(plan.next_offset);
     }
     // Only a read that stays below the high watermark can use `sendfile`.
     let is_committed = read.from < high_watermark;

@@ -67,6 +67,8 @@ pub(super) struct Read {
     pub(super) from: Offset,
     pub(super) max_bytes: u32,
     pub(super) standing: Standing,
+    /// The replica catches up at a rate that spares producers.
+    pub(super) is_paced: bool,
 }
 
 /// The answer that is being put together, or the last one.
@@ -297,7 +299,8 @@ impl SessionState {
             self.queue(number, standing);
             return None;
         }
-        Some(Step::Read(Read { number, partition, from, max_bytes: allowed.min(self.draft.bytes_left), standing }))
+        let is_paced = self.draft.catches_up && self.allowance.is_limited();
+        Some(Step::Read(Read { number, partition, from, max_bytes: allowed.min(self.draft.bytes_left), standing, is_paced }))
     }
 
     fn queue(&mut self, number: Number, standing: Standing) {

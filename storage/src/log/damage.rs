@@ -82,6 +82,12 @@ impl<D: Disk> Log<D> {
             store.damage.note_log(self.0.tp);
         }
     }
+
+    pub(super) fn note_read_error(&self, error: &super::ReadError) {
+        if let super::ReadError::Storage(error) = error {
+            self.note_failed_read(error);
+        }
+    }
 }
 
 /// Damaged blocks that are reported one by one; more are refused anyway, but neither reported nor counted.

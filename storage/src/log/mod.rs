@@ -409,11 +409,13 @@ impl<D: Disk> Log<D> {
     /// Whole batches from the one that contains `offset` on, below `upper` (exclusive), at most `max_bytes`; with `at_least_one` the first
     /// batch is taken whatever its size. Empty when `offset` is at or above `upper` but not above the log end.
     pub async fn read(&self, offset: Offset, max_bytes: u32, upper: Offset, at_least_one: bool) -> Result<ReadPlan, ReadError> {
-        let read = reader::read(&self.0, ReadRequest { offset, max_bytes, upper, at_least_one }).await;
-        if let Err(ReadError::Storage(error)) = &read {
-            self.note_failed_read(error);
-        }
-        read
+        reader::read(&self.0, ReadRequest { offset, max_bytes, upper, at_least_one }, false).await.inspect_err(|e| self.note_read_error(e))
+    }
+
+    /// As `read` with `at_least_one`, for a slow reader that reads once: into memory, without the page cache and without reading ahead.
+    pub async fn read_direct(&self, offset: Offset, max_bytes: u32, upper: Offset) -> Result<ReadPlan, ReadError> {
+        let request = ReadRequest { offset, max_bytes, upper, at_least_one: true };
+        reader::read(&self.0, request, true).await.inspect_err(|e| self.note_read_error(e))
     }
 
     /// As `read` for records in memory, without waiting or allocating: passes their bytes to `found` and returns the offset after them.

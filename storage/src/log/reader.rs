@@ -27,8 +27,8 @@ pub(super) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest, 
     read_plan::is_from_memory(&state, request.offset, prefer).then(|| read_plan::from_memory(&state, &request, found))
 }
 
-/// Reads.
-pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadRequest) -> Result<ReadPlan, ReadError> {
+/// Reads. With `is_direct`, bytes of files are returned as memory and bypass the page cache.
+pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadRequest, is_direct: bool) -> Result<ReadPlan, ReadError> {
     let store = log.store()?;
     let asked = request.offset;
     let mut hint: Option<ScanHint> = None;
@@ -37,7 +37,7 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
     // No file could be opened, or read where memory would do.
     let mut short: Option<StorageError> = None;
     for _ in 0..ATTEMPTS_MAX {
-        if !store.open.send_supported() {
+        if is_direct || !store.open.send_supported() {
             request.max_bytes = request.max_bytes.min(store.config.copied_read_bytes_max);
         }
         let prefer = if short.is_some() { Prefer::Memory } else { prefer(&store) };
@@ -72,7 +72,7 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
                 request.max_bytes = store.config.copied_read_bytes_max;
             }
             ReadDecision::Segment { range, next_offset } => {
-                let plan = match segment_plan(&store, log, range, next_offset).await {
+                let plan = match segment_plan(&store, log, range, next_offset, is_direct).await {
                     // It may still be in memory.
                     Err(error) if prefer == Prefer::File && error.is_unreadable() => {
                         (hint, short) = (None, Some(error));
@@ -181,12 +181,13 @@ async fn segment_plan<D: Disk>(
     log: &LogInner<D>,
     range: SegmentRange,
     next_offset: Offset,
+    is_direct: bool,
 ) -> Result<Option<ReadPlan>, StorageError> {
     let SegmentRange { segment_base, from, to } = range;
     // Positions mean nothing any more once compaction has put another file in this one's place.
     let begun = scan::generation(log, segment_base);
     super::load::load_head_for(store, log, segment_base, to).await?;
-    let sends = may_send(store, log, next_offset);
+    let sends = !is_direct && may_send(store, log, next_offset);
     let file = match sends {
         true => {
             sums::ensure_verified(store, log, segment_base, from, to).await?;
