@@ -57,6 +57,11 @@ api_keys! {
     (DeleteRecords, 21),
     (InitProducerId, 22),
     (OffsetForLeaderEpoch, 23),
+    (AddPartitionsToTxn, 24),
+    (AddOffsetsToTxn, 25),
+    (EndTxn, 26),
+    (WriteTxnMarkers, 27),
+    (TxnOffsetCommit, 28),
     (DescribeAcls, 29),
     (CreateAcls, 30),
     (DeleteAcls, 31),
@@ -85,6 +90,8 @@ api_keys! {
     (DescribeCluster, 60),
     (DescribeProducers, 61),
     (UnregisterBroker, 64),
+    (DescribeTransactions, 65),
+    (ListTransactions, 66),
     (ConsumerGroupHeartbeat, 68),
     (ConsumerGroupDescribe, 69),
     (GetTelemetrySubscriptions, 71),
@@ -182,6 +189,11 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::DeleteRecords, 0, 2, 2),
     row(ApiKey::InitProducerId, 0, 5, 2),
     row(ApiKey::OffsetForLeaderEpoch, 2, 4, 4),
+    row(ApiKey::AddPartitionsToTxn, 0, 5, 3),
+    row(ApiKey::AddOffsetsToTxn, 0, 4, 3),
+    row(ApiKey::EndTxn, 0, 5, 3),
+    row(ApiKey::WriteTxnMarkers, 1, 2, 1),
+    row(ApiKey::TxnOffsetCommit, 0, 5, 3),
     row(ApiKey::DescribeAcls, 1, 3, 2),
     row(ApiKey::CreateAcls, 1, 3, 2),
     row(ApiKey::DeleteAcls, 1, 3, 2),
@@ -210,6 +222,8 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::DescribeCluster, 0, 2, 0),
     row(ApiKey::DescribeProducers, 0, 0, 0),
     row(ApiKey::UnregisterBroker, 0, 0, 0),
+    row(ApiKey::DescribeTransactions, 0, 0, 0),
+    row(ApiKey::ListTransactions, 0, 2, 0),
     row(ApiKey::ConsumerGroupHeartbeat, 0, 1, 0),
     row(ApiKey::ConsumerGroupDescribe, 0, 1, 0),
     row(ApiKey::GetTelemetrySubscriptions, 0, 0, 0),
@@ -220,8 +234,13 @@ pub const ALL: &[ApiSpec] = &[
 
 /// Versions that are served and newer than `kafka-protocol`: for each API the highest version which that crate reads and writes. Whose next
 /// version has the same bytes is read and written as that one; the others have codecs of their own.
-pub const LATER: &[(ApiKey, i16)] =
-    &[(ApiKey::ListOffsets, 10), (ApiKey::OffsetCommit, 9), (ApiKey::OffsetFetch, 9), (ApiKey::DescribeLogDirs, 4)];
+pub const LATER: &[(ApiKey, i16)] = &[
+    (ApiKey::ListOffsets, 10),
+    (ApiKey::OffsetCommit, 9),
+    (ApiKey::OffsetFetch, 9),
+    (ApiKey::WriteTxnMarkers, 1),
+    (ApiKey::DescribeLogDirs, 4),
+];
 
 /// The highest version that `kafka-protocol` reads and writes, at most this one. Versions that it does not know are none here.
 pub fn known_version(api_key: i16, version: i16) -> i16 {
@@ -250,7 +269,9 @@ mod tests {
             DescribeGroups => DescribeGroupsRequest, ListGroups => ListGroupsRequest, SaslHandshake => SaslHandshakeRequest,
             ApiVersions => ApiVersionsRequest, CreateTopics => CreateTopicsRequest, DeleteTopics => DeleteTopicsRequest,
             DeleteRecords => DeleteRecordsRequest, InitProducerId => InitProducerIdRequest,
-            OffsetForLeaderEpoch => OffsetForLeaderEpochRequest, DescribeAcls => DescribeAclsRequest, CreateAcls => CreateAclsRequest,
+            OffsetForLeaderEpoch => OffsetForLeaderEpochRequest, AddPartitionsToTxn => AddPartitionsToTxnRequest,
+            AddOffsetsToTxn => AddOffsetsToTxnRequest, EndTxn => EndTxnRequest, WriteTxnMarkers => WriteTxnMarkersRequest,
+            TxnOffsetCommit => TxnOffsetCommitRequest, DescribeAcls => DescribeAclsRequest, CreateAcls => CreateAclsRequest,
             DeleteAcls => DeleteAclsRequest, DescribeConfigs => DescribeConfigsRequest,
             AlterConfigs => AlterConfigsRequest, AlterReplicaLogDirs => AlterReplicaLogDirsRequest,
             DescribeLogDirs => DescribeLogDirsRequest, SaslAuthenticate => SaslAuthenticateRequest,
@@ -265,6 +286,7 @@ mod tests {
             AlterUserScramCredentials => AlterUserScramCredentialsRequest, DescribeQuorum => DescribeQuorumRequest,
             UpdateFeatures => UpdateFeaturesRequest, DescribeCluster => DescribeClusterRequest,
             DescribeProducers => DescribeProducersRequest, UnregisterBroker => UnregisterBrokerRequest,
+            DescribeTransactions => DescribeTransactionsRequest, ListTransactions => ListTransactionsRequest,
             ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest, ConsumerGroupDescribe => ConsumerGroupDescribeRequest,
             GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
             PushTelemetry => PushTelemetryRequest, ListConfigResources => ListConfigResourcesRequest, DescribeTopicPartitions => DescribeTopicPartitionsRequest,

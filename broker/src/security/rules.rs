@@ -53,6 +53,14 @@ pub const fn row(api: ApiKey) -> Row {
         Api::DescribeProducers => each(&[(Topic, Read)]),
         // Any one topic is enough.
         Api::InitProducerId => each(&[(Topic, Write), (TransactionalId, Write)]).or_cluster(IdempotentWrite),
+        // The cluster: from version 4 on, which is for brokers, and then nothing else.
+        Api::AddPartitionsToTxn => each(&[(TransactionalId, Write), (Topic, Write), (Cluster, ClusterAction)]),
+        Api::AddOffsetsToTxn => each(&[(TransactionalId, Write), (Group, Read)]),
+        Api::TxnOffsetCommit => each(&[(TransactionalId, Write), (Group, Read), (Topic, Read)]),
+        Api::EndTxn => each(&[(TransactionalId, Write)]),
+        Api::WriteTxnMarkers => each(&[(Cluster, ClusterAction)]).or_cluster(Alter),
+        Api::DescribeTransactions => each(&[(TransactionalId, Describe), (Topic, Describe)]),
+        Api::ListTransactions => each(&[(TransactionalId, Describe)]),
 
         Api::CreateTopics => each(&[(Topic, Create)]).or_cluster(Create),
         Api::DeleteTopics => each(&[(Topic, Delete)]).or_cluster(Delete),

@@ -5,6 +5,7 @@
 use super::admin_requests as admin;
 use super::schema::{BOOL, BYTES, F64, Field, I8, I16, I32, I64, Kind, STRING, Struct, UUID, field, structs};
 use super::security_requests as security;
+use super::transaction_requests as transaction;
 use crate::api::ApiKey;
 
 /// The structure of an API's request.
@@ -28,6 +29,13 @@ pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
         ApiKey::DeleteRecords => &DELETE_RECORDS,
         ApiKey::InitProducerId => &INIT_PRODUCER_ID,
         ApiKey::OffsetForLeaderEpoch => &OFFSET_FOR_LEADER_EPOCH,
+        ApiKey::AddPartitionsToTxn => &transaction::ADD_PARTITIONS_TO_TXN,
+        ApiKey::AddOffsetsToTxn => &transaction::ADD_OFFSETS_TO_TXN,
+        ApiKey::EndTxn => &transaction::END_TXN,
+        ApiKey::WriteTxnMarkers => &transaction::WRITE_TXN_MARKERS,
+        ApiKey::TxnOffsetCommit => &transaction::TXN_OFFSET_COMMIT,
+        ApiKey::DescribeTransactions => &transaction::DESCRIBE_TRANSACTIONS,
+        ApiKey::ListTransactions => &transaction::LIST_TRANSACTIONS,
         ApiKey::DescribeAcls => &admin::DESCRIBE_ACLS,
         ApiKey::CreateAcls => &admin::CREATE_ACLS,
         ApiKey::DeleteAcls => &admin::DELETE_ACLS,

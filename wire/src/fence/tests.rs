@@ -12,7 +12,7 @@ use super::{admit, requests};
 use crate::api::{self, ApiKey};
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
-use crate::message::{OffsetCommitRequest, OffsetFetchRequest, offset_commit, offset_fetch};
+use crate::message::{OffsetCommitRequest, OffsetFetchRequest, WriteTxnMarkersRequest, offset_commit, offset_fetch, write_txn_markers};
 use crate::primitive::{put_array, put_null_array, put_nullable_bytes, put_nullable_string};
 use crate::tagged_field;
 use crate::test_random::Random;
@@ -121,6 +121,9 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => {
             return through(body, |b| OffsetFetchRequest::decode(b, version), |r, w| r.write(w));
         }
+        ApiKey::WriteTxnMarkers if version == write_txn_markers::VERSION => {
+            return through(body, |b| WriteTxnMarkersRequest::decode(b, version), |r, w| r.write(version, w));
+        }
         _ => {}
     }
     let version = api::known_version(api.code(), version);
@@ -155,6 +158,9 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
         DeleteGroups => DeleteGroupsRequest, IncrementalAlterConfigs => IncrementalAlterConfigsRequest,
         OffsetDelete => OffsetDeleteRequest, DescribeClientQuotas => DescribeClientQuotasRequest,
         AlterClientQuotas => AlterClientQuotasRequest, DescribeCluster => DescribeClusterRequest,
+        AddPartitionsToTxn => AddPartitionsToTxnRequest, AddOffsetsToTxn => AddOffsetsToTxnRequest, EndTxn => EndTxnRequest,
+        WriteTxnMarkers => WriteTxnMarkersRequest, TxnOffsetCommit => TxnOffsetCommitRequest,
+        DescribeTransactions => DescribeTransactionsRequest, ListTransactions => ListTransactionsRequest,
         DescribeTopicPartitions => DescribeTopicPartitionsRequest,
         AlterReplicaLogDirs => AlterReplicaLogDirsRequest, DescribeLogDirs => DescribeLogDirsRequest,
         ElectLeaders => ElectLeadersRequest, AlterPartitionReassignments => AlterPartitionReassignmentsRequest,

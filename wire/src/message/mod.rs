@@ -8,6 +8,7 @@ pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
 mod topic;
+pub mod write_txn_markers;
 
 pub use chunk::{Chunk, SpanLen};
 pub use current_leader::{LeaderIdAndEpoch, NodeEndpoint};
@@ -16,6 +17,7 @@ pub use offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 pub use offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 pub use produce::{ProduceRequest, ProduceResponse};
 pub use topic::Listing;
+pub use write_txn_markers::WriteTxnMarkersRequest;
 
 use crate::api::{ApiKey, ApiSpec};
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};

@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use coreline_wire::message::offset_commit::{self, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
 use coreline_wire::message::offset_fetch::{self, OffsetFetchGroup, OffsetFetchRequest};
+use coreline_wire::message::write_txn_markers::{WritableMarker, WriteTxnMarkersRequest};
 use coreline_wire::{ApiKey, TopicId};
 
 const ID: TopicId = TopicId([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);
@@ -33,6 +34,18 @@ pub(super) fn body(api: ApiKey, version: i16) -> Option<Bytes> {
             let all = OffsetFetchGroup { group_id: "other".into(), member_epoch: -1, ..OffsetFetchGroup::default() };
             OffsetFetchRequest { groups: vec![group, all], require_stable: true }.write(&mut out);
         }
+        ApiKey::WriteTxnMarkers => {
+            let topics = vec![("events".into(), vec![0, 3])];
+            let marker = WritableMarker {
+                producer_id: 4000,
+                producer_epoch: 2,
+                committed: true,
+                topics,
+                coordinator_epoch: 9,
+                transaction_version: 2,
+            };
+            WriteTxnMarkersRequest { markers: vec![marker] }.write(version, &mut out);
+        }
         _ => return None,
     }
     Some(out.freeze())
@@ -43,6 +56,7 @@ pub(super) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Option<Result<St
     let told = match api {
         ApiKey::OffsetCommit if version == offset_commit::VERSION => OffsetCommitRequest::decode(body, version).map(|r| format!("{r:#?}")),
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => OffsetFetchRequest::decode(body, version).map(|r| format!("{r:#?}")),
+        ApiKey::WriteTxnMarkers => WriteTxnMarkersRequest::decode(body, version).map(|r| format!("{r:#?}")),
         _ => return None,
     };
     Some(told.map_err(|error| error.to_string()))

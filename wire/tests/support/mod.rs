@@ -9,6 +9,7 @@ pub(crate) mod samples;
 #[path = "../../src/test_random.rs"]
 mod test_random;
 pub(crate) mod theirs;
+mod transaction_samples;
 
 use bytes::Bytes;
 use coreline_wire::message::fetch::{

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use uuid::Uuid;
 
-use super::{admin_samples, later};
+use super::{admin_samples, later, transaction_samples};
 
 pub(super) const fn s(text: &'static str) -> StrBytes {
     StrBytes::from_static_str(text)
@@ -181,6 +181,13 @@ pub(crate) fn body(api: ApiKey, v: i16) -> Option<Bytes> {
         | ApiKey::DescribeProducers
         | ApiKey::UnregisterBroker
         | ApiKey::ListConfigResources => admin_samples::body(api, v),
+        ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::EndTxn
+        | ApiKey::WriteTxnMarkers
+        | ApiKey::TxnOffsetCommit
+        | ApiKey::DescribeTransactions
+        | ApiKey::ListTransactions => transaction_samples::body(api, v),
         ApiKey::ConsumerGroupHeartbeat => {
             let owned = kp::consumer_group_heartbeat_request::TopicPartitions::default().with_topic_id(ID).with_partitions(vec![0, 1]);
             let request = kp::ConsumerGroupHeartbeatRequest::default()
@@ -379,6 +386,9 @@ pub(crate) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Result<String, S
         DeleteGroups => DeleteGroupsRequest, IncrementalAlterConfigs => IncrementalAlterConfigsRequest,
         OffsetDelete => OffsetDeleteRequest, DescribeClientQuotas => DescribeClientQuotasRequest,
         AlterClientQuotas => AlterClientQuotasRequest, DescribeCluster => DescribeClusterRequest,
+        AddPartitionsToTxn => AddPartitionsToTxnRequest, AddOffsetsToTxn => AddOffsetsToTxnRequest, EndTxn => EndTxnRequest,
+        WriteTxnMarkers => WriteTxnMarkersRequest, TxnOffsetCommit => TxnOffsetCommitRequest,
+        DescribeTransactions => DescribeTransactionsRequest, ListTransactions => ListTransactionsRequest,
         DescribeTopicPartitions => DescribeTopicPartitionsRequest,
         AlterReplicaLogDirs => AlterReplicaLogDirsRequest, DescribeLogDirs => DescribeLogDirsRequest,
         ElectLeaders => ElectLeadersRequest, AlterPartitionReassignments => AlterPartitionReassignmentsRequest,
