@@ -25,6 +25,8 @@ enum Ask {
     Work(Duration),
     /// Never answered.
     Hang,
+    /// The same as a long poll.
+    Poll,
     /// Never answered, because it waits for another node.
     HangOnNode,
     /// Panics at its first poll, or after waiting.
@@ -35,7 +37,7 @@ enum Ask {
 
 impl MeshRequest for Ask {
     fn kind(&self) -> Kind {
-        if matches!(self, Ask::Rendezvous { parks: true, .. }) { Kind::Parked } else { Kind::Ordinary }
+        if matches!(self, Ask::Poll | Ask::Rendezvous { parks: true, .. }) { Kind::Parked } else { Kind::Ordinary }
     }
 
     fn queue(&self) -> Queue {
@@ -79,7 +81,7 @@ async fn answer(seen: Rc<Seen>, ask: Ask) -> u64 {
             hold(time);
             0
         }
-        Ask::Hang => {
+        Ask::Hang | Ask::Poll => {
             let _counted = CountDrop(Rc::clone(&seen.dropped));
             std::future::pending().await
         }
@@ -267,6 +269,21 @@ fn a_caller_that_goes_away_cancels_its_request_and_gives_its_credit_back() {
             assert_eq!(seen.dropped.get(), ROUNDS);
         }
         while mesh.open_requests() != (0, 0) {
+            task_queue::reactor_turn().await;
+        }
+    });
+}
+
+#[test]
+fn a_long_poll_is_cancelled_before_the_next_request_and_also_without_one() {
+    on_mesh(2, |id, mesh, seen| async move {
+        if id == ShardId(0) {
+            drop(mesh.send(ShardId(1), Ask::Poll).await.unwrap());
+            assert_eq!(mesh.call(ShardId(1), Ask::Note(7)).await, Ok(7));
+            assert_eq!(mesh.open_requests(), (0, 0));
+            drop(mesh.send(ShardId(1), Ask::Poll).await.unwrap());
+        }
+        while (id == ShardId(1) && seen.dropped.get() < 2) || mesh.open_requests() != (0, 0) {
             task_queue::reactor_turn().await;
         }
     });

@@ -389,3 +389,47 @@ fn batches_keep_their_order_whatever_it_takes_to_look_at_them() {
         assert_eq!((partition.error_code, partition.base_offset), (0, i64::from(sequence)), "{:?}", partition.error_message);
     }
 }
+
+/// Such a session waits on all shards without reading first. It must still be told everything that a read would have found.
+#[test]
+fn a_session_at_the_end_of_its_logs_misses_nothing() {
+    const PARTITIONS: i32 = 6;
+    let data = dir();
+    let broker = Broker::start(data.path(), &["--shards", "3"]);
+    let (mut consumer, mut producer) = (broker.connect(), broker.connect());
+    create(&mut producer, "t", PARTITIONS + 1);
+    let from = |partition, offset| long_poll(FetchTopic::default().with_topic(name("t")), partition, offset);
+    let all = (0..PARTITIONS).flat_map(|partition| from(partition, 0).topics).collect();
+    let session = ask(&mut consumer, 12, &from(0, 0).with_topics(all).with_max_wait_ms(0).with_session_epoch(0)).session_id;
+    let mut epoch = 0;
+    // Partition, error, high watermark and whether there are records, for each partition of the response.
+    let mut fetch = |request: FetchRequest, meanwhile: &mut dyn FnMut()| {
+        epoch += 1;
+        send(&mut consumer, 12, &request.with_session_id(session).with_session_epoch(epoch));
+        meanwhile();
+        let partitions = receive::<FetchRequest>(&mut consumer, 12).responses.into_iter().flat_map(|topic| topic.partitions);
+        let has_records = |records: Option<Bytes>| records.is_some_and(|records| !records.is_empty());
+        let mut found: Vec<_> = partitions.map(|p| (p.partition_index, p.error_code, p.high_watermark, has_records(p.records))).collect();
+        found.sort_unstable();
+        found
+    };
+    let mut next = from(0, 0);
+    for round in 0..10 * PARTITIONS {
+        let (partition, end) = (round % PARTITIONS, i64::from(round / PARTITIONS) + 1);
+        assert_eq!(fetch(next, &mut || produce(&mut producer, "t", partition)), [(partition, 0, end, true)]);
+        next = from(partition, end);
+    }
+    assert_eq!(fetch(next.clone().with_max_wait_ms(1), &mut || {}), []);
+    (0..PARTITIONS).for_each(|partition| produce(&mut producer, "t", partition));
+    assert_eq!(fetch(next, &mut || {}), (0..PARTITIONS).map(|partition| (partition, 0, 11, true)).collect::<Vec<_>>(), "from all shards");
+    let at_end = || from(0, 0).with_topics((0..PARTITIONS).flat_map(|partition| from(partition, 11).topics).collect()).with_max_wait_ms(1);
+    for partition in 0..PARTITIONS {
+        assert_eq!(fetch(at_end(), &mut || {}), []);
+        assert_eq!(fetch(from(partition, 10), &mut || {}), [(partition, 0, 11, true)], "a seek");
+        assert_eq!(fetch(at_end(), &mut || {}), []);
+        assert_eq!(fetch(from(partition, 12), &mut || {}), [(partition, 1, -1, false)], "beyond the end");
+        assert_eq!(fetch(at_end(), &mut || {}), [(partition, 0, 11, false)]);
+    }
+    assert_eq!(fetch(from(PARTITIONS, 0).with_max_wait_ms(1), &mut || {}), [(PARTITIONS, 0, 0, false)], "a new partition");
+    broker.stop();
+}

@@ -214,6 +214,38 @@ fn what_stays_in_the_page_cache_is_checked_once() {
     shard.unwrap().join().unwrap();
 }
 
+#[test]
+fn a_direct_read_gives_the_same_bytes_and_leaves_the_page_cache_alone() {
+    let temp = tempfile::tempdir().unwrap();
+    let root = temp.path().to_path_buf();
+    let shard = glommio::LocalExecutorBuilder::default().spawn(move || async move {
+        let (store, tasks) = open(&root).await;
+        let log = store.open_log(tp(0), log_config()).await.unwrap();
+        let mut expected = Vec::new();
+        for number in 0..300 {
+            expected.extend(append(&store, &log, number).await);
+        }
+        close(store, tasks).await;
+        let (store, tasks) = open(&root).await;
+        let log = store.open_log(tp(0), log_config()).await.unwrap();
+        log.set_high_watermark(log.log_end_offset());
+        let (mut offset, mut found) = (Offset::ZERO, Vec::new());
+        while offset < log.log_end_offset() {
+            let plan = log.read_direct(offset, 100_000, log.log_end_offset()).await.unwrap();
+            for span in plan.spans {
+                let ReadSpan::Memory(bytes) = span else { panic!("a file span at offset {offset}") };
+                found.extend_from_slice(&bytes);
+            }
+            offset = plan.next_offset;
+        }
+        assert!(found == expected);
+        assert_eq!(store.stats().checked_bytes, 0, "bytes that came through the page cache");
+        assert!(read_all(&log).await.1 > 512 << 10, "an ordinary read uses the files");
+        close(store, tasks).await;
+    });
+    shard.unwrap().join().unwrap();
+}
+
 /// A block that was found good, has left the page cache and comes back changed.
 #[test]
 fn what_comes_from_the_disk_again_is_checked_again() {
