@@ -42,4 +42,5 @@ pub mod sys;
 pub mod telemetry;
 pub mod time;
 pub mod tls;
+pub mod transaction_lines;
 pub mod visible;

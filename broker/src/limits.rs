@@ -112,6 +112,9 @@ pub const TOKENS_PER_USER_MAX: usize = 2000;
 /// The same for the renewers of one token.
 pub const TOKEN_RENEWERS_MAX: usize = 16;
 
+/// Most transactional ids that one node coordinates; a new one gets COORDINATOR_NOT_AVAILABLE until others have expired.
+pub const TRANSACTIONAL_IDS_MAX: usize = 1_000_000;
+
 /// Most lists, boxes or buffers of one kind that a shard keeps for later requests; further ones are freed.
 pub const SPARES_MAX: usize = 512;
 /// Largest list that is kept, in bytes: that of a request with a few hundred partitions.

@@ -81,6 +81,20 @@ pub mod bugs {
         CoordinatorHalfLoaded,
         /// A coordinator outlasts its leader epoch, and its appends are accepted when its node leads again.
         OldCoordinatorAppends,
+        /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
+        PermitOutlivesMarker,
+        /// A first batch stays in the append queue of its shard while it asks the coordinator.
+        QueueHeldWhileAsking,
+        /// A marker that raises the epoch ends a transaction of that same epoch.
+        EqualEpochEndsTransaction,
+        /// A second copy of a marker is appended, however late it comes.
+        LateMarkerAccepted,
+        /// The fence of a transaction raises the epoch by two.
+        EpochRaisedTwice,
+        /// A transaction is complete when all its markers but one are written.
+        UnparkedOneMarkerEarly,
+        /// The offset of a transaction replaces one that was committed after it.
+        PendingOffsetOrderedByMarker,
     }
 
     thread_local! {

@@ -214,6 +214,9 @@ fn empty(api: ApiKey, version: i16) -> Vec<u8> {
         UnregisterBroker => UnregisterBrokerRequest, ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest,
         ConsumerGroupDescribe => ConsumerGroupDescribeRequest, GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
         PushTelemetry => PushTelemetryRequest, ListConfigResources => ListConfigResourcesRequest,
+        AddPartitionsToTxn => AddPartitionsToTxnRequest, AddOffsetsToTxn => AddOffsetsToTxnRequest, EndTxn => EndTxnRequest,
+        WriteTxnMarkers => WriteTxnMarkersRequest, TxnOffsetCommit => TxnOffsetCommitRequest,
+        DescribeTransactions => DescribeTransactionsRequest, ListTransactions => ListTransactionsRequest,
         DescribeTopicPartitions => DescribeTopicPartitionsRequest,
     }
 }

@@ -103,6 +103,16 @@ bugs! {
     CompactionNotCut,
     /// Retention removes records above the high watermark. The broker's simulation of a cluster finds this one.
     RetentionAboveWatermark,
+    /// The last stable offset is one too high. This bug and all after it need transactions.
+    StableOffsetOneTooHigh,
+    /// A producer expires although it has an open transaction.
+    OpenProducerExpired,
+    /// A marker has the durability class of its topic.
+    MarkerInTopicsClass,
+    /// Compaction knows only the abort markers below the end of its pass.
+    LaterAbortMarkerMissed,
+    /// A cut that removes a marker leaves its transaction closed.
+    TransactionNotReopened,
 }
 
 thread_local! {

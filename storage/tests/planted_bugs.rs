@@ -18,7 +18,8 @@ fn each_planted_bug_is_found() {
     for bug in Bug::ALL
         .iter()
         .copied()
-        .filter(|bug| *bug != Bug::RetentionAboveWatermark)
+        // The simulation of a cluster finds that one, and `transactions.rs` those after it.
+        .filter(|bug| *bug < Bug::RetentionAboveWatermark)
         .filter(|bug| only.as_ref().is_none_or(|names| names.split(',').any(|name| name == format!("{bug:?}"))))
     {
         plant(Some(bug));

@@ -69,6 +69,13 @@ impl ErrorCode {
             // An unknown code would end the consumer; this one has it ask for the leader again.
             (ApiKey::Fetch, ErrorCode::KafkaStorageError) if version <= 5 => ErrorCode::NotLeaderOrFollower,
             (ApiKey::ListOffsets, ErrorCode::OffsetNotAvailable) if version <= 4 => ErrorCode::LeaderNotAvailable,
+            (ApiKey::Produce | ApiKey::TxnOffsetCommit, ErrorCode::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
+            (ApiKey::InitProducerId, ErrorCode::ProducerFenced) if version <= 3 => ErrorCode::InvalidProducerEpoch,
+            (ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn | ApiKey::EndTxn, ErrorCode::ProducerFenced) if version <= 1 => {
+                ErrorCode::InvalidProducerEpoch
+            }
+            (ApiKey::Produce, ErrorCode::TransactionAbortable) if version <= 10 => ErrorCode::InvalidTxnState,
+            (ApiKey::TxnOffsetCommit, ErrorCode::TransactionAbortable) if version <= 3 => ErrorCode::InvalidTxnState,
             (ApiKey::DeleteTopics, ErrorCode::TopicDeletionDisabled) if version <= 2 => ErrorCode::InvalidRequest,
             _ => self,
         }

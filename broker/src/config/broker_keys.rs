@@ -391,6 +391,22 @@ settings! {
         /// Longest metadata of a committed offset, in characters.
         offset_metadata_max_bytes: i32 = "offset.metadata.max.bytes" => Spec::new("4096").at_least(0).unit(Unit::Bytes);
 
+        /// Longest `transaction.timeout.ms` that a producer may ask for.
+        transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms" => Spec::new("900000").at_least(1).unit(Unit::Ms);
+        /// How long a transactional id is kept after its last transaction.
+        transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms" => Spec::new("604800000").at_least(1).unit(Unit::Ms);
+        /// Partitions of `__transaction_state`. Used when that topic is created.
+        transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions" => Spec::new("50").range(1, 10_000);
+        /// Replicas of `__transaction_state`. Diverges: if it is not set, the topic grows with the cluster up to 3 replicas; Kafka's
+        /// default is 3, which one node cannot provide.
+        transaction_state_log_replication_factor: i16 = "transaction.state.log.replication.factor" => Spec::new("1").at_least(1);
+        /// `min.insync.replicas` of `__transaction_state`. Used when that topic is created. Diverges: if it is not set, the rule for other
+        /// topics applies; Kafka's default is 2, which one node cannot provide.
+        transaction_state_log_min_isr: i32 = "transaction.state.log.min.isr" => Spec::new("1").at_least(1);
+        /// `segment.bytes` of `__transaction_state`. Used when that topic is created.
+        transaction_state_log_segment_bytes: i32 =
+            "transaction.state.log.segment.bytes" => Spec::new("104857600").at_least(SEGMENT_BYTES_MIN).unit(Unit::Bytes);
+
         /// Size of one journal file, rounded up to blocks of 4,096 bytes. Files are written once and then reused.
         journal_file_bytes: i64 =
             "journal.file.bytes" => Spec::new("67108864").range(64 * 1024, 1024 * 1024 * 1024).unit(Unit::Bytes);

@@ -103,7 +103,14 @@ pub static ABSENT: &[Absent] = &[
     passed_over(&["sasl.*"], "there is no Kerberos, and nodes do not log in to each other by SASL"),
     passed_over(&["security.*", "principal.builder.class"], "there are no Java plug-ins"),
     passed_over(&["delegation.token.*"], "expired tokens are removed when a new one is created"),
-    passed_over(&["transaction.*", "transactional.id.expiration.ms", "add.partitions.to.txn.*"], "there are no transactions"),
+    passed_over(
+        &["transaction.abort.timed.out.transaction.cleanup.interval.ms", "transaction.remove.expired.transaction.cleanup.interval.ms"],
+        "each transaction and each transactional id has its own timer",
+    ),
+    passed_over(&["transaction.partition.verification.enable"], "the first batch of a transaction in a partition is always verified"),
+    passed_over(&["transaction.state.log.load.buffer.size"], "coordinators read 1 MiB at a time"),
+    passed_over(&["transaction.two.phase.commit.enable"], "there is no two-phase commit"),
+    passed_over(&["add.partitions.to.txn.*"], "a request waits in the coordinator instead of backing off"),
     passed_over(&["share.*", "group.share.*", "group.streams.*"], "there are no share groups and no streams groups"),
     passed_over(
         &[

@@ -441,6 +441,11 @@ impl ConfigBuilder {
                 "topics cannot be created without an explicit replication factor",
             ),
             ("offsets.topic.replication.factor", settings.offsets_topic_replication_factor.into(), "consumer groups cannot work"),
+            (
+                "transaction.state.log.replication.factor",
+                settings.transaction_state_log_replication_factor.into(),
+                "transactions cannot work",
+            ),
         ];
         for (name, factor, harm) in factors.into_iter().filter(|(_, factor, _)| *factor > 1 && settings.cluster_join.is_none()) {
             notes.push(format!("{name} is {factor}, but the cluster has one node: {harm}; set it to 1"));

@@ -7,7 +7,7 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::decision::{Decision, Randomness};
-use super::features::{self, METADATA_VERSION, METADATA_VERSION_FEATURE};
+use super::features::{self, METADATA_VERSION, METADATA_VERSION_FEATURE, TRANSACTION_VERSION_FEATURE};
 use crate::controller::api::{ApiError, BrokerRegistration, ControllerResponse};
 use crate::metadata::image::PartitionImage;
 use crate::metadata::record::MetadataRecord;
@@ -95,9 +95,12 @@ pub(super) fn found_cluster(image: &MetadataImage, random: &mut dyn Randomness) 
     if image.cluster_id.is_empty() {
         // Kafka's cluster ids are UUIDs in the same form as topic ids.
         records.push(MetadataRecord::ClusterId { id: random.topic_id().to_string() });
-        let others = features::supported().filter(|feature| feature.name != METADATA_VERSION_FEATURE && feature.initial > 0);
-        records.extend(others.map(|feature| MetadataRecord::FeatureLevel { name: feature.name.to_owned(), level: feature.initial }));
     }
+    // A cluster from before transactions gets their feature with the first node that has them.
+    let is_due = |name| if name == TRANSACTION_VERSION_FEATURE { image.feature(name).is_none() } else { image.cluster_id.is_empty() };
+    let others =
+        features::supported().filter(|feature| feature.name != METADATA_VERSION_FEATURE && feature.initial > 0 && is_due(feature.name));
+    records.extend(others.map(|feature| MetadataRecord::FeatureLevel { name: feature.name.to_owned(), level: feature.initial }));
     if image.feature(METADATA_VERSION_FEATURE) != Some(METADATA_VERSION) {
         records.push(MetadataRecord::FeatureLevel { name: METADATA_VERSION_FEATURE.to_owned(), level: METADATA_VERSION });
     }

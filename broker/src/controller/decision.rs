@@ -6,6 +6,7 @@ use std::sync::Arc;
 use coreline_wire::ids::TopicId;
 
 use crate::metadata::MetadataImage;
+use crate::metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::metadata::record::MetadataRecord;
 use crate::security::authorizer::Policy;
 
@@ -35,6 +36,8 @@ pub struct ControllerLimits {
     pub replication_factor_default: Option<usize>,
     /// `offsets.topic.replication.factor`; `None` if it is not set.
     pub offsets_replication_factor: Option<usize>,
+    /// `transaction.state.log.replication.factor`; `None` if it is not set.
+    pub transactions_replication_factor: Option<usize>,
     /// `auto.leader.rebalance.enable`: preferred leaders return by themselves.
     pub leaders_return: bool,
     /// This node's static values of the cluster-wide settings. They become the cluster's if this node founds one.
@@ -53,6 +56,7 @@ impl Default for ControllerLimits {
             partitions_default: 1,
             replication_factor_default: None,
             offsets_replication_factor: None,
+            transactions_replication_factor: None,
             leaders_return: true,
             cluster_wide: Vec::new(),
             partitions_per_request_max: 10_000,
@@ -71,9 +75,14 @@ impl ControllerLimits {
         self.replication_factor_default.unwrap_or(nodes.clamp(1, REPLICATION_FACTOR))
     }
 
-    /// The replication factor of `__consumer_offsets` in a cluster of this many nodes.
-    pub fn offsets_factor(&self, nodes: usize) -> usize {
-        self.offsets_replication_factor.unwrap_or(nodes.clamp(1, REPLICATION_FACTOR))
+    /// The replication factor of a coordinator's topic in a cluster of this many nodes; `None` for other topics.
+    pub fn coordinator_factor(&self, topic: &str, nodes: usize) -> Option<usize> {
+        let set = match topic {
+            GROUP_OFFSETS_TOPIC => self.offsets_replication_factor,
+            TRANSACTION_STATE_TOPIC => self.transactions_replication_factor,
+            _ => return None,
+        };
+        Some(set.unwrap_or(nodes.clamp(1, REPLICATION_FACTOR)))
     }
 }
 

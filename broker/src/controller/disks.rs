@@ -17,7 +17,7 @@ use super::liveness::current;
 use super::replica_state::{Nodes, ReplicaState};
 use crate::controller::api::ControllerResponse;
 use crate::metadata::disks::{DAMAGED_KEY, Disks, FULL_KEY};
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage};
@@ -91,10 +91,10 @@ pub(super) fn avoid_bad_disks(changes: &mut Changes<'_>) {
     if disks.are_well() {
         return;
     }
-    let offsets = image.topic_id(GROUP_OFFSETS_TOPIC);
+
     for (tp, partition) in image.partitions() {
         if partition.isr.iter().any(|id| disks.full.contains(id) || disks.damaged.contains(&(*id, tp))) {
-            changes.edit(tp, |state| avoid(state, Some(tp.topic) == offsets));
+            changes.edit(tp, |state| avoid(state, image.topic_name(tp.topic).is_some_and(|name| is_coordinator_topic(name))));
         }
     }
 }

@@ -21,6 +21,11 @@ pub const METADATA_VERSION: i16 = 27;
 
 /// Feature that lets groups use the new consumer protocol (KIP-848): 1 on, 0 off.
 pub const GROUP_VERSION_FEATURE: &str = "group.version";
+/// Feature that tells clients which protocol of transactions to use: from level 2 on that of KIP-890. Both are served at any level.
+pub const TRANSACTION_VERSION_FEATURE: &str = "transaction.version";
+/// Stored for a `transaction.version` that was set to 0. A level of 0 is not stored, and a cluster without one gets the newest.
+const SWITCHED_OFF: i16 = -1;
+
 /// API key of ConsumerGroupHeartbeat, which `group.version` enables.
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 
@@ -42,7 +47,7 @@ pub fn supported() -> impl Iterator<Item = Feature> {
     let group = Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 };
     let metadata = Feature { name: METADATA_VERSION_FEATURE, min: METADATA_VERSION, max: METADATA_VERSION, initial: METADATA_VERSION };
     let group = api::find(CONSUMER_GROUP_HEARTBEAT).map(|_| group);
-    group.into_iter().chain([metadata])
+    group.into_iter().chain([metadata, Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 }])
 }
 
 /// True when groups may use the new consumer protocol.
@@ -64,7 +69,8 @@ pub fn update_features(
         match check(image, update, node) {
             Err(error) => return Decision { records: Vec::new(), answer: Err(error) },
             Ok(current) if current != update.level => {
-                records.push(MetadataRecord::FeatureLevel { name: update.name.clone(), level: update.level });
+                let level = if update.name == TRANSACTION_VERSION_FEATURE && update.level == 0 { SWITCHED_OFF } else { update.level };
+                records.push(MetadataRecord::FeatureLevel { name: update.name.clone(), level });
             }
             Ok(_) => {}
         }
@@ -81,7 +87,7 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         let message = format!("Invalid update version {} for feature {}. {why}", update.level, update.name);
         Err(ApiError::new(ErrorCode::InvalidUpdateVersion, message))
     };
-    let current = image.feature(&update.name).unwrap_or(0);
+    let current = image.feature(&update.name).unwrap_or(0).max(0);
     if update.direction == UpgradeType::Unknown {
         return refuse("The controller does not support the given upgrade type.".to_owned());
     }

@@ -1,5 +1,5 @@
 //! Decides the work that is due without a request: leaders return or leave drained nodes and bad disks, waiting reassignments start,
-//! decommissioned nodes are emptied and forgotten, and `__consumer_offsets` grows with the cluster.
+//! decommissioned nodes are emptied and forgotten, and the topics of coordinators grow with the cluster.
 //!
 //! One round reads all partitions and changes a bounded number of them; the rest waits for the next round.
 
@@ -13,7 +13,7 @@ use super::reassign::Moves;
 use super::replica_state::Nodes;
 use super::spread::Spread;
 use crate::controller::api::ControllerResponse;
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::metadata::{MetadataImage, PartitionImage};
 
 /// Most partitions whose leader one round changes, and most whose replicas it changes.
@@ -58,8 +58,9 @@ fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId]) {
 fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &ControllerLimits) {
     let (image, nodes) = (changes.image, changes.nodes);
     let staying = image.brokers().count() - leaving.len();
-    let offsets = image.topic_id(GROUP_OFFSETS_TOPIC);
-    let factor_min = |topic: TopicId| if Some(topic) == offsets { limits.offsets_factor(staying).min(staying) } else { 0 };
+    let own = [GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].map(|name| image.topic_id(name).zip(limits.coordinator_factor(name, staying)));
+    let own_factor = |topic: TopicId| own.iter().flatten().find(|(id, _)| *id == topic).map(|(_, factor)| *factor);
+    let factor_min = |topic: TopicId| own_factor(topic).unwrap_or(0).min(staying);
     let is_due = |(tp, partition): &(TopicPartition, &PartitionImage)| {
         !partition.planned.is_empty()
             || partition.replicas.iter().any(|id| leaving.contains(id) && !partition.removing.contains(id))
@@ -84,8 +85,8 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
         while let Some(place) = target.iter().position(|id| leaving.contains(id)) {
             match spread.one_more(tp, &target) {
                 Some(other) => target[place] = other,
-                // Only the offsets topic shrinks with the cluster, as it has grown with it.
-                None if Some(tp.topic) == offsets && target.len() > staying.max(1) => drop(target.remove(place)),
+                // Only the topics of coordinators shrink with the cluster, as they have grown with it.
+                None if own_factor(tp.topic).is_some() && target.len() > staying.max(1) => drop(target.remove(place)),
                 None => break,
             }
         }

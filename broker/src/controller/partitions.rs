@@ -8,7 +8,7 @@ use super::placement::{self, Replicas};
 use super::spread::Spread;
 use super::topic::{duplicate_name, duplicates, too_many_partitions};
 use crate::controller::api::{ApiError, NewPartitions};
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::metadata::image::{GROUP_OFFSETS_TOPIC, is_coordinator_topic};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::{MetadataImage, TopicImage};
 
@@ -57,11 +57,11 @@ fn grow(
         let (name, count) = (&request.name, request.count);
         return invalid(format!("The topic {name} currently has {has} partition(s); {count} would not be an increase."));
     }
-    if request.name == GROUP_OFFSETS_TOPIC {
-        // Diverges: Kafka adds partitions, and then does not find the offsets of most groups.
-        return invalid(format!(
-            "The number of partitions of {GROUP_OFFSETS_TOPIC} cannot be changed: it determines which partition holds a group's offsets."
-        ));
+    if is_coordinator_topic(&request.name) {
+        // Diverges: Kafka adds partitions, and then does not find the offsets of most groups, or the state of most transactions.
+        let name = &request.name;
+        let held = if request.name == GROUP_OFFSETS_TOPIC { "a group's offsets" } else { "the state of a transaction" };
+        return invalid(format!("The number of partitions of {name} cannot be changed: it determines which partition holds {held}."));
     }
     let added = wanted - has;
     // Diverges: Kafka 4.3 answers UNKNOWN_SERVER_ERROR; the code of CreateTopics is more precise.

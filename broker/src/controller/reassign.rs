@@ -14,7 +14,7 @@ use super::decision::Decision;
 use super::placement;
 use super::replica_state::Nodes;
 use crate::controller::api::{ApiError, Reassignment};
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::{MetadataImage, PartitionImage};
 
 /// Most reassignments that add a replica to one node at a time.
@@ -74,7 +74,7 @@ fn one(changes: &mut Changes<'_>, moves: &mut Moves, asked: &Reassignment, facto
         }
     };
     let staying = image.brokers().filter(|broker| !image.is_decommissioning(broker.id)).count();
-    if target.len() > staying && name != GROUP_OFFSETS_TOPIC {
+    if target.len() > staying && !is_coordinator_topic(name) {
         let message =
             format!("{name}:{index} would have {} replicas, but only {staying} node(s) remain after the decommission.", target.len());
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));

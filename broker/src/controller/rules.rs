@@ -35,6 +35,10 @@ impl ControllerLimits {
             partitions_default: config.num_partitions,
             replication_factor_default: if_set("default.replication.factor", config.default_replication_factor),
             offsets_replication_factor: if_set("offsets.topic.replication.factor", config.offsets_topic_replication_factor.into()),
+            transactions_replication_factor: if_set(
+                "transaction.state.log.replication.factor",
+                config.transaction_state_log_replication_factor.into(),
+            ),
             leaders_return: config.auto_leader_rebalance_enable,
             cluster_wide: promise::given(config),
             policy: Arc::new(Policy::of(config)),

@@ -13,7 +13,7 @@ use super::decision::{Decision, Env};
 use super::placement::{self, Replicas};
 use super::spread::Spread;
 use crate::controller::api::{ApiError, CreatedTopic, DeletedTopic, NewTopic, TopicSelector};
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::topic_name::{self, CLUSTER_METADATA_TOPIC};
 use crate::metadata::{ConfigResourceKind, MetadataImage};
@@ -155,13 +155,16 @@ fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken
     room(count)?;
     let nodes = taken.nodes.get_or_insert_with(|| Spread::of(image));
     let staying = if image.is_cluster() { nodes.len() } else { 1 };
-    let default = if topic.name == GROUP_OFFSETS_TOPIC { limits.offsets_factor(staying) } else { limits.factor(staying) };
+    let default = limits.coordinator_factor(&topic.name, staying).unwrap_or(limits.factor(staying));
     placement::spread(image, nodes, id, count, usize::try_from(topic.replication_factor).unwrap_or(default))
 }
 
 /// Diverges: Kafka deletes the topic with the offsets of all groups, and creates it again.
 const KEPT: &str =
     "__consumer_offsets holds the offsets of all groups and cannot be deleted: delete the groups that are not needed instead.";
+
+/// The same for the topic of transactions.
+const STATE_KEPT: &str = "__transaction_state holds the state of all transactions and cannot be deleted: open ones would never end.";
 
 /// Returns one result per selector, in the request's order. A topic that is selected twice is not deleted.
 pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decision<Vec<DeletedTopic>> {
@@ -191,6 +194,7 @@ pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decisio
                 })
             }
             (Some(topic), _) if *topic.name == *GROUP_OFFSETS_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, KEPT)),
+            (Some(topic), _) if *topic.name == *TRANSACTION_STATE_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, STATE_KEPT)),
             (Some(topic), _) => {
                 records.push(MetadataRecord::RemoveTopic { id: topic.id.0 });
                 Ok(())

@@ -12,9 +12,10 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::LeaderEpoch;
+use coreline_wire::ids::{LeaderEpoch, ProducerId};
 
 use super::Now;
+use crate::partition::claim::Claim;
 
 /// A coordinator of one node. It makes decisions; only records change its view of the log.
 pub trait Machine: Debug + Sized + 'static {
@@ -40,6 +41,14 @@ pub trait Machine: Debug + Sized + 'static {
     /// Applies a record while its partition is loaded. Cannot fail.
     fn replay(&mut self, partition: i32, record: &Self::Record);
 
+    /// The same for a part of a transaction. Only the topic of groups has those.
+    fn replay_transactional(&mut self, _partition: i32, _producer: ProducerId, _part: &Transactional<Self::Record>) {}
+
+    /// What makes a write in flight a part of a transaction. Such a write is a batch of its own; that of a marker has no records.
+    fn claim(&self, _write: WriteId) -> Option<Claim> {
+        None
+    }
+
     /// The name that a request concerns; its hash determines the partition. `None` if the request does not concern a single name.
     fn key(request: &Self::Request) -> Option<&str>;
 
@@ -57,6 +66,18 @@ pub trait LogRecord: Sized + Debug + 'static {
 
     /// Decodes a key and its value; `None` for a record of another kind.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, Self::Error>;
+}
+
+/// A part of a transaction in a coordinator's topic.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Transactional<T> {
+    /// A record that counts if the transaction is committed.
+    Record(T),
+    /// The marker.
+    End {
+        /// Commit, or else abort.
+        committed: bool,
+    },
 }
 
 /// Encoded key and value of a record; a tombstone has no value.

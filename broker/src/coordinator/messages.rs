@@ -12,6 +12,7 @@ pub use super::consumer_request::{ConsumerDescribeAnswer, ConsumerHeartbeat, Con
 pub use crate::coordinator::messages_admin::{
     DescribeAnswer, DescribedMember, ListAnswer, ListGroups, ListedGroup, OffsetDelete, OffsetDeleteAnswer,
 };
+use crate::partition::claim::{Marker, Permit, Producer};
 
 /// A request to the group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,6 +46,15 @@ pub enum GroupRequest {
         /// The group.
         group_id: String,
     },
+    /// The marker of a transaction for a partition of `__consumer_offsets`. Parked until durable.
+    EndTransaction {
+        /// The partition.
+        partition: i32,
+        /// The only leader epoch in which it may be written.
+        leader_epoch: LeaderEpoch,
+        /// The marker.
+        marker: Marker,
+    },
 }
 
 /// The response to a [`GroupRequest`], variant by variant.
@@ -76,6 +86,8 @@ pub enum GroupResponse {
     ConsumerHeartbeat(ConsumerHeartbeatAnswer),
     /// To `ConsumerDescribe`.
     ConsumerDescribe(Box<ConsumerDescribeAnswer>),
+    /// To `EndTransaction`.
+    TransactionEnded(ErrorCode),
 }
 
 /// JoinGroup: a member wants to join the next generation.
@@ -242,6 +254,8 @@ pub struct OffsetCommit {
     pub reports_missing_group: bool,
     /// The topics. The handler has already answered for those that do not exist.
     pub topics: Vec<TopicCommit>,
+    /// TxnOffsetCommit: the offsets count when this producer commits its transaction.
+    pub transaction: Option<(Producer, Permit)>,
 }
 
 /// The offsets of one topic.
@@ -298,7 +312,7 @@ pub struct OffsetFetch {
     pub member_epoch: i32,
     /// Topics by name, or `None` for all topics of the group.
     pub topics: Option<Vec<(String, Vec<i32>)>>,
-    /// KIP-447: `UNSTABLE_OFFSET_COMMIT` for partitions with offsets of an open transaction. Has no effect: the broker has no transactions.
+    /// KIP-447: `UNSTABLE_OFFSET_COMMIT` for partitions with offsets of an open transaction.
     pub require_stable: bool,
 }
 
@@ -322,12 +336,14 @@ pub struct FetchedOffset {
     pub leader_epoch: LeaderEpoch,
     /// Metadata string of the client.
     pub metadata: String,
+    /// `UNSTABLE_OFFSET_COMMIT`, or none.
+    pub error: ErrorCode,
 }
 
 impl FetchedOffset {
     /// The result for a partition without a committed offset.
     pub fn none(partition: i32) -> Self {
-        FetchedOffset { partition, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE, metadata: String::new() }
+        FetchedOffset { partition, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE, metadata: String::new(), error: ErrorCode::None }
     }
 }
 
@@ -335,7 +351,7 @@ impl GroupRequest {
     /// The group that the request concerns; `None` if it is not a single one.
     pub fn group_id(&self) -> Option<&str> {
         match self {
-            GroupRequest::Locate | GroupRequest::List(_) => None,
+            GroupRequest::Locate | GroupRequest::List(_) | GroupRequest::EndTransaction { .. } => None,
             GroupRequest::Join(request) => Some(&request.group_id),
             GroupRequest::Sync(request) => Some(&request.group_id),
             GroupRequest::Heartbeat(request) => Some(&request.group_id),
@@ -358,6 +374,7 @@ impl GroupRequest {
     pub fn refuse(&self, error: ErrorCode) -> GroupResponse {
         match self {
             GroupRequest::Locate => GroupResponse::Located(error),
+            GroupRequest::EndTransaction { .. } => GroupResponse::TransactionEnded(error),
             GroupRequest::Join(request) => GroupResponse::Join(JoinAnswer::error(error, &request.member_id)),
             GroupRequest::Sync(_) => GroupResponse::Sync(SyncAnswer::error(error)),
             GroupRequest::Heartbeat(_) => GroupResponse::Heartbeat(error),
@@ -375,6 +392,11 @@ impl GroupRequest {
 }
 
 impl OffsetCommit {
+    /// Whether it has neither a generation nor a member.
+    pub fn names_no_member(&self) -> bool {
+        self.generation_id < 0 && self.member_id.is_empty() && self.instance_id.is_none()
+    }
+
     /// Refuses every partition with `error`.
     pub fn refuse(&self, error: ErrorCode) -> CommitAnswer {
         let outcomes = |topic: &TopicCommit| topic.partitions.iter().map(|p| (p.partition, error)).collect();

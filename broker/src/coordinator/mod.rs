@@ -26,6 +26,7 @@ pub(crate) mod messages_admin;
 pub mod partition;
 pub mod record;
 mod timer;
+pub mod transaction;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -39,6 +40,8 @@ pub use client::{GroupClient, GroupTransport};
 pub use config::{DriverConfig, GroupConfig};
 pub use driver::Driver;
 pub use group::GroupCoordinator;
+
+use crate::partition::claim::Claim;
 
 /// The group coordinator of a node.
 pub type GroupDriver<L, R> = Driver<GroupCoordinator, L, R>;
@@ -55,8 +58,15 @@ pub trait CoordinatorLog: 'static {
     /// node leads.
     fn create_topic(&self) -> impl Future<Output = Result<(), ErrorCode>>;
 
-    /// Appends one record batch (magic 2, base offset 0). Returns its base offset when it is durable and committed (acks=all).
-    fn append(&self, partition: i32, epoch: LeaderEpoch, batch: Bytes) -> impl Future<Output = Result<Offset, ErrorCode>>;
+    /// Appends one record batch (magic 2, base offset 0). Returns its base offset when it is durable and committed (acks=all). A
+    /// marker that is there already fails with `DUPLICATE_SEQUENCE_NUMBER`, once that is committed.
+    fn append(
+        &self,
+        partition: i32,
+        epoch: LeaderEpoch,
+        batch: Bytes,
+        claim: Option<Claim>,
+    ) -> impl Future<Output = Result<Offset, ErrorCode>>;
 
     /// The log end offset; the records below it may not be committed yet.
     fn end(&self, partition: i32, epoch: LeaderEpoch) -> impl Future<Output = Result<Offset, ErrorCode>>;

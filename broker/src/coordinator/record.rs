@@ -103,19 +103,22 @@ pub struct MemberValue {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordError {
     /// The bytes end inside a field, or a length exceeds them.
-    #[error("a record of the offsets topic ends inside a field")]
+    #[error("a record of a coordinator's topic ends inside a field")]
     Truncated,
     /// A string is not UTF-8.
-    #[error("a text in a record of the offsets topic is not UTF-8")]
+    #[error("a text in a record of a coordinator's topic is not UTF-8")]
     NotUtf8,
     /// A required field is null.
-    #[error("a field of a record of the offsets topic is null and must not be")]
+    #[error("a field of a record of a coordinator's topic is null and must not be")]
     UnexpectedNull,
     /// The version of the value is newer than the supported ones.
-    #[error("version {0} of a value in the offsets topic is not known")]
+    #[error("version {0} of a value in a coordinator's topic is not known")]
     ValueVersion(i16),
+    /// The state of a transaction is none that is written to the log.
+    #[error("state {0} of a transaction is not known")]
+    State(u8),
     /// A string has more than 32,767 bytes, or a blob more than 2^31 - 1.
-    #[error("a text or blob is too long for a record of the offsets topic")]
+    #[error("a text or blob is too long for a record of a coordinator's topic")]
     TooLong,
 }
 

@@ -107,7 +107,7 @@ fn a_log_that_kafka_wrote_is_loaded() {
         if let Some((_, log)) = KAFKA_LOGS.iter().find(|(of, _)| *of == partition) {
             let mut records = Vec::new();
             batch::decode(&Bytes::from_static(log), &mut records, &mut Default::default()).expect("reads");
-            records.iter().for_each(|record| machine.replay(partition, record));
+            records.iter().for_each(|logged: &batch::Logged<_>| logged.replay(&mut machine, partition));
         }
         let _ = machine.apply(Event::Loaded { partition }, Now::default());
     }

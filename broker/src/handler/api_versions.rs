@@ -58,7 +58,7 @@ pub fn answer(image: &MetadataImage, request: &ApiVersionsRequest, version: i16)
         let finalized = |(name, level): (&std::sync::Arc<str>, i16)| {
             FinalizedFeatureKey::default().with_name(name.to_string().into()).with_min_version_level(level).with_max_version_level(level)
         };
-        response.finalized_features = image.features().map(finalized).collect();
+        response.finalized_features = image.features().filter(|(_, level)| *level > 0).map(finalized).collect();
         // Clients ignore finalized features with a negative epoch. Kafka uses an offset of its metadata log; this is the index of a log
         // entry.
         response.finalized_features_epoch = if response.finalized_features.is_empty() { -1 } else { image.position.index as i64 };

@@ -1,6 +1,4 @@
-//! DescribeProducers (key 61, v0): the state of idempotent producers in partitions (KIP-664).
-//!
-//! Transactions are not supported, so no producer has a coordinator epoch or an open transaction.
+//! DescribeProducers (key 61, v0): the state of idempotent and transactional producers in partitions (KIP-664).
 
 use std::rc::Rc;
 
@@ -93,8 +91,8 @@ fn producer_state(producer: ActiveProducer) -> ProducerState {
         .with_producer_epoch(producer.epoch.get().into())
         .with_last_sequence(producer.last_sequence)
         .with_last_timestamp(producer.last_timestamp_ms)
-        .with_coordinator_epoch(-1)
-        .with_current_txn_start_offset(-1)
+        .with_coordinator_epoch(producer.coordinator_epoch)
+        .with_current_txn_start_offset(producer.transaction.map_or(-1, |open| open.first_offset.get()))
 }
 
 #[cfg(test)]

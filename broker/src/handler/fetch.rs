@@ -4,7 +4,8 @@
 //! with references to memory and files, without copying records. Errors, diverging epochs and partitions that cannot return more data end
 //! the wait. Exceptions are unknown topics next to known ones, and unreadable logs: clients would otherwise retry immediately and forever.
 //! A consumer that names its rack may read from a follower there (KIP-392). Fetches with a replica id return NOT_LEADER_OR_FOLLOWER,
-//! because followers use the port between nodes. Not supported: aborted transactions.
+//! because followers use the port between nodes.
+//! With `read_committed` a partition ends at its last stable offset and lists the aborted transactions, which the client leaves out.
 
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -12,11 +13,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coreline_storage::log::aborted::Aborted;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
-use coreline_wire::message::fetch::{EpochEndOffset, FetchEncoder, FetchPartition, FetchPartitionResponse, FetchRequest};
+use coreline_wire::message::fetch::{
+    AbortedTransaction, EpochEndOffset, FetchEncoder, FetchPartition, FetchPartitionResponse, FetchRequest,
+};
 use coreline_wire::{TopicId, TopicPartition};
 
 use super::listed::Listed;
@@ -41,6 +45,8 @@ use crate::time;
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 /// First version with sessions (KIP-227).
 const SESSION_VERSION_MIN: i16 = 7;
+/// The isolation level that hides open and aborted transactions.
+pub(super) const READ_COMMITTED: i8 = 1;
 /// Enough for the fields of a response, of a topic without its name, or of a partition without an error.
 const ROW_BYTES: usize = 48;
 
@@ -51,9 +57,16 @@ struct Row {
     /// The partition, or why it cannot be read.
     target: Result<TopicPartition, ErrorCode>,
     source: Source,
+    committed_only: bool,
     fetched: Fetched,
     /// False if the session makes it unnecessary in the response.
     is_sent: bool,
+}
+
+impl Row {
+    fn part(&self, partition: TopicPartition) -> FetchPart {
+        FetchPart { partition, want: self.want, source: self.source, committed_only: self.committed_only }
+    }
 }
 
 /// Handles a fetch request.
@@ -102,7 +115,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         };
         let fetched = Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError));
         let source = target.map_or(Source::Leader, |id| other_replicas::source(shard, &image, id, &request.rack_id));
-        rows.push(Row { key, want, target, source, fetched, is_sent: true });
+        rows.push(Row { key, want, target, source, committed_only: request.isolation_level == READ_COMMITTED, fetched, is_sent: true });
     }
     if !gate.is_off() && follower.is_none() {
         authorize(&gate, &image, &mut rows, &mut pace).await;
@@ -128,7 +141,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let session_id = if let FetchContext::Incremental { session_id } = context { session_id } else { 0 };
         return Ok(without_topics(ErrorCode::None, session_id, version));
     }
-    answer(shard, ctx, &image, &mut rows, &context, &request).await
+    answer(shard, ctx, &image, &mut rows, &context).await
 }
 
 /// Turns the rows of topics that the client may not read into errors, and drops what was read for them.
@@ -256,7 +269,7 @@ async fn wait_at_end(
     }
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
         let (partition, told) = (row.target.ok()?, shard.sessions.borrow().told(session_id, &row.key));
-        Some((i, partition, (FetchPart { partition, want: row.want, source: row.source }, told)))
+        Some((i, partition, (row.part(partition), told)))
     });
     let shares = route::split(parts, shard.count);
     ctx.mark(Stage::Validate);
@@ -354,7 +367,7 @@ fn is_redirected(fetched: &Fetched) -> bool {
 async fn read(shard: &Rc<Shard>, rows: &mut [Row], max_bytes: i32) -> Result<(), HandlerError> {
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
         let partition = row.target.ok()?;
-        Some((i, partition, FetchPart { partition, want: row.want, source: row.source }))
+        Some((i, partition, row.part(partition)))
     });
     let shares = route::split(parts, shard.count);
     Pace::new().steps(rows.len() / 2).await;
@@ -394,7 +407,7 @@ async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result
     let parts = rows.iter().enumerate().filter_map(|(i, row)| {
         let known = (row.fetched.error == ErrorCode::None).then_some(row.fetched.high_watermark)?;
         let partition = row.target.ok()?;
-        Some((i, partition, (FetchPart { partition, want: row.want, source: row.source }, known.next())))
+        Some((i, partition, (row.part(partition), known.next())))
     });
     let shares = route::split(parts, shard.count);
     Pace::new().steps(rows.len() / 2).await;
@@ -402,14 +415,7 @@ async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result
     asked.at_least(1).await
 }
 
-async fn answer(
-    shard: &Shard,
-    ctx: &RequestContext,
-    image: &MetadataImage,
-    rows: &mut [Row],
-    context: &FetchContext,
-    request: &FetchRequest,
-) -> HandlerResult {
+async fn answer(shard: &Shard, ctx: &RequestContext, image: &MetadataImage, rows: &mut [Row], context: &FetchContext) -> HandlerResult {
     let version = ctx.api_version;
     let mut pace = Pace::new();
     let session_id = match context {
@@ -457,7 +463,7 @@ async fn answer(
                 shard.metrics.fetched(partition.topic, row.fetched.bytes);
             }
             let records = std::mem::take(&mut row.fetched.records);
-            let fields = partition_answer(row, request.isolation_level, version, &mut leaders);
+            let fields = partition_answer(row, version, &mut leaders);
             chunks.extend(encoder.partition(&fields, records.iter().map(Chunk::len).sum()).map(Chunk::Bytes));
             chunks.extend(records);
         }
@@ -486,7 +492,8 @@ fn outcome(row: &Row) -> FetchOutcome {
 }
 
 /// The fields of a partition, without its records.
-fn partition_answer(row: &Row, isolation_level: i8, version: i16, leaders: &mut NamedLeaders) -> FetchPartitionResponse<Bytes> {
+fn partition_answer(row: &Row, version: i16, leaders: &mut NamedLeaders) -> FetchPartitionResponse<Bytes> {
+    let aborted = |one: &Aborted| AbortedTransaction { producer_id: one.producer_id.get(), first_offset: one.first_offset.get() };
     let f = &row.fetched;
     FetchPartitionResponse {
         partition: row.key.1,
@@ -501,7 +508,7 @@ fn partition_answer(row: &Row, isolation_level: i8, version: i16, leaders: &mut 
         // With read_committed, an empty list means no aborted transactions; otherwise the field is null. Kafka also returns an empty list
         // for unknown partitions.
         aborted_transactions: match f.error {
-            ErrorCode::None => (isolation_level == 1).then(Vec::new),
+            ErrorCode::None => row.committed_only.then(|| f.aborted.iter().map(aborted).collect()),
             ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::TopicAuthorizationFailed => Some(Vec::new()),
             _ => None,
         },

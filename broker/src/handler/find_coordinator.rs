@@ -1,4 +1,5 @@
-//! FindCoordinator (key 10, v0-6): the broker that coordinates a group: the leader of its partition of `__consumer_offsets`.
+//! FindCoordinator (key 10, v0-6): the leader of a group's partition of `__consumer_offsets`, or of a transactional id's partition of
+//! `__transaction_state`.
 //!
 //! - v1: key types and messages
 //! - v3: flexible
@@ -6,9 +7,8 @@
 //! - v5: TRANSACTION_ABORTABLE (KIP-890), which is never returned
 //! - v6: share group keys (KIP-932)
 //!
-//! The first request creates `__consumer_offsets`. Until it exists, and while a partition has no leader, the response is
-//! COORDINATOR_NOT_AVAILABLE, which clients retry. Transactions and share groups are not supported and return INVALID_REQUEST with a
-//! message, which clients report without a retry.
+//! The first request creates the topic. Until it exists, and while a partition has no leader, the response is COORDINATOR_NOT_AVAILABLE,
+//! which clients retry. Share groups are not supported and return INVALID_REQUEST with a message, which clients report without a retry.
 
 use std::rc::Rc;
 
@@ -21,15 +21,16 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
 use crate::coordinator::partition::partition_of;
+use crate::coordinator::transaction::messages::Request;
 use crate::metadata::MetadataImage;
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::request::{HandlerResult, RequestContext};
 use crate::security::gate::Gate;
-use crate::shard::Shard;
+use crate::shard::{Shard, transaction};
 
 /// First version with several keys.
 const BATCHED_VERSION: i16 = 4;
-const NO_TOPIC: &str = "the __consumer_offsets topic is not available yet";
+const NO_TOPIC: &str = "the coordinator's topic is not available yet";
 
 /// The address of the coordinator, or an error.
 struct Place {
@@ -59,26 +60,28 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let keys = if ctx.api_version < BATCHED_VERSION { std::slice::from_ref(&request.key) } else { &request.coordinator_keys };
     let refusal = match key_type {
         // A client without rights does not create the topic.
-        0 if gate.is_on() && keys.iter().all(|key| forbidden(&gate.quiet(), key).is_some()) => None,
+        0 | 1 if gate.is_on() && keys.iter().all(|key| forbidden(&gate.quiet(), key).is_some()) => None,
         0 => Some(shard.groups.locate().await).filter(|error| !error.is_ok()).map(|error| (error, NO_TOPIC)),
-        1 => Some((ErrorCode::InvalidRequest, "transactions are not served by this broker")),
+        1 => Some(transaction::call(shard, Request::Locate).await.error()).filter(|error| !error.is_ok()).map(|error| (error, NO_TOPIC)),
         2 => Some((ErrorCode::InvalidRequest, "share groups are not served by this broker")),
         _ => Some((ErrorCode::InvalidRequest, "the coordinator's key type is not known")),
     };
     let image = shard.image();
     let place = |key: &str| match forbidden(&gate, key).map(|error| (error, "Authorization failed.")).or(refusal) {
         Some((error, message)) => Place::nowhere(error, message),
-        None => group_coordinator(&image, key, &ctx.connection.listener),
+        None => {
+            coordinator(&image, if key_type == 1 { TRANSACTION_STATE_TOPIC } else { GROUP_OFFSETS_TOPIC }, key, &ctx.connection.listener)
+        }
     };
     codec::encode(ctx, &respond(request, ctx.api_version, place))
 }
 
-fn group_coordinator(image: &MetadataImage, group: &str, listener: &str) -> Place {
+fn coordinator(image: &MetadataImage, topic: &str, key: &str, listener: &str) -> Place {
     let unavailable = |message| Place::nowhere(ErrorCode::CoordinatorNotAvailable, message);
-    let Some(topic) = image.topic_by_name(GROUP_OFFSETS_TOPIC) else { return unavailable(NO_TOPIC) };
-    let partition = topic.partition(partition_of(group, topic.partitions.len() as i32));
+    let Some(topic) = image.topic_by_name(topic) else { return unavailable(NO_TOPIC) };
+    let partition = topic.partition(partition_of(key, topic.partitions.len() as i32));
     let Some(leader) = partition.and_then(|partition| image.broker(partition.leader)).filter(|broker| !broker.fenced) else {
-        return unavailable("the group's partition of __consumer_offsets has no leader");
+        return unavailable("the key's partition of the coordinator's topic has no leader");
     };
     let Some(endpoint) = leader.endpoint(listener) else { return unavailable("the coordinator advertises no address for this listener") };
     Place { error: ErrorCode::None, message: None, node_id: leader.id.get(), host: endpoint.host.clone(), port: i32::from(endpoint.port) }
@@ -133,7 +136,7 @@ mod tests {
     #[test]
     fn each_group_is_coordinated_by_the_live_leader_of_its_partition() {
         let found = |world: &World, listener| -> Vec<_> {
-            let response = respond(request(), 4, |key| group_coordinator(&world.image, key, listener));
+            let response = respond(request(), 4, |key| coordinator(&world.image, GROUP_OFFSETS_TOPIC, key, listener));
             response.coordinators.iter().map(|c| (c.error_code, c.node_id.0, c.port)).collect()
         };
         let unavailable = (ErrorCode::CoordinatorNotAvailable.code(), -1, -1);

@@ -1,74 +1,43 @@
-//! InitProducerId (key 22, v0-5): assigns an id to an idempotent producer.
+//! InitProducerId (key 22, v0-5): assigns an id to an idempotent producer, or the next epoch to the producer of a transactional id.
 //!
-//! Each shard assigns ids from its own block, which the controller allocates. Ids are never reused; after a crash, the rest of a block is
-//! lost. Transactional ids are not supported.
+//! - v3: the producer may say what it has been, and gets the next epoch only if it still is (KIP-360)
+//! - v4: PRODUCER_FENCED
+//!
+//! A transaction that is still open is aborted first. The response waits for that, where Kafka lets the client try again.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_wire::acl::ResourceType;
+use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::ProducerId;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::codec;
-use crate::controller::{ControllerRequest, ControllerResponse};
+use super::transactions::producer;
+use crate::coordinator::transaction::messages::Step;
 use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
-use crate::shard::producer_ids::ProducerIdBlock;
+use crate::shard::{Shard, producer_ids, transaction};
 
-/// Assigns a producer id.
+/// Assigns a producer id and an epoch.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: InitProducerIdRequest = codec::decode(ctx, body)?;
     let gate = shard.gate(ctx);
     let answer = match request.transactional_id.as_ref().map(|id| id.as_str()) {
-        Some(id) if !gate.allows(ResourceType::TransactionalId, id) => failed(ErrorCode::TransactionalIdAuthorizationFailed),
-        None if !gate.allows_any(ResourceType::Topic) => failed(ErrorCode::ClusterAuthorizationFailed),
-        Some("") => failed(ErrorCode::InvalidRequest),
-        // Transactions are not supported. This error is fatal for the producer; others would make it retry forever.
-        Some(_) => failed(ErrorCode::TransactionalIdAuthorizationFailed),
-        // Id and epoch must be given together or not at all (KIP-360). They are otherwise ignored: producers without transactions get a new
-        // id.
-        None if (request.producer_id.0 == -1) != (request.producer_epoch == -1) => failed(ErrorCode::InvalidRequest),
-        None => match next_id(shard).await {
-            Ok(id) => InitProducerIdResponse::default().with_producer_id(id.get().into()).with_producer_epoch(0),
-            Err(code) => failed(code),
-        },
+        Some(id) if !gate.allows(ResourceType::TransactionalId, id) => Err(ErrorCode::TransactionalIdAuthorizationFailed),
+        None if !gate.allows_any(ResourceType::Topic) => Err(ErrorCode::ClusterAuthorizationFailed),
+        // Id and epoch must be given together or not at all. Producers without transactions get a new id in any case.
+        _ if (request.producer_id.0 == -1) != (request.producer_epoch == -1) => Err(ErrorCode::InvalidRequest),
+        None => producer_ids::next(shard).await.map(|id| producer(id.get().into(), 0)),
+        Some(id) => {
+            let current = (request.producer_epoch != -1).then(|| producer(request.producer_id, request.producer_epoch));
+            transaction::producer_after(shard, id, |fresh| Step::Init { timeout_ms: request.transaction_timeout_ms, current, fresh }).await
+        }
     };
-    codec::encode(ctx, &answer)
-}
-
-fn failed(code: ErrorCode) -> InitProducerIdResponse {
-    InitProducerIdResponse::default().with_error_code(code.code()).with_producer_id((-1).into()).with_producer_epoch(-1)
-}
-
-async fn next_id(shard: &Rc<Shard>) -> Result<ProducerId, ErrorCode> {
-    loop {
-        let taken = shard.producer_ids.borrow_mut().take();
-        if let Some(id) = taken {
-            return Ok(id);
-        }
-        match shard.controller.submit(ControllerRequest::AllocateProducerIds { broker: shard.node_id() }).await {
-            // Two concurrent requests may each get a block. The second replaces the first, which only wastes ids.
-            Ok(ControllerResponse::ProducerIds { first, len }) if len > 0 => {
-                *shard.producer_ids.borrow_mut() = ProducerIdBlock::new(first, len);
-            }
-            Ok(_) => return Err(ErrorCode::UnknownServerError),
-            Err(error) => return Err(error.code()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_block_gives_each_id_once() {
-        let mut block = ProducerIdBlock::new(ProducerId::new(1000), 3);
-        let ids: Vec<_> = std::iter::from_fn(|| block.take().map(ProducerId::get)).collect();
-        assert_eq!(ids, [1000, 1001, 1002]);
-        assert_eq!(block.take(), None);
-        assert_eq!(ProducerIdBlock::default().take(), None);
-    }
+    let (id, epoch) = answer.map_or((-1, -1), |producer| (producer.id.get(), producer.epoch.get()));
+    let error = answer.err().unwrap_or_default().for_version(ApiKey::InitProducerId, ctx.api_version);
+    codec::encode(
+        ctx,
+        &InitProducerIdResponse::default().with_error_code(error.code()).with_producer_id(id.into()).with_producer_epoch(epoch),
+    )
 }

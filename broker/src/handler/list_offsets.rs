@@ -1,5 +1,6 @@
 //! ListOffsets (key 2, v1-11): offsets by timestamp, exact to the record, or by special value such as earliest and latest.
 //!
+//! - v2: `read_committed`, with which a log ends at its last stable offset
 //! - v4: leader epochs (KIP-320)
 //! - v5: OFFSET_NOT_AVAILABLE while a new leader's high watermark is below its predecessor's (KIP-207)
 //! - v7: record with the largest timestamp (KIP-734)
@@ -46,6 +47,7 @@ fn marker_version_min(timestamp: i64) -> Option<i16> {
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: ListOffsetsRequest = codec::decode(ctx, body)?;
     let version = ctx.api_version;
+    let committed_only = request.isolation_level == super::fetch::READ_COMMITTED;
     let (image, gate) = (shard.image(), shard.gate(ctx));
     let mut pace = Pace::new();
     let mut seen = HashSet::new();
@@ -76,7 +78,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
                 Some(topic) => {
                     let partition = TopicPartition { topic: topic.id, partition: p.partition_index };
                     let current_leader_epoch = LeaderEpoch::new(if version >= 4 { p.current_leader_epoch } else { -1 });
-                    parts.push((place, partition, OffsetQuery { partition, timestamp: p.timestamp, current_leader_epoch }));
+                    parts.push((place, partition, OffsetQuery { partition, timestamp: p.timestamp, current_leader_epoch, committed_only }));
                     None
                 }
             };

@@ -3,6 +3,8 @@
 //! A handler receives the shard, the request's context and its body, and returns a [`Response`] with the body; `dispatch` adds the header.
 //! It never writes to the socket. Handlers are listed one per line in alphabetical order.
 
+pub mod add_offsets_to_txn;
+pub mod add_partitions_to_txn;
 pub mod admin;
 pub mod alter_client_quotas;
 pub mod alter_configs;
@@ -32,8 +34,10 @@ pub mod describe_log_dirs;
 pub mod describe_producers;
 pub mod describe_quorum;
 pub mod describe_topic_partitions;
+pub mod describe_transactions;
 pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
+pub mod end_txn;
 pub mod expire_delegation_token;
 pub mod fetch;
 pub mod find_coordinator;
@@ -47,6 +51,7 @@ pub mod list_config_resources;
 pub mod list_groups;
 pub mod list_offsets;
 pub mod list_partition_reassignments;
+pub mod list_transactions;
 mod listed;
 pub mod metadata;
 pub mod offset_commit;
@@ -62,5 +67,8 @@ pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod sync_group;
 mod tokens;
+mod transactions;
+pub mod txn_offset_commit;
 pub mod unregister_broker;
 pub mod update_features;
+pub mod write_txn_markers;

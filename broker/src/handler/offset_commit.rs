@@ -31,33 +31,40 @@ use crate::shard::Shard;
 const MISSING_GROUP_VERSION: i16 = 9;
 
 /// The offsets of one topic, requested by name or id.
-struct Asked<K> {
+pub(super) struct Asked<K> {
     /// Name or id, as in the request.
-    key: K,
+    pub(super) key: K,
     /// Its name; `None` for an unknown id.
-    name: Option<String>,
-    partitions: Vec<PartitionCommit>,
+    pub(super) name: Option<String>,
+    pub(super) partitions: Vec<PartitionCommit>,
 }
 
 /// Per topic, its key, and each partition with the error that was decided here, if any.
 type Decided<K> = Vec<(K, Vec<(i32, Option<ErrorCode>)>)>;
 
 /// The result of each partition, by topic.
-type Outcomes<K> = Vec<(K, Vec<(i32, ErrorCode)>)>;
+pub(super) type Outcomes<K> = Vec<(K, Vec<(i32, ErrorCode)>)>;
 
 /// Commits offsets.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     if ctx.api_version >= by_id::VERSION {
         let request = codec::decode_own(ctx, &body, by_id::OffsetCommitRequest::decode)?;
         let (group, topics) = asked_by_id(request, &shard.image());
-        return Ok(respond_by_id(commit(shard, ctx, group, topics).await));
+        return Ok(respond_by_id(commit(shard, ctx, group, topics, |commit| shard.groups.commit(commit)).await));
     }
     let request: OffsetCommitRequest = codec::decode(ctx, body)?;
     let (group, topics) = asked(request, ctx.api_version);
-    codec::encode(ctx, &respond(commit(shard, ctx, group, topics).await))
+    codec::encode(ctx, &respond(commit(shard, ctx, group, topics, |commit| shard.groups.commit(commit)).await))
 }
 
-async fn commit<K>(shard: &Rc<Shard>, ctx: &RequestContext, group: OffsetCommit, mut topics: Vec<Asked<K>>) -> Outcomes<K> {
+/// Checks rights and partitions, and lets `send` commit what is left.
+pub(super) async fn commit<K, F: Future<Output = CommitAnswer>>(
+    shard: &Rc<Shard>,
+    ctx: &RequestContext,
+    group: OffsetCommit,
+    mut topics: Vec<Asked<K>>,
+    send: impl FnOnce(OffsetCommit) -> F,
+) -> Outcomes<K> {
     let (image, gate) = (shard.image(), shard.gate(ctx));
     let of_group = gate.refusal(ResourceType::Group, &group.group_id);
     let refusal = |topic: &mut Asked<K>| {
@@ -73,7 +80,7 @@ async fn commit<K>(shard: &Rc<Shard>, ctx: &RequestContext, group: OffsetCommit,
     for ((_, partitions), refusal) in decided.iter_mut().zip(refusals) {
         partitions.iter_mut().for_each(|(_, error)| *error = refusal.or(*error));
     }
-    let answer = if commit.topics.is_empty() { CommitAnswer::default() } else { shard.groups.commit(commit).await };
+    let answer = if commit.topics.is_empty() { CommitAnswer::default() } else { send(commit).await };
     merge(decided, answer)
 }
 
@@ -98,6 +105,7 @@ fn asked(request: OffsetCommitRequest, version: i16) -> (OffsetCommit, Vec<Asked
         retention_ms: request.retention_time_ms,
         reports_missing_group: version >= MISSING_GROUP_VERSION,
         topics: Vec::new(),
+        transaction: None,
     };
     (group, topics.collect())
 }
@@ -123,6 +131,7 @@ fn asked_by_id(request: by_id::OffsetCommitRequest, image: &MetadataImage) -> (O
         retention_ms: -1,
         reports_missing_group: true,
         topics: Vec::new(),
+        transaction: None,
     };
     (group, topics.collect())
 }

@@ -3,7 +3,7 @@
 //! - v2: null for all topics; an error for the whole request
 //! - v5: leader epochs (KIP-320)
 //! - v6: flexible
-//! - v7: RequireStable (KIP-447)
+//! - v7: RequireStable (KIP-447): UNSTABLE_OFFSET_COMMIT for a partition with an offset of an open transaction
 //! - v8: several groups (KIP-709)
 //! - v9: member epochs (KIP-848); consumer groups check them and return STALE_MEMBER_EPOCH
 //! - v10: topic ids; unknown ones return UNKNOWN_TOPIC_ID
@@ -137,7 +137,7 @@ fn partition_by_id(p: FetchedOffset) -> by_id::OffsetFetchPartition {
         offset: p.offset.get(),
         leader_epoch: p.leader_epoch.get(),
         metadata,
-        error_code: ErrorCode::None,
+        error_code: p.error,
     }
 }
 
@@ -177,7 +177,7 @@ fn respond_one(asked: OffsetFetch, answer: FetchAnswer, version: i16) -> OffsetF
             .with_committed_offset(p.offset.get())
             .with_committed_leader_epoch(p.leader_epoch.get())
             .with_metadata(Some(StrBytes::from_string(p.metadata)))
-            .with_error_code(error)
+            .with_error_code(if p.error.is_ok() { error } else { p.error.code() })
     };
     let topic = |(name, partitions): (String, Vec<FetchedOffset>)| {
         OffsetFetchResponseTopic::default()
@@ -195,6 +195,7 @@ fn respond_several(groups: Vec<(String, FetchAnswer)>) -> OffsetFetchResponse {
             .with_committed_offset(p.offset.get())
             .with_committed_leader_epoch(p.leader_epoch.get())
             .with_metadata(Some(StrBytes::from_string(p.metadata)))
+            .with_error_code(p.error.code())
     };
     let topic = |(name, partitions): (String, Vec<FetchedOffset>)| {
         OffsetFetchResponseTopics::default()
@@ -223,7 +224,8 @@ mod tests {
     }
 
     fn answer() -> FetchAnswer {
-        let offset = FetchedOffset { partition: 0, offset: 42.into(), leader_epoch: 5.into(), metadata: "note".into() };
+        let offset =
+            FetchedOffset { error: ErrorCode::None, partition: 0, offset: 42.into(), leader_epoch: 5.into(), metadata: "note".into() };
         FetchAnswer { error: ErrorCode::None, topics: vec![("t".into(), vec![offset, FetchedOffset::none(1)])] }
     }
 

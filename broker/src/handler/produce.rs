@@ -2,13 +2,15 @@
 //!
 //! Resolves topics and sends each batch to its owner shard in the order of the request (the ordered part), then waits until the batches are
 //! acknowledged. With acks=0 there is no response, and an error closes the connection, so that the client refreshes its metadata.
-//! Transactions are not supported: transactional batches return INVALID_TXN_STATE.
+//! The first batch of a transaction in a partition is verified with the coordinator; from v12 on it adds the partition (KIP-890).
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use coreline_wire::TopicPartition;
 use coreline_wire::acl::ResourceType;
+use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::produce::{ProduceEncoder, ProducePartition, ProducePartitionResponse, ProduceRequest, RecordError};
 use coreline_wire::primitive::WireString;
@@ -19,6 +21,7 @@ use super::other_replicas::NamedLeaders;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::TRANSACTION_STATE_TOPIC;
+use crate::partition::claim::Claim;
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart, Produced};
 use crate::request::{Begun, HandlerResult, RequestContext, Response};
 use crate::runtime::yield_budget::Pace;
@@ -31,6 +34,8 @@ use crate::stage::Stage;
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// First version with zstd compression (KIP-110).
 const ZSTD_VERSION_MIN: i16 = 7;
+/// First version whose batches add their partitions to the transaction.
+const ADDING_VERSION_MIN: i16 = 12;
 /// First version with topic ids (KIP-516).
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 /// Enough for a topic of a response without its name, or for a partition without an error message.
@@ -77,7 +82,11 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     let shares = route::split(parts, shard.count);
     pace.steps(all / 2).await;
     let stamps = ctx.stamps();
-    let asked = ask::send(shard, shares, |parts| PartitionRequest::Produce { acks, timeout_ms, appender, stamps, parts }).await?;
+    let claim = |id: &str| Arc::new(Claim::Client { transactional_id: id.into(), adds: version >= ADDING_VERSION_MIN });
+    let claim = request.transactional_id.as_deref().map(claim);
+    let asked =
+        ask::send(shard, shares, |parts| PartitionRequest::Produce { acks, timeout_ms, appender, claim: claim.clone(), stamps, parts })
+            .await?;
     let (shard, ctx) = (Rc::clone(shard), ctx.clone());
     Ok(Begun::pending(async move {
         for (at, reply) in asked.answers().await? {
@@ -178,7 +187,7 @@ async fn finish(shard: &Shard, ctx: &RequestContext, places: Places, acks: Acks,
         encoder.topic(&topic.name, topic.id, partitions.len());
         for partition in partitions {
             pace.step().await;
-            encoder.partition(&answer(partition.index, outcomes.next().unwrap_or_else(lost), &mut leaders));
+            encoder.partition(&answer(partition.index, outcomes.next().unwrap_or_else(lost), ctx.api_version, &mut leaders));
         }
         encoder.topic_end();
     }
@@ -186,10 +195,10 @@ async fn finish(shard: &Shard, ctx: &RequestContext, places: Places, acks: Acks,
     Ok(Response::Frame(out))
 }
 
-fn answer(index: i32, outcome: Produced, leaders: &mut NamedLeaders) -> ProducePartitionResponse {
+fn answer(index: i32, outcome: Produced, version: i16, leaders: &mut NamedLeaders) -> ProducePartitionResponse {
     ProducePartitionResponse {
         index,
-        error_code: outcome.error,
+        error_code: outcome.error.for_version(ApiKey::Produce, version),
         base_offset: outcome.base_offset.get(),
         log_append_time_ms: outcome.log_append_time_ms,
         log_start_offset: outcome.log_start_offset.get(),

@@ -358,6 +358,11 @@ pub const GROUP_OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Name of the topic that holds transaction records.
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 
+/// True for the topics that coordinators write. They are compacted, keep their partitions, and grow with the cluster.
+pub fn is_coordinator_topic(name: &str) -> bool {
+    name == GROUP_OFFSETS_TOPIC || name == TRANSACTION_STATE_TOPIC
+}
+
 /// True for the names that Kafka marks as internal in Metadata.
 pub fn is_internal_topic(name: &str) -> bool {
     name == GROUP_OFFSETS_TOPIC || name == TRANSACTION_STATE_TOPIC || name == "__share_group_state"

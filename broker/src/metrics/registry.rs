@@ -172,6 +172,14 @@ metrics! {
         ReplicaTruncations = "coreline_replica_truncations_total",
         /// Times that copying a partition was interrupted by an error of the leader's or the follower's log; it is tried again.
         ReplicaErrors = "coreline_replica_errors_total",
+        /// Transactions that this node has committed as their coordinator, with all their markers written.
+        TransactionsCommitted = "coreline_transactions_committed_total",
+        /// Transactions that this node has aborted as their coordinator, for whatever reason, with all their markers written.
+        TransactionsAborted = "coreline_transactions_aborted_total",
+        /// Times that this node has begun to abort a transaction because its timeout had passed.
+        TransactionsTimedOut = "coreline_transactions_timed_out_total",
+        /// Transactions that were aborted in a partition because no coordinator knew them.
+        HangingTransactionsAborted = "coreline_hanging_transactions_aborted_total",
     }
 }
 
@@ -194,6 +202,14 @@ metrics! {
         FetchSessions = "coreline_fetch_sessions",
         /// Consumer groups this shard coordinates.
         Groups = "coreline_groups",
+        /// Transactional ids this shard coordinates.
+        TransactionalIds = "coreline_transactional_ids",
+        /// Markers of decided transactions that their partitions have not confirmed to this coordinator.
+        MarkersWaiting = "coreline_transaction_markers_waiting",
+        /// Requests that wait in the transaction coordinator for a write or for the markers of the transaction before.
+        TransactionRequestsParked = "coreline_transaction_requests_parked",
+        /// Age of the oldest open transaction in the partitions that this shard leads; readers of committed records wait for it.
+        OldestTransaction = "coreline_oldest_open_transaction_seconds",
         /// Partitions this shard owns.
         Partitions = "coreline_partitions",
         /// Partitions with unusable files; requests for them fail with KAFKA_STORAGE_ERROR.
@@ -247,6 +263,8 @@ metrics! {
         JournalWrite = "coreline_journal_write_seconds",
         /// Time the device took to flush the journal.
         JournalFlush = "coreline_journal_flush_seconds",
+        /// Time from the decision of a transaction until all its markers are written.
+        TransactionMarkers = "coreline_transaction_markers_seconds",
         /// Wall-clock time that a task ran before it yielded the shard (one poll).
         Turn = "coreline_turn_seconds",
         /// Time that a task ran before it yielded the shard, not counting time in which the CPU ran another thread.

@@ -17,7 +17,11 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::batch::{BatchHeader, Origin, RawBatch, ValidBatch};
 
+use super::admission::Admission;
+use super::claim::Claim;
+use super::first_batch::{self, TRY_AGAIN, Waiting};
 use super::recode::{ReadHere, Unread};
+use super::transaction::Turn;
 use super::{Partition, PartitionConfig, PartitionManager};
 use crate::error::{append_error_code, storage_error_code};
 use crate::partition::messages::{Acks, Appender, ProducePart, Produced};
@@ -32,11 +36,25 @@ use crate::stage::{Stage, StageStamps};
 use crate::time::{self, monotonic_us};
 
 /// A batch that is placed in the log but not yet acknowledged.
-struct Placed<D: Disk> {
+pub(super) struct Placed<D: Disk> {
     partition: Rc<Partition<D>>,
-    appended: Appended,
+    /// `None` for a marker that was there already.
+    appended: Option<Appended>,
+    /// The offset that its acknowledgement waits for.
+    end: Offset,
     /// How often the partition had lost its lead before. After one more time, another batch may have these offsets.
     lost_leads: u64,
+}
+
+/// A placed batch, or its refusal.
+pub(super) type Outcome<D> = Result<Placed<D>, Produced>;
+
+/// What holds for all batches of a request.
+pub(super) struct Terms<'a> {
+    acks: Acks,
+    appender: Appender,
+    pub(super) claim: Option<&'a Claim>,
+    pub(super) deadline: AppendDeadline,
 }
 
 /// Minimum time that a produce request waits for this node's own disk. The client's timeout is meant for replicas: in Kafka, acks=1 ignores
@@ -50,13 +68,14 @@ pub async fn produce<D: Disk>(
     acks: Acks,
     timeout_ms: i32,
     appender: Appender,
+    claim: Option<&Claim>,
     stamps: &mut StageStamps,
 ) -> List<Produced> {
     let began_us = monotonic_us();
     stamps.mark(Stage::ShardHop, began_us);
     let deadline = Duration::from_millis(timeout_ms.max(OWN_DISK_MIN_MS) as u64);
     // A producer with acks=0 cannot receive an error, so it is slowed down for as long as necessary.
-    let append_deadline = AppendDeadline { began_us, limit: (acks != Acks::None).then_some(deadline) };
+    let terms = Terms { acks, appender, claim, deadline: AppendDeadline { began_us, limit: (acks != Acks::None).then_some(deadline) } };
     // Enter the queue before the first await, so that later requests queue after this one even if it has to wait for space.
     let entering = partitions.appends.enter();
     let mut pace = Pace::new();
@@ -66,17 +85,21 @@ pub async fn produce<D: Disk>(
         unplaced.push(UnplacedBatch { partition: part.partition, batch: check_part(partitions, part, acks, appender) });
         pace.steps(STEPS_OF_AN_APPEND).await;
     }
-    let Some(inside) = append_deadline.bound(entering).await else {
+    let Some(inside) = terms.deadline.bound(entering).await else {
         return unplaced.iter().map(|_| Produced::failed(ErrorCode::RequestTimedOut, None)).collect();
     };
     planted(Stage::ShardHop, stamps).await;
-    let mut placed = List::default();
+    let (mut placed, mut waiting) = (List::default(), Vec::new());
     for batch in unplaced {
         let id = batch.partition;
-        placed
-            .push(place(partitions, batch, acks, appender, &append_deadline).await.map_err(|refused| with_leader(partitions, id, refused)));
+        let outcome = arrive(partitions, batch, &terms, placed.len(), &mut waiting).await;
+        placed.push(outcome.map_err(|refused| with_leader(partitions, id, refused)));
         // The append queue prevents other requests from placing batches between those of this one.
         pace.steps(STEPS_OF_AN_APPEND).await;
+    }
+    let inside = Some(inside).filter(|_| crate::planted::planted!(QueueHeldWhileAsking));
+    if !waiting.is_empty() {
+        Box::pin(first_batch::place_all(partitions, waiting, &terms, &mut placed)).await;
     }
     drop(inside);
     stamps.mark(Stage::Validate, monotonic_us());
@@ -104,7 +127,7 @@ pub async fn produce<D: Disk>(
 
 /// Time limit of a request for placing its batches, which may have to wait while a disk is full. A batch that has no place by then is
 /// refused, and its records never appear.
-struct AppendDeadline {
+pub(super) struct AppendDeadline {
     began_us: u64,
     /// `None` means no limit.
     limit: Option<Duration>,
@@ -112,7 +135,7 @@ struct AppendDeadline {
 
 impl AppendDeadline {
     /// Waits for a future. Returns `None` when the time limit ends first.
-    async fn bound<F: Future>(&self, wait: F) -> Option<F::Output> {
+    pub(super) async fn bound<F: Future>(&self, wait: F) -> Option<F::Output> {
         match self.limit {
             None => Some(wait.await),
             Some(limit) => clock::within(limit.saturating_sub(Duration::from_micros(monotonic_us() - self.began_us)), wait).await,
@@ -172,22 +195,41 @@ fn leading<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, append
     partition.map_err(|code| Produced::failed(code, None))
 }
 
-async fn place<D: Disk>(
+/// Places a batch whose turn has come, or puts it among those that wait for their coordinator.
+async fn arrive<D: Disk>(
     partitions: &PartitionManager<D>,
     unplaced: UnplacedBatch,
-    acks: Acks,
-    appender: Appender,
-    deadline: &AppendDeadline,
-) -> Result<Placed<D>, Produced> {
-    let refuse = |code: ErrorCode| Produced::failed(code, None);
+    terms: &Terms<'_>,
+    at: usize,
+    waiting: &mut Vec<Waiting<D>>,
+) -> Outcome<D> {
     let batch = match unplaced.batch? {
         Validation::Done(batch) => Ok(batch),
         // Later requests in the append queue wait too, which keeps a producer's batches in order. The shard's other tasks continue.
         Validation::Running(validation) => validation.await,
     };
     // The partition may have been deleted meanwhile.
-    let partition = leading(partitions, unplaced.partition, appender)?;
+    let partition = leading(partitions, unplaced.partition, terms.appender)?;
     let batch = batch.map_err(|refused| in_log(&partition, refused))?;
+    if let Some(placed) = place(partitions, &partition, &batch, terms, Turn::Arrived).await? {
+        return Ok(placed);
+    }
+    waiting.extend(partition.line_up(batch.header()).map(|turn| Waiting { at, partition, batch, turn }));
+    Err(Produced::failed(TRY_AGAIN, None))
+}
+
+/// Appends a batch inside the append queue. `None` if it needs the word of its coordinator first.
+pub(super) async fn place<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Rc<Partition<D>>,
+    batch: &ValidBatch,
+    terms: &Terms<'_>,
+    turn: Turn,
+) -> Result<Option<Placed<D>>, Produced> {
+    let refuse = |code: ErrorCode| Produced::failed(code, None);
+    let placed =
+        |appended, end| Ok(Some(Placed { partition: Rc::clone(partition), appended, end, lost_leads: partition.lost_leads.get().count }));
+    let (&Terms { acks, appender, claim, ref deadline }, is_transactional) = (terms, batch.header().attributes.is_transactional());
     let origin = match appender {
         Appender::Client { .. } => AppendOrigin::Client,
         Appender::Coordinator { .. } => AppendOrigin::Coordinator,
@@ -197,7 +239,7 @@ async fn place<D: Disk>(
         if !crate::planted::planted!(AppendAfterLostLead) {
             partition.check_epoch(appender.leader_epoch()).map_err(refuse)?;
         }
-        if let Some(left) = held_for(partitions, &partition) {
+        if let Some(left) = held_for(partitions, partition) {
             // Ends when the lead has moved. Later requests in the append queue wait too.
             clock::within(left, partition.high_watermark.at_least(Offset::MAX)).await;
             continue;
@@ -205,16 +247,28 @@ async fn place<D: Disk>(
         if origin == AppendOrigin::Client && partition.is_cut_off() {
             return Err(refuse(ErrorCode::NotLeaderOrFollower));
         }
-        check_min_isr(&partition, acks)?;
+        check_min_isr(partition, acks)?;
+        // A log that does not know its producers takes no batch.
+        if is_transactional && partition.log.knows_producers() {
+            match partition.admit(batch.header(), claim, turn) {
+                Admission::Append => {}
+                Admission::Repeated => return placed(None, partition.log.log_end_offset()),
+                Admission::Ask => return Ok(None),
+                Admission::Refuse(code) => return Err(in_log(partition, refuse(code))),
+            }
+        }
         let context = AppendContext { now_ms: time::now_ms(), leader_epoch: partition.leader_epoch(), origin };
-        match partition.log.append(&batch, context) {
+        match partition.log.append(batch, context) {
             Ok(appended) => {
                 if !appended.duplicate {
-                    partitions.metrics().appended(unplaced.partition.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
+                    if is_transactional {
+                        partition.admitted(batch.header(), claim);
+                    }
+                    partitions.metrics().appended(partition.id.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
                     partition.appended(appended.base_offset, batch.size_bytes());
-                    partitions.replicator().inspect(|replicator| replicator.appended(&partition));
+                    partitions.replicator().inspect(|replicator| replicator.appended(partition));
                 }
-                return Ok(Placed { lost_leads: partition.lost_leads.get().count, partition, appended });
+                return placed(Some(appended), appended.last_offset.next());
             }
             Err(AppendError::Backpressure) => {
                 // Nothing was placed. Later requests in the append queue wait too, which keeps a producer's batches in order.
@@ -237,7 +291,7 @@ async fn place<D: Disk>(
                     None => return Err(refuse(ErrorCode::NotEnoughReplicas)),
                 }
             }
-            Err(error) => return Err(in_log(&partition, not_appended(&error))),
+            Err(error) => return Err(in_log(partition, not_appended(&error))),
         }
     }
 }
@@ -287,10 +341,6 @@ fn validate<D: Disk>(
         // The topic's settings do not apply to the coordinator's batches, so that groups always work.
         return Ok(Validation::Done(batch));
     }
-    if batch.header().attributes.is_transactional() {
-        // KIP-890: a transactional batch needs a transaction that the coordinator knows.
-        return Err(Produced::failed(ErrorCode::InvalidTxnState, None));
-    }
     let unread = Unread::new(batch, config, (Arc::clone(&partition.topic), partition.id.partition), now_ms);
     match unread.read_here() {
         ReadHere::Read(read) => read.map(Validation::Done).map_err(|refused| in_log(partition, refused)),
@@ -315,7 +365,7 @@ async fn wait_all<D: Disk>(placed: &[Result<Placed<D>, Produced>], acks: Acks, a
     for p in placed.iter().flatten() {
         pace.step().await;
         while let Err(mark) = p.outcome(acks, appender) {
-            mark.at_least(p.appended.last_offset.next()).await;
+            mark.at_least(p.end).await;
         }
     }
 }
@@ -323,7 +373,7 @@ async fn wait_all<D: Disk>(placed: &[Result<Placed<D>, Produced>], acks: Acks, a
 impl<D: Disk> Placed<D> {
     /// The code for the producer, or the offset that it still has to wait for.
     fn outcome(&self, acks: Acks, appender: Appender) -> Result<ErrorCode, &Watermark> {
-        let (partition, end) = (&self.partition, self.appended.last_offset.next());
+        let (partition, end) = (&self.partition, self.end);
         let mark = match acks {
             Acks::None => return Ok(ErrorCode::None),
             Acks::Leader => &partition.ack_end,
@@ -351,7 +401,7 @@ impl<D: Disk> Placed<D> {
 /// The answer after the wait. It depends on the offset that was reached, not on whether the deadline passed.
 fn finish<D: Disk>(partitions: &PartitionManager<D>, placed: &Placed<D>, acks: Acks, appender: Appender) -> Produced {
     match placed.outcome(acks, appender).unwrap_or(ErrorCode::RequestTimedOut) {
-        ErrorCode::None => done(&placed.appended),
+        ErrorCode::None => placed.appended.as_ref().map_or_else(|| Produced::failed(ErrorCode::None, None), done),
         error => with_leader(partitions, placed.partition.id, Produced::failed(error, None)),
     }
 }

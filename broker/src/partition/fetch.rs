@@ -15,7 +15,7 @@ use crate::error::storage_error_code;
 use crate::fetch_session::Told;
 use crate::metadata::disks::Disks;
 use crate::partition::messages::{FetchPart, Fetched, Source};
-use crate::purgatory::WakeOnAny;
+use crate::purgatory::{WakeOnAny, Watermark};
 use crate::request::{Chunk, FileSpan};
 use crate::runtime::yield_budget::Pace;
 use crate::spare::{BoxedFuture, List};
@@ -89,8 +89,13 @@ fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(
 }
 
 async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32, at_least_one: bool) -> Fetched {
+    let is_known = !part.committed_only || partition.knows_transactions().await;
     if let Err(code) = check_source(partition, part) {
         return Fetched::failed(code);
+    }
+    if !is_known {
+        // Every client tries again after this code.
+        return Fetched::failed(ErrorCode::KafkaStorageError);
     }
     let want = &part.want;
     let log = &partition.log;
@@ -104,9 +109,11 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
         leader: None,
         preferred_replica: None,
         records: List::default(),
+        aborted: Vec::new(),
         bytes: 0,
         limited: false,
     };
+    let end = if part.committed_only { answer.last_stable_offset } else { high_watermark };
     if want.last_fetched_epoch >= LeaderEpoch::ZERO {
         let (epoch, end) = partition.epoch_end_offset(want.last_fetched_epoch);
         if epoch < LeaderEpoch::ZERO {
@@ -128,7 +135,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
         answer.preferred_replica = Some(replica);
         return answer;
     }
-    if want.fetch_offset >= high_watermark {
+    if want.fetch_offset >= end {
         return if partition.is_cut_off() { Fetched::failed(ErrorCode::NotLeaderOrFollower) } else { answer };
     }
     let most = budget.min(want.max_bytes.max(0)) as u32;
@@ -137,16 +144,24 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
         return answer;
     }
     let from = want.fetch_offset;
-    if let Some(next_offset) = log.read_cached(from, most, high_watermark, at_least_one, |slice| answer.records.push(Chunk::Tail(slice))) {
-        answer.limited = next_offset < high_watermark;
+    if let Some(next_offset) = log.read_cached(from, most, end, at_least_one, |slice| answer.records.push(Chunk::Tail(slice)))
+        && let Some(aborted) = if part.committed_only { log.aborted_cached(from, next_offset) } else { Some(Vec::new()) }
+    {
+        (answer.limited, answer.aborted) = (next_offset < end, aborted);
         answer.bytes = answer.records.iter().map(|chunk| chunk.len() as u64).sum();
         return answer;
     }
     // Boxed, because this future is large and most reads do not need it.
-    let log = log.clone();
-    match BoxedFuture::new(async move { log.read(from, most, high_watermark, at_least_one).await }).await {
-        Ok(plan) => {
-            answer.limited = plan.next_offset < high_watermark;
+    let (log, committed_only) = (log.clone(), part.committed_only);
+    let read = async move {
+        match committed_only {
+            true => log.read_committed(from, most, end, at_least_one).await,
+            false => Ok((log.read(from, most, end, at_least_one).await?, Vec::new())),
+        }
+    };
+    match BoxedFuture::new(read).await {
+        Ok((plan, aborted)) => {
+            (answer.limited, answer.aborted) = (plan.next_offset < end, aborted);
             answer.bytes = plan.bytes as u64;
             answer.records = plan.spans.into_iter().map(into_chunk).collect();
             answer
@@ -171,7 +186,8 @@ pub fn into_chunk(span: ReadSpan) -> Chunk {
     }
 }
 
-/// Waits until one of the partitions reaches the high watermark given for it, gets another leader or is deleted.
+/// Waits until one of the partitions reaches the high watermark given for it, gets another leader or is deleted. A reader of
+/// committed records sleeps on while only records of open transactions come.
 pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = (FetchPart, Offset)>) {
     let mut pace = Pace::new();
     let moved = WakeOnAny::default();
@@ -179,7 +195,13 @@ pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
     for (part, at_least) in parts {
         match partitions.get(part.partition) {
             Ok(partition) if partition.high_watermark.get() < at_least && check_source(&partition, &part).is_ok() => {
-                watched.push(Watched { key: partition.high_watermark.watch(at_least, moved.waker()), partition });
+                let mut wait = Watched { partition, committed_only: part.committed_only, key: 0 };
+                if part.committed_only {
+                    wait.partition.move_stable();
+                }
+                // The last stable offset has not moved since the reader's last look, because the high watermark has not.
+                wait.key = wait.mark().watch(if part.committed_only { wait.mark().get().next() } else { at_least }, moved.waker());
+                watched.push(wait);
             }
             _ => moved.waker().wake(),
         }
@@ -194,14 +216,21 @@ pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
     }
 }
 
-/// A wait for the high watermark of a partition. Dropping it ends the wait.
+/// A wait for the high watermark or the last stable offset of a partition. Dropping it ends the wait.
 struct Watched<D: Disk> {
     partition: Rc<Partition<D>>,
+    committed_only: bool,
     key: u64,
+}
+
+impl<D: Disk> Watched<D> {
+    fn mark(&self) -> &Watermark {
+        if self.committed_only { &self.partition.stable } else { &self.partition.high_watermark }
+    }
 }
 
 impl<D: Disk> Drop for Watched<D> {
     fn drop(&mut self) {
-        self.partition.high_watermark.unwatch(self.key);
+        self.mark().unwatch(self.key);
     }
 }

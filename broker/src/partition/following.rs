@@ -132,6 +132,7 @@ impl<D: Disk> Partition<D> {
         let high_watermark = high_watermark.min(now.ack_end).max(now.start);
         self.log.set_high_watermark(high_watermark);
         self.high_watermark.reset(high_watermark);
+        self.stable.interrupt();
         self.ack_end.reset(now.ack_end);
         Ok(changed?)
     }

@@ -44,16 +44,18 @@ pub async fn list_offsets<D: Disk>(partitions: &PartitionManager<D>, queries: &[
 }
 
 async fn list_offset<D: Disk>(partition: &Partition<D>, query: &OffsetQuery) -> OffsetFound {
+    let is_known = !query.committed_only || partition.knows_transactions().await;
     if let Err(code) = partition.check_epoch(query.current_leader_epoch) {
         return OffsetFound::failed(code);
     }
-    let (log, high_watermark) = (&partition.log, partition.high_watermark.get());
+    let (log, end) = (&partition.log, if query.committed_only { partition.last_stable_offset() } else { partition.high_watermark.get() });
     let found = |offset, timestamp, leader_epoch| OffsetFound { error: ErrorCode::None, offset, timestamp, leader_epoch };
     // An answer that depends on the high watermark must not be lower than one of the previous leader (KIP-207).
     let is_behind = partition.as_leader(LeaderState::is_behind_earlier_leader) == Some(true);
     let result = match query.timestamp {
         marker::LATEST | marker::MAX_TIMESTAMP if is_behind => return OffsetFound::failed(ErrorCode::OffsetNotAvailable),
-        marker::LATEST => return found(high_watermark, -1, partition.leader_epoch()),
+        marker::LATEST | marker::MAX_TIMESTAMP | 0.. if !is_known => return OffsetFound::failed(ErrorCode::OffsetNotAvailable),
+        marker::LATEST => return found(end, -1, partition.leader_epoch()),
         marker::EARLIEST | marker::EARLIEST_LOCAL => {
             let start = log.log_start_offset();
             let epoch = log.leader_epoch_at(start);
@@ -62,8 +64,8 @@ async fn list_offset<D: Disk>(partition: &Partition<D>, query: &OffsetQuery) -> 
         }
         // There is no tiered storage, so these offsets do not exist.
         marker::LATEST_TIERED | marker::EARLIEST_PENDING_UPLOAD => return found(Offset::NONE, -1, LeaderEpoch::NONE),
-        marker::MAX_TIMESTAMP => log.max_timestamp(high_watermark).await,
-        timestamp => log.offset_for_timestamp(timestamp, high_watermark).await,
+        marker::MAX_TIMESTAMP => log.max_timestamp(end).await,
+        timestamp => log.offset_for_timestamp(timestamp, end).await,
     };
     match result {
         Ok(Some(record)) => found(record.offset, record.timestamp_ms, record.leader_epoch),

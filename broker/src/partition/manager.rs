@@ -3,7 +3,7 @@
 //! `metadata/publish` provides the image and the delta. A publication is acknowledged when the shard's partitions match it, so a client can
 //! produce to a new topic at once. Every request looks up its partitions here.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use coreline_wire::ids::{BrokerId, TopicId};
 use futures_util::lock::Mutex;
 use hashbrown::{HashMap, HashSet};
 
+use super::first_batch::AskCoordinator;
 use super::messages::CurrentLeader;
 use super::{Partition, PartitionConfig};
 use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
@@ -90,6 +91,8 @@ pub struct PartitionManager<D: Disk> {
     pub(super) changes: Mutex<()>,
     /// Lets one request at a time place its batches.
     pub appends: AppendQueue,
+    /// Set when the shard exists.
+    pub ask_coordinator: OnceCell<AskCoordinator>,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
     pub frame_cost: Cell<FrameCost>,
 }
@@ -120,6 +123,7 @@ impl<D: Disk> PartitionManager<D> {
             held_until: Cell::new(None),
             changes: Mutex::default(),
             appends: AppendQueue::default(),
+            ask_coordinator: OnceCell::new(),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }
     }

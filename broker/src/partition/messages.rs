@@ -2,12 +2,16 @@
 //!
 //! Answers keep the order of the parts. Sent by the handlers through `shard/route.rs`; answered by `serve.rs` on the owner shard.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use coreline_storage::log::aborted::Aborted;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
+use super::claim::Claim;
 use crate::fetch_session::{FetchWant, Told};
 use crate::request::Chunk;
 use crate::spare::List;
@@ -122,6 +126,8 @@ pub struct FetchPart {
     pub want: FetchWant,
     /// Who may answer.
     pub source: Source,
+    /// Only records below the last stable offset (`read_committed`).
+    pub committed_only: bool,
 }
 
 /// What one partition gives to a fetch.
@@ -143,6 +149,8 @@ pub struct Fetched {
     pub preferred_replica: Option<BrokerId>,
     /// Whole batches, in offset order.
     pub records: List<Chunk>,
+    /// For a reader of committed records: the aborted transactions that overlap `records`.
+    pub aborted: Vec<Aborted>,
     /// Bytes of `records`.
     pub bytes: u64,
     /// True when more could be read at once, had the byte limits been larger: waiting would not fill the answer.
@@ -161,6 +169,7 @@ impl Fetched {
             leader: None,
             preferred_replica: None,
             records: List::default(),
+            aborted: Vec::new(),
             bytes: 0,
             limited: false,
         }
@@ -176,6 +185,8 @@ pub struct OffsetQuery {
     pub timestamp: i64,
     /// The client's idea of the leader epoch, -1 for none.
     pub current_leader_epoch: LeaderEpoch,
+    /// Only records below the last stable offset count (`read_committed`).
+    pub committed_only: bool,
 }
 
 /// The answer to an [`OffsetQuery`].
@@ -249,6 +260,8 @@ pub enum PartitionRequest {
         timeout_ms: i32,
         /// Who asks.
         appender: Appender,
+        /// What lets batches of a transaction in. A marker that is there already is answered without an error and without an offset.
+        claim: Option<Arc<Claim>>,
         /// Where the request has spent its time so far.
         stamps: StageStamps,
         /// The batches; at most one per partition, in request order.
@@ -261,7 +274,8 @@ pub enum PartitionRequest {
         /// Bytes of all parts together; the first batch is given even when it is larger.
         max_bytes: i32,
     },
-    /// Wait until one of the partitions' high watermark is at least the number beside it. Ends early when the caller goes away.
+    /// Wait until one of the partitions' high watermark is at least the number beside it; a reader of committed records also for a
+    /// higher last stable offset. Ends early when the caller goes away.
     FetchWait {
         /// Partition and high watermark.
         parts: List<(FetchPart, Offset)>,

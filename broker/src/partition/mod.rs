@@ -4,11 +4,14 @@
 //! `manager.rs` creates, changes and deletes partitions as the metadata requires, and `serve.rs` answers the requests to them.
 //! `leading.rs` and `following.rs` are its two sides in replication.
 
+mod admission;
 pub mod append;
 pub mod changes;
+pub mod claim;
 pub mod delete_records;
 pub mod divergence;
 pub mod fetch;
+pub mod first_batch;
 pub mod following;
 pub mod isr;
 pub mod leader;
@@ -21,6 +24,7 @@ pub mod recode;
 pub mod role;
 pub mod serve;
 pub mod throttled;
+mod transaction;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -41,7 +45,7 @@ pub use manager::PartitionManager;
 
 use crate::config::{Config, effective};
 use crate::error::storage_error_code;
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::purgatory::Watermark;
 use crate::runtime::clock;
@@ -79,8 +83,8 @@ impl PartitionConfig {
             producer_id_expiration_ms: effective::producer_id_expiration_ms(config, image),
             ..effective::log_config(config, topic, &settings)
         };
-        if topic == GROUP_OFFSETS_TOPIC {
-            // Ignore the topic's setting: deletion by age or size would lose the offsets of active groups.
+        if is_coordinator_topic(topic) {
+            // Ignore the topic's setting: deletion by age or size would lose the offsets of active groups, or open transactions.
             log.cleanup_policy = CleanupPolicy { delete: false, compact: true };
         }
         PartitionConfig {
@@ -132,6 +136,9 @@ pub struct Partition<D: Disk> {
     /// Records below this offset satisfy the topic's durability class on this node (flushed, unless the topic requires less). acks=1 waits
     /// for this offset.
     pub ack_end: Watermark,
+    /// The last stable offset, for readers of committed records. Only kept up to date while they wait for it.
+    stable: Watermark,
+    notes: RefCell<transaction::Notes>,
     /// The next round of `replication/isr_keeper.rs` looks at it.
     pub is_watched: Cell<bool>,
     /// Bytes that it has appended as a leader with followers.
@@ -170,6 +177,8 @@ impl<D: Disk> Partition<D> {
             topic,
             high_watermark: Watermark::new(high_watermark),
             ack_end: Watermark::new(log.ack_end_offset()),
+            stable: Watermark::new(Offset::ZERO),
+            notes: RefCell::default(),
             is_watched: Cell::new(false),
             appended_bytes: Cell::new(0),
             broker,
@@ -222,6 +231,7 @@ impl<D: Disk> Partition<D> {
         self.move_high_watermark();
         if ends_waits {
             self.high_watermark.interrupt();
+            self.stable.interrupt();
             self.ack_end.interrupt();
         }
     }
@@ -248,6 +258,9 @@ impl<D: Disk> Partition<D> {
         if high_watermark > before {
             self.log.set_high_watermark(high_watermark);
             self.high_watermark.advance(high_watermark);
+            if self.stable.waiting() > 0 {
+                self.move_stable();
+            }
             if let Some(leader) = role.leader() {
                 // A message for each move would cost half as much again as the records, so only followers with consumers get one.
                 for watcher in self.watchers.borrow().iter() {
@@ -297,17 +310,12 @@ impl<D: Disk> Partition<D> {
 
     /// True if coordinators write this log. It may use the reserve of a full disk.
     pub fn uses_reserve(&self) -> bool {
-        *self.topic == *GROUP_OFFSETS_TOPIC
+        is_coordinator_topic(&self.topic)
     }
 
     /// The size of the ISR and its minimum, if this node leads and the ISR is too small for acks=all.
     pub fn below_min_isr(&self) -> Option<(usize, usize)> {
         self.as_leader(|leader| (leader.in_sync_count(), leader.min_isr())).filter(|(in_sync, min)| in_sync < min)
-    }
-
-    /// No record below this offset belongs to an open transaction. There are no transactions, so this is the high watermark.
-    pub fn last_stable_offset(&self) -> Offset {
-        self.high_watermark.get()
     }
 
     /// Returns whether to log an error now. Consumers and followers retry all the time, so this is true at most once a minute.
@@ -323,8 +331,13 @@ impl<D: Disk> Partition<D> {
     /// Loads the log for its first append. If this takes longer than `limit`, the load continues in the background and the result is
     /// `None`. Later callers get `None` at once until the load ends.
     pub async fn load_within(&self, limit: Duration) -> Option<Result<(), ErrorCode>> {
+        let is_loading = self.loading.borrow().is_some();
+        self.wait_for_load(if is_loading { Duration::ZERO } else { limit }).await
+    }
+
+    /// The same, but every caller waits.
+    async fn wait_for_load(&self, limit: Duration) -> Option<Result<(), ErrorCode>> {
         let known = self.loading.borrow().clone();
-        let limit = if known.is_some() { Duration::ZERO } else { limit };
         let loading = known.unwrap_or_else(|| {
             let (log, id, topic) = (self.log.clone(), self.id, Arc::clone(&self.topic));
             let load = async move {
@@ -382,6 +395,7 @@ impl<D: Disk> Partition<D> {
         let epoch = self.leader_epoch();
         *self.role.borrow_mut() = Role::Closed { epoch };
         self.high_watermark.close();
+        self.stable.close();
         self.ack_end.close();
         self.watchers.take().iter().for_each(Watcher::tell);
     }

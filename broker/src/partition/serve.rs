@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use coreline_storage::StorageError;
 use coreline_storage::io::Disk;
+use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
-use coreline_wire::ids::Offset;
+use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
 use super::{PartitionManager, append, delete_records, fetch, lookup};
@@ -23,6 +24,9 @@ pub trait Partitions<R> {
     fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
     /// Id, bytes of the log and high watermark of each.
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)>;
+    /// The producers whose transaction has been open since before this time, in partitions that this node leads.
+    fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>;
+
     /// Brings the metrics of the store up to date, before they are read.
     fn observe(&self);
 }
@@ -36,9 +40,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             };
         }
         match request {
-            PartitionRequest::Produce { acks, timeout_ms, appender, mut stamps, parts } => {
-                reply!(PartitionReply::Produced(append::produce(&self, parts, acks, timeout_ms, appender, &mut stamps).await, stamps))
-            }
+            PartitionRequest::Produce { acks, timeout_ms, appender, claim, mut stamps, parts } => reply!({
+                let produced = append::produce(&self, parts, acks, timeout_ms, appender, claim.as_deref(), &mut stamps).await;
+                PartitionReply::Produced(produced, stamps)
+            }),
             PartitionRequest::FetchRead { parts, max_bytes } => {
                 reply!(PartitionReply::Fetched(fetch::read(&self, parts.iter(), max_bytes).await))
             }
@@ -73,6 +78,14 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)> {
         self.all().iter().map(|partition| (partition.id, partition.log.size_bytes(), partition.high_watermark.get())).collect()
+    }
+
+    fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)> {
+        let mut all = Vec::new();
+        for partition in self.all() {
+            all.extend(partition.open_since(before_ms).into_iter().map(|producer| (partition.id, partition.leader_epoch(), producer)));
+        }
+        all
     }
 
     fn observe(&self) {

@@ -15,6 +15,8 @@ pub enum Purpose {
     Control,
     /// Copying partitions.
     Replica,
+    /// Questions to transaction coordinators, and their markers.
+    Transaction,
 }
 
 /// The identity of a node. Later versions may only add fields at the end.

@@ -1,7 +1,8 @@
 //! The port between the nodes of a cluster: making connections, accepting them, and passing each to the shard that it asks for.
 //!
 //! `hello` decides who may connect, `link` carries frames. Below them is a [`Network`]: `sockets`, or `memory` in a simulation. Frame kinds
-//! 1 to 99 belong to `peer` and `cluster`, 100 to 199 to `replication`. A node that runs alone has none of this.
+//! 1 to 99 belong to `peer` and `cluster`, 100 to 199 to `replication`, 200 to `transaction_lines`. A node that runs alone has
+//! none of this.
 
 pub mod hello;
 pub mod link;

@@ -5,12 +5,15 @@
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 
+use coreline_wire::ids::BrokerId;
 use futures_util::FutureExt;
 
 use super::Shard;
 use super::quorum::QuorumView;
+use super::transaction::{self, relay};
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::coordinator::messages::{GroupRequest, GroupResponse};
+use crate::coordinator::transaction::messages::{Request as TransactionRequest, Response as TransactionResponse};
 use crate::error::Fatal;
 use crate::metadata::Publication;
 use crate::metrics::ShardSnapshot;
@@ -32,6 +35,10 @@ pub enum ShardRequest {
     Controller(Box<ControllerRequest>),
     /// For the group coordinator, on the metadata shard.
     Group(GroupRequest),
+    /// For the transaction coordinator, on the metadata shard.
+    Transaction(Box<TransactionRequest>),
+    /// A call about a transaction for this or another node, by way of the metadata shard.
+    Relay(BrokerId, Box<relay::Call>),
     /// For the owner of partitions.
     Partition(PartitionRequest),
     /// A new metadata image; answered when this shard's partitions match it.
@@ -53,6 +60,10 @@ pub enum ShardReply {
     Controller(Result<ControllerResponse, ControllerError>),
     /// To `Group`.
     Group(GroupResponse),
+    /// To `Transaction`.
+    Transaction(TransactionResponse),
+    /// To `Relay`.
+    Relayed(Option<relay::Reply>),
     /// To `Partition`.
     Partition(PartitionReply),
     /// To `Publish`.
@@ -71,6 +82,7 @@ impl MeshRequest for ShardRequest {
     fn kind(&self) -> Kind {
         match self {
             ShardRequest::Group(request) if request.may_park() => Kind::Parked,
+            ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::FetchWait { .. } | PartitionRequest::FetchAtEnd { .. }) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Kind::Append,
             // It waits for commit and publication, which may in turn wait for this shard.
@@ -83,6 +95,7 @@ impl MeshRequest for ShardRequest {
     fn queue(&self) -> Queue {
         match self {
             ShardRequest::Controller(_) | ShardRequest::Group(_) | ShardRequest::Publish(_) | ShardRequest::Quorum => Queue::Net,
+            ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Queue::Net,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Queue::Produce,
             ShardRequest::Partition(_) => Queue::Fetch,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
@@ -111,6 +124,8 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
                 }
                 ShardReply::Group(shard.groups.call(request).await)
             }
+            ShardRequest::Transaction(request) => ShardReply::Transaction(Box::pin(transaction::call(&shard, *request)).await),
+            ShardRequest::Relay(node, call) => ShardReply::Relayed(Box::pin(relay::call(&shard, node, *call)).await),
             ShardRequest::Partition(request) => Rc::clone(&shard.partitions).serve(request).await,
             ShardRequest::Publish(publication) => {
                 let followed = AssertUnwindSafe(shard.publish(&publication)).catch_unwind().await;

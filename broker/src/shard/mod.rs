@@ -12,8 +12,9 @@ pub mod remote;
 pub mod route;
 pub mod topic_log;
 pub mod topics;
+pub mod transaction;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -84,6 +85,10 @@ pub struct Shard {
     pub groups: GroupClient,
     /// The group coordinator itself; only on the metadata shard.
     pub coordinator: Option<group::ShardGroupDriver>,
+    /// The transaction coordinator; only on the metadata shard.
+    pub transactions: Option<transaction::TransactionDriver>,
+    /// The lines for transactions; only on the metadata shard of a node of a cluster.
+    pub other_nodes: OnceCell<Box<dyn transaction::relay::OtherNodes>>,
     /// Client quotas.
     pub quotas: Rc<ShardQuotas>,
     /// Checks passwords and tokens.
@@ -144,6 +149,9 @@ impl Shard {
                 groups.send_event(GroupEvent::Published(change));
             }
         }
+        if let Some(transactions) = &self.transactions {
+            transactions.follow(publication, self.node_id());
+        }
         Ok(())
     }
 
@@ -195,6 +203,7 @@ impl Shard {
         metrics.total(Counter::AuthorizationRefusals, crate::security::audit::refusals());
         metrics.total(Counter::Allocations, sys::allocations());
         self.partitions.observe();
+        transaction::observe(self);
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);
         if self.id == ShardId::METADATA {
             self.quotas.observe();

@@ -1,6 +1,28 @@
 //! The block of producer ids that a shard assigns from. When it is used up, the controller assigns a new one.
 
+use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::ProducerId;
+
+use super::Shard;
+use crate::controller::{ControllerRequest, ControllerResponse};
+
+/// A producer id that was never used. After a crash the rest of a block is lost.
+pub async fn next(shard: &Shard) -> Result<ProducerId, ErrorCode> {
+    loop {
+        let taken = shard.producer_ids.borrow_mut().take();
+        if let Some(id) = taken {
+            return Ok(id);
+        }
+        match shard.controller.submit(ControllerRequest::AllocateProducerIds { broker: shard.node_id() }).await {
+            // Two concurrent requests may each get a block. The second replaces the first, which only wastes ids.
+            Ok(ControllerResponse::ProducerIds { first, len }) if len > 0 => {
+                *shard.producer_ids.borrow_mut() = ProducerIdBlock::new(first, len);
+            }
+            Ok(_) => return Err(ErrorCode::UnknownServerError),
+            Err(error) => return Err(error.code()),
+        }
+    }
+}
 
 /// The producer ids that a shard can still assign.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
 use crate::coordinator::{CoordinatorLog, LogRead};
 use crate::fetch_session::FetchWant;
+use crate::partition::claim::Claim;
 use crate::partition::lookup::marker;
 use crate::partition::messages::{
     Acks, Appender, EpochQuery, FetchPart, OffsetQuery, PartitionReply, PartitionRequest, ProducePart, Source,
@@ -93,7 +94,7 @@ impl CoordinatorLog for TopicLog {
         }
     }
 
-    async fn append(&self, partition: i32, epoch: LeaderEpoch, batch: Bytes) -> Result<Offset, ErrorCode> {
+    async fn append(&self, partition: i32, epoch: LeaderEpoch, batch: Bytes, claim: Option<Claim>) -> Result<Offset, ErrorCode> {
         let id = self.locate(partition)?;
         let epoch = if planted!(OldCoordinatorAppends) { LeaderEpoch::NONE } else { epoch };
         // No deadline: an append that timed out could still appear in the log later, and the coordinator must know its result. The driver
@@ -102,11 +103,15 @@ impl CoordinatorLog for TopicLog {
             acks: Acks::All,
             timeout_ms: i32::MAX,
             appender: Appender::Coordinator { epoch },
+            claim: claim.map(Arc::new),
             stamps: StageStamps::start(monotonic_us()),
             parts: List::of(ProducePart { partition: id, records: batch }),
         };
         match self.ask(id, request).await? {
             PartitionReply::Produced(answers, _) => match answers.into_iter().next() {
+                Some(produced) if produced.error == ErrorCode::None && produced.base_offset == Offset::NONE => {
+                    Err(ErrorCode::DuplicateSequenceNumber)
+                }
                 Some(produced) if produced.error == ErrorCode::None => Ok(produced.base_offset),
                 Some(produced) => Err(produced.error),
                 None => Err(ErrorCode::UnknownServerError),
@@ -146,7 +151,7 @@ impl CoordinatorLog for TopicLog {
                 current_leader_epoch: epoch,
                 last_fetched_epoch: LeaderEpoch::NONE,
             };
-            let parts = List::of(FetchPart { partition: id, want, source: Source::Leader });
+            let parts = List::of(FetchPart { partition: id, want, source: Source::Leader, committed_only: false });
             let PartitionReply::Fetched(answers) = self.ask(id, PartitionRequest::FetchRead { parts, max_bytes: READ_BYTES }).await? else {
                 return Err(ErrorCode::UnknownServerError);
             };
@@ -166,7 +171,7 @@ impl CoordinatorLog for TopicLog {
 
 impl TopicLog {
     async fn log_start(&self, id: TopicPartition, epoch: LeaderEpoch) -> Result<Offset, ErrorCode> {
-        let query = OffsetQuery { partition: id, timestamp: marker::EARLIEST, current_leader_epoch: epoch };
+        let query = OffsetQuery { partition: id, timestamp: marker::EARLIEST, current_leader_epoch: epoch, committed_only: false };
         match self.ask(id, PartitionRequest::ListOffsets(List::of(query))).await? {
             PartitionReply::Offsets(found) => match found.first() {
                 Some(found) if found.error == ErrorCode::None => Ok(found.offset),

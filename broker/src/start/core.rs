@@ -37,12 +37,14 @@ use crate::shard::group::{self, ShardGroupDriver};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{self, Mesh};
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
+use crate::shard::transaction::{self, hanging, markers, relay};
 use crate::shard::{Connections, Shard};
 use crate::spare::BoxedFuture;
 use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, first_user, maintenance, node};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
+use crate::transaction_lines;
 
 /// In a controlled stop, the longest wait for the followers to have every record.
 const APPENDS_HELD_MAX: Duration = Duration::from_millis(100);
@@ -98,7 +100,7 @@ pub(super) struct Core<D: Disk> {
 pub(super) struct Serving<D: Disk> {
     core: Core<D>,
     replication: Option<Replication>,
-    coordinating: Option<Task<()>>,
+    coordinating: Vec<Task<()>>,
     maintaining: Task<()>,
     cleaning: [Task<()>; 3],
 }
@@ -173,11 +175,14 @@ impl<D: Disk> Core<D> {
             net: connections,
             stopping: Watermark::new(0),
             coordinator: groups.clone(),
+            transactions: metadata.as_ref().map(|_| transaction::driver(&config, Rc::clone(&known))),
+            other_nodes: OnceCell::new(),
             directory_id: opened.directory_id,
             controller,
             quorum: metadata.as_ref().and_then(Metadata::node).map(|node| Rc::clone(node) as _),
         });
         let _ = known.set(Rc::downgrade(&shard));
+        let _ = partitions.ask_coordinator.set(relay::asking(&shard));
         let storing = run_store(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.
@@ -221,8 +226,7 @@ impl<D: Disk> Core<D> {
             metadata.controller().attach_publisher(Rc::new(MeshPublisher(self.shard.mesh.clone())));
         }
         let replication = self.follow().await?;
-        let coordinating =
-            self.groups.clone().map(|groups| task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
+        let coordinating = self.coordinate();
         let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
@@ -238,6 +242,21 @@ impl<D: Disk> Core<D> {
         }
         enter(self.shard.id, &self.shard.lifecycle, Phase::Serving).await;
         Ok(Serving { core: self, replication, coordinating, maintaining, cleaning })
+    }
+
+    /// Starts the search for hanging transactions, and on the metadata shard both coordinators.
+    fn coordinate(&self) -> Vec<Task<()>> {
+        let shard = self.shard();
+        let mut tasks = vec![task_queue::spawn(Queue::Background, "hanging_transactions", async move { hanging::run(&shard).await })];
+        let (Some(groups), Some(driver)) = (self.groups.clone(), self.shard.transactions.clone()) else { return tasks };
+        if let Some((peers, _)) = &self.peers {
+            transaction_lines::start(&self.shard, peers);
+        }
+        let (shard, timers) = (self.shard(), driver.clone());
+        tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
+        tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { timers.run().await }));
+        tasks.push(task_queue::spawn(Queue::Net, "markers", async move { markers::run(&shard, &driver).await }));
+        tasks
     }
 
     /// In a cluster: reports damaged partitions, then starts to copy. Returns when all cores do.
@@ -275,12 +294,15 @@ impl<D: Disk> Serving<D> {
         enter(id, lifecycle, Phase::Draining).await;
     }
 
-    /// Ends long polls, cleaning and the group coordinator. Requests in flight continue.
+    /// Ends long polls, cleaning and the coordinators. Requests in flight continue.
     pub(super) fn drain(&self) {
         self.core.shard.stop_parked();
         self.core.partitions.store().stop_cleaning();
         if let Some(groups) = &self.core.groups {
             groups.stop();
+        }
+        if let Some(transactions) = &self.core.shard.transactions {
+            transactions.stop();
         }
     }
 
@@ -296,8 +318,8 @@ impl<D: Disk> Serving<D> {
         for task in cleaning {
             task.await;
         }
-        if let Some(coordinating) = coordinating {
-            coordinating.cancel().await;
+        for task in coordinating {
+            task.cancel().await;
         }
         if let Some(metadata) = core.metadata {
             metadata.close().await;

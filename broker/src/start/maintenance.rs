@@ -30,7 +30,7 @@ async fn forget_producers<D: Disk>(partitions: &PartitionManager<D>) {
         clock::sleep(PRODUCERS_EVERY).await;
         let now_ms = time::now_ms();
         for some in partitions.all().chunks(PARTITIONS_PER_TURN) {
-            some.iter().for_each(|partition| partition.log.expire_producers(now_ms));
+            some.iter().for_each(|partition| partition.expire_producers(now_ms));
             task_queue::reactor_turn().await;
         }
     }

@@ -60,7 +60,7 @@ pub(crate) fn crate_uses(source: &Source) -> Vec<String> {
 }
 
 pub(crate) const MODULE_RULE: &str = "Inside the broker every folder is a layer of its own and uses only those below it: start -> cluster -> replication -> \
-peer -> net -> dispatch -> handler -> shard -> coordinator -> partition -> controller -> quorum -> telemetry -> security -> request -> quota -> tls -> config -> metadata -> runtime -> purgatory -> metrics -> spare -> nouns. There are no \
+transaction_lines -> peer -> net -> dispatch -> handler -> shard -> coordinator -> partition -> controller -> quorum -> telemetry -> security -> request -> quota -> tls -> config -> metadata -> runtime -> purgatory -> metrics -> spare -> nouns. There are no \
 exceptions: move what is used down, pass it in, or let the upper layer call.";
 
 /// Layers from the top. A file outside a folder may share one with others; a folder may not.
@@ -69,6 +69,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["start"],
     &["cluster"],
     &["replication"],
+    &["transaction_lines"],
     &["peer"],
     &["net"],
     &["dispatch"],

@@ -19,14 +19,14 @@ use super::table::{self, CheckpointEntry, CheckpointFile, Covered, SavedCut, Sav
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::journal::Ticket;
+use crate::log::aborted::AbortedFile;
 use crate::log::flusher::{FlushMode, flush_all, segment_file, write_bytes_for};
-use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, PRODUCERS_KIND, PRODUCERS_VERSION};
+use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, file_content};
 use crate::log::shard_logs::{LOGS_PER_TURN, ShardLogs};
 use crate::log::state::BlockHead;
-use crate::log::{Log, LogInner, index_loader, sums};
+use crate::log::{Log, LogInner, aborted_file, index_loader, sums};
 use crate::segment::name;
 use crate::segment::sums::SumMarks;
-use crate::snapshot_file::seal_envelope;
 
 /// The background task: ends when the store closes, or with the device's error.
 pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
@@ -155,10 +155,11 @@ async fn cycle<D: Disk>(
     if !planted!(CheckpointBeforeFlush) {
         store.poison.guard(store.disk.sync_all().await)?;
     }
-    let mut stale_snapshots = Vec::new();
+    let (mut stale_snapshots, mut swept) = (Vec::new(), Vec::new());
     checkpoints.table_behind.set(true);
-    for (index, done) in flushed.into_iter().enumerate() {
+    for (index, mut done) in flushed.into_iter().enumerate() {
         store.give_way(index).await;
+        swept.extend(done.aborted_files.take().map(|named| (done.log.dir.clone(), named)));
         stale_snapshots.extend(done.apply(store));
     }
     if last {
@@ -201,6 +202,9 @@ async fn cycle<D: Disk>(
     for path in stale_snapshots {
         store.poison.guard(store.disk.remove_file(&path).await)?;
     }
+    for (dir, named) in swept {
+        aborted_file::remove_others(store, &dir, &named).await?;
+    }
     let gone = take_segments_below_start(checkpoints, logs.iter().map(Log::inner)).await;
     drop(file);
     gone.remove().await
@@ -236,12 +240,14 @@ async fn gather_logs<D: Disk>(
         let log = log.inner();
         let trimmed = trim_sealed(store, log).await?;
         save_active_sums(store, log).await?;
-        if let Some(producers) = take_producers(log) {
+        aborted_file::write_due(store, log).await?;
+        let mut done = Flushed::capture(log, trimmed);
+        if let Some(producers) = take_producers(&mut done) {
             bytes += producers.0.len();
             places.push(flushed.len());
             taken.push((flushed.len(), producers));
         }
-        flushed.push(Flushed::capture(log, trimmed));
+        flushed.push(done);
         if bytes > PRODUCERS_BYTES_AT_ONCE {
             save_producers(store, &std::mem::take(&mut taken), flushed).await?;
             bytes = 0;
@@ -288,6 +294,10 @@ struct Flushed<D: Disk> {
     head: Option<Option<BlockHead>>,
     trimmed: Vec<Offset>,
     producers: Option<SavedProducers>,
+    /// With `producers`: they list no aborted transaction below this offset.
+    void_below: Option<Offset>,
+    /// With `producers`, if other files of aborted transactions are to be removed: those that they name.
+    aborted_files: Option<Vec<AbortedFile>>,
 }
 
 impl<D: Disk> Flushed<D> {
@@ -295,7 +305,7 @@ impl<D: Disk> Flushed<D> {
         let state = log.state.borrow();
         let written = state.segments.iter().filter(|s| s.flushed < s.written).map(|s| (s.base_offset, s.written, s.sums.marks())).collect();
         let head = (!state.head_missing).then(|| state.written_head.clone());
-        Flushed { log: log.clone(), written, head, trimmed, producers: None }
+        Flushed { log: log.clone(), written, head, trimmed, producers: None, void_below: None, aborted_files: None }
     }
 
     /// After the sync: moves the flushed marks and what the next table says. Returns producer snapshots that no table will name any more.
@@ -322,6 +332,7 @@ impl<D: Disk> Flushed<D> {
         if let Some(head) = self.head {
             state.flushed_head = head;
         }
+        state.saved_void_below = self.void_below.unwrap_or(state.saved_void_below);
         let point = state.flushed_point();
         let mut epochs = state.epochs.clone();
         epochs.truncate_back(point.offset);
@@ -451,11 +462,14 @@ pub(crate) async fn unless_full<D: Disk, T>(store: &ShardLogs<D>, wait: impl Fut
 type TakenProducers = (Vec<u8>, Offset, Ticket);
 
 /// Takes a snapshot of the producers when they have changed; of none it is empty.
-fn take_producers<D: Disk>(log: &LogInner<D>) -> Option<TakenProducers> {
-    let mut state = log.state.borrow_mut();
+fn take_producers<D: Disk>(done: &mut Flushed<D>) -> Option<TakenProducers> {
+    let state = &mut *done.log.state.borrow_mut();
     if !std::mem::take(&mut state.producers_changed) {
         return None;
     }
+    let index = state.producers.transactions().map(|all| &all.aborted);
+    done.void_below = index.map(|index| index.void_below());
+    done.aborted_files = index.filter(|_| std::mem::take(&mut state.has_stale_aborted)).map(|index| index.files().to_vec());
     let end = state.log_end();
     let bytes = if state.producers.is_empty() { Vec::new() } else { state.producers.encode(end) };
     Some((bytes, end, state.last_ticket))
@@ -481,8 +495,7 @@ async fn save_producers<D: Disk>(
             len if len <= PRODUCERS_INLINE_BYTES_MAX => SavedProducers::Inline(bytes.clone()),
             _ => {
                 let path = log.path(&name::producer_snapshot_file(*offset));
-                let content = seal_envelope(PRODUCERS_KIND, PRODUCERS_VERSION, offset.get() as u64, bytes);
-                match store.disk.write_file_unsynced(&path, &content).await {
+                match store.disk.write_file_unsynced(&path, &file_content(bytes, *offset)).await {
                     // The one before lacks what a recovery point that moves on would leave behind: no checkpoint before there is room.
                     Err(error) if error.is_disk_full() => {
                         store.poison.guard(store.disk.remove_file(&path).await)?;

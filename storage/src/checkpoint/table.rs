@@ -17,6 +17,7 @@ use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::journal::{FrameId, Ticket};
 use crate::log::leader_epoch::{EpochStart, LeaderEpochs};
+use crate::log::producer_state::ProducerTable;
 pub use crate::log::saved::{CheckpointEntry, RecoveryPoint, SavedCut, SavedProducers};
 use crate::segment::sums::SavedSums;
 use crate::snapshot_file::{SnapshotFile, SnapshotKind};
@@ -61,7 +62,8 @@ impl CheckpointFile {
     /// Opens a table: the file for writing, and what it holds (with its sequence). A damaged file is an error that names it: a table is
     /// never taken for empty because it cannot be read.
     pub async fn open<D: Disk>(disk: &D, dir: &DataDir, name: &str) -> StorageResult<(CheckpointFile, Option<CheckpointTable>)> {
-        let (file, snapshot) = SnapshotFile::open(disk, &checkpoint_dir(dir), name, KIND, VERSION_WITH_CUTS, TABLE_BYTES_MAX).await?;
+        let (file, snapshot) =
+            SnapshotFile::open(disk, &checkpoint_dir(dir), name, KIND, VERSION_WITH_TRANSACTIONS, TABLE_BYTES_MAX).await?;
         let name = name.to_string();
         let Some(snapshot) = snapshot else {
             return Ok((CheckpointFile { file, sequence: 0, name, alone: None, covers: Vec::new() }, None));
@@ -193,7 +195,7 @@ struct EntryOnDisk {
     producers_inline: Vec<u8>,
 }
 
-/// The content of version 4.
+/// The content of versions 4 and 5.
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
 struct TableWithCutsOnDisk {
     table: TableOnDisk,
@@ -251,9 +253,11 @@ pub fn encode<'a>(head: &TableHead, entries: impl Iterator<Item = (TopicPartitio
         .collect();
     let covers = head.covers.iter().map(|c| (c.journal, c.generation, c.up_to)).collect();
     let table = TableOnDisk { sequence: head.sequence, name: head.name.clone(), covers, entries };
-    let (version, bytes) = match cuts.is_empty() {
-        true => (VERSION, rkyv::to_bytes::<rancor::Error>(&table)),
-        false => (VERSION_WITH_CUTS, rkyv::to_bytes::<rancor::Error>(&TableWithCutsOnDisk { table, cuts })),
+    let has_transactions = table.entries.iter().any(|entry| ProducerTable::has_transactions(&entry.producers_inline));
+    let (version, bytes) = match (has_transactions, cuts.is_empty()) {
+        (false, true) => (VERSION, rkyv::to_bytes::<rancor::Error>(&table)),
+        (false, false) => (VERSION_WITH_CUTS, rkyv::to_bytes::<rancor::Error>(&TableWithCutsOnDisk { table, cuts })),
+        (true, _) => (VERSION_WITH_TRANSACTIONS, rkyv::to_bytes::<rancor::Error>(&TableWithCutsOnDisk { table, cuts })),
     };
     EncodedTable { version, bytes: bytes.expect("plain data into memory does not fail").into_vec() }
 }
@@ -312,6 +316,8 @@ pub(crate) const KIND: SnapshotKind = *b"CKPT";
 const VERSION: u32 = 3;
 /// Of a table with cuts. A release that does not know them must refuse it, or it would recover removed records.
 const VERSION_WITH_CUTS: u32 = 4;
+/// The same content with transactions in a producer snapshot. A release that does not know them would show aborted records.
+const VERSION_WITH_TRANSACTIONS: u32 = 5;
 /// Largest table, bytes: about a million partitions with small producer snapshots.
 pub(crate) const TABLE_BYTES_MAX: usize = 512 << 20;
 

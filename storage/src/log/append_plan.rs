@@ -51,8 +51,6 @@ pub struct Placement {
     pub max_timestamp_ms: i64,
     /// Start a new segment first.
     pub roll: bool,
-    /// Update of its producer's state.
-    pub producer: Option<ProducerBatch>,
 }
 
 /// Makes the decision.
@@ -67,12 +65,14 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
     if from_client && bytes > config.max_message_bytes as usize {
         return Err(AppendError::TooLarge { bytes, bytes_max: config.max_message_bytes as usize });
     }
-    let producer = producer_batch(header);
-    if from_client && let Some(batch) = &producer {
+    if from_client && let Some(batch) = &producer_batch(header) {
         match view.producers.check(batch) {
             Ok(ProducerVerdict::Append) => {}
             Ok(ProducerVerdict::Duplicate(mark)) => return Ok(AppendPlan::Duplicate(mark)),
             Err(error) => return Err(refused(batch.producer_id, error)),
+        }
+        if !header.attributes.is_transactional() && view.producers.open_transaction(batch.producer_id).is_some() {
+            return Err(AppendError::InTransaction(batch.producer_id));
         }
     }
     let end = view.active.next_offset;
@@ -107,7 +107,6 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
         log_append_time_ms,
         max_timestamp_ms,
         roll: must_roll(view, &place),
-        producer,
     }))
 }
 

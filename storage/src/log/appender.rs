@@ -5,8 +5,9 @@
 use std::rc::Rc;
 
 use coreline_wire::ids::{Offset, Position};
-use coreline_wire::record::ValidBatch;
 use coreline_wire::record::batch::{HEADER_BYTES, patch_base_offset, patch_leader_epoch, patch_log_append_time};
+use coreline_wire::record::control::EndTransactionMarker;
+use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
 use super::state::LogState;
@@ -89,10 +90,12 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         AppendPlan::Append(place) => place,
     };
     let bytes = batch.size_bytes();
-    if !ctx.origin.uses_reserve() && !store.space.admits(bytes as u64, store.memory.unflushed()) {
+    // Without markers nobody could end a transaction on a full disk.
+    let uses_reserve = ctx.origin.uses_reserve() || header.attributes.is_control();
+    if !uses_reserve && !store.space.admits(bytes as u64, store.memory.unflushed()) {
         return Err(AppendError::DiskFull { free_bytes: store.space.free_bytes() }.into());
     }
-    if ctx.origin.uses_reserve() && store.space.is_exhausted() {
+    if uses_reserve && store.space.is_exhausted() {
         return Err(AppendError::DiskFull { free_bytes: store.space.free_bytes() }.into());
     }
     if !store.journal.try_reserve(store.journal_bytes(bytes)) {
@@ -108,7 +111,9 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         .reserve(store.memory.pool(), id, segment_base, position, bytes, store.config.tail_chunk_bytes_max)
         .map_err(Refusal::NoMemory)?;
     write_stamped(state, batch, &place);
-    let class = config.durability;
+    // A power cut must not take a part of a committed transaction, nor a marker that its coordinator will not send again.
+    let is_of_transaction = header.attributes.is_transactional() && !(planted!(MarkerInTopicsClass) && header.attributes.is_control());
+    let class = if is_of_transaction { DurabilityClass::Durable } else { config.durability };
     let after = match class {
         _ if class == DurabilityClass::Durable || flush_due(state, &config, &place, ctx.now_ms) => AckAfter::Flush,
         DurabilityClass::Memory => AckAfter::Push,
@@ -146,9 +151,10 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     let interval = config.index_interval_bytes;
     state.segments.active_mut().add_batch(bytes as u32, place.next_offset, place.base_offset, place.max_timestamp_ms, interval, ctx.now_ms);
     state.epochs.observe(place.leader_epoch, place.base_offset);
-    if let Some(producer) = &place.producer {
-        state.producers.apply(producer, place.base_offset, place.max_timestamp_ms, ctx.now_ms, config.producers_max as usize);
-        state.producers_changed = true;
+    if header.has_producer_id() {
+        let placed = BatchHeader { base_offset: place.base_offset.get(), max_timestamp: place.max_timestamp_ms, ..*header };
+        let marker = EndTransactionMarker::of_batch(header, batch.bytes());
+        state.producers_changed |= state.producers.observe(&placed, marker, ctx.now_ms, config.producers_max as usize);
     }
     state.last_ticket = ticket;
     state.ack_progress.appended(class, place.next_offset);

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
-use super::append_plan::producer_batch;
 use super::flusher::segment_file;
 use super::producer_state::ProducerTable;
 use super::producers_file::load_producers;
@@ -18,30 +17,42 @@ use crate::segment::sums::{SUM_BLOCK_BYTES, SavedSums, SegmentSums};
 
 /// Reads what opening has left: the last block, and the producers when they are in a file or must be rebuilt. Several may do it at once.
 pub(crate) async fn load<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> Result<(), StorageError> {
-    load_head(store, log).await?;
-    let saved = {
-        let state = log.state.borrow();
-        if !state.producers_missing {
-            return Ok(());
+    let head = load_head(store, log).await;
+    // Readers of committed records need the producers, also if the last block is damaged.
+    let producers = load_missing_producers(store, log).await;
+    head.and(producers)
+}
+
+async fn load_missing_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> Result<(), StorageError> {
+    loop {
+        let swaps = log.steady().await;
+        let (saved, end) = {
+            let state = log.state.borrow();
+            if !state.producers_missing {
+                return Ok(());
+            }
+            (Some(state.saved.producers.clone()).filter(|_| !state.producers_spoiled), state.log_end())
+        };
+        let loaded = match &saved {
+            Some(saved) => load_producers(&store.disk, &log.dir, saved).await,
+            None => Ok(None),
+        };
+        let (table, rebuilt) = match loaded {
+            Ok(Some((table, covered))) if table.fits(covered, end) => (table, false),
+            Ok(_) => (rebuild_producers(store, log, end).await?, true),
+            Err(error @ StorageError::NewerFormat { .. }) => return Err(error),
+            Err(error) => {
+                tracing::warn!(partition = %log.tp, %error, "cannot use the saved producer state, rebuilding it from the log");
+                (rebuild_producers(store, log, end).await?, true)
+            }
+        };
+        let mut state = log.state.borrow_mut();
+        // Nothing is appended while they are missing, so concurrent loads have read the same. A compaction hides batches from the walk.
+        if state.producers_missing && state.log_end() == end && log.swaps.get() == swaps && (rebuilt || !state.producers_spoiled) {
+            state.set_producers(table, rebuilt);
+            state.producers_changed |= rebuilt;
         }
-        state.saved.producers.clone()
-    };
-    let (table, rebuilt) = match load_producers(&store.disk, &log.dir, &saved).await {
-        Ok(Some((table, _))) => (table, false),
-        Ok(None) => (rebuild_producers(store, log).await?, true),
-        Err(error @ StorageError::NewerFormat { .. }) => return Err(error),
-        Err(error) => {
-            tracing::warn!(partition = %log.tp, %error, "cannot use the saved producer state, rebuilding it from the log");
-            (rebuild_producers(store, log).await?, true)
-        }
-    };
-    let mut state = log.state.borrow_mut();
-    // Nothing is appended while they are missing, so concurrent loads have read the same.
-    if std::mem::take(&mut state.producers_missing) {
-        state.producers = table;
-        state.producers_changed |= rebuilt;
     }
-    Ok(())
 }
 
 /// `load_head`, for a read up to `to` of a segment, when that comes so far.
@@ -103,20 +114,36 @@ pub(crate) async fn load_head<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) 
     Ok(())
 }
 
-/// Reads every batch header of the log that is not damaged: only when the saved producers are lost.
-async fn rebuild_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> Result<ProducerTable, StorageError> {
-    let segments: Vec<(Offset, u32)> = log.state.borrow().segments.iter().map(|s| (s.base_offset, s.size)).collect();
+/// Reads every batch header below `end` that is not damaged, and every marker: only when the saved producers are lost, or a cut goes
+/// further back than they know.
+pub(crate) async fn rebuild_producers<D: Disk>(
+    store: &ShardLogs<D>,
+    log: &LogInner<D>,
+    end: Offset,
+) -> Result<ProducerTable, StorageError> {
+    let (segments, high_watermark): (Vec<_>, _) = {
+        let state = log.state.borrow();
+        let below = state.segments.iter().filter(|s| s.base_offset < end);
+        (below.map(|s| (s.base_offset, s.size, s.next_offset)).collect(), state.high_watermark)
+    };
     let producers_max = log.config.borrow().producers_max as usize;
-    let mut table = ProducerTable::default();
-    for (base, size) in segments {
+    let (mut table, mut undecided) = (ProducerTable::default(), 0);
+    for (base, size, segment_end) in segments {
         locate::locate(store, log, base, 0, size, |batch| {
-            if let Some((header, producer)) = batch.header.and_then(|header| Some((header, producer_batch(&header)?))) {
-                let time = header.max_timestamp;
-                table.apply(&producer, Offset::new(header.base_offset), time, time, producers_max);
+            let next_offset = batch.next_offset.min(segment_end);
+            match batch.header.filter(|header| !header.attributes.is_control() || header.record_count == 0 || batch.marker.is_some()) {
+                Some(_) if next_offset > end => {}
+                Some(header) => _ = table.observe(&header, batch.marker, header.max_timestamp, producers_max),
+                // A later commit of the same producer must not show what a lost marker has aborted.
+                None => undecided += table.abort_open(next_offset.min(end).previous()),
             }
-            true
+            table.settle(high_watermark);
+            next_offset < end
         })
         .await?;
+    }
+    if undecided > 0 {
+        tracing::error!(partition = %log.tp, transactions = undecided, "transactions count as aborted because their markers may be in damaged data");
     }
     Ok(table)
 }

@@ -2,6 +2,7 @@
 
 use coreline_wire::ids::Offset;
 use coreline_wire::record::batch::HEADER_BYTES;
+use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
 use super::scan::{generation, read_range, read_sound, scan};
@@ -22,6 +23,8 @@ pub(crate) struct Located {
     pub next_offset: Offset,
     /// The batch's header; `None` for a stretch that is lost.
     pub header: Option<BatchHeader>,
+    /// The content of a marker that can be read.
+    pub marker: Option<EndTransactionMarker>,
 }
 
 /// Walks from `from` (a batch's start) up to `to`, calling `visit` for each batch and each lost stretch; it says whether to continue.
@@ -38,7 +41,13 @@ pub(crate) async fn locate<D: Disk>(
     loop {
         let walked = scan(store, log, base, position, to, |batch| {
             (position, next_offset) = (batch.end, Offset::new(batch.header.next_offset()));
-            enough = !visit(&Located { position: batch.position, end: batch.end, next_offset, header: Some(batch.header) });
+            enough = !visit(&Located {
+                position: batch.position,
+                end: batch.end,
+                next_offset,
+                header: Some(batch.header),
+                marker: batch.marker,
+            });
             !enough
         });
         let (error, at) = match walked.await {
@@ -61,7 +70,7 @@ pub(crate) async fn locate<D: Disk>(
             return Ok(());
         }
         let (end, following) = found.unwrap_or((to, Offset::MAX));
-        if !visit(&Located { position, end, next_offset: following, header: None }) || end == to {
+        if !visit(&Located { position, end, next_offset: following, header: None, marker: None }) || end == to {
             return Ok(());
         }
         (position, next_offset) = (end, following);

@@ -4,12 +4,16 @@
 //! ordered. An appended batch has the durability that its class promises once `ack_end_offset` has passed it, and is durable once
 //! `durable_end_offset` has. Reads never block the thread. Callers: the broker's partition, the coordinators' driver.
 
+pub mod aborted;
+pub(crate) mod aborted_file;
 pub mod ack_progress;
 pub(crate) mod acks;
 pub mod append_plan;
 mod appender;
+pub(crate) mod committed;
 pub mod cut;
 mod damage;
+mod fields;
 pub(crate) mod flusher;
 pub(crate) mod index_loader;
 pub mod leader_epoch;
@@ -28,6 +32,7 @@ pub(crate) mod sums;
 pub mod tail;
 mod tail_memory;
 mod timestamp;
+pub mod transactions;
 
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -113,6 +118,9 @@ pub enum AppendError {
         /// Epoch of the batch.
         found: ProducerEpoch,
     },
+    /// A batch outside of any transaction while its producer has one open: INVALID_TXN_STATE (48).
+    #[error("producer {0} has an open transaction, and the batch is not part of it")]
+    InTransaction(ProducerId),
     /// Larger than `max.message.bytes`: MESSAGE_TOO_LARGE (10).
     #[error("batch of {bytes} bytes exceeds max.message.bytes = {bytes_max}")]
     TooLarge {
@@ -376,7 +384,9 @@ impl<D: Disk> Log<D> {
 
     /// Sets the high watermark that the next checkpoint saves. Reads return the batches above it as memory, never as file spans.
     pub fn set_high_watermark(&self, offset: Offset) {
-        self.0.state.borrow_mut().high_watermark = offset;
+        let mut state = self.0.state.borrow_mut();
+        state.high_watermark = offset;
+        state.producers.settle(offset);
     }
 
     /// Calls `f` with the new acknowledged end whenever it has advanced. Replaces an earlier one. `f` may append.
@@ -499,6 +509,8 @@ impl<D: Disk> Log<D> {
         }
         // Not saved for that alone: what is saved would be written over in place, and after a start they expire again.
         state.producers.expire(now_ms, expiration_ms);
+        let log_start = state.log_start;
+        state.forget_aborted_below(log_start);
     }
 }
 

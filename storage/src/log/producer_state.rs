@@ -1,13 +1,19 @@
 //! Idempotence per producer: its epoch and its last five batches, so that a retry gets its original offset (KIP-98, KIP-360).
 //!
 //! A sans-I/O table: `check` decides, `apply` records what was appended (also at replay, where nothing is refused), `expire` forgets the
-//! idle. Saved as a producer snapshot (`encode`/`decode`); rebuilt by applying the batches above the snapshot's offset. Open transactions
-//! will live here too.
+//! idle. Saved as a producer snapshot (`encode`/`decode`); rebuilt by applying the batches above the snapshot's offset. The table also
+//! holds the log's transactions (`transactions.rs`).
 
 use std::collections::VecDeque;
 
 use coreline_wire::ids::{Offset, ProducerEpoch, ProducerId};
+use coreline_wire::record::BatchHeader;
+use coreline_wire::record::control::EndTransactionMarker;
 use hashbrown::HashMap;
+
+use super::append_plan::producer_batch;
+use super::fields::Fields;
+use super::transactions::{Transaction, Transactions};
 
 /// Batches remembered per producer: what a client may have in flight at once.
 pub const BATCHES_KEPT: usize = 5;
@@ -88,6 +94,12 @@ pub struct ActiveProducer {
     pub last_sequence: i32,
     /// Greatest timestamp of its last batch, ms since 1970; when it was seen last where that is not known.
     pub last_timestamp_ms: i64,
+    /// The coordinator epoch of its last marker, -1 before the first.
+    pub coordinator_epoch: i32,
+    /// Offset of its last marker, if that is known.
+    pub last_marker: Option<Offset>,
+    /// Its open transaction.
+    pub transaction: Option<Transaction>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,12 +107,40 @@ struct Producer {
     epoch: ProducerEpoch,
     last_seen_ms: i64,
     marks: VecDeque<BatchMark>,
+    /// `None` unless it has used transactions.
+    markers: Option<Markers>,
+}
+
+/// What the markers of a producer have left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Markers {
+    coordinator_epoch: i32,
+    /// Offset of the last one; -1 if there is none, or it was cut off.
+    last: Offset,
+    /// The epoch has no batch yet, so the next sequence is 0.
+    starts_over: bool,
+}
+
+impl Markers {
+    const NONE: Markers = Markers { coordinator_epoch: -1, last: Offset::NONE, starts_over: false };
+}
+
+impl Producer {
+    fn new(epoch: ProducerEpoch, now_ms: i64) -> Producer {
+        Producer { epoch, last_seen_ms: now_ms, marks: VecDeque::new(), markers: None }
+    }
+
+    fn last_marker(&self) -> Option<Offset> {
+        self.markers.map(|markers| markers.last).filter(|last| *last >= Offset::ZERO)
+    }
 }
 
 /// The producers of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTable {
     producers: HashMap<ProducerId, Producer>,
+    /// `None` until the first transaction.
+    transactions: Option<Box<Transactions>>,
 }
 
 impl ProducerTable {
@@ -109,25 +149,57 @@ impl ProducerTable {
         self.producers.len()
     }
 
-    /// True when none is known.
+    /// True when there is nothing to save.
     pub fn is_empty(&self) -> bool {
-        self.producers.is_empty()
+        self.producers.is_empty() && self.transactions.is_none()
     }
 
-    /// Producers with the offset of their last record: the batches that hold them stay when a log is compacted.
+    /// The transactions, if the log has seen any.
+    pub fn transactions(&self) -> Option<&Transactions> {
+        self.transactions.as_deref()
+    }
+
+    /// The same, to change them.
+    pub fn transactions_mut(&mut self) -> Option<&mut Transactions> {
+        self.transactions.as_deref_mut()
+    }
+
+    /// Notes the high watermark.
+    pub fn settle(&mut self, high_watermark: Offset) {
+        if let Some(transactions) = &mut self.transactions {
+            transactions.settle(high_watermark);
+        }
+    }
+
+    /// The open transaction of a producer.
+    pub fn open_transaction(&self, id: ProducerId) -> Option<Transaction> {
+        self.transactions.as_ref()?.open_of(id)
+    }
+
+    /// Producers with the offset of their last record, or else of their last marker: these batches stay when a log is compacted.
     pub fn last_offsets(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
-        self.producers.iter().filter_map(|(id, p)| p.marks.back().map(|mark| (*id, mark.last_offset)))
+        self.producers.iter().filter_map(|(id, p)| Some((*id, p.marks.back().map(|mark| mark.last_offset).or(p.last_marker())?)))
+    }
+
+    /// What is remembered of a producer.
+    pub fn get(&self, id: ProducerId) -> Option<ActiveProducer> {
+        let p = self.producers.get(&id)?;
+        let last = p.marks.back();
+        let last_batch = last.filter(|mark| mark.timestamp_ms >= 0 && Some(mark.last_offset) > p.last_marker());
+        Some(ActiveProducer {
+            producer_id: id,
+            epoch: p.epoch,
+            last_sequence: last.map_or(-1, |mark| mark.last_sequence),
+            last_timestamp_ms: last_batch.map_or(p.last_seen_ms, |mark| mark.timestamp_ms),
+            coordinator_epoch: p.markers.map_or(-1, |markers| markers.coordinator_epoch),
+            last_marker: p.last_marker(),
+            transaction: self.open_transaction(id),
+        })
     }
 
     /// What is remembered of each producer, by id.
     pub fn active(&self) -> Vec<ActiveProducer> {
-        let one = |(id, p): (&ProducerId, &Producer)| ActiveProducer {
-            producer_id: *id,
-            epoch: p.epoch,
-            last_sequence: p.marks.back().map_or(-1, |mark| mark.last_sequence),
-            last_timestamp_ms: p.marks.back().map(|mark| mark.timestamp_ms).filter(|ms| *ms >= 0).unwrap_or(p.last_seen_ms),
-        };
-        let mut all: Vec<_> = self.producers.iter().map(one).collect();
+        let mut all: Vec<_> = self.producers.keys().filter_map(|id| self.get(*id)).collect();
         all.sort_unstable_by_key(|producer| producer.producer_id);
         all
     }
@@ -150,6 +222,9 @@ impl ProducerTable {
             return Ok(ProducerVerdict::Duplicate(*mark));
         }
         match producer.marks.back() {
+            None if batch.first_sequence != 0 && producer.markers.is_some_and(|markers| markers.starts_over) => {
+                Err(ProducerError::OutOfOrderSequence { expected: 0, found: batch.first_sequence })
+            }
             None => Ok(ProducerVerdict::Append),
             Some(last) => {
                 let expected = sequence_after(last.last_sequence, 1);
@@ -162,22 +237,67 @@ impl ProducerTable {
         }
     }
 
-    /// Records an appended batch, whose greatest timestamp is `timestamp_ms`; never refuses. `producers_max` bounds the table: beyond it
-    /// the longest idle sixteenth is forgotten.
-    pub fn apply(&mut self, batch: &ProducerBatch, base_offset: Offset, timestamp_ms: i64, now_ms: i64, producers_max: usize) {
-        if !self.producers.contains_key(&batch.producer_id) && self.producers.len() >= producers_max {
+    /// Records any batch of the log, with the content of a marker; never refuses. `header` has the offset and the time that the batch has
+    /// in the log. True if the table has changed.
+    pub fn observe(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>, now_ms: i64, producers_max: usize) -> bool {
+        let (base_offset, batch) = (Offset::new(header.base_offset), producer_batch(header));
+        if let Some(batch) = &batch {
+            self.apply(batch, base_offset, header.max_timestamp, now_ms, producers_max);
+        }
+        if !header.attributes.is_transactional() || header.producer_id < 0 {
+            return batch.is_some();
+        }
+        let (producer_id, epoch) = (ProducerId::new(header.producer_id), ProducerEpoch::new(header.producer_epoch));
+        let is_later = self.producers.get(&producer_id).is_some_and(|known| known.epoch < epoch);
+        let markers = self.touch(producer_id, epoch, now_ms, producers_max).markers.get_or_insert(Markers::NONE);
+        if !header.attributes.is_control() {
+            markers.starts_over = false;
+            let (first_offset, last_offset) = (base_offset, Offset::new(header.last_offset()));
+            self.transactions.get_or_insert_default().add_batch(Transaction {
+                producer_id,
+                epoch,
+                first_offset,
+                last_offset,
+                since_ms: now_ms,
+            });
+            return true;
+        }
+        (markers.last, markers.starts_over) = (base_offset, markers.starts_over || is_later);
+        // Compaction leaves a marker without its record only where nothing is left of its transaction.
+        markers.coordinator_epoch = marker.map_or(markers.coordinator_epoch, |marker| marker.coordinator_epoch);
+        let transactions = self.transactions.get_or_insert_default();
+        if let Some(marker) = marker {
+            transactions.end(producer_id, base_offset, marker.committed);
+        }
+        true
+    }
+
+    /// Takes all open transactions for aborted at `offset`, because their markers may have been there. Returns their number.
+    pub fn abort_open(&mut self, offset: Offset) -> usize {
+        let Some(transactions) = &mut self.transactions else { return 0 };
+        let open: Vec<Transaction> = transactions.open().collect();
+        open.iter().for_each(|open| transactions.end(open.producer_id, offset, false));
+        open.len()
+    }
+
+    /// The entry of a producer that was just seen with this epoch.
+    fn touch(&mut self, id: ProducerId, epoch: ProducerEpoch, now_ms: i64, producers_max: usize) -> &mut Producer {
+        if !self.producers.contains_key(&id) && self.producers.len() >= producers_max {
             self.forget_idlest(producers_max);
         }
-        let producer = self.producers.entry(batch.producer_id).or_insert_with(|| Producer {
-            epoch: batch.epoch,
-            last_seen_ms: now_ms,
-            marks: VecDeque::new(),
-        });
-        if producer.epoch != batch.epoch {
-            producer.epoch = batch.epoch;
+        let producer = self.producers.entry(id).or_insert_with(|| Producer::new(epoch, now_ms));
+        if producer.epoch != epoch {
+            producer.epoch = epoch;
             producer.marks.clear();
         }
         producer.last_seen_ms = producer.last_seen_ms.max(now_ms);
+        producer
+    }
+
+    /// Records the sequences of an appended batch, whose greatest timestamp is `timestamp_ms`; never refuses. `producers_max` bounds the
+    /// table: beyond it the longest idle sixteenth of those without an open transaction is forgotten.
+    pub fn apply(&mut self, batch: &ProducerBatch, base_offset: Offset, timestamp_ms: i64, now_ms: i64, producers_max: usize) {
+        let producer = self.touch(batch.producer_id, batch.epoch, now_ms, producers_max);
         if producer.marks.len() == BATCHES_KEPT {
             producer.marks.pop_front();
         }
@@ -190,23 +310,49 @@ impl ProducerTable {
         });
     }
 
-    /// Forgets producers that were not seen for `expiration_ms`.
+    /// Forgets producers that were not seen for `expiration_ms` and have no open transaction.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
-        self.producers.retain(|_, p| now_ms.saturating_sub(p.last_seen_ms) < expiration_ms);
+        let transactions = self.transactions.as_deref().filter(|_| !planted!(OpenProducerExpired));
+        let is_open = |id| transactions.is_some_and(|all| all.open_of(id).is_some());
+        self.producers.retain(|id, p| now_ms.saturating_sub(p.last_seen_ms) < expiration_ms || is_open(*id));
     }
 
-    /// Forgets batches at or above `end` (a log that was cut).
+    /// Whether a snapshot that covers the offsets below `covered` may be used for a log that ends at `end`, which is lower only if a journal
+    /// has lost its end.
+    pub fn fits(&self, covered: Offset, end: Offset) -> bool {
+        covered <= end || self.transactions.is_none()
+    }
+
+    /// Whether `truncate_back(end)` gives the right transactions. Otherwise the table has to be rebuilt from the log.
+    pub fn can_truncate_back(&self, end: Offset) -> bool {
+        self.transactions().is_none_or(|all| all.can_truncate_back(end))
+    }
+
+    /// Forgets batches at or above `end` (a log that was cut). A transactional producer keeps its epochs: its coordinator has made them
+    /// durable, whatever becomes of this log.
     pub fn truncate_back(&mut self, end: Offset) {
         for producer in self.producers.values_mut() {
+            if let Some(markers) = &mut producer.markers {
+                markers.starts_over |= producer.marks.front().is_some_and(|oldest| oldest.last_offset >= end && oldest.first_sequence == 0);
+                markers.last = if markers.last < end { markers.last } else { Offset::NONE };
+            }
             producer.marks.retain(|m| m.last_offset < end);
         }
-        self.producers.retain(|_, p| !p.marks.is_empty());
+        self.producers.retain(|_, p| !p.marks.is_empty() || p.markers.is_some());
+        if let Some(transactions) = &mut self.transactions {
+            transactions.truncate_back(end);
+            for open in transactions.open() {
+                let forgotten = || Producer { markers: Some(Markers::NONE), ..Producer::new(open.epoch, open.since_ms) };
+                self.producers.entry(open.producer_id).or_insert_with(forgotten);
+            }
+        }
     }
 
-    /// Producers that `truncate_back(end)` forgets although the log may have earlier batches of them.
+    /// Producers whose batches `truncate_back(end)` forgets although the log may have earlier batches of them.
     pub fn lost_by_cut(&self, end: Offset) -> impl Iterator<Item = ProducerId> {
         let is_lost = move |p: &Producer| {
-            p.marks.front().is_some_and(|oldest| oldest.last_offset >= end && (p.epoch.get(), oldest.first_sequence) != (0, 0))
+            let is_first = |oldest: &BatchMark| oldest.first_sequence == 0 && (p.epoch.get() == 0 || p.markers.is_some());
+            p.marks.front().is_some_and(|oldest| oldest.last_offset >= end && !is_first(oldest))
         };
         self.producers.iter().filter(move |(_, p)| is_lost(p)).map(|(id, _)| *id)
     }
@@ -214,6 +360,12 @@ impl ProducerTable {
     /// Takes a producer from `found`, which was built from older batches; it was last seen when `before` says. False if it is not there.
     pub fn restore(&mut self, id: ProducerId, found: &mut ProducerTable, before: &ProducerTable) -> bool {
         let Some(mut producer) = found.producers.remove(&id) else { return false };
+        if let Some(kept) = self.producers.get_mut(&id) {
+            if kept.epoch == producer.epoch {
+                kept.marks = producer.marks;
+            }
+            return true;
+        }
         producer.last_seen_ms = before.producers.get(&id).map_or(producer.last_seen_ms, |p| p.last_seen_ms);
         self.producers.insert(id, producer);
         true
@@ -221,6 +373,7 @@ impl ProducerTable {
 
     fn forget_idlest(&mut self, producers_max: usize) {
         let mut by_age: Vec<(i64, ProducerId)> = self.producers.iter().map(|(id, p)| (p.last_seen_ms, *id)).collect();
+        by_age.retain(|(_, id)| self.open_transaction(*id).is_none());
         by_age.sort_unstable();
         let surplus = self.producers.len() + 1 - producers_max;
         for (_, id) in by_age.iter().take(surplus.max(producers_max / 16)) {
@@ -234,7 +387,8 @@ impl ProducerTable {
         ids.sort_unstable();
         let mut out = Vec::with_capacity(12 + ids.len() * (PRODUCER_BYTES + MARK_BYTES * BATCHES_KEPT));
         out.extend_from_slice(&offset.get().to_le_bytes());
-        out.extend_from_slice(&(ids.len() as u32).to_le_bytes());
+        let flag = if self.transactions.is_some() { WITH_TRANSACTIONS } else { 0 };
+        out.extend_from_slice(&(ids.len() as u32 | flag).to_le_bytes());
         for id in ids {
             let producer = &self.producers[&id];
             out.extend_from_slice(&id.get().to_le_bytes());
@@ -248,15 +402,31 @@ impl ProducerTable {
                 out.extend_from_slice(&mark.last_offset.get().to_le_bytes());
                 out.extend_from_slice(&mark.timestamp_ms.to_le_bytes());
             }
+            if self.transactions.is_some() {
+                let markers = producer.markers.unwrap_or(Markers::NONE);
+                let kind: i16 = producer.markers.map_or(0, |markers| if markers.starts_over { 2 } else { 1 });
+                out.extend_from_slice(&kind.to_le_bytes());
+                out.extend_from_slice(&markers.coordinator_epoch.to_le_bytes());
+                out.extend_from_slice(&markers.last.get().to_le_bytes());
+            }
+        }
+        if let Some(transactions) = &self.transactions {
+            transactions.encode(&mut out);
         }
         out
+    }
+
+    /// Whether a snapshot has transactions, so that a release without them must refuse it.
+    pub fn has_transactions(snapshot: &[u8]) -> bool {
+        let mut rest = Fields { bytes: snapshot };
+        rest.i64().and_then(|_| rest.u32()).is_ok_and(|count| count & WITH_TRANSACTIONS != 0)
     }
 
     /// Reads a producer snapshot: the table and the offset it covers. An error text for anything that `encode` cannot have written.
     pub fn decode(bytes: &[u8]) -> Result<(ProducerTable, Offset), &'static str> {
         let mut rest = Fields { bytes };
         let offset = Offset::new(rest.i64()?);
-        let count = rest.u32()? as usize;
+        let (count, has_transactions) = ((rest.u32()? & !WITH_TRANSACTIONS) as usize, ProducerTable::has_transactions(bytes));
         if count > rest.bytes.len() / PRODUCER_BYTES {
             return Err("more producers than bytes");
         }
@@ -279,14 +449,22 @@ impl ProducerTable {
                     timestamp_ms: rest.i64()?,
                 });
             }
-            if producers.insert(id, Producer { epoch, last_seen_ms, marks }).is_some() {
+            let mut markers = None;
+            if has_transactions {
+                let (kind, coordinator_epoch, last) = (rest.i16()?, rest.i32()?, Offset::new(rest.i64()?));
+                markers = (kind > 0).then_some(Markers { coordinator_epoch, last, starts_over: kind == 2 });
+            }
+            if producers.insert(id, Producer { epoch, last_seen_ms, marks, markers }).is_some() {
                 return Err("a producer twice");
             }
         }
-        if rest.bytes.is_empty() { Ok((ProducerTable { producers }, offset)) } else { Err("bytes after the last producer") }
+        let transactions = if has_transactions { Some(Box::new(Transactions::decode(&mut rest)?)) } else { None };
+        if rest.bytes.is_empty() { Ok((ProducerTable { producers, transactions }, offset)) } else { Err("bytes after the last producer") }
     }
 }
 
+/// Set in the count of producers of a snapshot that has transactions.
+const WITH_TRANSACTIONS: u32 = 1 << 31;
 /// Bytes of a producer without its batches.
 const PRODUCER_BYTES: usize = 20;
 /// Bytes of a remembered batch.
@@ -295,30 +473,6 @@ const MARK_BYTES: usize = 32;
 /// The sequence `steps` after `sequence`; 2^31 - 1 is followed by 0.
 pub fn sequence_after(sequence: i32, steps: i32) -> i32 {
     ((i64::from(sequence) + i64::from(steps)) & i64::from(i32::MAX)) as i32
-}
-
-struct Fields<'a> {
-    bytes: &'a [u8],
-}
-
-impl Fields<'_> {
-    fn take<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
-        let (head, rest) = self.bytes.split_first_chunk::<N>().ok_or("cut short")?;
-        self.bytes = rest;
-        Ok(*head)
-    }
-    fn i64(&mut self) -> Result<i64, &'static str> {
-        Ok(i64::from_le_bytes(self.take()?))
-    }
-    fn i32(&mut self) -> Result<i32, &'static str> {
-        Ok(i32::from_le_bytes(self.take()?))
-    }
-    fn u32(&mut self) -> Result<u32, &'static str> {
-        Ok(u32::from_le_bytes(self.take()?))
-    }
-    fn i16(&mut self) -> Result<i16, &'static str> {
-        Ok(i16::from_le_bytes(self.take()?))
-    }
 }
 
 #[cfg(test)]

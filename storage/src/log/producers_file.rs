@@ -48,15 +48,20 @@ pub(crate) async fn save_producers<D: Disk>(
     if bytes.len() <= PRODUCERS_INLINE_BYTES_MAX {
         return Ok(SavedProducers::Inline(bytes));
     }
-    let content = seal_envelope(PRODUCERS_KIND, PRODUCERS_VERSION, offset.get() as u64, &bytes);
-    disk.write_file_unsynced(&dir.join(name::producer_snapshot_file(offset)), &content).await?;
+    disk.write_file_unsynced(&dir.join(name::producer_snapshot_file(offset)), &file_content(&bytes, offset)).await?;
     Ok(SavedProducers::File(offset))
+}
+
+/// The file of a snapshot, in the oldest version that can hold it.
+pub(crate) fn file_content(snapshot: &[u8], offset: Offset) -> Vec<u8> {
+    let version = if ProducerTable::has_transactions(snapshot) { PRODUCERS_VERSION } else { 1 };
+    seal_envelope(PRODUCERS_KIND, version, offset.get() as u64, snapshot)
 }
 
 /// Kind of a producer snapshot file.
 pub(crate) const PRODUCERS_KIND: SnapshotKind = *b"PROD";
-/// Version of its content.
-pub(crate) const PRODUCERS_VERSION: u32 = 1;
+/// Newest version of its content; that of a snapshot with transactions.
+pub(crate) const PRODUCERS_VERSION: u32 = 2;
 /// A producer snapshot up to this size lies in the checkpoint table itself, which saves a file per partition and cycle.
 pub(crate) const PRODUCERS_INLINE_BYTES_MAX: usize = 1024;
 /// Largest producer snapshot that is read, bytes.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
+use coreline_wire::record::control::EndTransactionMarker;
 
 use super::flusher::segment_file;
 use super::{LogInner, sums};
@@ -22,6 +23,8 @@ pub(crate) struct ScannedBatch {
     pub end: u32,
     /// Its header.
     pub header: BatchHeader,
+    /// Its content, if it is a marker that can be read.
+    pub marker: Option<EndTransactionMarker>,
 }
 
 /// Reads bytes `from..to` of a segment, which are what was written there, whatever was found before. `None` when the segment is gone or
@@ -148,7 +151,12 @@ pub(crate) async fn scan<D: Disk>(
             let header = header.map_err(|error| damaged(log, base, position, error.to_string()))?;
             let size = u32::try_from(header.size_bytes()).ok().filter(|size| position.checked_add(*size).is_some());
             let size = size.ok_or_else(|| damaged(log, base, position, "the batch is longer than a segment".into()))?;
-            let batch = ScannedBatch { position, end: position + size, header };
+            let bytes = &window[(position - start) as usize..];
+            if header.attributes.is_control() && bytes.len() < size as usize && position > start {
+                // The next window has all of the marker.
+                break;
+            }
+            let batch = ScannedBatch { position, end: position + size, header, marker: EndTransactionMarker::of_batch(&header, bytes) };
             if !visit(&batch) {
                 return Ok(());
             }

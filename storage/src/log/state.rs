@@ -58,6 +58,12 @@ pub struct LogState {
     pub producers_missing: bool,
     /// Producers changed since they were last captured for a checkpoint.
     pub producers_changed: bool,
+    /// The saved producers name a file that is lost: they have to be rebuilt from the log.
+    pub producers_spoiled: bool,
+    /// The saved producers list no aborted transaction whose marker lies below this offset, so compaction may remove such markers.
+    pub saved_void_below: Offset,
+    /// There may be files of aborted transactions that the producers do not name.
+    pub has_stale_aborted: bool,
     /// Leader epochs.
     pub epochs: LeaderEpochs,
     /// First offset a client may read.
@@ -98,6 +104,9 @@ impl LogState {
             producers: ProducerTable::default(),
             producers_missing: false,
             producers_changed: false,
+            producers_spoiled: false,
+            saved_void_below: Offset::ZERO,
+            has_stale_aborted: false,
             epochs: saved.epochs.clone(),
             log_start: saved.log_start,
             durable_end: segments.active().next_offset,
@@ -148,10 +157,30 @@ impl LogState {
         }
     }
 
-    /// Below this offset no transaction is open and no record can be lost: compaction may process it. Without transactions it is the high
-    /// watermark.
+    /// Below this offset no transaction is open and no record can be lost: compaction may process it. Too high while the producers are
+    /// missing.
     pub fn last_stable_offset(&self) -> Offset {
-        self.high_watermark.min(self.durable_end)
+        self.stable_below(self.high_watermark.min(self.durable_end))
+    }
+
+    /// The last stable offset with this high watermark.
+    pub fn stable_below(&self, high_watermark: Offset) -> Offset {
+        let Some(first) = self.producers.transactions().and_then(|all| all.first_unstable()) else { return high_watermark };
+        let first = if planted!(StableOffsetOneTooHigh) { first.next() } else { first };
+        first.max(self.log_start).min(high_watermark)
+    }
+
+    /// Takes the producers that were saved, or with `rebuilt` found in the log.
+    pub fn set_producers(&mut self, mut table: ProducerTable, rebuilt: bool) {
+        table.settle(self.high_watermark);
+        self.saved_void_below = table.transactions().map_or(Offset::ZERO, |all| all.aborted.void_below());
+        self.has_stale_aborted |= rebuilt;
+        (self.producers, self.producers_missing, self.producers_spoiled) = (table, false, false);
+    }
+
+    /// Forgets the aborted transactions whose markers lie below `offset`, because their records are gone. Saved with the next append.
+    pub fn forget_aborted_below(&mut self, offset: Offset) {
+        self.has_stale_aborted |= self.producers.transactions_mut().is_some_and(|all| all.aborted.forget_below(offset));
     }
 
     /// The recovery point that the flushed bytes allow: the end of the last batch that lies wholly in them. It does not leave a sealed

@@ -207,7 +207,7 @@ async fn first_in_segment<D: Disk>(
             };
             let reached = header.max_timestamp >= timestamp_ms && Offset::new(header.next_offset()) > log_start;
             if reached {
-                candidate = Some(ScannedBatch { position: batch.position, end: batch.end, header });
+                candidate = Some(ScannedBatch { position: batch.position, end: batch.end, header, marker: batch.marker });
             } else {
                 lost = None;
             }

@@ -75,8 +75,8 @@ pub(crate) async fn open_log<D: Disk>(
     match &state.saved.producers {
         SavedProducers::None => {}
         SavedProducers::Inline(bytes) => match ProducerTable::decode(bytes) {
-            Ok((table, _)) => state.producers = table,
-            Err(_) => state.producers_missing = true,
+            Ok((table, covered)) if table.fits(covered, state.log_end()) => state.set_producers(table, false),
+            _ => state.producers_missing = true,
         },
         SavedProducers::File(_) => state.producers_missing = true,
     }

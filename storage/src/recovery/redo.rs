@@ -8,6 +8,7 @@
 
 use bytes::Bytes;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
 use crate::checkpoint::table::RecoveryPoint;
@@ -67,6 +68,8 @@ pub struct RedoBatch {
     pub at: RecoveryPoint,
     /// Its header.
     pub header: BatchHeader,
+    /// Its content, if it is a marker.
+    pub marker: Option<EndTransactionMarker>,
 }
 
 /// Redo of one partition.
@@ -222,7 +225,7 @@ impl Redo {
         if let Some(segment) = self.segments.last_mut() {
             segment.push(data.clone());
         }
-        self.batches.push(RedoBatch { at, header });
+        self.batches.push(RedoBatch { at, header, marker: EndTransactionMarker::of_batch(&header, data) });
         self.epoch = LeaderEpoch::new(header.partition_leader_epoch);
         self.end = RecoveryPoint { segment_base: at.segment_base, position: end, offset: Offset::new(header.next_offset()) };
         Ok(RedoVerdict::Taken)

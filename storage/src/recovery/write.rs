@@ -14,7 +14,7 @@ use crate::checkpoint::table::{CheckpointEntry, CheckpointTable, RecoveryPoint, 
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
-use crate::log::append_plan::producer_batch;
+
 use crate::log::producers_file::{load_producers, save_producers};
 use crate::recovery::journal_end::{journal_cut, log_continues};
 use crate::recovery::redo::{Redo, RedoSegment};
@@ -150,15 +150,18 @@ async fn put_back<D: Disk>(
         epochs.observe(LeaderEpoch::new(header.partition_leader_epoch), Offset::new(header.base_offset));
         if let Some((table, covered)) = &mut producers
             && Offset::new(header.base_offset) >= *covered
-            && let Some(producer) = producer_batch(header)
         {
-            table.apply(&producer, Offset::new(header.base_offset), header.max_timestamp, now_ms, PRODUCERS_RECOVERED_MAX);
+            table.observe(header, batch.marker, now_ms, PRODUCERS_RECOVERED_MAX);
         }
     }
     // A snapshot that has all of it already stays as it is: nothing replaces a file that a table on the disk names.
-    if let Some((mut table, _)) = producers.filter(|(_, covered)| *covered != end.offset) {
-        table.truncate_back(end.offset);
-        entry.producers = save_producers(disk, dir, &table, end.offset).await?;
+    match producers.filter(|(_, covered)| *covered != end.offset) {
+        Some((table, covered)) if !table.fits(covered, end.offset) => entry.producers = SavedProducers::lost(),
+        Some((mut table, _)) => {
+            table.truncate_back(end.offset);
+            entry.producers = save_producers(disk, dir, &table, end.offset).await?;
+        }
+        None => {}
     }
     entry.epochs = epochs;
     entry.sums = redo.sums(&entry.sums);

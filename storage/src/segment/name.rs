@@ -29,6 +29,11 @@ pub fn producer_snapshot_file(offset: Offset) -> String {
     format!("{offset:020}.producers")
 }
 
+/// Name of the file of aborted transactions whose last marker has this offset.
+pub fn aborted_file(last_offset: Offset) -> String {
+    format!("{last_offset:020}.aborted")
+}
+
 /// Name that a log file beyond the recovered end is moved to; never read again, kept for inspection.
 pub fn cut_file(base_offset: Offset, generation: u64) -> String {
     format!("{base_offset:020}.log.cut.{generation}")
@@ -69,6 +74,8 @@ pub enum FileKind {
     Sums(Offset),
     /// Producer snapshot as of this offset.
     ProducerSnapshot(Offset),
+    /// Aborted transactions, the last of them with its marker at this offset.
+    Aborted(Offset),
     /// Compacted batches of the segment with this base offset, of an exchange with this generation that is not finished.
     Compacted(Offset, u64),
     /// Its checksums.
@@ -90,6 +97,7 @@ pub fn parse(name: &str) -> FileKind {
         "sums" => FileKind::Sums(base),
         "log.kept" => FileKind::Kept(base),
         "producers" => FileKind::ProducerSnapshot(base),
+        "aborted" => FileKind::Aborted(base),
         other => match other.split_once(".compacted.").map(|(of, generation)| (of, generation.parse())) {
             Some(("log", Ok(generation))) => FileKind::Compacted(base, generation),
             Some(("sums", Ok(generation))) => FileKind::CompactedSums(base, generation),

@@ -472,6 +472,11 @@ async fn producers(disk: &OfflineDisk, dir: &Path, tp: TopicPartition, entry: Op
         Ok(Some((table, offset))) if *saved != SavedProducers::None => {
             let table: ProducerTable = table;
             visitor.item(Item::Producers { tp, producers: table.len(), offset });
+            for file in table.transactions().map_or(&[][..], |all| all.aborted.files()) {
+                if let Err(error) = crate::log::aborted_file::read(disk, dir, *file).await {
+                    visitor.item(Item::Finding(of_error(dir, Severity::Repairable, &error)));
+                }
+            }
         }
         Ok(_) => {}
         Err(error) => visitor.item(Item::Finding(of_error(dir, Severity::Repairable, &error))),

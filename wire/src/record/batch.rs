@@ -298,7 +298,8 @@ impl RawBatch {
         }
         match origin {
             Origin::Client { zstd_allowed } => check_client(&header, zstd_allowed)?,
-            Origin::Broker => check_appended(&header)?,
+            // Markers and the offsets of a transaction have a producer and no sequence.
+            Origin::Broker => check_appended(&header, !header.attributes.is_transactional())?,
             Origin::Log => check_logged(&header)?,
         }
         Ok(ValidBatch { bytes: self.bytes, header })
@@ -306,7 +307,7 @@ impl RawBatch {
 }
 
 /// The rules for anything that gets its offsets here.
-fn check_appended(header: &BatchHeader) -> Result<(), BatchError> {
+fn check_appended(header: &BatchHeader, needs_sequence: bool) -> Result<(), BatchError> {
     if header.base_offset != 0 {
         return Err(BatchError::BaseOffset(header.base_offset));
     }
@@ -323,8 +324,8 @@ fn check_appended(header: &BatchHeader) -> Result<(), BatchError> {
         producer_epoch: header.producer_epoch,
         base_sequence: header.base_sequence,
     };
-    let is_marker = header.attributes.is_control();
-    if header.has_producer_id() && (header.producer_epoch < 0 || (header.base_sequence < 0 && !is_marker)) {
+    let needs_sequence = needs_sequence && !header.attributes.is_control();
+    if header.has_producer_id() && (header.producer_epoch < 0 || (header.base_sequence < 0 && needs_sequence)) {
         return Err(producer_error);
     }
     if !header.has_producer_id() && header.attributes.is_transactional() {
@@ -337,7 +338,7 @@ fn check_client(header: &BatchHeader, zstd_allowed: bool) -> Result<(), BatchErr
     if header.attributes.is_control() {
         return Err(BatchError::Control);
     }
-    check_appended(header)?;
+    check_appended(header, true)?;
     if header.compression() == Some(Compression::Zstd) && !zstd_allowed {
         return Err(codec_error(header));
     }

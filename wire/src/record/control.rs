@@ -5,8 +5,10 @@
 
 use bytes::Bytes;
 
+use super::attributes::Compression;
+use super::batch::{BatchHeader, HEADER_BYTES};
 use super::builder::BatchBuilder;
-use super::iter::Record;
+use super::iter::{Record, Records};
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
 
@@ -95,6 +97,15 @@ impl EndTransactionMarker {
         let mut d = Decoder::new(record.value.unwrap_or_default());
         d.i16()?;
         Ok(Some(EndTransactionMarker { committed, coordinator_epoch: d.i32()? }))
+    }
+
+    /// Reads the marker of the batch that `bytes` begin with; `None` for any other batch, and for one that is cut short.
+    pub fn of_batch(header: &BatchHeader, bytes: &[u8]) -> Option<EndTransactionMarker> {
+        if !header.attributes.is_control() || header.compression() != Some(Compression::None) {
+            return None;
+        }
+        let record = Records::new(bytes.get(HEADER_BYTES..header.size_bytes())?, header.record_count).ok()?.next()?.ok()?;
+        EndTransactionMarker::parse(&record).ok()?
     }
 
     /// Builds the control batch that carries the marker.

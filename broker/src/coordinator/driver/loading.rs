@@ -218,7 +218,7 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
             }
         }
         let mut machine = self.machine.borrow_mut();
-        records.iter().for_each(|record| machine.replay(partition, record));
+        records.iter().for_each(|logged| logged.replay(&mut *machine, partition));
     }
 }
 

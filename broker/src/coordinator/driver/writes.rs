@@ -12,11 +12,13 @@ use super::{Inner, Term};
 use crate::coordinator::batch;
 use crate::coordinator::machine::{Encoded, Event, LogRecord, Machine, WriteId};
 use crate::coordinator::{CoordinatorLog, Runtime};
+use crate::partition::claim::Claim;
 
 /// A write that waits for its batch.
 pub(super) struct Queued<M: Machine> {
     write: Write,
     records: Rc<Vec<M::Record>>,
+    claim: Option<Claim>,
 }
 
 #[derive(Clone, Copy)]
@@ -31,13 +33,15 @@ struct Write {
 struct Batch {
     writes: Vec<Write>,
     records: Vec<Encoded>,
+    claim: Option<Claim>,
 }
 
 impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
     pub(super) fn enqueue(self: &Rc<Self>, id: WriteId, partition: i32, records: Rc<Vec<M::Record>>) {
         let mut all = self.served.borrow_mut();
         let Some(served) = all.get_mut(&partition) else { return };
-        served.writes.push_back(Queued { write: Write { id, since_ms: self.runtime.now().ticks_ms }, records });
+        let claim = self.machine.borrow().claim(id);
+        served.writes.push_back(Queued { write: Write { id, since_ms: self.runtime.now().ticks_ms }, records, claim });
         if !std::mem::replace(&mut served.has_writer, true) {
             let (inner, term) = (self.clone(), served.term);
             self.runtime.spawn(Box::pin(async move { inner.write(term).await }));
@@ -47,12 +51,13 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
     /// Appends the queued writes of a partition, batch by batch, until the queue is empty or `term` has ended.
     async fn write(self: Rc<Self>, term: Term) {
         let (topic, Term { partition, epoch, .. }) = (M::TOPIC, term);
-        while let Some(Batch { writes, records }) = self.next_batch(term) {
-            if records.is_empty() {
+        while let Some(Batch { writes, records, claim }) = self.next_batch(term) {
+            let is_claimed = claim.is_some();
+            if records.is_empty() && !is_claimed {
                 continue;
             }
-            let outcome = match batch::encode(&records, self.config.compression, self.runtime.now().wall_ms) {
-                Ok(batch) => self.watch(term, &writes, self.log.append(partition, epoch, batch)).await.map(|_| ()),
+            let outcome = match batch::encode(&records, claim.as_ref(), self.config.compression, self.runtime.now().wall_ms) {
+                Ok(batch) => self.watch(term, &writes, self.log.append(partition, epoch, batch, claim)).await.map(|_| ()),
                 Err(error) => {
                     tracing::error!(topic, partition, %error, "a batch of a coordinator's topic does not encode");
                     Err(ErrorCode::UnknownServerError)
@@ -63,6 +68,8 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
                 Err(error @ (ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)) => {
                     tracing::debug!(topic, partition, %error, "the leader of a coordinator's partition changed during an append");
                 }
+                // Fenced producers and repeated markers are ordinary.
+                Err(error) if is_claimed => tracing::debug!(topic, partition, %error, "a part of a transaction was not appended"),
                 Err(error) => tracing::warn!(topic, partition, %error, writes = writes.len(), "an append to a coordinator's topic failed"),
             }
             if !self.holds(term) {
@@ -144,13 +151,17 @@ impl<M: Machine, L: CoordinatorLog, R: Runtime> Inner<M, L, R> {
                 }
             };
             let one_bytes: usize = one.iter().map(batch::size_bytes).sum();
-            if bytes > 0 && bytes + one_bytes > self.config.append_batch_max_bytes {
+            if bytes > 0 && (bytes + one_bytes > self.config.append_batch_max_bytes || queued.claim.is_some()) {
                 served.writes.push_front(queued);
                 break;
             }
             bytes += one_bytes;
             batch.writes.push(queued.write);
             batch.records.append(&mut one);
+            batch.claim = queued.claim;
+            if batch.claim.is_some() {
+                break;
+            }
         }
         drop(all);
         for write in failed {

@@ -96,7 +96,7 @@ fn nothing_is_told_before_the_end_of_the_log_at_the_election_is_committed() {
 fn partitions_that_wait_for_their_replicas_do_not_keep_the_others_from_loading() {
     let partitions = 2 * LOADERS as i32;
     let record = Record::Group { group: "g".into(), value: None }.encode().expect("encodes");
-    let batch = batch::encode(&[record], Compression::None, 0).expect("encodes");
+    let batch = batch::encode(&[record], None, Compression::None, 0).expect("encodes");
     let log = FakeLog::default();
     *log.0.partitions.borrow_mut() = Some([vec![vec![batch]; LOADERS], vec![Vec::new(); LOADERS]].concat());
     log.0.uncommitted.set(1);

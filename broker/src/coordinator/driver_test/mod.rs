@@ -160,7 +160,13 @@ impl CoordinatorLog for FakeLog {
         Ok(())
     }
 
-    async fn append(&self, partition: i32, epoch: LeaderEpoch, batch: Bytes) -> Result<Offset, ErrorCode> {
+    async fn append(
+        &self,
+        partition: i32,
+        epoch: LeaderEpoch,
+        batch: Bytes,
+        _: Option<crate::partition::claim::Claim>,
+    ) -> Result<Offset, ErrorCode> {
         poll_fn(|_| if self.0.held.get() { Poll::Pending } else { Poll::Ready(()) }).await;
         self.0.check(epoch)?;
         let error = self.0.append_errors.borrow_mut().pop_front();
@@ -499,7 +505,7 @@ fn nothing_is_told_of_a_partition_that_is_not_read_to_its_end() {
 fn damaged_partitions_keep_no_others_from_loading_and_no_groups_from_lists() {
     let log = FakeLog::default();
     let good = Record::Group { group: "g".into(), value: Some(Default::default()) }.encode().expect("encodes");
-    let batch = batch::encode(&[good], Compression::None, 0).expect("encodes");
+    let batch = batch::encode(&[good], None, Compression::None, 0).expect("encodes");
     let mut partitions = vec![Vec::new(); LOADERS + 1];
     partitions[LOADERS].push(batch);
     *log.0.partitions.borrow_mut() = Some(partitions);
@@ -521,7 +527,7 @@ fn records_that_cannot_be_read_do_not_keep_the_others_from_loading() {
     let good = Record::Group { group: "g".into(), value: Some(Default::default()) }.encode().expect("encodes");
     let newer = (Bytes::from_static(&[0, 9, 0, 1, b'g']), Some(Bytes::from_static(&[0, 0])));
     let broken = (Bytes::from_static(&[0, 2, 0, 9, b'g']), None);
-    let batch = batch::encode(&[newer, broken, good], Compression::None, 0).expect("encodes");
+    let batch = batch::encode(&[newer, broken, good], None, Compression::None, 0).expect("encodes");
     *log.0.partitions.borrow_mut() = Some(vec![vec![batch, Bytes::from_static(b"not a batch")]]);
     let broker = Broker::start(log);
     assert_eq!(broker.driver.inspect(|machine| (machine.is_loaded(), machine.group_count())), (true, 1));

@@ -87,7 +87,9 @@ impl Slot {
         let asked = asked.filter(|(.., error)| error.is_ok()).map(|(topic, partition, _)| (topic, partition));
         let on_the_way = offsets_on_the_way(ctx, &request.group_id);
         let known = |(topic, partition): &(&str, i32)| {
-            self.image.offset(&request.group_id, topic, *partition).is_some() || on_the_way.contains(&(*topic, *partition))
+            self.image.offset(&request.group_id, topic, *partition).is_some()
+                || self.image.pending.has(&request.group_id, topic, *partition)
+                || on_the_way.contains(&(*topic, *partition))
         };
         let keys: BTreeSet<(&str, i32)> = asked.filter(known).collect();
         let records: Vec<Record> = keys.into_iter().map(|(topic, partition)| tombstone(&request.group_id, topic, partition)).collect();
@@ -97,9 +99,10 @@ impl Slot {
         append_in_parts(ctx, records, PendingWrite::DeletedOffsets { token, answer });
     }
 
-    /// Tombstones for all offsets of a group, including commits in flight.
+    /// Tombstones for all offsets of a group, including commits in flight and those of open transactions.
     pub(super) fn offset_tombstones(&self, ctx: &Context<'_>, group_id: &str) -> Vec<Record> {
         let mut keys = offsets_on_the_way(ctx, group_id);
+        keys.extend(self.image.pending.of(group_id).map(|(topic, partition, _)| (topic.as_str(), partition)));
         for (topic, partitions) in self.image.offsets.get(group_id).into_iter().flatten() {
             keys.extend(partitions.keys().map(|partition| (topic.as_str(), *partition)));
         }

@@ -6,13 +6,15 @@ use std::rc::Rc;
 
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{LeaderEpoch, ProducerId};
 
 use super::{Action, ClassicGroup, DeletedTopic, Event, Group, GroupCoordinator, GroupEvent, Slot, SlotState, Timer};
 use crate::coordinator::Now;
-use crate::coordinator::machine::Machine;
+use crate::coordinator::machine::{Machine, Transactional, WriteId};
 use crate::coordinator::messages::{GroupRequest, GroupResponse};
 use crate::coordinator::record::Record;
 use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::partition::claim::Claim;
 
 impl Machine for GroupCoordinator {
     const TOPIC: &'static str = GROUP_OFFSETS_TOPIC;
@@ -28,7 +30,7 @@ impl Machine for GroupCoordinator {
                 self.slots.resize_with(usize::try_from(partitions).unwrap_or(0), Slot::default);
                 Vec::new()
             }
-            Event::Elected { partition, .. } => self.elected(partition, now),
+            Event::Elected { partition, epoch } => self.elected(partition, epoch, now),
             Event::Loaded { partition } => self.loaded(partition, now),
             Event::Unreadable { partition } => {
                 if let Some(slot) = self.slot_mut(partition) {
@@ -41,8 +43,7 @@ impl Machine for GroupCoordinator {
                 if let Some(slot) = self.slot_mut(partition) {
                     *slot = Slot::default();
                 }
-                self.writes.forget(partition);
-                Vec::new()
+                self.writes.forget(partition)
             }
             Event::Request { token, request, nonce } => self.request(token, request, nonce, now),
             Event::Cancelled { token, key } => self.cancelled(token, &key, now),
@@ -69,6 +70,18 @@ impl Machine for GroupCoordinator {
         }
     }
 
+    fn replay_transactional(&mut self, partition: i32, producer: ProducerId, part: &Transactional<Record>) {
+        match (self.slot_mut(partition), part) {
+            (Some(slot), Transactional::Record(record)) => slot.image.pending.add(producer, record),
+            (Some(slot), Transactional::End { committed }) => slot.image.end_transaction(producer, *committed),
+            (None, _) => {}
+        }
+    }
+
+    fn claim(&self, write: WriteId) -> Option<Claim> {
+        self.writes.claim(write)
+    }
+
     fn key(request: &GroupRequest) -> Option<&str> {
         request.group_id()
     }
@@ -79,10 +92,10 @@ impl Machine for GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    fn elected(&mut self, partition: i32, now: Now) -> Vec<Action> {
+    fn elected(&mut self, partition: i32, epoch: LeaderEpoch, now: Now) -> Vec<Action> {
         let (interval_ms, partitions) = (self.config.retention_check_interval_ms, self.slots.len() as i64);
         let Some(slot) = self.slot_mut(partition) else { return Vec::new() };
-        slot.state = SlotState::Loading;
+        (slot.state, slot.epoch) = (SlotState::Loading, Some(epoch));
         // Spread the checks over the interval.
         let after_ms = interval_ms.saturating_add(interval_ms.saturating_mul(partition.into()) / partitions);
         vec![Action::SetTimer { partition, timer: Timer::Retention(partition), at_ms: now.ticks_ms.saturating_add(after_ms) }]
@@ -97,7 +110,7 @@ impl GroupCoordinator {
         for id in slot.image.consumer.keys().cloned().collect::<Vec<_>>() {
             slot.resume_consumer(&mut ctx, &id);
         }
-        let ids = slot.image.groups.keys().chain(slot.image.offsets.keys());
+        let ids = slot.image.groups.keys().chain(slot.image.offsets.keys()).chain(slot.image.pending.groups());
         for id in ids {
             if slot.groups.contains_key(id.as_str()) {
                 continue;
@@ -124,6 +137,8 @@ impl GroupCoordinator {
         let slot = usize::try_from(partition).ok().and_then(|partition| self.slots.get(partition));
         let topics = slot.into_iter().flat_map(|slot| slot.image.offsets.values().flatten());
         let topics = topics.flat_map(|(name, partitions)| partitions.values().map(move |value| (name, value.topic_id)));
+        let pending = slot.into_iter().flat_map(|slot| slot.image.pending.groups().flat_map(|group| slot.image.pending.of(group)));
+        let topics = topics.chain(pending.map(|(name, _, value)| (name, value.topic_id)));
         let topics: BTreeSet<(&String, TopicId)> = topics.filter(|(_, id)| *id != TopicId::ZERO).collect();
         let removed = topics.into_iter().filter(|(_, id)| self.cluster.was_removed(*id));
         removed.map(|(name, id)| DeletedTopic { name: name.clone(), id }).collect()

@@ -85,7 +85,11 @@ impl Slot {
             GroupRequest::Describe(group_id) => self.describe(ctx, token, &group_id),
             GroupRequest::Delete(group_id) => self.delete(ctx, token, &group_id),
             GroupRequest::DeleteOffsets(request) => self.delete_offsets(ctx, token, request),
-            GroupRequest::Locate | GroupRequest::List(_) | GroupRequest::ConsumerHeartbeat(_) | GroupRequest::ConsumerDescribe { .. } => {}
+            GroupRequest::Locate
+            | GroupRequest::List(_)
+            | GroupRequest::EndTransaction { .. }
+            | GroupRequest::ConsumerHeartbeat(_)
+            | GroupRequest::ConsumerDescribe { .. } => {}
         }
     }
 

@@ -1,8 +1,11 @@
-//! The durable image of one partition of `__consumer_offsets`: the state after a restart. Changed only by [`Image::replay`].
+//! The durable image of one partition of `__consumer_offsets`: the state after a restart. Changed only by what is in the log.
 
 use std::collections::BTreeMap;
 
+use coreline_wire::ids::ProducerId;
+
 use super::consumer::ConsumerState;
+use super::pending::Pending;
 use crate::coordinator::record::{GroupValue, OffsetValue, Record};
 
 /// The groups and committed offsets in the log.
@@ -14,11 +17,16 @@ pub struct Image {
     pub consumer: BTreeMap<String, ConsumerState>,
     /// Committed offsets by group, topic and partition, without empty maps.
     pub offsets: BTreeMap<String, BTreeMap<String, BTreeMap<i32, OffsetValue>>>,
+    /// Offsets of open transactions.
+    pub pending: Pending,
 }
 
 impl Image {
     /// Applies one record, both at start-up and after an append. Cannot fail.
     pub fn replay(&mut self, record: &Record) {
+        if let Record::Offset { group, topic, partition, value } = record {
+            self.pending.supersede(group, topic, *partition, value.is_none());
+        }
         match record {
             Record::Group { group, value: Some(value) } => {
                 self.groups.insert(group.clone(), value.clone());
@@ -41,6 +49,13 @@ impl Image {
         }
     }
 
+    /// Applies the marker of a transaction.
+    pub(super) fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
+        for (group, (topic, partition), value) in self.pending.end(producer, committed) {
+            self.offsets.entry(group).or_default().entry(topic).or_default().insert(partition, value);
+        }
+    }
+
     /// The committed offset of one partition.
     pub fn offset(&self, group: &str, topic: &str, partition: i32) -> Option<&OffsetValue> {
         self.offsets.get(group)?.get(topic)?.get(&partition)
@@ -48,7 +63,10 @@ impl Image {
 
     /// Whether the log has any record of the group.
     pub fn knows(&self, group: &str) -> bool {
-        self.groups.contains_key(group) || self.offsets.contains_key(group) || self.consumer.contains_key(group)
+        self.groups.contains_key(group)
+            || self.offsets.contains_key(group)
+            || self.consumer.contains_key(group)
+            || self.pending.has_group(group)
     }
 
     fn forget_offset(&mut self, group: &str, topic: &str, partition: i32) {

@@ -15,8 +15,10 @@ mod image;
 mod join;
 mod kind;
 mod leave;
+mod marker;
 mod member;
 mod offset;
+mod pending;
 mod rebalance;
 mod retention;
 mod state;
@@ -29,10 +31,11 @@ use std::fmt;
 use std::rc::Rc;
 
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::LeaderEpoch;
 
 pub use classic::ClassicGroup;
-pub(crate) use consumer::Regexes;
 pub use consumer::{Assignor, ConsumerGroup, ConsumerGroupState, ConsumerState, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, Search};
+pub(crate) use consumer::{Regexes, compile_pattern};
 pub use image::Image;
 pub use kind::Group;
 pub use member::Member;
@@ -127,6 +130,8 @@ pub struct GroupCoordinator {
 #[derive(Debug, Default)]
 struct Slot {
     state: SlotState,
+    /// The epoch in which this node leads the partition.
+    epoch: Option<LeaderEpoch>,
     image: Image,
     groups: BTreeMap<Rc<str>, Group>,
     /// Topics whose offsets must be removed at the next opportunity.
@@ -252,6 +257,9 @@ impl GroupCoordinator {
         let refuse = |error| vec![Action::Answer(token, request.refuse(error))];
         if let GroupRequest::List(request) = &request {
             return vec![Action::Answer(token, GroupResponse::Listed(self.list(request)))];
+        }
+        if let GroupRequest::EndTransaction { partition, leader_epoch, marker } = request {
+            return self.end_transaction(token, (partition, leader_epoch), marker, now);
         }
         let Some(group_id) = request.group_id() else { return refuse(ErrorCode::InvalidRequest) };
         // As in Kafka, the empty group id may have offsets but no members. Members of the consumer protocol get an error message.

@@ -1,4 +1,4 @@
-//! OffsetCommit and OffsetFetch: checks who may commit, and returns the committed offsets.
+//! OffsetCommit, TxnOffsetCommit and OffsetFetch: checks who may commit, and returns the committed offsets.
 
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
@@ -17,14 +17,15 @@ impl Slot {
         if !error.is_ok() {
             return ctx.answer(token, GroupResponse::Commit(request.refuse(error)));
         }
-        if let Some(group) = self.classic(&request.group_id) {
+        let transaction = request.transaction;
+        if let Some(group) = self.classic(&request.group_id).filter(|_| transaction.is_none()) {
             group.touch(ctx, &request.member_id);
         }
         let (records, answer) = commit_records(ctx, request);
         if records.is_empty() {
             return ctx.answer(token, GroupResponse::Commit(answer));
         }
-        ctx.append(records, PendingWrite::Commit { token, answer });
+        ctx.append(records, PendingWrite::Commit { token, answer, transaction });
     }
 
     fn validate_commit(&self, request: &OffsetCommit, is_full: bool) -> ErrorCode {
@@ -43,7 +44,7 @@ impl Slot {
     /// Returns the durable offsets. A missing group has none, which is not an error.
     pub(super) fn fetch(&mut self, ctx: &mut Context<'_>, token: Token, request: OffsetFetch) {
         let known = self.image.offsets.get(&request.group_id);
-        let topics = match request.topics {
+        let mut topics: Vec<(String, Vec<FetchedOffset>)> = match request.topics {
             Some(topics) => {
                 let fetch = |name: &str, partition| match known.and_then(|topics| topics.get(name)?.get(&partition)) {
                     Some(value) => fetched(partition, value),
@@ -57,12 +58,25 @@ impl Slot {
                 all.map(|(name, partitions)| (name.clone(), partitions.iter().map(|(p, value)| fetched(*p, value)).collect())).collect()
             }
         };
+        if request.require_stable && self.image.pending.has_group(&request.group_id) {
+            for (topic, partitions) in &mut topics {
+                for offset in partitions.iter_mut().filter(|offset| self.image.pending.has(&request.group_id, topic, offset.partition)) {
+                    *offset = FetchedOffset { error: ErrorCode::UnstableOffsetCommit, ..FetchedOffset::none(offset.partition) };
+                }
+            }
+        }
         ctx.answer(token, GroupResponse::Fetch(FetchAnswer { error: ErrorCode::None, topics }));
     }
 }
 
 fn fetched(partition: i32, value: &OffsetValue) -> FetchedOffset {
-    FetchedOffset { partition, offset: value.offset, leader_epoch: value.leader_epoch, metadata: value.metadata.clone() }
+    FetchedOffset {
+        partition,
+        offset: value.offset,
+        leader_epoch: value.leader_epoch,
+        metadata: value.metadata.clone(),
+        error: ErrorCode::None,
+    }
 }
 
 fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, CommitAnswer) {
@@ -111,9 +125,9 @@ impl ClassicGroup {
         if request.generation_id < 0 && self.is(ClassicState::Empty) {
             return ErrorCode::None;
         }
-        if request.generation_id < 0 && request.member_id.is_empty() && request.instance_id.is_none() {
-            // Only members may commit to a group that is in use.
-            return ErrorCode::UnknownMemberId;
+        if request.names_no_member() {
+            // Only members may commit to a group that is in use. Producers from before KIP-447 cannot name one.
+            return if request.transaction.is_some() { ErrorCode::None } else { ErrorCode::UnknownMemberId };
         }
         let error = self.validate_member(&request.member_id, request.instance_id.as_deref());
         if !error.is_ok() {
@@ -123,7 +137,7 @@ impl ClassicGroup {
             return ErrorCode::IllegalGeneration;
         }
         // The member belongs to this generation, but owns nothing before it has its assignment.
-        if self.is(ClassicState::CompletingRebalance) {
+        if self.is(ClassicState::CompletingRebalance) && request.transaction.is_none() {
             return ErrorCode::RebalanceInProgress;
         }
         ErrorCode::None

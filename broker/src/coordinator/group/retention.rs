@@ -54,7 +54,8 @@ impl GroupCoordinator {
 impl Slot {
     fn retention(&mut self, ctx: &mut Context<'_>) {
         for (id, group) in &mut self.groups {
-            if ctx.writes.any_of_group(id) || self.converting.contains(id) || ctx.writes.len() >= ctx.config.max_pending_writes {
+            let is_in_use = ctx.writes.any_of_group(id) || self.converting.contains(id) || self.image.pending.has_group(id);
+            if is_in_use || ctx.writes.len() >= ctx.config.max_pending_writes {
                 continue;
             }
             let offsets = self.image.offsets.get(&**id);
@@ -106,6 +107,9 @@ impl Slot {
                 let partitions = by_topic.get(name).into_iter().flatten();
                 partitions.for_each(|(partition, value)| note(group, name, *partition, value));
             }
+        }
+        for group in self.image.pending.groups() {
+            self.image.pending.of(group).for_each(|(topic, partition, value)| note(group, topic, partition, value));
         }
         for record in ctx.writes.records_of_partition(ctx.partition) {
             if let Record::Offset { group, topic, partition, value: Some(value) } = record {

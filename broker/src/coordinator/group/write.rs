@@ -9,10 +9,11 @@ use coreline_wire::error_code::ErrorCode;
 use super::consumer::ConsumerWrite;
 use super::member::Member;
 use super::state::ClassicState;
-use super::{Action, ClassicGroup, Context, DeletedTopic, Group, GroupCoordinator, Slot, Token, WriteId, append_error};
+use super::{Action, ClassicGroup, Context, DeletedTopic, Group, GroupCoordinator, Slot, Token, WriteId, append_error, marker};
 use crate::coordinator::Now;
 use crate::coordinator::messages::{CommitAnswer, GroupResponse, JoinAnswer, OffsetDeleteAnswer};
 use crate::coordinator::record::{GroupValue, Record};
+use crate::partition::claim::{Claim, Marker, Permit, Producer};
 
 /// What a write is for, with the requests that wait for it.
 #[derive(Debug)]
@@ -26,7 +27,9 @@ pub(super) enum PendingWrite {
     /// A static member that rejoined under a new id while its group is stable.
     StaticRejoin(Box<StaticRejoin>),
     /// Committed offsets.
-    Commit { token: Token, answer: CommitAnswer },
+    Commit { token: Token, answer: CommitAnswer, transaction: Option<(Producer, Permit)> },
+    /// The marker of a transaction. It has no records and belongs to no group.
+    Marker { token: Token, marker: Marker },
     /// Tombstones of offsets that no request waits for.
     Offsets(Removal),
     /// Tombstones of offsets that an administrator deletes.
@@ -51,7 +54,8 @@ impl PendingWrite {
     /// Returns refusals for the requests that wait for an overdue write. The write itself continues.
     fn refuse_waiting_requests(&mut self, refusal: ErrorCode) -> Vec<(Token, GroupResponse)> {
         match self {
-            PendingWrite::Commit { token, answer } => vec![(*token, GroupResponse::Commit(answer.clone().refuse(refusal)))],
+            PendingWrite::Marker { token, .. } => vec![(*token, GroupResponse::TransactionEnded(refusal))],
+            PendingWrite::Commit { token, answer, .. } => vec![(*token, GroupResponse::Commit(answer.clone().refuse(refusal)))],
             PendingWrite::DeletedOffsets { token, .. } => {
                 vec![(*token, GroupResponse::DeletedOffsets(OffsetDeleteAnswer { error: refusal, topics: Vec::new() }))]
             }
@@ -64,7 +68,10 @@ impl PendingWrite {
 
     /// Whether this writes the group itself, not its offsets.
     fn is_state(&self) -> bool {
-        !matches!(self, PendingWrite::Commit { .. } | PendingWrite::Offsets(_) | PendingWrite::DeletedOffsets { .. })
+        !matches!(
+            self,
+            PendingWrite::Commit { .. } | PendingWrite::Marker { .. } | PendingWrite::Offsets(_) | PendingWrite::DeletedOffsets { .. }
+        )
     }
 }
 
@@ -177,12 +184,26 @@ impl Writes {
         }
     }
 
-    /// Forgets the writes of a partition that another node now leads.
-    pub(super) fn forget(&mut self, partition: i32) {
-        let of_partition = self.in_flight.iter().filter(|(_, write)| write.partition == partition);
-        for id in of_partition.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.end(id);
+    /// What makes a write a part of a transaction.
+    pub(super) fn claim(&self, write: WriteId) -> Option<Claim> {
+        match self.in_flight.get(&write)?.pending {
+            PendingWrite::Commit { transaction: Some((producer, permit)), .. } => Some(Claim::Offsets(producer, permit)),
+            PendingWrite::Marker { marker, .. } => Some(Claim::Marker(marker)),
+            _ => None,
         }
+    }
+
+    /// Forgets the writes of a partition that another node now leads. Answers those of markers, because the driver only knows the
+    /// partitions of groups.
+    pub(super) fn forget(&mut self, partition: i32) -> Vec<Action> {
+        let of_partition = self.in_flight.iter().filter(|(_, write)| write.partition == partition);
+        let mut answers = Vec::new();
+        for id in of_partition.map(|(id, _)| *id).collect::<Vec<_>>() {
+            if let Some(Write { pending: PendingWrite::Marker { token, .. }, .. }) = self.end(id) {
+                answers.push(Action::Answer(token, marker::answer(Err(ErrorCode::NotLeaderOrFollower))));
+            }
+        }
+        answers
     }
 
     fn end(&mut self, write: WriteId) -> Option<Write> {
@@ -213,8 +234,16 @@ impl GroupCoordinator {
         let Some(Write { partition, records, mut pending, parts, .. }) = self.writes.end(write) else { return Vec::new() };
         let is_full = self.group_count() >= self.config.max_groups;
         let Some((slot, mut ctx)) = self.open(partition, now) else { return Vec::new() };
-        if outcome.is_ok() {
-            records.iter().for_each(|record| slot.image.replay(record));
+        match pending {
+            _ if outcome.is_err() => {}
+            PendingWrite::Marker { marker, .. } => slot.image.end_transaction(marker.producer.id, marker.committed),
+            PendingWrite::Commit { transaction: Some((producer, _)), .. } => {
+                records.iter().for_each(|record| slot.image.pending.add(producer.id, record));
+            }
+            _ => records.iter().for_each(|record| slot.image.replay(record)),
+        }
+        if let PendingWrite::Marker { token, .. } = pending {
+            return vec![Action::Answer(token, marker::answer(outcome))];
         }
         // All records of a write belong to one group.
         let Some(group_id) = records.first().map(|record| record.group().to_owned()) else { return Vec::new() };
@@ -238,7 +267,7 @@ impl GroupCoordinator {
         self.writes.overdue += 1;
         let (partition, is_state) = (write.partition, write.pending.is_state());
         let answers = write.pending.refuse_waiting_requests(refusal);
-        let Some(group_id) = write.records.first().map(|record| record.group().to_owned()) else { return Vec::new() };
+        let group_id = write.records.first().map_or("", Record::group).to_owned();
         let Some((slot, mut ctx)) = self.open(partition, now) else { return Vec::new() };
         answers.into_iter().for_each(|(token, response)| ctx.answer(token, response));
         if let Some(group) = slot.classic_mut(&group_id) {
@@ -273,7 +302,8 @@ impl Slot {
                 }
             }
             PendingWrite::Consumer(write) => self.consumer_written(ctx, group_id, *write, outcome),
-            PendingWrite::Commit { token, answer } => self.commit_written(ctx, group_id, token, answer, outcome),
+            PendingWrite::Commit { token, answer, .. } => self.commit_written(ctx, group_id, token, answer, outcome),
+            PendingWrite::Marker { .. } => {}
             PendingWrite::Offsets(Removal { topics, parts }) => {
                 if let Err(error) = outcome {
                     tracing::warn!(group = group_id, %error, "offsets could not be removed; it is tried again");

@@ -14,17 +14,7 @@ use coreline_wire::record::{BatchHeader, Compression, Origin, Records, ValidBatc
 use hashbrown::{HashMap, HashSet};
 
 use super::key_map::KeyMap;
-
-/// An aborted transaction that has records in the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Aborted {
-    /// Its producer.
-    pub producer_id: ProducerId,
-    /// First offset of its records.
-    pub first_offset: Offset,
-    /// Offset of its marker.
-    pub last_offset: Offset,
-}
+use crate::log::aborted::Aborted;
 
 /// Everything a pass knows while it walks over batches.
 #[derive(Debug)]
@@ -39,8 +29,10 @@ pub struct Pass {
     pub last_of_producer: HashMap<ProducerId, Offset>,
     /// The log end offset. The batch before it stays, empty if necessary, so that followers and consumers reach that offset.
     pub log_end: Offset,
-    /// Aborted transactions; `None` before the log was searched for transactions.
-    pub aborted: Option<Vec<Aborted>>,
+    /// Every aborted transaction that begins below the end of the pass, wherever its marker is: by producer, in order.
+    pub aborted: HashMap<ProducerId, Vec<Aborted>>,
+    /// An abort marker from this offset on stays: a start would list its transaction again, and clients would never see it end.
+    pub void_below: Offset,
     /// Producers of whose transaction a batch was met since its last marker.
     pub open_transactions: HashSet<ProducerId>,
     /// Decompressed records, reused.
@@ -72,8 +64,6 @@ pub struct Filtered {
 /// Why a chunk was not processed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// There are transactions: find the aborted ones and start the pass over.
-    NeedTransactions,
     /// A batch is damaged: byte within the chunk, and why.
     Damaged(usize, String),
 }
@@ -87,7 +77,7 @@ impl Pass {
             let (header, batch) = batch.map_err(|e| Stop::Damaged(position, e.to_string()))?;
             if Offset::new(header.last_offset()) >= from {
                 let batch = batch.validate(Origin::Log).map_err(|e| Stop::Damaged(position, e.to_string()))?;
-                if !self.learn_batch(&batch, from)? {
+                if !self.learn_batch(&batch, from) {
                     return Ok(false);
                 }
             }
@@ -97,10 +87,10 @@ impl Pass {
         Ok(true)
     }
 
-    fn learn_batch(&mut self, batch: &ValidBatch, from: Offset) -> Result<bool, Stop> {
+    fn learn_batch(&mut self, batch: &ValidBatch, from: Offset) -> bool {
         let header = batch.header();
-        if self.is_of_transaction(header)? && (header.attributes.is_control() || self.is_aborted(header)) {
-            return Ok(true);
+        if header.attributes.is_control() || self.is_aborted(header) {
+            return true;
         }
         let mut scratch = std::mem::take(&mut self.scratch);
         // What cannot be decoded keeps its keys to itself, and stays whole.
@@ -117,12 +107,12 @@ impl Pass {
                 {
                     self.keys.set_latest(offset.previous());
                     self.scratch = scratch;
-                    return Ok(false);
+                    return false;
                 }
             }
         }
         self.scratch = scratch;
-        Ok(true)
+        true
     }
 
     /// Filters a chunk of whole batches.
@@ -141,7 +131,7 @@ impl Pass {
 
     fn filter_batch(&mut self, batch: &ValidBatch, out: &mut Filtered) -> Result<(), Option<Stop>> {
         let header = *batch.header();
-        let in_transaction = self.is_of_transaction(&header).map_err(Some)?;
+
         let mut scratch = std::mem::take(&mut self.scratch);
         let payload = payload_of(batch, &mut scratch);
         let horizon = delete_horizon_ms(&header);
@@ -152,14 +142,19 @@ impl Pass {
         if header.attributes.is_control() {
             let ends = payload.is_none_or(|payload| ends_transaction(&header, payload));
             marks_nothing = ends && !self.open_transactions.remove(&ProducerId::new(header.producer_id));
-            discard = marks_nothing && passed;
-        } else if in_transaction {
+            let is_abort = payload.is_some_and(|payload| control_type(&header, payload) == Some(ControlType::Abort));
+            discard = marks_nothing && passed && !(is_abort && Offset::new(header.base_offset) >= self.void_below);
+        } else if header.attributes.is_transactional() {
             self.open_transactions.insert(ProducerId::new(header.producer_id));
             discard = self.is_aborted(&header);
         }
         let is_last = self.last_of_producer.get(&ProducerId::new(header.producer_id)) == Some(&Offset::new(header.last_offset()))
             || Offset::new(header.next_offset()) == self.log_end;
-        let verdicts = payload.and_then(|payload| self.judge_records(&header, payload, discard, passed));
+        // Aborted records go even if they cannot be decoded, because the index forgets their transaction.
+        let (payload, verdicts) = match payload.and_then(|payload| self.judge_records(&header, payload, discard, passed)) {
+            None if discard => (Some(&[][..]), Some(Verdicts { kept: Vec::new(), tombstones: false })),
+            verdicts => (payload, verdicts),
+        };
         let written = match (&verdicts, payload) {
             (Some(verdicts), Some(payload)) => {
                 let kept = verdicts.kept.iter().filter(|keep| **keep).count();
@@ -206,18 +201,11 @@ impl Pass {
         Some(verdicts)
     }
 
-    fn is_of_transaction(&self, header: &BatchHeader) -> Result<bool, Stop> {
-        let of_transaction = header.attributes.is_control() || header.attributes.is_transactional();
-        if of_transaction && self.aborted.is_none() {
-            return Err(Stop::NeedTransactions);
-        }
-        Ok(of_transaction)
-    }
-
     fn is_aborted(&self, header: &BatchHeader) -> bool {
-        let (producer_id, base_offset) = (ProducerId::new(header.producer_id), Offset::new(header.base_offset));
-        let of = |a: &Aborted| a.producer_id == producer_id && (a.first_offset..a.last_offset).contains(&base_offset);
-        self.aborted.as_ref().is_some_and(|aborted| aborted.iter().any(of))
+        let offset = Offset::new(header.base_offset);
+        let of_producer = self.aborted.get(&ProducerId::new(header.producer_id)).filter(|_| header.attributes.is_transactional());
+        let next = of_producer.and_then(|all| all.get(all.partition_point(|one| one.last_offset < offset)));
+        next.is_some_and(|next| next.first_offset <= offset)
     }
 }
 
@@ -225,42 +213,6 @@ struct Verdicts {
     kept: Vec<bool>,
     /// A tombstone is among those that stay.
     tombstones: bool,
-}
-
-/// Finds the aborted transactions of a log from its batches in order.
-#[derive(Debug, Default)]
-pub struct TransactionScan {
-    first_offset: HashMap<ProducerId, Offset>,
-    /// What was found.
-    pub aborted: Vec<Aborted>,
-}
-
-impl TransactionScan {
-    /// Adds the next chunk of whole batches.
-    pub fn add(&mut self, chunk: Bytes) -> Result<(), Stop> {
-        let mut position = 0;
-        for batch in Batches::new(chunk) {
-            let damaged = |e: String| Stop::Damaged(position, e);
-            let (header, batch) = batch.map_err(|e| damaged(e.to_string()))?;
-            if header.attributes.is_control() {
-                let batch = batch.validate(Origin::Log).map_err(|e| damaged(e.to_string()))?;
-                if let Some(kind) = control_type(&header, batch.payload()).filter(|kind| is_marker(*kind))
-                    && let Some(first_offset) = self.first_offset.remove(&ProducerId::new(header.producer_id))
-                    && kind == ControlType::Abort
-                {
-                    self.aborted.push(Aborted {
-                        producer_id: ProducerId::new(header.producer_id),
-                        first_offset,
-                        last_offset: Offset::new(header.base_offset),
-                    });
-                }
-            } else if header.attributes.is_transactional() {
-                self.first_offset.entry(ProducerId::new(header.producer_id)).or_insert(Offset::new(header.base_offset));
-            }
-            position += header.size_bytes();
-        }
-        Ok(())
-    }
 }
 
 fn is_marker(kind: ControlType) -> bool {

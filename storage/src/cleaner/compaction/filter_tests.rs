@@ -38,7 +38,8 @@ fn pass(now_ms: i64) -> Pass {
         now_ms,
         delete_retention_ms: DAY,
         last_of_producer: HashMap::new(),
-        aborted: None,
+        aborted: HashMap::new(),
+        void_below: Offset::ZERO,
         open_transactions: HashSet::new(),
         scratch: Vec::new(),
     }
@@ -47,11 +48,6 @@ fn pass(now_ms: i64) -> Pass {
 /// Learns and filters a whole log.
 fn compact(mut pass: Pass, log: &[Vec<u8>]) -> Vec<u8> {
     let bytes = Bytes::from(log.concat());
-    if pass.aborted.is_some() {
-        let mut scan = TransactionScan::default();
-        scan.add(bytes.clone()).unwrap();
-        pass.aborted = Some(scan.aborted);
-    }
     assert!(pass.learn(bytes.clone(), Offset::new(0)).unwrap());
     let filtered = pass.filter(bytes).unwrap();
     assert_eq!(filtered.batches.iter().map(|b| b.bytes as usize).sum::<usize>(), filtered.bytes.len());
@@ -161,14 +157,15 @@ fn of_an_aborted_transaction_nothing_stays_and_its_marker_goes_last() {
         data(5, Some((2, 2)), true, &[("c", Some("committed"))]),
         marker(6, 2, true),
     ];
-    assert_eq!(pass(NOW).learn(Bytes::from(log.concat()), Offset::new(0)), Err(Stop::NeedTransactions));
-    let with = |now_ms| Pass { aborted: Some(Vec::new()), ..pass(now_ms) };
-    let once = compact(with(NOW), &log);
+    let aborted = Aborted { producer_id: ProducerId::new(2), first_offset: Offset::new(1), last_offset: Offset::new(4) };
+    let once = compact(Pass { aborted: [(aborted.producer_id, vec![aborted])].into_iter().collect(), ..pass(NOW) }, &log);
+    let with = |now_ms| Pass { void_below: Offset::new(5), ..pass(now_ms) };
     assert_eq!(shown(&once), ["0:a=committed", "3:marker", "4:marker", "5:c=committed", "6:marker"]);
     // The abort marks nothing any more: it gets its horizon now, and goes when that has passed.
     let twice = compact(with(NOW), &[once]);
     assert_eq!(shown(&twice).len(), 5);
     assert_eq!(shown(&compact(with(NOW + DAY - 1), std::slice::from_ref(&twice))).len(), 5);
+    assert_eq!(shown(&compact(pass(NOW + DAY), std::slice::from_ref(&twice))).len(), 5, "a start would list it again");
     let over = compact(with(NOW + DAY), &[twice]);
     assert_eq!(shown(&over), ["0:a=committed", "3:marker", "5:c=committed", "6:marker"]);
 }

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
-use super::filter::{Filtered, Pass, Stop, TransactionScan};
+use super::filter::{Filtered, Pass, Stop};
 use super::key_map::KeyMap;
 use super::plan::{Dirty, SegmentFacts, groups};
 use super::swap::{self, NewSegment, SwapFile};
@@ -22,7 +22,7 @@ use super::{CompactionConfig, CompactionReport, facts};
 use crate::cleaner::Cleaner;
 use crate::error::StorageError;
 use crate::io::Disk;
-use crate::log::{LogInner, load, scan};
+use crate::log::{LogInner, committed, load, scan};
 use crate::segment::name;
 
 /// Makes the pass. `None` when it ended early because the log was changed meanwhile (deleted, shortened).
@@ -35,48 +35,45 @@ pub(super) async fn run<D: Disk>(
 ) -> Result<Option<CompactionReport>, StorageError> {
     // Producers may not have been read since the start.
     load::load(&cleaner.logs, log).await?;
-    let mut io = Throttle::new(cleaner, config);
-    // As they are now: a try that ended early may have exchanged some.
-    let sources = || -> Vec<SegmentFacts> { facts(log).into_iter().filter(|s| s.settled && s.base_offset < dirty.end).collect() };
-    let mut aborted = None;
-    // Twice at most: again when the first try has met a transaction.
-    for _ in 0..2 {
-        let pass = Pass {
-            // As many keys as there can be records.
-            keys: KeyMap::new(config.keys_bytes, config.load_factor, u64::try_from(dirty.end - dirty.from).unwrap_or(0)),
-            now_ms,
-            delete_retention_ms: log.config.borrow().delete_retention_ms,
-            last_of_producer: log.state.borrow().producers.last_offsets().collect(),
-            log_end: log.state.borrow().log_end(),
-            aborted: aborted.take(),
-            open_transactions: HashSet::new(),
-            scratch: Vec::new(),
-        };
-        let ended = match compact(cleaner, log, &sources(), dirty, pass, &mut io).await {
-            Ok(report) => return Ok(report),
-            Err(ended) => ended,
-        };
-        if let Err(error) = swap::discard(cleaner, log).await {
-            tracing::warn!(partition = %log.tp, %error, "cannot remove the files of a cancelled compaction, the next start removes them");
-        }
-        match ended {
-            Ended::Gone => return Ok(None),
-            Ended::Failed(error) => return Err(error),
-            Ended::NeedTransactions => match find_aborted(cleaner, log, &sources(), &mut io).await? {
-                None => return Ok(None),
-                found => aborted = found,
-            },
-        }
+    if dirty.end > log.state.borrow().last_stable_offset() {
+        return Ok(None);
     }
-    Ok(None)
+    let Some(all) = committed::aborted(&cleaner.logs, log, Offset::ZERO, dirty.end).await? else { return Ok(None) };
+    let mut aborted: HashMap<_, Vec<_>> = HashMap::new();
+    for one in all.into_iter().filter(|one| one.last_offset < dirty.end || !planted!(LaterAbortMarkerMissed)) {
+        aborted.entry(one.producer_id).or_default().push(one);
+    }
+    let sources: Vec<SegmentFacts> = facts(log).into_iter().filter(|s| s.settled && s.base_offset < dirty.end).collect();
+    let pass = Pass {
+        // As many keys as there can be records.
+        keys: KeyMap::new(config.keys_bytes, config.load_factor, u64::try_from(dirty.end - dirty.from).unwrap_or(0)),
+        now_ms,
+        delete_retention_ms: log.config.borrow().delete_retention_ms,
+        last_of_producer: log.state.borrow().producers.last_offsets().collect(),
+        log_end: log.state.borrow().log_end(),
+        aborted,
+        void_below: log.state.borrow().saved_void_below,
+        open_transactions: HashSet::new(),
+        scratch: Vec::new(),
+    };
+    let ended = match compact(cleaner, log, &sources, dirty, pass, &mut Throttle::new(cleaner, config)).await {
+        Ok(report) => return Ok(report.inspect(|report| log.state.borrow_mut().forget_aborted_below(report.cleaned_to))),
+        Err(ended) => ended,
+    };
+    if let Err(error) = swap::discard(cleaner, log).await {
+        tracing::warn!(partition = %log.tp, %error, "cannot remove the files of a cancelled compaction, the next start removes them");
+    }
+    match ended {
+        Ended::Gone => Ok(None),
+        Ended::Failed(error) => Err(error),
+    }
 }
 
 /// Why a try ended without an exchange.
 enum Ended {
     /// The log was changed meanwhile.
     Gone,
-    /// There are transactions.
-    NeedTransactions,
+
     /// An error.
     Failed(StorageError),
 }
@@ -202,43 +199,9 @@ async fn compact<D: Disk>(
     Ok(Some(report))
 }
 
-/// Every aborted transaction in the sources; `None` when the log was changed meanwhile: with a part of them, records of the others would
-/// count.
-async fn find_aborted<D: Disk>(
-    cleaner: &Cleaner<D>,
-    log: &Rc<LogInner<D>>,
-    sources: &[SegmentFacts],
-    io: &mut Throttle<'_, D>,
-) -> Result<Option<Vec<super::filter::Aborted>>, StorageError> {
-    let mut scan = TransactionScan::default();
-    for source in sources {
-        let mut chunks = Chunks::new(source);
-        loop {
-            let chunk = match chunks.next(cleaner, log, io).await {
-                Ok(Some(chunk)) => chunk,
-                Ok(None) => break,
-                Err(Ended::Failed(error)) => return Err(error),
-                Err(_) => return Ok(None),
-            };
-            let at = chunks.position;
-            if let Err(stop) = scan.add(chunk)
-                && let Ended::Failed(error) = ended(log, source, at, stop)
-            {
-                return Err(error);
-            }
-        }
-    }
-    Ok(Some(scan.aborted))
-}
-
-fn ended<D: Disk>(log: &LogInner<D>, source: &SegmentFacts, chunk_at: u32, stop: Stop) -> Ended {
-    match stop {
-        Stop::NeedTransactions => Ended::NeedTransactions,
-        Stop::Damaged(at, why) => {
-            let path = log.path(&name::log_file(source.base_offset));
-            Ended::Failed(StorageError::corrupt(&path, Some(u64::from(chunk_at) + at as u64), why))
-        }
-    }
+fn ended<D: Disk>(log: &LogInner<D>, source: &SegmentFacts, chunk_at: u32, Stop::Damaged(at, why): Stop) -> Ended {
+    let path = log.path(&name::log_file(source.base_offset));
+    Ended::Failed(StorageError::corrupt(&path, Some(u64::from(chunk_at) + at as u64), why))
 }
 
 /// Whole batches of a segment, some at a time.

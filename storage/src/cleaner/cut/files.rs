@@ -109,6 +109,7 @@ pub(crate) async fn trim<D: Disk>(disk: &D, dir: &Path, entry: &CheckpointEntry)
                 entry.keeps_segment(base)
             }
             FileKind::ProducerSnapshot(offset) => entry.producers == SavedProducers::File(offset),
+            FileKind::Aborted(last) => last < point.offset && entry.producers != SavedProducers::None,
             FileKind::Kept(_) => false,
             FileKind::Compacted(..) | FileKind::CompactedSums(..) | FileKind::Other => true,
         };

@@ -15,7 +15,7 @@ use crate::log::locate::locate;
 use crate::log::producer_state::ProducerTable;
 use crate::log::producers_file::save_producers;
 use crate::log::shard_logs::ShardLogs;
-use crate::log::{LogInner, index_loader};
+use crate::log::{LogInner, index_loader, load};
 
 /// Bytes before the cut that are searched at most.
 const SEARCH_BYTES_MAX: u64 = 64 << 20;
@@ -27,6 +27,10 @@ pub(super) async fn at<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: 
     let before = log.state.borrow().producers.clone();
     if planted!(ProducersNotCut) {
         return Ok(before);
+    }
+    if !before.can_truncate_back(point.offset) {
+        // Markers below the high watermark go, as after an unclean election.
+        return load::rebuild_producers(store, log, point.offset).await;
     }
     let mut wanted: BTreeSet<ProducerId> = before.lost_by_cut(point.offset).collect();
     let mut table = before.clone();

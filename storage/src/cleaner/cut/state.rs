@@ -31,9 +31,13 @@ pub(super) fn apply(state: &mut LogState, cut: Prepared, alignment: u32) -> Rele
     }
     (state.head_missing, state.image_needed) = (false, head.is_some());
     (state.written_head, state.flushed_head) = (head.clone(), head);
-    (state.producers, state.producers_missing, state.producers_changed) = (producers, false, false);
+
     state.epochs = entry.epochs.clone();
     (state.log_start, state.high_watermark) = (entry.log_start, entry.high_watermark);
+    // The entry may name the snapshot that was there before.
+    let saved_void_below = state.saved_void_below;
+    state.set_producers(producers, true);
+    (state.producers_changed, state.saved_void_below) = (false, state.saved_void_below.min(saved_void_below));
     (state.durable_end, state.ack_progress) = (entry.point.offset, AckProgress::new(entry.point.offset));
     state.read_marks.clear();
     state.cleaned_to = None;

@@ -422,7 +422,8 @@ impl Slot {
     /// Removes consumer groups without members and offsets.
     pub(in crate::coordinator::group) fn consumer_retention(&mut self, ctx: &mut Context<'_>) {
         let unused = |(id, state): (&String, &ConsumerState)| {
-            let unused = state.members.is_empty() && !self.image.offsets.contains_key(id) && !ctx.writes.any_of_group(id);
+            let has_offsets = self.image.offsets.contains_key(id) || self.image.pending.has_group(id);
+            let unused = state.members.is_empty() && !has_offsets && !ctx.writes.any_of_group(id);
             (unused && !self.converting.contains(id.as_str())).then(|| Rc::<str>::from(id.as_str()))
         };
         let unused: Vec<Rc<str>> = self.image.consumer.iter().filter_map(unused).collect();
@@ -455,16 +456,17 @@ impl Slot {
     fn validate_consumer_commit(&self, request: &mut OffsetCommit) -> ErrorCode {
         let Some(state) = self.image.consumer.get(&request.group_id) else { return ErrorCode::UnknownMemberId };
         let epoch = request.generation_id;
-        if epoch < 0 && state.members.is_empty() {
+        let in_transaction = request.transaction.is_some();
+        if epoch < 0 && state.members.is_empty() || in_transaction && request.names_no_member() {
             return ErrorCode::None;
         }
         let Some(member) = state.members.get(&request.member_id) else { return ErrorCode::UnknownMemberId };
         // Version 9 is the first with member epochs, and the first that reports missing groups.
-        if member.classic.is_none() && !request.reports_missing_group {
+        if member.classic.is_none() && !request.reports_missing_group && !in_transaction {
             return ErrorCode::UnsupportedVersion;
         }
         let current = state.current_of(&request.member_id);
-        let stale = if member.classic.is_some() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch };
+        let stale = if member.classic.is_some() || in_transaction { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch };
         if epoch > current.epoch {
             return stale;
         }
@@ -475,7 +477,8 @@ impl Slot {
                 }
             }
         }
-        ErrorCode::None
+        let is_refused = request.topics.iter().flat_map(|topic| &topic.partitions).any(|partition| !partition.refused.is_ok());
+        if in_transaction && is_refused { stale } else { ErrorCode::None }
     }
 
     fn validate_consumer_fetch(&self, request: &OffsetFetch) -> ErrorCode {

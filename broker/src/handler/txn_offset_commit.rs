@@ -1,0 +1,100 @@
+//! TxnOffsetCommit (key 28, v0-5): commits offsets of a group as a part of a transaction.
+//!
+//! - v2: leader epochs (KIP-320)
+//! - v3: generation, member and instance, so that a consumer that has lost its partitions is fenced (KIP-447)
+//! - v4: TRANSACTION_ABORTABLE
+//! - v5: adds the group's partition to the transaction; before, AddOffsetsToTxn must have done that (KIP-890)
+//!
+//! The transaction coordinator is asked here and not in the group's write queue, where the marker that it waits for could stand behind.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use coreline_wire::TopicPartition;
+use coreline_wire::acl::ResourceType;
+use coreline_wire::api::ApiKey;
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{LeaderEpoch, Offset};
+use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestPartition;
+use kafka_protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
+use kafka_protocol::messages::{TopicName, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+
+use super::codec;
+use super::offset_commit::{self, Asked, Outcomes};
+use super::transactions::producer;
+use crate::coordinator::messages::{OffsetCommit, PartitionCommit};
+use crate::coordinator::partition::partition_of;
+use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::partition::claim::{Permit, Producer, Question};
+use crate::request::{HandlerResult, RequestContext};
+use crate::shard::Shard;
+use crate::shard::transaction::relay;
+
+/// First version that adds the partition.
+const ADDING_VERSION: i16 = 5;
+
+/// Commits the offsets. They count when the transaction is committed.
+pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
+    let request: TxnOffsetCommitRequest = codec::decode(ctx, body)?;
+    let topics = request.topics.iter().map(|topic| Asked {
+        key: topic.name.clone(),
+        name: Some(topic.name.to_string()),
+        partitions: topic.partitions.iter().map(partition).collect(),
+    });
+    if let Some(error) = shard.gate(ctx).refusal(ResourceType::TransactionalId, &request.transactional_id) {
+        let refused = topics.map(|topic| (topic.key, topic.partitions.iter().map(|p| (p.partition, error)).collect()));
+        return codec::encode(ctx, &respond(refused.collect(), ctx.api_version));
+    }
+    let group = OffsetCommit {
+        group_id: request.group_id.to_string(),
+        generation_id: request.generation_id,
+        member_id: request.member_id.to_string(),
+        instance_id: request.group_instance_id.as_ref().map(|id| id.to_string()),
+        retention_ms: -1,
+        ..OffsetCommit::default()
+    };
+    let (request, producer) = (&request, producer(request.producer_id, request.producer_epoch));
+    let send = |commit: OffsetCommit| async move {
+        match permit(shard, request, producer, ctx.api_version >= ADDING_VERSION).await {
+            Ok(permit) => shard.groups.commit(OffsetCommit { transaction: Some((producer, permit)), ..commit }).await,
+            Err(error) => commit.refuse(error),
+        }
+    };
+    codec::encode(ctx, &respond(offset_commit::commit(shard, ctx, group, topics.collect(), send).await, ctx.api_version))
+}
+
+/// The transaction coordinator's word that the group's partition is part of the transaction.
+async fn permit(shard: &Rc<Shard>, request: &TxnOffsetCommitRequest, producer: Producer, adds: bool) -> Result<Permit, ErrorCode> {
+    if request.group_id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
+    }
+    let image = shard.image();
+    let topic = image.topic_by_name(GROUP_OFFSETS_TOPIC).ok_or(ErrorCode::NotCoordinator)?;
+    let id = TopicPartition { topic: topic.id, partition: partition_of(&request.group_id, topic.partitions.len() as i32) };
+    let led = image.partition(id).filter(|partition| partition.leader == shard.node_id()).ok_or(ErrorCode::NotCoordinator)?;
+    let question = Question { transactional_id: request.transactional_id.to_string(), producer, adds, partitions: vec![id] };
+    // After this code a client tries again without looking for the group's coordinator.
+    let moment = relay::ask(shard, question).await.of(0, ErrorCode::CoordinatorLoadInProgress)?;
+    Ok(Permit { moment, leader_epoch: led.leader_epoch })
+}
+
+fn partition(p: &TxnOffsetCommitRequestPartition) -> PartitionCommit {
+    PartitionCommit {
+        partition: p.partition_index,
+        offset: Offset::new(p.committed_offset),
+        leader_epoch: LeaderEpoch::new(p.committed_leader_epoch),
+        metadata: p.committed_metadata.as_ref().map(|text| text.to_string()),
+        refused: ErrorCode::None,
+    }
+}
+
+fn respond(outcomes: Outcomes<TopicName>, version: i16) -> TxnOffsetCommitResponse {
+    let partition = |(partition, error): (i32, ErrorCode)| {
+        let error = error.for_version(ApiKey::TxnOffsetCommit, version);
+        TxnOffsetCommitResponsePartition::default().with_partition_index(partition).with_error_code(error.code())
+    };
+    let topic = |(name, partitions): (TopicName, Vec<(i32, ErrorCode)>)| {
+        TxnOffsetCommitResponseTopic::default().with_name(name).with_partitions(partitions.into_iter().map(partition).collect())
+    };
+    TxnOffsetCommitResponse::default().with_topics(outcomes.into_iter().map(topic).collect())
+}

@@ -1,0 +1,97 @@
+//! The first batch of a transaction in a partition: waits for the coordinator's word, and is appended then.
+//!
+//! Never inside the append queue of the shard, because the coordinator's own appends and the markers that it waits for may need that
+//! queue. The batch keeps its place in the line of its producer instead. Caller: `append.rs`.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use coreline_storage::io::Disk;
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{ProducerEpoch, ProducerId};
+use coreline_wire::record::ValidBatch;
+use futures_util::future::{LocalBoxFuture, join_all};
+
+use super::admission::Admission;
+use super::append::{Outcome, Terms, place};
+use super::claim::{Claim, Membership, Permit, Producer, Question};
+use super::messages::Produced;
+use super::transaction::Turn;
+use super::{Partition, PartitionManager};
+use crate::purgatory::append_queue::Enter;
+use crate::runtime::credits;
+
+/// Takes a question to the coordinator of its transactional id, on whichever node that is.
+pub type AskCoordinator = Box<dyn Fn(Question) -> LocalBoxFuture<'static, Membership>>;
+
+/// Every client sends its batch again after this code.
+pub(super) const TRY_AGAIN: ErrorCode = ErrorCode::NotEnoughReplicas;
+
+/// A batch in the line of its producer.
+pub(super) struct Waiting<D: Disk> {
+    /// Its place among the outcomes of its request.
+    pub(super) at: usize,
+    pub(super) partition: Rc<Partition<D>>,
+    pub(super) batch: ValidBatch,
+    pub(super) turn: Enter,
+}
+
+/// Appends the waiting batches of one request, or refuses them. Those whose time runs out keep the outcome that they have.
+pub(super) async fn place_all<D: Disk>(
+    partitions: &PartitionManager<D>,
+    mut waiting: Vec<Waiting<D>>,
+    terms: &Terms<'_>,
+    outcomes: &mut [Outcome<D>],
+) {
+    // The coordinator's appends need credits of the mesh too.
+    credits::waits_for_nodes();
+    let asking = async {
+        // A partition that a request names twice would wait for itself.
+        let mut firsts = BTreeMap::new();
+        for one in &mut waiting {
+            let key = (one.partition.id, one.batch.header().producer_id);
+            if let std::collections::btree_map::Entry::Vacant(first) = firsts.entry(key) {
+                first.insert((&mut one.turn).await);
+            }
+        }
+        let permits = ask(partitions, &waiting, terms.claim).await;
+        (firsts, permits, partitions.appends.enter().await)
+    };
+    let Some((_firsts, permits, _inside)) = terms.deadline.bound(asking).await else { return };
+    for (one, permit) in waiting.iter().zip(permits) {
+        let placed = match permit {
+            Ok(permit) => place(partitions, &one.partition, &one.batch, terms, Turn::First(permit)).await,
+            Err(code) => Err(Produced::failed(code, None)),
+        };
+        // Without a permit, and a marker has come meanwhile.
+        outcomes[one.at] = placed.and_then(|placed| placed.ok_or_else(|| Produced::failed(TRY_AGAIN, None)));
+    }
+}
+
+/// The permit of each batch that needs one. The batches of a producer share a question, and so one write of the coordinator.
+async fn ask<D: Disk>(
+    partitions: &PartitionManager<D>,
+    waiting: &[Waiting<D>],
+    claim: Option<&Claim>,
+) -> Vec<Result<Option<Permit>, ErrorCode>> {
+    let mut permits = vec![Ok(None); waiting.len()];
+    let (Some(Claim::Client { transactional_id, adds }), Some(ask)) = (claim, partitions.ask_coordinator.get()) else { return permits };
+    let mut by_producer: BTreeMap<Producer, Vec<_>> = BTreeMap::new();
+    for (at, one) in waiting.iter().enumerate() {
+        let header = one.batch.header();
+        if one.partition.admit(header, claim, Turn::First(None)) == Admission::Ask {
+            let producer = Producer { id: ProducerId::new(header.producer_id), epoch: ProducerEpoch::new(header.producer_epoch) };
+            by_producer.entry(producer).or_default().push((at, one.partition.leader_epoch()));
+        }
+    }
+    let questions = by_producer.iter().map(|(&producer, batches)| {
+        let partitions = batches.iter().map(|(at, _)| waiting[*at].partition.id).collect();
+        ask(Question { transactional_id: transactional_id.to_string(), producer, adds: *adds, partitions })
+    });
+    for (batches, answer) in by_producer.values().zip(join_all(questions).await) {
+        for (place, &(at, leader_epoch)) in batches.iter().enumerate() {
+            permits[at] = answer.of(place, TRY_AGAIN).map(|moment| Some(Permit { moment, leader_epoch }));
+        }
+    }
+    permits
+}

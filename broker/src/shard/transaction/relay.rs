@@ -1,0 +1,123 @@
+//! What partitions and transaction coordinators ask each other. A call goes to the metadata shard, and from there to another node if it is
+//! not for this one. New variants go at the end.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use coreline_wire::TopicPartition;
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId};
+use futures_util::future::{LocalBoxFuture, join_all};
+use serde::{Deserialize, Serialize};
+
+use super::markers;
+use crate::coordinator::partition::partition_of;
+use crate::coordinator::transaction::PARKED_MS;
+use crate::coordinator::transaction::messages::{Request, Step};
+use crate::coordinator::transaction::record::Named;
+use crate::metadata::MetadataImage;
+use crate::metadata::image::TRANSACTION_STATE_TOPIC;
+use crate::partition::claim::{Marker, Membership, Question};
+use crate::partition::first_batch::AskCoordinator;
+use crate::runtime::{ShardId, clock};
+use crate::shard::{Shard, ShardReply, ShardRequest};
+
+/// A call.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Call {
+    /// For the coordinator of the question's transactional id.
+    Ask(Question),
+    /// For the leader of these partitions, each in this leader epoch.
+    Write(Marker, Vec<(TopicPartition, LeaderEpoch)>),
+    /// For any coordinator: which of its partitions know no transaction of this producer in this partition?
+    Strangers(ProducerId, TopicPartition),
+}
+
+/// The reply to a [`Call`], variant by variant.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Reply {
+    /// To `Ask`.
+    Membership(Membership),
+    /// To `Write`: the outcome in each partition.
+    Written(Vec<ErrorCode>),
+    /// To `Strangers`: partitions of `__transaction_state` with their leader epochs.
+    Strangers(Vec<(i32, LeaderEpoch)>),
+}
+
+/// The connections to the other nodes of a cluster.
+pub trait OtherNodes {
+    /// `None` if no reply comes in time. The call may have been carried out nevertheless, or may still be.
+    fn call(&self, node: BrokerId, call: Call) -> LocalBoxFuture<'_, Option<Reply>>;
+}
+
+impl Call {
+    /// The time after which a node gives up on it.
+    pub fn limit(&self) -> Duration {
+        match self {
+            Call::Ask(_) => Duration::from_millis(PARKED_MS as u64 + 1_000),
+            Call::Write(..) | Call::Strangers(..) => markers::WRITTEN_WITHIN + Duration::from_secs(1),
+        }
+    }
+}
+
+/// Sends a call to a node, from any shard.
+pub async fn call(shard: &Rc<Shard>, node: BrokerId, call: Call) -> Option<Reply> {
+    if shard.id != ShardId::METADATA {
+        let reply = shard.mesh.call(ShardId::METADATA, ShardRequest::Relay(node, Box::new(call))).await;
+        return if let Ok(ShardReply::Relayed(reply)) = reply { reply } else { None };
+    }
+    if node == shard.node_id() { serve(shard, call).await } else { shard.other_nodes.get()?.call(node, call).await }
+}
+
+/// How the partitions of a shard ask. They belong to the shard, and must not keep it alive.
+pub fn asking(shard: &Rc<Shard>) -> AskCoordinator {
+    let shard = Rc::downgrade(shard);
+    Box::new(move |question| match shard.upgrade() {
+        Some(shard) => Box::pin(async move { ask(&shard, question).await }),
+        None => Box::pin(std::future::pending()),
+    })
+}
+
+/// Asks the coordinator of a transactional id, from any shard.
+pub async fn ask(shard: &Rc<Shard>, question: Question) -> Membership {
+    let (image, count) = (shard.image(), question.partitions.len());
+    if question.transactional_id.is_empty() {
+        return Membership::refused(ErrorCode::InvalidRequest, count);
+    }
+    let topic = image.topic_by_name(TRANSACTION_STATE_TOPIC);
+    let partition = topic.and_then(|topic| topic.partition(partition_of(&question.transactional_id, topic.partitions.len() as i32)));
+    match call(shard, partition.map_or(BrokerId::NONE, |partition| partition.leader), Call::Ask(question)).await {
+        Some(Reply::Membership(membership)) => membership,
+        _ => Membership::refused(ErrorCode::CoordinatorNotAvailable, count),
+    }
+}
+
+/// Carries out a call on the metadata shard; `None` if that takes too long.
+pub async fn serve(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
+    let (image, driver, limit) = (shard.image(), shard.transactions.as_ref()?, call.limit());
+    let serving = async {
+        match call {
+            Call::Ask(Question { transactional_id, producer, adds, partitions }) => {
+                let count = partitions.len();
+                // A coordinator takes a partition that it does not know for deleted, and writes no marker. So it lets no records in there.
+                let Some(partitions) = partitions.iter().map(|id| named(&image, *id)).collect() else {
+                    return Reply::Membership(Membership::refused(ErrorCode::UnknownTopicOrPartition, count));
+                };
+                let step = Step::Add { producer, partitions, verify_only: !adds };
+                Reply::Membership(driver.call(Request::Step(transactional_id.into(), step)).await.membership(count))
+            }
+            Call::Write(marker, partitions) => {
+                Reply::Written(join_all(partitions.into_iter().map(|(id, epoch)| markers::write(shard, marker, id, epoch))).await)
+            }
+            Call::Strangers(producer, id) => {
+                let strangers = named(&image, id).map(|partition| driver.inspect(|machine| machine.strangers_to(producer, &partition)));
+                Reply::Strangers(strangers.unwrap_or_default())
+            }
+        }
+    };
+    clock::within(limit, serving).await
+}
+
+fn named(image: &MetadataImage, id: TopicPartition) -> Option<Named> {
+    image.topic(id.topic).filter(|topic| topic.partition(id.partition).is_some()).map(|topic| (topic.name.clone(), id.partition))
+}

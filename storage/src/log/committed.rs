@@ -1,0 +1,106 @@
+//! What a log says about transactions: its last stable offset, the standing of a producer, and reads with their aborted transactions.
+//!
+//! All of it comes from the producer state, which a log that was just opened may not have read yet: see [`Log::knows_producers`].
+
+use coreline_wire::ids::{Offset, ProducerId};
+use coreline_wire::record::BatchHeader;
+
+use super::aborted::{Aborted, AbortedIndex};
+use super::append_plan::producer_batch;
+use super::producer_state::{ActiveProducer, ProducerVerdict};
+use super::shard_logs::ShardLogs;
+use super::transactions::Transaction;
+use super::{Log, LogInner, ReadError, ReadPlan, aborted_file};
+use crate::error::StorageError;
+use crate::io::Disk;
+
+impl<D: Disk> Log<D> {
+    /// False until `Log::load` has read the producer state. The other answers of this file are not to be relied on before.
+    pub fn knows_producers(&self) -> bool {
+        !self.0.state.borrow().producers_missing
+    }
+
+    /// The lowest of the high watermark and the first offsets of all transactions that are open or whose markers are not below it. Never
+    /// below the log start.
+    pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
+        self.0.state.borrow().stable_below(high_watermark)
+    }
+
+    /// What is remembered of a producer.
+    pub fn producer(&self, id: ProducerId) -> Option<ActiveProducer> {
+        self.0.state.borrow().producers.get(id)
+    }
+
+    /// Whether a client's batch is a retry of one in the log.
+    pub fn is_duplicate(&self, header: &BatchHeader) -> bool {
+        producer_batch(header)
+            .is_some_and(|batch| matches!(self.0.state.borrow().producers.check(&batch), Ok(ProducerVerdict::Duplicate(_))))
+    }
+
+    /// The open transactions, by producer.
+    pub fn open_transactions(&self) -> Vec<Transaction> {
+        self.0.state.borrow().producers.transactions().into_iter().flat_map(|all| all.open()).collect()
+    }
+
+    /// The aborted transactions that a reader of `from..to` has to know of; `None` if some of them are in files.
+    pub fn aborted_cached(&self, from: Offset, to: Offset) -> Option<Vec<Aborted>> {
+        let state = self.0.state.borrow();
+        let Some(index) = state.producers.transactions().map(|all| &all.aborted) else { return Some(Vec::new()) };
+        index.files_for(from, to).next().is_none().then(|| index.recent_for(from, to).collect())
+    }
+
+    /// As `read`, below a last stable offset, with the aborted transactions that overlap the batches. Empty if the index of these has
+    /// changed meanwhile, or has to be made again.
+    pub async fn read_committed(
+        &self,
+        offset: Offset,
+        max_bytes: u32,
+        stable: Offset,
+        at_least_one: bool,
+    ) -> Result<(ReadPlan, Vec<Aborted>), ReadError> {
+        let void_below = || self.0.state.borrow().producers.transactions().map_or(Offset::ZERO, |all| all.aborted.void_below());
+        let (cuts, void_before) = (self.0.state.borrow().cuts, void_below());
+        let plan = self.read(offset, max_bytes, stable, at_least_one).await?;
+        let aborted = aborted(&*self.0.store()?, &self.0, offset, plan.next_offset).await?;
+        // Batches from before a compaction need the transactions that it has made void.
+        let is_steady = self.0.state.borrow().cuts.none_since(cuts) && (void_below() == void_before || void_below() <= offset);
+        Ok(aborted.filter(|_| is_steady).map_or_else(|| (ReadPlan::empty(offset), Vec::new()), |aborted| (plan, aborted)))
+    }
+}
+
+/// The aborted transactions that overlap `from..to`. `None` if a file has gone meanwhile, or is lost: then the next `load` reads the log.
+pub(crate) async fn aborted<D: Disk>(
+    store: &ShardLogs<D>,
+    log: &LogInner<D>,
+    from: Offset,
+    to: Offset,
+) -> Result<Option<Vec<Aborted>>, StorageError> {
+    let (from, files, recent): (_, Vec<_>, Vec<_>) = {
+        let state = log.state.borrow();
+        if state.producers_missing {
+            return Ok(None);
+        }
+        let Some(index) = state.producers.transactions().map(|all| &all.aborted) else { return Ok(Some(Vec::new())) };
+        // Compaction may have removed the marker of a void transaction, and a client would wait for it in vain.
+        let from = from.max(index.void_below());
+        (from, index.files_for(from, to).collect(), index.recent_for(from, to).collect())
+    };
+    let mut all = Vec::new();
+    for file in files {
+        match aborted_file::read(&store.disk, &log.dir, file).await {
+            Ok(some) => all.extend(some.into_iter().filter(|one| one.overlaps(from, to))),
+            Err(error) if error.is_unreadable() => {
+                let mut state = log.state.borrow_mut();
+                let is_named = |index: &AbortedIndex| index.files().contains(&file);
+                if !state.cuts.is_running() && !state.deleted && state.producers.transactions().is_some_and(|all| is_named(&all.aborted)) {
+                    tracing::warn!(partition = %log.tp, %error, "cannot use a file of aborted transactions, rebuilding it from the log");
+                    (state.producers_missing, state.producers_spoiled) = (true, true);
+                }
+                return Ok(None);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    all.extend(recent);
+    Ok(Some(all))
+}
