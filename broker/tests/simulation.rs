@@ -52,6 +52,11 @@ fn a_cluster_keeps_its_promises() {
 }
 
 #[test]
+fn transactions_are_whole_or_not_at_all() {
+    explore("transactions_are_whole", cluster::run_with_transactions, 5);
+}
+
+#[test]
 fn one_seed_twice_gives_the_same_cluster() {
     let run = |seed| outcome(cluster::run, seed, Plan::default()).unwrap();
     (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));

@@ -101,7 +101,15 @@ mod tests {
 
     #[test]
     fn a_producer_is_told_without_a_transaction() {
-        let producer = ActiveProducer { producer_id: 7.into(), epoch: 2.into(), last_sequence: 41, last_timestamp_ms: 1000 };
+        let producer = ActiveProducer {
+            producer_id: 7.into(),
+            epoch: 2.into(),
+            last_sequence: 41,
+            last_timestamp_ms: 1000,
+            coordinator_epoch: -1,
+            last_marker: None,
+            transaction: None,
+        };
         let response = partition_response(3, Ok(vec![producer]));
         let state = &response.active_producers[0];
         assert_eq!((state.producer_id.0, state.producer_epoch, state.last_sequence, state.last_timestamp), (7, 2, 41, 1000));

@@ -16,7 +16,7 @@ use crate::planted::planted;
 pub(super) enum Admission {
     /// Give it to the log, which has its own checks.
     Append,
-    /// The marker is in the log already, or a later one is.
+    /// The marker is in the log already, or something later is.
     Repeated,
     /// It needs a permit of the coordinator.
     Ask,
@@ -29,6 +29,9 @@ pub(super) enum Admission {
 pub(super) struct Note {
     /// Its latest marker from a coordinator, with the leader epoch in which that was appended.
     pub(super) marker: Option<(LeaderEpoch, Moment)>,
+    /// Its latest permit that was used, likewise. A coordinator that was elected without the records of its predecessor, and deposed
+    /// before it wrote any, sends the markers of a transaction that is over, in an epoch that no marker has fenced.
+    pub(super) permit: Option<(LeaderEpoch, Moment)>,
     /// The lowest sequence that has waited for a permit and is not in the log. The log takes any sequence of a producer that it does not
     /// know, so the next batch could overtake one that was sent away.
     pub(super) first_sequence: Option<(ProducerEpoch, i32)>,
@@ -45,7 +48,8 @@ pub(super) struct Standing {
 impl Standing {
     /// Decides about a marker.
     pub(super) fn marker(&self, marker: &Marker) -> Admission {
-        if marker.moment().is_some_and(|moment| Some(moment) <= self.last_marker()) && !planted!(LateMarkerAccepted) {
+        let latest = self.remembered(self.note.marker).max(self.remembered(self.note.permit));
+        if marker.moment().is_some_and(|moment| Some(moment) <= latest) && !planted!(LateMarkerAccepted) {
             return Admission::Repeated;
         }
         let open = self.known.and_then(|known| known.transaction);
@@ -81,7 +85,7 @@ impl Standing {
             return Admission::Refuse(ErrorCode::NotEnoughReplicas);
         }
         // KAFKA-14402: behind its own marker the batch would open a transaction that nobody ends.
-        let is_late = self.last_marker() > Some(permit.moment) && !planted!(PermitOutlivesMarker);
+        let is_late = self.remembered(self.note.marker) > Some(permit.moment) && !planted!(PermitOutlivesMarker);
         // The coordinator has lost that transaction. The abort that follows this refusal ends it; a commit would show its records.
         let joins_another = open.is_some_and(|open| open.epoch != epoch);
         if is_late || joins_another { Admission::Refuse(ErrorCode::TransactionAbortable) } else { Admission::Append }
@@ -94,8 +98,8 @@ impl Standing {
             && first.is_some_and(|first| first.0 == epoch && first.1 < sequence)
     }
 
-    fn last_marker(&self) -> Option<Moment> {
-        self.note.marker.filter(|(leader_epoch, _)| *leader_epoch == self.leader_epoch).map(|(_, moment)| moment)
+    fn remembered(&self, noted: Option<(LeaderEpoch, Moment)>) -> Option<Moment> {
+        noted.filter(|(leader_epoch, _)| *leader_epoch == self.leader_epoch).map(|(_, moment)| moment)
     }
 }
 

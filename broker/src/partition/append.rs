@@ -262,7 +262,7 @@ pub(super) async fn place<D: Disk>(
             Ok(appended) => {
                 if !appended.duplicate {
                     if is_transactional {
-                        partition.admitted(batch.header(), claim);
+                        partition.admitted(batch.header(), claim, turn);
                     }
                     partitions.metrics().appended(partition.id.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
                     partition.appended(appended.base_offset, batch.size_bytes());

@@ -69,12 +69,17 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Notes that a batch with this claim was appended.
-    pub(super) fn admitted(&self, header: &BatchHeader, claim: Option<&Claim>) {
+    pub(super) fn admitted(&self, header: &BatchHeader, claim: Option<&Claim>, turn: Turn) {
         let (id, notes) = (ProducerId::new(header.producer_id), &mut self.notes.borrow_mut().0);
-        if let Some(Claim::Marker(marker)) = claim
-            && let Some(moment) = marker.moment()
-        {
-            notes.entry(id).or_default().note.marker = Some((self.leader_epoch(), moment));
+        match (claim, turn) {
+            (Some(Claim::Marker(marker)), _) if marker.moment().is_some() => {
+                notes.entry(id).or_default().note.marker = marker.moment().map(|moment| (self.leader_epoch(), moment));
+            }
+            (Some(&Claim::Offsets(_, permit)), _) | (_, Turn::First(Some(permit))) => {
+                let note = &mut notes.entry(id).or_default().note;
+                note.permit = note.permit.max(Some((permit.leader_epoch, permit.moment)));
+            }
+            _ => {}
         }
         if let Some(entry) = notes.get_mut(&id) {
             entry.note.first_sequence = None;

@@ -147,6 +147,7 @@ impl World {
             instance_id: client.instance,
             retention_ms: -1,
             reports_missing_group: true,
+            transaction: None,
             topics: vec![TopicCommit { name: name.to_owned(), id: topic, partitions }],
         };
         self.request(who, GroupRequest::Commit(request));

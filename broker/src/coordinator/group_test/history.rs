@@ -417,6 +417,7 @@ impl World {
             instance_id: if simple { None } else { instance_id },
             retention_ms: if self.chance(5) { 1_000 } else { -1 },
             reports_missing_group: self.chance(50),
+            transaction: None,
             topics: vec![TopicCommit { name: TOPICS[self.draw(2) as usize].to_owned(), id, partitions }],
         })
     }

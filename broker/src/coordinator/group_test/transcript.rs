@@ -14,8 +14,9 @@ use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
+use crate::coordinator::batch::Logged;
 use crate::coordinator::group::{Action, DeletedTopic, Event, GroupCoordinator, GroupEvent, Timer, Token, WriteId};
-use crate::coordinator::machine::Machine;
+use crate::coordinator::machine::{Machine, Transactional};
 use crate::coordinator::messages::{
     DescribedMember, GroupRequest, GroupResponse, Heartbeat, JoinGroup, LeaveGroup, LeavingMember, ListGroups, OffsetCommit, OffsetDelete,
     OffsetFetch, PartitionCommit, SyncGroup, TopicCommit,
@@ -23,6 +24,8 @@ use crate::coordinator::messages::{
 use crate::coordinator::record::Record;
 use crate::coordinator::timer::TimerSet;
 use crate::coordinator::{GroupConfig, Now};
+use crate::partition::claim::{Cause, Claim, Marker, Moment, Permit, Producer};
+use crate::planted::bugs::{Bug, PLANTED};
 
 #[test]
 fn every_transcript_is_what_the_machine_does() {
@@ -49,6 +52,14 @@ fn every_transcript_is_what_the_machine_does() {
         wrong.push(format!("{}:{}\n  expected {}\n  actual   {}", path.display(), at + 1, line(&expected), line(&actual)));
     }
     assert!(wrong.is_empty(), "repeat with: cargo test -p coreline-broker every_transcript\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn an_offset_that_is_ordered_by_its_marker_is_found() {
+    let transcript = include_str!("../../../testdata/group/of_two_offsets_the_later_record_counts.txt");
+    PLANTED.set(Some(Bug::PendingOffsetOrderedByMarker));
+    assert_ne!(run(transcript), transcript);
+    PLANTED.set(None);
 }
 
 fn run(transcript: &str) -> String {
@@ -94,7 +105,7 @@ pub(super) struct Runner {
     timers: TimerSet<Timer>,
     now: Now,
     /// The durable records, in order.
-    log: Vec<Record>,
+    log: Vec<Logged<Record>>,
     in_flight: Vec<(WriteId, Rc<Vec<Record>>)>,
     tokens: BTreeMap<Token, String>,
     next_token: u64,
@@ -136,7 +147,7 @@ impl Runner {
     }
 
     fn load(&mut self) {
-        self.log.iter().for_each(|record| self.machine.replay(0, record));
+        self.log.iter().for_each(|record| record.replay(&mut self.machine, 0));
         self.apply(Event::Loaded { partition: 0 });
     }
 
@@ -155,8 +166,10 @@ impl Runner {
             "beat" => self.beat(label, &words),
             // leave LABEL member ... (an instance id is written @name)
             "leave" => self.leave(label, &words),
-            // commit LABEL [member=] [gen=] [instance=] [v=] topic/partition:offset[:metadata] ...
+            // commit LABEL [member=] [gen=] [instance=] [v=] [producer=] topic/partition:offset[:metadata] ...
             "commit" => self.commit(label, &words),
+            // marker LABEL producer= commit|abort
+            "marker" => self.marker(label, &words),
             // fetch LABEL [topic/partition ...]
             "fetch" => self.fetch(label, &words),
             // list LABEL [states=,] [types=,]; describe LABEL; delete LABEL; forget LABEL topic/partition ...
@@ -307,9 +320,19 @@ impl Runner {
             instance_id: words.named.get("instance").map(|text| (*text).to_owned()),
             retention_ms: words.number("retention", -1),
             reports_missing_group: words.number("v", 8) >= 9,
+            transaction: words
+                .named
+                .contains_key("producer")
+                .then(|| (producer(words), Permit { moment: Moment::default(), leader_epoch: LeaderEpoch::ZERO })),
             topics,
         };
         self.request(label, GroupRequest::Commit(request));
+    }
+
+    fn marker(&mut self, label: String, words: &Words<'_>) {
+        let (producer, committed) = (producer(words), words.plain[2] == "commit");
+        let marker = Marker { producer, committed, coordinator_epoch: 0, raises_epoch: false, cause: Cause::Operator };
+        self.request(label, GroupRequest::EndTransaction { partition: 0, leader_epoch: LeaderEpoch::ZERO, marker });
     }
 
     fn fetch(&mut self, label: String, words: &Words<'_>) {
@@ -387,7 +410,14 @@ impl Runner {
         let (write, records) = self.in_flight.remove(0);
         match error {
             None => {
-                self.log.extend(records.iter().cloned());
+                let logged = |record: &Record| match self.machine.claim(write) {
+                    Some(Claim::Offsets(producer, _)) => Logged::Of(producer.id, Transactional::Record(record.clone())),
+                    _ => Logged::Record(record.clone()),
+                };
+                self.log.extend(records.iter().map(logged));
+                if let Some(Claim::Marker(Marker { producer, committed, .. })) = self.machine.claim(write) {
+                    self.log.push(Logged::Of(producer.id, Transactional::End { committed }));
+                }
                 self.apply(Event::Appended(write));
             }
             Some(error) => self.apply(Event::AppendFailed(write, error)),
@@ -478,6 +508,10 @@ impl Runner {
     }
 }
 
+fn producer(words: &Words<'_>) -> Producer {
+    Producer { id: words.number("producer", 0).into(), epoch: 0.into() }
+}
+
 fn error_named(name: &str) -> ErrorCode {
     *ErrorCode::ALL.iter().find(|error| error.name() == name).unwrap_or_else(|| panic!("no such error: {name}"))
 }
@@ -538,8 +572,10 @@ pub(super) fn describe_response(response: &GroupResponse) -> String {
         GroupResponse::ConsumerHeartbeat(_) | GroupResponse::ConsumerDescribe(_) => format!("{response:?}"),
         GroupResponse::Fetch(answer) => {
             let topics = answer.topics.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic, p)));
-            let offsets =
-                topics.map(|(topic, p)| format!("{topic}/{} offset {} epoch {} {:?}", p.partition, p.offset, p.leader_epoch, p.metadata));
+            let offsets = topics.map(|(topic, p)| match p.error {
+                ErrorCode::None => format!("{topic}/{} offset {} epoch {} {:?}", p.partition, p.offset, p.leader_epoch, p.metadata),
+                error => format!("{topic}/{} {}", p.partition, error.name()),
+            });
             format!("fetched {} [{}]", answer.error.name(), offsets.collect::<Vec<String>>().join(", "))
         }
         GroupResponse::Listed(answer) => {
@@ -557,6 +593,7 @@ pub(super) fn describe_response(response: &GroupResponse) -> String {
             format!("described {}", text.trim_start())
         }
         GroupResponse::Deleted(error) => format!("deleted {}", error.name()),
+        GroupResponse::TransactionEnded(error) => format!("ended {}", error.name()),
         GroupResponse::DeletedOffsets(answer) => {
             let topics = answer.topics.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic, p)));
             let outcomes: Vec<String> = topics.map(|(topic, (partition, error))| format!("{topic}/{partition} {}", error.name())).collect();

@@ -53,7 +53,7 @@ async fn deliver(shard: &Rc<Shard>, driver: &TransactionDriver, Delivery { id, m
     let confirm = |partitions| driver.send_event(Confirmed(Delivery { id: id.clone(), marker, partitions }));
     let (began_us, mut retry) = (monotonic_us(), RETRY);
     let mut logged_us = began_us;
-    while driver.inspect(|machine| machine.waits_for(&id, marker)) {
+    while driver.inspect(|machine| machine.waits_for(&id, marker)) && !is_deposed(shard, &id, marker) {
         let (by_leader, deleted) = by_leader(shard, std::mem::take(&mut partitions));
         if !deleted.is_empty() || by_leader.is_empty() {
             confirm(deleted);
@@ -81,6 +81,12 @@ async fn deliver(shard: &Rc<Shard>, driver: &TransactionDriver, Delivery { id, m
         clock::sleep(retry).await;
         retry = (retry * 2).min(RETRY_MAX);
     }
+}
+
+/// Whether the metadata have a later coordinator, which the machine is about to hear. An old marker must not get a leader epoch that began
+/// after that election: the new leader would not know what the later coordinator has let in.
+fn is_deposed(shard: &Shard, id: &str, marker: Marker) -> bool {
+    relay::state_partition(&shard.image(), id).is_some_and(|partition| partition.leader_epoch.get() > marker.coordinator_epoch)
 }
 
 /// A partition with its id and leader epoch.

@@ -15,8 +15,8 @@ use crate::coordinator::partition::partition_of;
 use crate::coordinator::transaction::PARKED_MS;
 use crate::coordinator::transaction::messages::{Request, Step};
 use crate::coordinator::transaction::record::Named;
-use crate::metadata::MetadataImage;
 use crate::metadata::image::TRANSACTION_STATE_TOPIC;
+use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::claim::{Marker, Membership, Question};
 use crate::partition::first_batch::AskCoordinator;
 use crate::runtime::{ShardId, clock};
@@ -84,12 +84,17 @@ pub async fn ask(shard: &Rc<Shard>, question: Question) -> Membership {
     if question.transactional_id.is_empty() {
         return Membership::refused(ErrorCode::InvalidRequest, count);
     }
-    let topic = image.topic_by_name(TRANSACTION_STATE_TOPIC);
-    let partition = topic.and_then(|topic| topic.partition(partition_of(&question.transactional_id, topic.partitions.len() as i32)));
+    let partition = state_partition(&image, &question.transactional_id);
     match call(shard, partition.map_or(BrokerId::NONE, |partition| partition.leader), Call::Ask(question)).await {
         Some(Reply::Membership(membership)) => membership,
         _ => Membership::refused(ErrorCode::CoordinatorNotAvailable, count),
     }
+}
+
+/// The partition of `__transaction_state` that has this transactional id.
+pub(super) fn state_partition<'a>(image: &'a MetadataImage, id: &str) -> Option<&'a PartitionImage> {
+    let topic = image.topic_by_name(TRANSACTION_STATE_TOPIC)?;
+    topic.partition(partition_of(id, topic.partitions.len() as i32))
 }
 
 /// Carries out a call on the metadata shard; `None` if that takes too long.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_broker::metadata::PartitionImage;
+use coreline_broker::metadata::image::TRANSACTION_STATE_TOPIC;
 use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::{self, spawn_on};
 use coreline_storage::io::sim::{CrashMode, Fault, Rng};
@@ -15,7 +16,7 @@ use super::load::Load;
 use super::moments::Moment;
 use super::nodes::{Loss, Nodes, State, address, number};
 use super::shape::{Shape, pick};
-use super::{DURABLE, WEAK, keys, operator, replicas, wait_until_whole};
+use super::{DURABLE, WEAK, keys, ledger, operator, replicas, wait_until_whole};
 
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])* $kind:ident = $name:literal,)+) => {
@@ -167,7 +168,8 @@ impl Faults {
     /// A partition that has clients.
     fn partition(&mut self) -> Option<PartitionImage> {
         let image = replicas::newest_image(&self.nodes)?;
-        let topics = [DURABLE, DURABLE, WEAK, keys::TOPIC, OFFSETS_TOPIC].map(|name| image.topic_by_name(name)?.partition(0));
+        let names = [DURABLE, DURABLE, WEAK, keys::TOPIC, OFFSETS_TOPIC, ledger::TOPIC, TRANSACTION_STATE_TOPIC, TRANSACTION_STATE_TOPIC];
+        let topics = names.map(|name| image.topic_by_name(name)?.partition(0));
         let partitions: Vec<&PartitionImage> = topics.into_iter().flatten().collect();
         (!partitions.is_empty()).then(|| pick(&mut self.rng, &partitions).clone())
     }

@@ -11,6 +11,7 @@ mod garbage;
 mod history;
 mod invariants;
 mod keys;
+mod ledger;
 #[path = "../../cluster/load.rs"]
 mod load;
 #[path = "../../cluster/member.rs"]
@@ -26,6 +27,9 @@ mod replication;
 mod requests;
 mod scene;
 mod shape;
+mod transaction_requests;
+mod transactional;
+mod transactions;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -41,6 +45,7 @@ use client::{Client, Failed, Network};
 use faults::Faults;
 use history::Verdict;
 use invariants::Watch;
+use ledger::Ledger;
 use load::Load;
 use member::GROUPS;
 use nodes::Nodes;
@@ -52,9 +57,19 @@ const DURABLE: &str = "durable";
 /// A topic of the class `replicated` or `memory`, whose records survive fewer faults.
 const WEAK: &str = "weak";
 
+/// A quarter of the seeds have transactions.
 pub(crate) fn run(seed: u64, _: Plan) -> Ran {
+    run_seed(seed, seed % 4 == 3)
+}
+
+pub(crate) fn run_with_transactions(seed: u64, _: Plan) -> Ran {
+    run_seed(seed, true)
+}
+
+fn run_seed(seed: u64, has_transactions: bool) -> Ran {
     let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
     let shape = Shape::new(&mut rng);
+    let shape = if has_transactions { shape.with_transactions(&mut rng) } else { shape };
     tracing::info!(?shape);
     let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
     let mut watch = Watch::new(&nodes, &weak);
@@ -96,6 +111,9 @@ async fn create_topics(nodes: &Nodes, shape: &Shape) {
     let mut topics = vec![(DURABLE, shape.partitions, shape.replicas, vec![small, ("min.insync.replicas", shape.min_isr)])];
     topics.extend(shape.weak.map(|class| (WEAK, 1, 3, vec![small, ("durability.class", class)])));
     topics.extend(shape.keyed.map(|cleanup| (keys::TOPIC, 1, 3, cleanup.configs().to_vec())));
+    topics.extend(
+        shape.transactions.as_ref().map(|transactions| (ledger::TOPIC, ledger::PARTITIONS, shape.replicas, transactions.configs())),
+    );
     let mut client = Client::new(nodes);
     for (topic, partitions, replicas, configs) in topics {
         wait_for("a new topic", async || match client.create_topic(topic, partitions, replicas, &configs).await {
@@ -124,6 +142,8 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
         |(number, group): (u32, &usize)| spawn(member::consume(Arc::clone(&durable), nodes.clone(), GROUPS[*group], number, pause));
     let members: Vec<_> = (0..).zip(&shape.members).map(member).collect();
     producers.extend(shape.operator.map(|pause| spawn(operator::operate(nodes.clone(), Arc::clone(&durable), pause, rng.next_u64()))));
+    let ledger = Ledger::default();
+    producers.extend(shape.transactions.iter().flat_map(|transactions| transactions.start(&nodes, &shape, &ledger, &durable, &mut rng)));
     if rng.percent(10) {
         faults.overtake_at_once().await;
     }
@@ -149,6 +169,9 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     for load in &loads {
         load.check(&nodes).await.unwrap_or_else(|promise| panic!("topic {}: {promise}", load.topic));
         nodes.add("records", load.history().records() as u64);
+    }
+    if shape.transactions.is_some() {
+        transactional::check(&nodes, &ledger, &durable).await;
     }
     wait_for("equal replicas", async || replicas::are_in_sync(&nodes).and_then(|()| replicas::are_at_rest(&nodes))).await;
     replicas::compare(&nodes, &fates).await;

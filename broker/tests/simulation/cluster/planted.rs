@@ -37,10 +37,22 @@ const OF_STORAGE: [OfStorage; 6] = [
     OfStorage::TombstonesAtOnce,
 ];
 
+/// Searched in seeds that all have transactions.
+const OF_TRANSACTIONS: [(Option<Bug>, Option<OfStorage>); 5] = [
+    (Some(Bug::QueueHeldWhileAsking), None),
+    (Some(Bug::EpochRaisedTwice), None),
+    (Some(Bug::UnparkedOneMarkerEarly), None),
+    (None, Some(OfStorage::StableOffsetOneTooHigh)),
+    (None, Some(OfStorage::TransactionNotReopened)),
+];
+
 /// Searches the bugs with these names, or all. Prints the first seed that finds each, and what it has seen.
 fn search(names: Option<&str>) {
-    let all = OF_BROKER.map(|bug| (format!("{bug:?}"), Some(bug), None));
-    let all = all.into_iter().chain(OF_STORAGE.map(|bug| (format!("{bug:?}"), None, Some(bug))));
+    let all = OF_BROKER.map(|bug| (Some(bug), None)).into_iter().chain(OF_STORAGE.map(|bug| (None, Some(bug)))).chain(OF_TRANSACTIONS);
+    let name = |of_broker: Option<Bug>, of_storage: Option<OfStorage>| {
+        of_broker.map_or_else(|| format!("{:?}", of_storage.unwrap()), |bug| format!("{bug:?}"))
+    };
+    let all = all.map(|(of_broker, of_storage)| (name(of_broker, of_storage), of_broker, of_storage));
     let chosen: Vec<_> = all.filter(|(name, ..)| names.is_none_or(|names| names.split(',').any(|wanted| wanted == name))).collect();
     assert!(names.is_none_or(|names| names.split(',').count() == chosen.len()), "not all of {names:?} are planted bugs");
     let mut missed = Vec::new();
@@ -48,7 +60,11 @@ fn search(names: Option<&str>) {
         let run = |seed, is_planted| {
             PLANTED.set(of_broker.filter(|_| is_planted));
             plant(of_storage.filter(|_| is_planted));
-            outcome(super::run, seed, Plan::default())
+            outcome(
+                if OF_TRANSACTIONS.contains(&(of_broker, of_storage)) { super::run_with_transactions } else { super::run },
+                seed,
+                Plan::default(),
+            )
         };
         // A seed that also fails without the bug proves nothing.
         match seeds(SEEDS).find_map(|seed| run(seed, true).err().filter(|_| run(seed, false).is_ok())) {

@@ -14,6 +14,7 @@ use coreline_storage::log::ReadSpan;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 use coreline_wire::record::batch::HEADER_BYTES;
+use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{Batches, Records};
 
 use super::history::Verdict;
@@ -100,8 +101,10 @@ pub(super) fn are_led_by_preferred(nodes: &Nodes) -> Verdict {
 /// Leader epoch, key and value of a record.
 type Stored = (i32, Option<Bytes>, Option<Bytes>);
 
+/// Of a compacted log without markers and aborted records, which each replica removes in its own time.
 async fn read(partition: &Partition<SimDisk>) -> BTreeMap<i64, Stored> {
     let (log, mut records) = (&partition.log, BTreeMap::new());
+    let (is_compacted, mut open) = (partition.config().log.cleanup_policy.compact, BTreeMap::<i64, Vec<i64>>::new());
     let (mut next, end) = (log.log_start_offset(), log.log_end_offset());
     while next < end {
         let plan = log.read(next, 1 << 20, end, true).await.unwrap_or_else(|error| panic!("{partition:?} at {next}: {error}"));
@@ -112,6 +115,14 @@ async fn read(partition: &Partition<SimDisk>) -> BTreeMap<i64, Stored> {
             bytes.extend_from_slice(part);
         }
         for (header, batch) in Batches::new(bytes.freeze()).map(Result::unwrap) {
+            if is_compacted && header.attributes.is_control() {
+                let is_abort = EndTransactionMarker::of_batch(&header, batch.bytes()).is_some_and(|marker| !marker.committed);
+                open.remove(&header.producer_id).into_iter().flatten().filter(|_| is_abort).for_each(|offset| _ = records.remove(&offset));
+                continue;
+            }
+            if header.attributes.is_transactional() {
+                open.entry(header.producer_id).or_default().extend(header.base_offset..header.next_offset());
+            }
             for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap().map(Result::unwrap) {
                 let stored =
                     (header.partition_leader_epoch, record.key.map(Bytes::copy_from_slice), record.value.map(Bytes::copy_from_slice));

@@ -9,6 +9,7 @@ use coreline_storage::io::sim::Rng;
 
 use super::faults::{KINDS, Kind};
 use super::keys::Cleanup;
+use super::transactional::Transactions;
 
 /// One of so many seeds is a long one.
 const LONG_EVERY: u64 = 100;
@@ -29,6 +30,7 @@ pub(super) struct Shape {
     /// The class of the weak topic, if there is one.
     pub(super) weak: Option<&'static str>,
     pub(super) keyed: Option<Cleanup>,
+    pub(super) transactions: Option<Transactions>,
     /// Longest pause of a producer.
     pub(super) pause: Duration,
     /// The group of each consumer, as an index.
@@ -65,6 +67,7 @@ impl Shape {
             min_isr,
             weak: rng.percent(25).then(|| pick(rng, &["replicated", "replicated", "memory"])),
             keyed,
+            transactions: None,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),
             members: pick::<&[usize]>(rng, &[&[], &[], &[], &[0], &[1], &[0], &[1], &[0, 1]]).to_vec(),
             operator: rng.percent(40).then(|| Duration::from_millis(pick(rng, &[200, 800]))),
@@ -87,6 +90,15 @@ impl Shape {
             calm: Duration::from_secs(5),
             ..short
         }
+    }
+
+    pub(super) fn with_transactions(mut self, rng: &mut Rng) -> Shape {
+        let transactions = Transactions::new(rng);
+        self.settings.push(format!("transaction.state.log.num.partitions={}", transactions.state_partitions));
+        if transactions.is_compacted {
+            self.settings.retain(|setting| !setting.starts_with("log.cleaner.backoff.ms"));
+        }
+        Shape { transactions: Some(transactions), ..self }
     }
 }
 

@@ -1,0 +1,102 @@
+//! Situations of transactions, each played step by step.
+
+use std::time::Duration;
+
+use coreline_broker::metrics::Counter;
+use coreline_broker::runtime::simulation::spawn_on;
+use coreline_broker::time;
+use coreline_storage::{AppendContext, AppendOrigin};
+use coreline_wire::record::{BatchBuilder, Origin, RawBatch};
+
+use super::client::{Client, Network};
+use super::nodes::{Nodes, number};
+use super::scene::{Scene, TOPIC, play, sleep_ms};
+use super::transaction_requests::{Instance, fetch_committed};
+
+const SETTINGS: &[&str] = &["transaction.state.log.num.partitions=2"];
+
+/// A new producer, its client and the address of its coordinator.
+async fn start(scene: &Scene, id: &'static str, raises: bool) -> (Instance, Client<Nodes>, String) {
+    let (instance, mut client) = (Instance::new(id, raises), Client::new(&scene.nodes));
+    loop {
+        client.back_off().await;
+        let Ok(coordinator) = instance.coordinator(&mut client).await else { continue };
+        if let Ok(instance) = instance.init(&mut client, &coordinator, 900_000).await {
+            return (instance, client, coordinator);
+        }
+    }
+}
+
+#[test]
+fn transactions_follow_each_other_without_an_error_or_a_pause() {
+    play(SETTINGS, &[], async |scene| {
+        for (id, raises) in [("one", false), ("two", true)] {
+            let (mut instance, mut client, coordinator) = start(&scene, id, raises).await;
+            let began = time::now();
+            for number in 0..20 {
+                if !raises {
+                    instance.add(&mut client, &coordinator, TOPIC, 0).await.unwrap();
+                }
+                instance.produce(&mut client, (TOPIC, 0), if raises { 0 } else { number }, &[(0, 0)]).await.unwrap();
+                instance = instance.end(&mut client, &coordinator, number % 3 > 0).await.unwrap();
+            }
+            let each = (time::now() - began) / 20;
+            assert!(each < Duration::from_millis(20), "{each:?} for four commits on three nodes, with up to 1 ms for each message");
+        }
+        scene.come_to_rest().await;
+    });
+}
+
+#[test]
+fn a_waiting_reader_gets_a_transaction_with_its_marker_from_any_replica() {
+    play(SETTINGS, &[], async |scene| {
+        let (instance, mut client, coordinator) = start(&scene, "one", true).await;
+        let readers = scene.replicas.map(|node| {
+            let (mut client, address) = (Client::new(&scene.nodes), scene.nodes.addresses().swap_remove(node));
+            spawn_on(
+                0,
+                async move { (fetch_committed(&mut client, &address, (TOPIC, 0), 0, (1 << 18, 1_900)).await.unwrap(), time::now()) },
+            )
+        });
+        assert_eq!(instance.produce(&mut client, (TOPIC, 0), 0, &[(0, 0), (0, 1)]).await, Ok(0));
+        sleep_ms(500).await;
+        let ending = time::now();
+        instance.end(&mut client, &coordinator, true).await.unwrap();
+        for reader in readers {
+            let (fetched, at) = reader.await.unwrap();
+            assert_eq!((fetched.records.len(), fetched.stable), (2, 3));
+            assert!(at > ending && at - ending < Duration::from_millis(300), "{:?} after the commit", at - ending);
+        }
+    });
+}
+
+#[test]
+fn an_old_transaction_is_aborted_only_if_no_coordinator_knows_it() {
+    play(SETTINGS, &[], async |scene| {
+        let (instance, mut client, coordinator) = start(&scene, "one", false).await;
+        instance.add(&mut client, &coordinator, TOPIC, 0).await.unwrap();
+        let leader = scene.replicas[0];
+        assert_eq!(scene.produce(leader, -1, 10).await, Ok(0));
+        let partition = scene.replica(leader).unwrap();
+        let an_hour_ago = async move {
+            let context =
+                AppendContext { now_ms: time::now_ms() - 3_600_000, leader_epoch: partition.leader_epoch(), origin: AppendOrigin::Client };
+            for (number, (id, epoch)) in [(999_999, 0), instance.producer].into_iter().enumerate() {
+                let mut batch = BatchBuilder::new().producer(id, epoch, 0).transactional();
+                batch.push(context.now_ms, None, Some(format!("{number} 0").as_bytes()), &[]);
+                partition.log.append(&RawBatch::new(batch.build().unwrap()).validate(Origin::Log).unwrap(), context).unwrap();
+            }
+        };
+        spawn_on(number(leader), an_hour_ago).await;
+        assert_eq!(scene.produce(leader, -1, 10).await, Ok(3));
+        let stable = || scene.replica(leader).unwrap().last_stable_offset().get();
+        assert_eq!(stable(), 1);
+        sleep_ms(61_000).await;
+        assert_eq!((stable(), scene.counter(leader, Counter::HangingTransactionsAborted)), (2, 1));
+        instance.end(&mut client, &coordinator, true).await.unwrap();
+        sleep_ms(100).await;
+        let mut read =
+            async |offset| fetch_committed(&mut client, &scene.nodes.addresses()[leader], (TOPIC, 0), offset, (1, 0)).await.unwrap();
+        assert_eq!((read(1).await.records.len(), read(2).await.records.len(), stable()), (0, 1, 6));
+    });
+}
