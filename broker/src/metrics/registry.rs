@@ -209,7 +209,7 @@ metrics! {
         /// Requests that wait in the transaction coordinator for a write or for the markers of the transaction before.
         TransactionRequestsParked = "coreline_transaction_requests_parked",
         /// Age of the oldest open transaction in the partitions that this shard leads; readers of committed records wait for it.
-        OldestTransaction = "coreline_oldest_open_transaction_seconds",
+        OldestTransaction = "coreline_oldest_open_transaction_milliseconds",
         /// Partitions this shard owns.
         Partitions = "coreline_partitions",
         /// Partitions with unusable files; requests for them fail with KAFKA_STORAGE_ERROR.

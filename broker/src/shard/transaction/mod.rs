@@ -100,7 +100,7 @@ pub(super) fn observe(shard: &Shard) {
     let (metrics, now_ms) = (&shard.metrics, time::now_ms());
     let open = shard.partitions.open_since(now_ms);
     let oldest_ms = open.iter().filter_map(|(.., producer)| Some(producer.transaction?.since_ms)).min().unwrap_or(now_ms);
-    metrics.set(Gauge::OldestTransaction, now_ms.saturating_sub(oldest_ms) / 1000);
+    metrics.set(Gauge::OldestTransaction, now_ms.saturating_sub(oldest_ms));
     let Some(counts) = shard.transactions.as_ref().map(|driver| driver.inspect(TransactionCoordinator::counts)) else { return };
     metrics.total(Counter::TransactionsCommitted, counts.committed);
     metrics.total(Counter::TransactionsAborted, counts.aborted);
