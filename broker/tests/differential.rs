@@ -2,8 +2,8 @@
 //!
 //! The answers of Kafka are in `differential/kafka-4.3*.txt`, one file per part of the table, its error texts included. To record a part
 //! again, start a Kafka 4.3 with one node and the settings of [`SETTINGS`] and [`KAFKA_ONLY`] on an empty directory and run its test with
-//! `CORELINE_DIFFERENTIAL_TARGET=HOST:PORT` (`CORELINE_DIFFERENTIAL_OUTPUT=DIRECTORY` writes elsewhere). Answers are masked: ids, ports,
-//! wall-clock times. What the broker does not advertise is skipped, and must stand in `allowed::NOT_SERVED`; what differs must stand in
+//! `CORELINE_DIFFERENTIAL_TARGET=HOST:PORT`; `CORELINE_DIFFERENTIAL_OUTPUT=DIRECTORY` has the files elsewhere. Answers are masked: ids,
+//! ports, times. What the broker does not advertise is skipped, and must stand in `allowed::NOT_SERVED`; what differs must stand in
 //! the part's list there. `-- --nocapture` prints what was skipped, `CORELINE_DIFFERENTIAL_WORDS=1` the errors told in other words.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, unreachable_pub)] // A client may sleep between two questions.
 
@@ -33,6 +33,13 @@ mod differential {
     pub mod telemetry;
     pub mod topics;
     pub mod two_clients;
+    pub mod txn_admin;
+    pub mod txn_client;
+    pub mod txn_history;
+    pub mod txn_offsets;
+    pub mod txn_partitions;
+    pub mod txn_reads;
+    pub mod txn_states;
     pub mod users;
 }
 
@@ -40,25 +47,31 @@ use differential::golden::{Part, Words};
 use differential::session::Session;
 use differential::{
     allowed, configs, consumer_groups, fetch, golden, group_admin, group_odd, groups, hostile, later, log_reads, metadata, migration,
-    mixed, odd, produce, quotas, records, resources, surface, telemetry, topics, two_clients, users,
+    mixed, odd, produce, quotas, records, resources, surface, telemetry, topics, two_clients, txn_admin, txn_history, txn_offsets, txn_partitions, txn_reads, txn_states, users,
 };
 
 /// Settings that both brokers run with, as `--set` takes them.
 const SETTINGS: &[&str] = &["offsets.topic.num.partitions=8", "group.initial.rebalance.delay.ms=0"];
 
-/// Settings of the Kafka that is recorded alone: answers of a rebalance come with the heartbeat that starts it.
+/// Settings of the Kafka that is recorded alone: answers of a rebalance come with the heartbeat that starts it, and transactions
+/// time out without delay.
 #[allow(dead_code)] // For whoever records.
-const KAFKA_ONLY: &[&str] = &["group.consumer.assignment.interval.ms=0"];
+const KAFKA_ONLY: &[&str] = &["group.consumer.assignment.interval.ms=0", "transaction.abort.timed.out.transaction.cleanup.interval.ms=20"];
 
 /// Records or compares one part of the table.
 fn check(part: &Part, cases: impl Fn(&mut Session)) {
+    check_on(&["1", "2"], part, cases);
+}
+
+/// The same with these numbers of shards.
+fn check_on(shard_counts: &[&str], part: &Part, cases: impl Fn(&mut Session)) {
     if let Ok(target) = std::env::var("CORELINE_DIFFERENTIAL_TARGET") {
         let mut session = Session::new(target.parse().expect("HOST:PORT"), true);
         cases(&mut session);
         golden::write(part, &session);
         return;
     }
-    for shards in ["1", "2"] {
+    for &shards in shard_counts {
         let dir = common::dir();
         let mut args = vec!["--shards", shards];
         for setting in SETTINGS {
@@ -146,4 +159,37 @@ fn telemetry_answers_what_kafka_answers() {
 #[test]
 fn half_right_requests_get_what_kafka_answers() {
     check(&Part { file: "kafka-4.3-mixed.txt", allowed: allowed::MIXED, words: Words::Present }, mixed::cases);
+}
+
+#[test]
+fn every_state_of_a_transaction_answers_as_in_kafka() {
+    let part = Part { file: "kafka-4.3-transaction-states.txt", allowed: allowed::TRANSACTION_STATES, words: Words::Present };
+    check_on(&["2"], &part, |session| {
+        txn_states::table(session);
+        txn_states::prepared(session);
+    });
+}
+
+#[test]
+fn transactions_are_written_read_and_described_as_in_kafka() {
+    check(&Part { file: "kafka-4.3-transactions.txt", allowed: allowed::TRANSACTIONS, words: Words::Present }, |session| {
+        txn_admin::cases(session);
+        txn_partitions::cases(session);
+        txn_reads::cases(session);
+        txn_offsets::cases(session);
+    });
+}
+
+/// A longer run: record and compare with `CORELINE_SEEDS=500` and `CORELINE_DIFFERENTIAL_OUTPUT`.
+#[test]
+fn random_transactions_end_as_in_kafka() {
+    let seeds = std::env::var("CORELINE_SEEDS").map_or(12, |count| count.parse().expect("CORELINE_SEEDS is a number"));
+    let part = Part { file: "kafka-4.3-transaction-histories.txt", allowed: &[], words: Words::Present };
+    check_on(&["2"], &part, |session| (0..seeds).for_each(|seed| txn_history::play(session, seed)));
+}
+
+#[test]
+#[ignore = "takes minutes: four producers use up their 32,766 epochs"]
+fn the_last_epoch_of_a_producer_ends_as_in_kafka() {
+    check_on(&["1"], &Part { file: "kafka-4.3-transaction-epochs.txt", allowed: &[], words: Words::Present }, txn_states::last_epochs);
 }

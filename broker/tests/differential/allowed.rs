@@ -100,3 +100,9 @@ pub const TELEMETRY: &[(&str, &str)] =
 /// Requests that are half right.
 pub const MIXED: &[(&str, &str)] =
     &[("of badly named topic", "a name that no topic can have is told before what is wrong with its settings")];
+
+/// The states of a transaction.
+pub const TRANSACTION_STATES: &[(&str, &str)] = &[];
+
+/// Transactions in partitions and groups, and what operators ask about them.
+pub const TRANSACTIONS: &[(&str, &str)] = &[];

@@ -31,15 +31,15 @@ pub struct Part {
 }
 
 fn path(part: &Part) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/differential").join(part.file)
+    let committed = || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/differential");
+    std::env::var_os("CORELINE_DIFFERENTIAL_OUTPUT").map_or_else(committed, PathBuf::from).join(part.file)
 }
 
 /// Writes the answers of the other broker.
 pub fn write(part: &Part, session: &Session) {
-    let path = std::env::var_os("CORELINE_DIFFERENTIAL_OUTPUT").map_or_else(|| path(part), |dir| PathBuf::from(dir).join(part.file));
     let line = |case: &str, text: &str| format!("{case}{SEPARATOR}{text}\n");
     let text: String = session.answers.iter().filter_map(|a| Some(line(&a.case, a.text.as_deref()?))).collect();
-    std::fs::write(path, text).unwrap();
+    std::fs::write(path(part), text).unwrap();
     println!("not served, thus not recorded: {:?}", session.skipped);
 }
 

@@ -97,6 +97,11 @@ impl Session {
         }
     }
 
+    /// Another connection, with the names of this run.
+    pub fn beside(&self) -> Session {
+        Session { run: self.run.clone(), ..Session::new(self.addr, self.recording) }
+    }
+
     /// Whether the broker advertises this API in this version. What is asked and not served is noted in [`Session::skipped`].
     pub fn serves(&mut self, key: i16, version: i16) -> bool {
         // Asked for before the key is known, so that the question does not ask itself.
