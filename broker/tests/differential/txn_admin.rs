@@ -32,7 +32,7 @@ fn coordinators(client: &mut Client<'_>) {
     let mut request = super::produce::request(client.session, "admin", 0, Some(super::produce::batch(1).build().unwrap()));
     request.topic_data[0].name = TopicName(s("__transaction_state"));
     client.session.ask_as("the coordinator's topic", 9, &request, |_, answer| answer.responses[0].partition_responses[0].error_code.to_string());
-    client.session.ask_as("transaction.version", 3, &ApiVersionsRequest::default().with_client_software_name(s("a")).with_client_software_version(s("1")), |_, told| {
+    client.session.ask_as("transaction.version", 4, &ApiVersionsRequest::default().with_client_software_name(s("a")).with_client_software_version(s("1")), |_, told| {
         let supported = told.supported_features.iter().find(|feature| &*feature.name == "transaction.version").map(|f| f.max_version);
         let finalized = told.finalized_features.iter().find(|feature| &*feature.name == "transaction.version");
         let finalized = finalized.map(|feature| (feature.min_version_level, feature.max_version_level));

@@ -113,7 +113,9 @@ impl<'a> Client<'a> {
 
     /// A client of a topic that exists. It tells CONCURRENT_TRANSACTIONS like any other answer.
     pub fn impatient(session: &'a mut Session, topic: &str) -> Client<'a> {
-        Client { session, topic: topic.to_owned(), is_patient: false, clock: 1000, owners: BTreeMap::new(), sequences: BTreeMap::new() }
+        // Older than every marker, but not so old that a marker begins a new segment.
+        let clock = coreline_broker::time::now_ms() - 3_600_000;
+        Client { session, topic: topic.to_owned(), is_patient: false, clock, owners: BTreeMap::new(), sequences: BTreeMap::new() }
     }
 
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {

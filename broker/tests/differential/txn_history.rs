@@ -62,7 +62,11 @@ pub fn play(session: &mut Session, seed: u64) {
                 let mut answers = Vec::new();
                 for step in &steps {
                     let sequence = if let Step::Produce(_, partition) = step { client.sequence(producer, *partition) } else { 0 };
-                    sent.push((producer.clone(), *step, sequence));
+                    // Where Kafka differs on purpose (see `allowed.rs`), nothing is sent again.
+                    if matches!(step, Step::End(4, _)) {
+                        sent.retain(|(by, step, _)| by.name != producer.name || !matches!(step, Step::Produce(..)));
+                    }
+                    sent.extend((*step != Step::Bump(5)).then(|| (producer.clone(), *step, sequence)));
                     answers.push(client.step(producer, *step));
                 }
                 // A new instance of the third id may be another client.

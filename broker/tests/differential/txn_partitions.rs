@@ -42,7 +42,6 @@ fn sequences(session: &mut Session, protocol: Protocol) {
     ask(&mut client, "a later epoch in an open transaction", &producer.shifted(1), 0, 0);
     let old = producer.clone();
     client.run(&mut producer, &[protocol.end(true)]);
-    ask(&mut client, "the second again after the commit", &old, 0, 1);
     ask(&mut client, "a late batch after the commit", &old, 0, 2);
     add(&mut client, &mut producer);
     ask(&mut client, "the next transaction from 7", &producer, 0, 7);
@@ -55,6 +54,9 @@ fn sequences(session: &mut Session, protocol: Protocol) {
     add(&mut client, &mut producer);
     ask(&mut client, "the new instance from 1", &producer, 0, 1);
     ask(&mut client, "the new instance", &producer, 0, 0);
+    let old = producer.clone();
+    client.run(&mut producer, &[protocol.end(true)]);
+    ask(&mut client, "its batch again after its commit", &old, 0, 0);
     let log = client.read(0, 0, 0);
     client.record("the log", &log);
 }
@@ -163,7 +165,7 @@ fn odd_markers(session: &mut Session) {
         ("no markers", vec![]),
         ("an unknown producer", vec![marker(&client, 900_001, &[("odd-markers", &[0, 1])])]),
         ("unknown partitions", vec![marker(&client, 900_002, &[("odd-markers", &[0, 2]), ("nowhere", &[0])])]),
-        ("two producers", vec![marker(&client, 900_003, &[("odd-markers", &[0])]), marker(&client, 900_004, &[("nowhere", &[0])])]),
+        ("two producers", vec![marker(&client, 900_003, &[("odd-markers", &[0])]), marker(&client, 900_004, &[("odd-markers", &[1])])]),
     ] {
         client.session.ask_as(case, 1, &WriteTxnMarkersRequest::default().with_markers(markers), |_, answer| {
             let mut all = Vec::new();

@@ -13,7 +13,7 @@ pub fn cases(session: &mut Session) {
 }
 
 /// From every offset, and by every timestamp of a record.
-fn look(client: &mut Client<'_>, when: &str) {
+fn look(client: &mut Client<'_>, first_ms: i64, when: &str) {
     let (_, end) = client.offset_at(7, 0, -1, 0);
     for offset in 0..=end + 1 {
         let told = client.read(0, offset, 1);
@@ -26,7 +26,7 @@ fn look(client: &mut Client<'_>, when: &str) {
         // The largest timestamp is that of a marker, if there is one.
         let found = [-1, -2, -3].map(|timestamp| client.offset_at(7, 0, timestamp, isolation));
         let found = found.map(|(code, offset)| if code == 0 { offset } else { -i64::from(code) });
-        let by_time: Vec<i64> = (1000..=client.clock).map(|timestamp| client.offset_at(7, 0, timestamp, isolation).1).collect();
+        let by_time: Vec<i64> = (first_ms..=client.clock).map(|timestamp| client.offset_at(7, 0, timestamp, isolation).1).collect();
         client.record(&format!("{when}, offsets, isolation {isolation}"), &format!("latest and earliest {:?}, by time {by_time:?}", &found[..2]));
         if !producers.contains("coordinator 0") {
             client.record(&format!("{when}, largest timestamp, isolation {isolation}"), &found[2].to_string());
@@ -37,17 +37,18 @@ fn look(client: &mut Client<'_>, when: &str) {
 fn interleaved(session: &mut Session) {
     let mut client = Client::new(session, "interleaved", 1);
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(|name| client.producer(name));
+    let first_ms = client.clock;
     client.write_plain(0);
     client.write(&mut a, Protocol::Tv1, 0);
     client.write(&mut b, Protocol::Tv2, 0);
     client.write_plain(0);
     client.write(&mut a, Protocol::Tv1, 0);
-    look(&mut client, "two open");
+    look(&mut client, first_ms, "two open");
     client.run(&mut b, &[Protocol::Tv2.end(false)]);
     client.write(&mut c, Protocol::Tv2, 0);
-    look(&mut client, "the later aborted");
+    look(&mut client, first_ms, "the later aborted");
     client.run(&mut a, &[Protocol::Tv1.end(true)]);
-    look(&mut client, "the earlier committed");
+    look(&mut client, first_ms, "the earlier committed");
     client.write(&mut a, Protocol::Tv1, 0);
     client.write(&mut b, Protocol::Tv2, 0);
     client.run(&mut a, &[Protocol::Tv1.end(false)]);
@@ -55,7 +56,7 @@ fn interleaved(session: &mut Session) {
     client.write(&mut a, Protocol::Tv1, 0);
     client.run(&mut b, &[Protocol::Tv2.end(true)]);
     client.write_plain(0);
-    look(&mut client, "three aborted");
+    look(&mut client, first_ms, "three aborted");
     for version in 4..=11 {
         let answer = client.call(version, &client.fetch_request(0, 5, 1));
         let (told, latest) = (client.tell_fetched(&answer), client.offset_at((version - 2).min(9), 0, -1, 1));

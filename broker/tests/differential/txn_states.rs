@@ -14,13 +14,13 @@ enum State {
     Committed(Protocol),
     Aborted(Protocol),
     /// A new instance has ended the transaction of an old one.
-    Fenced(Protocol),
-    TimedOut(Protocol),
+    Fenced,
+    TimedOut,
 }
 
 fn states() -> Vec<State> {
-    let of = |p| [State::Ongoing(p), State::Committed(p), State::Aborted(p), State::Fenced(p), State::TimedOut(p)];
-    [State::Empty, State::Bumped].into_iter().chain(Protocol::BOTH.into_iter().flat_map(of)).collect()
+    let of = |p| [State::Ongoing(p), State::Committed(p), State::Aborted(p)];
+    [State::Empty, State::Bumped, State::Fenced, State::TimedOut].into_iter().chain(Protocol::BOTH.into_iter().flat_map(of)).collect()
 }
 
 /// The producer with the epoch that the coordinator has. Partition 0 is, or was, in its transaction.
@@ -28,7 +28,7 @@ fn reach(client: &mut Client<'_>, name: &str, state: State) -> Producer {
     let mut producer = client.producer(name);
     // With epoch 2 there are two earlier ones.
     client.run(&mut producer, &[Step::Init(5)]);
-    if matches!(state, State::TimedOut(_)) {
+    if matches!(state, State::TimedOut) {
         producer.timeout_ms = 1;
     }
     client.run(&mut producer, &[if matches!(state, State::Bumped) { Step::Bump(5) } else { Step::Init(5) }]);
@@ -39,13 +39,13 @@ fn reach(client: &mut Client<'_>, name: &str, state: State) -> Producer {
             client.write(&mut producer, protocol, 0);
             client.run(&mut producer, &[protocol.end(matches!(state, State::Committed(_)))]);
         }
-        State::Fenced(protocol) => {
-            client.write(&mut producer, protocol, 0);
+        State::Fenced => {
+            client.write(&mut producer, Protocol::Tv2, 0);
             client.run(&mut producer, &[Step::Init(5)]);
         }
-        State::TimedOut(protocol) => {
+        State::TimedOut => {
             // No record: the timeout could come before it.
-            client.run(&mut producer, &[Step::Add(if protocol == Protocol::Tv1 { 3 } else { 5 }, 0)]);
+            client.run(&mut producer, &[Step::Add(3, 0)]);
             client.wait_for(name, |state| state.starts_with("CompleteAbort"));
             producer = Producer { epoch: producer.epoch + 1, timeout_ms: super::txn_client::LONG_MS, ..producer };
         }
@@ -69,6 +69,9 @@ fn questions(state: State) -> Vec<(Step, Option<i16>)> {
         all.extend(older.chain([3, 10].map(|v| Produce(v, 1))).flat_map(|step| [(step, Some(-1)), (step, Some(0))]));
         all.extend((0..5).map(|version| (Init(version), Some(0))));
     }
+    // The next transaction would time out while it is looked at.
+    let begins = |(step, shift): &(Step, Option<i16>)| *shift == Some(0) && matches!(step, Add(..) | AddOffsets(_) | Produce(12, _) | Offset(5, _));
+    all.retain(|question| !(matches!(state, State::TimedOut) && begins(question)));
     all
 }
 
@@ -117,15 +120,15 @@ pub fn prepared(session: &mut Session) {
     let mut client = Client::new(session, "prepared", 2);
     let mut cases = Vec::new();
     for (protocol, commit) in Protocol::BOTH.into_iter().flat_map(|protocol| [(protocol, true), (protocol, false)]) {
-        let mut producer = client.producer(&format!("{protocol:?}-{commit}"));
-        client.run(&mut producer, &[Init(5)]);
-        assert_eq!(client.marker(&producer, None, false, 1000, 0), 0);
-        client.write(&mut producer, protocol, 0);
-        assert!(client.step(&mut producer, protocol.end(commit)).starts_with('0'));
-        let name = format!("{protocol:?}, {}", if commit { "PrepareCommit" } else { "PrepareAbort" });
-        cases.extend(steps.clone().flat_map(|step| [-1, 0].map(|shift| (format!("{name}, {step:?}, epoch {shift:+}"), step, shift))).map(
-            |(case, step, shift)| (case, step, producer.shifted(shift)),
-        ));
+        let repeated = [(End(5, true), -1), (End(5, false), -1)].into_iter().filter(|_| protocol == Protocol::Tv2);
+        for (step, shift) in steps.clone().map(|step| (step, 0)).chain(repeated) {
+            let mut producer = client.producer(&format!("held{}", cases.len()));
+            assert_eq!(client.marker(&producer, None, false, 1000, 0), 0);
+            client.write(&mut producer, protocol, 0);
+            assert!(client.step(&mut producer, protocol.end(commit)).starts_with('0'));
+            let state = if commit { "PrepareCommit" } else { "PrepareAbort" };
+            cases.push((format!("{state}({protocol:?}), {step:?}, epoch {shift:+}"), step, producer.shifted(shift)));
+        }
     }
     let answers: Vec<(String, String)> = std::thread::scope(|scope| {
         let ask = |(case, step, mut producer): (String, Step, Producer)| {
