@@ -21,6 +21,8 @@
 mod base64;
 #[path = "interop/client.rs"]
 mod client;
+#[path = "interop/exactly_once.rs"]
+mod exactly_once;
 #[path = "interop/harness.rs"]
 mod harness;
 #[path = "interop/kcat.rs"]
@@ -202,6 +204,15 @@ fn every_client_reads_what_every_other_wrote() {
     match scenario::cross(&clients, seed) {
         Ok(log) => tell("every_client_reads_what_every_other_wrote", start, &log),
         Err(reason) => fail("every_client_reads_what_every_other_wrote", seed, &reason),
+    }
+}
+
+#[test]
+fn every_client_copies_records_exactly_once() {
+    let (test, start) = ("every_client_copies_records_exactly_once", Instant::now());
+    match exactly_once::copy(harness::nodes_from_env()) {
+        Ok(log) => tell(test, start, &log),
+        Err(reason) => fail(test, Seed::from_env(), &reason),
     }
 }
 

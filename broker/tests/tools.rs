@@ -9,10 +9,15 @@
 #![allow(clippy::disallowed_methods, reason = "a test process has no shards: it waits for child processes")]
 
 mod tools {
+    pub(crate) mod exactly_once;
     pub(crate) mod machine;
     pub(crate) mod platform;
     pub(crate) mod script;
+    pub(crate) mod transactions;
 }
+#[path = "cluster/client.rs"]
+#[allow(dead_code, clippy::unwrap_used, reason = "shared with cluster.rs")]
+mod client;
 #[path = "interop/harness.rs"]
 mod harness;
 #[path = "interop/probe.rs"]
@@ -21,8 +26,14 @@ mod probe;
 mod process;
 #[path = "interop/recipe_tools.rs"]
 mod recipe_tools;
+#[path = "cluster/sockets.rs"]
+#[allow(clippy::unwrap_used, reason = "shared with cluster.rs")]
+mod sockets;
 #[path = "interop/toolchain.rs"]
 mod toolchain;
+#[path = "cluster/transactor.rs"]
+#[allow(dead_code, clippy::unwrap_used, reason = "shared with cluster.rs")]
+mod transactor;
 
 use harness::{Broker, Target};
 use std::collections::BTreeMap;
@@ -94,6 +105,22 @@ fn connect_moves_lines_with_one_worker() {
 #[test]
 fn connect_moves_lines_with_two_workers() {
     platform("connect_moves_lines_with_two_workers", tools::platform::connect_distributed);
+}
+
+#[test]
+fn streams_counts_words_exactly_once() {
+    platform("streams_counts_words_exactly_once", tools::exactly_once::word_count);
+}
+
+#[test]
+#[ignore = "takes a minute"]
+fn connect_reads_lines_exactly_once() {
+    platform("connect_reads_lines_exactly_once", tools::exactly_once::connect_source);
+}
+
+#[test]
+fn both_tools_show_and_abort_transactions() {
+    platform("both_tools_show_and_abort_transactions", tools::transactions::operate);
 }
 
 fn platform(test: &str, work: fn(&[String]) -> Result<String, String>) {

@@ -74,7 +74,9 @@ impl Typist {
 fn every_example_of_the_help_works_as_typed() {
     let mut typist = Typist::new();
     // Recovery needs a cluster that has lost its voters: see `tests/cluster`. Tokens need a login: see `tests/security`.
-    for (command, lines) in EXAMPLES.iter().filter(|(command, _)| *command != "cluster recover" && !command.starts_with("token ")) {
+    // Transactions need a producer: see `tests/tools`.
+    let is_elsewhere = |command: &str| command == "cluster recover" || command.starts_with("token ") || command.starts_with("transaction ");
+    for (command, lines) in EXAMPLES.iter().filter(|(command, _)| !is_elsewhere(command)) {
         if command.starts_with("log ")
             && let Some(broker) = typist.broker.take()
         {

@@ -1,7 +1,7 @@
 //! The examples of every command's help.
 //!
 //! In this order they form a session with an empty cluster, which `broker/tests/typed.rs` runs; `broker/tests/cluster/operate.rs` runs
-//! those that need several nodes.
+//! those that need several nodes, and `broker/tests/tools/transactions.rs` those that need a transaction.
 
 /// Commands with their examples.
 pub const EXAMPLES: &[(&str, &[&str])] = &[
@@ -54,6 +54,24 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ),
     ("offsets commit", &["coreline offsets commit shop orders:0=0 orders:1=0"]),
     ("offsets delete", &["coreline offsets delete shop orders"]),
+    (
+        "transaction list",
+        &[
+            "coreline transaction list",
+            "coreline transaction list --topic orders --older-than 30s",
+            "coreline transaction list 'bill*' --state ongoing,preparecommit",
+            "coreline transaction list --hanging",
+        ],
+    ),
+    ("transaction describe", &["coreline transaction describe billing", "coreline transaction describe 'bill*' --json"]),
+    (
+        "transaction abort",
+        &[
+            "coreline transaction abort billing",
+            "coreline transaction abort billing --execute",
+            "coreline transaction abort --hanging --topic orders --execute",
+        ],
+    ),
     ("topic describe", &["coreline topic describe orders", "coreline topic describe 'pay*' --all-configs"]),
     ("topic alter", &["coreline topic alter orders --set retention.ms=604800000 --unset max.message.bytes"]),
     (

@@ -105,7 +105,7 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::DelegationTokenRequestNotAllowed => "tokens need a login with a password, a certificate or OAuth",
         ErrorCode::DelegationTokenAuthorizationFailed => "a token for another user needs the right CreateTokens on that user",
         ErrorCode::InvalidRecord => "records in a compacted topic need a key",
-        ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+        ErrorCode::TopicAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::GroupAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
             "ask the cluster's operator for permission"
         }
         ErrorCode::SecurityDisabled => {

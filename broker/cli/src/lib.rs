@@ -12,7 +12,7 @@
 //! | `template*`, `record_json`, `console_property` | parsing and printing of records and their formats |
 //! | `pattern`, `offset_file`, `kafka_words` | name patterns, offsets files, and options of Kafka's own tools |
 //! | `input` | the input of `produce` |
-//! | `topic*`, `group*`, `offsets`, `config*`, `quota`, `acl*`, `cluster*`, `produce*`, `consume*` | the commands |
+//! | `topic*`, `group*`, `transaction*`, `offsets`, `config*`, `quota`, `acl*`, `cluster*`, `produce*`, `consume*` | the commands |
 //! | `user`, `token`, `password`, `scram`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
@@ -76,6 +76,8 @@ mod token;
 mod topic;
 mod topic_change;
 mod topic_show;
+mod transaction;
+mod transaction_show;
 mod user;
 
 use clap::Subcommand;
@@ -103,6 +105,9 @@ pub enum ToolCommand {
     Group(group::GroupArgs),
     /// Show and change offsets of topics and groups.
     Offsets(offsets::OffsetsArgs),
+    #[command(aliases = ["transactions", "txn"])]
+    /// Inspect and end transactions: list, describe, abort.
+    Transaction(transaction::TransactionArgs),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -127,6 +132,7 @@ pub fn run(command: &ToolCommand) -> i32 {
         ToolCommand::Consume(args) => consume::run(args),
         ToolCommand::Group(args) => group::run(args),
         ToolCommand::Offsets(args) => offsets::run(args),
+        ToolCommand::Transaction(args) => transaction::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

@@ -16,11 +16,17 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    /// Parses a name or a pattern, or a regular expression if `regex` is set.
-    pub(crate) fn parse(text: &str, regex: bool) -> Result<Pattern, Failure> {
+    /// Matches only this name, also if it has `*` or `?`.
+    pub(crate) fn name(text: &str) -> Result<Pattern, Failure> {
         if text.is_empty() {
             return Err(Failure::Usage("a name is empty; is a shell variable unset?".into()));
         }
+        Ok(Pattern { text: text.to_string(), fits: None })
+    }
+
+    /// Parses a name or a pattern, or a regular expression if `regex` is set.
+    pub(crate) fn parse(text: &str, regex: bool) -> Result<Pattern, Failure> {
+        let name = Pattern::name(text)?;
         let expression = match regex {
             true => text.to_string(),
             false if text.contains(['*', '?']) => {
@@ -31,7 +37,7 @@ impl Pattern {
                 };
                 text.chars().map(each).collect()
             }
-            false => return Ok(Pattern { text: text.to_string(), fits: None }),
+            false => return Ok(name),
         };
         let whole = format!("^(?:{expression})$");
         let built =

@@ -132,6 +132,12 @@ impl Broker {
         format!("127.0.0.1:{}", self.nodes[0].port)
     }
 
+    /// The addresses of all nodes, with commas.
+    #[allow(dead_code, reason = "not every test binary that includes this file needs it")]
+    pub(crate) fn all_addresses(&self) -> String {
+        self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect::<Vec<_>>().join(",")
+    }
+
     /// The last lines that each node wrote, for a failure's message.
     pub(crate) fn log_tail(&self) -> String {
         let tail = |node| {
@@ -256,6 +262,19 @@ impl Broker {
 
 fn binary() -> Command {
     Command::new(std::env::var_os("CORELINE_INTEROP_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_coreline").into()))
+}
+
+/// Runs a command of this build's `coreline` with some input. Returns its standard output, or all its output if it fails.
+#[allow(dead_code, reason = "not every test binary that includes this file needs it")]
+pub(crate) fn coreline(bootstrap: &str, arguments: &[&str], input: &str) -> Result<String, String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+    command.args(arguments).args(["-b", bootstrap]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().map_err(|error| format!("cannot start coreline: {error}"))?;
+    // A command that fails may not read its input.
+    let _ = child.stdin.take().expect("piped").write_all(input.as_bytes());
+    let output = child.wait_with_output().map_err(|error| format!("waiting for coreline: {error}"))?;
+    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    if output.status.success() { Ok(out.into_owned()) } else { Err(format!("coreline {arguments:?}: {}\n{out}{err}", output.status)) }
 }
 
 impl Drop for Broker {

@@ -38,8 +38,6 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
     // A topic that Metadata creates is in its answer already.
     ("Metadata creating", "0,3,ops:120,topic", "0,ops:120,topic"),
     ("Metadata creating", "0,3,ops:dd8,topic", "0,ops:dd8,topic"),
-    // There are no transactions.
-    ("InitProducerId transactional", "x", "53"),
 ];
 
 /// The sets of rights of a case, each at an address of its own.
@@ -92,7 +90,7 @@ fn summary(case: &Case, names: Names, answer: &str) -> String {
     }
     let has_records = answer.contains("records: Some(b\"\\");
     let shown = [("topic", answer.contains(names.topic)), ("group", answer.contains(names.group)), ("records", has_records)];
-    let shown = shown.into_iter().chain([("offset", answer.contains("committed_offset: 1"))]);
+    let shown = shown.into_iter().chain([("offset", answer.contains("committed_offset: 1")), ("id", answer.contains(TRANSACTIONAL_ID))]);
     words.extend(shown.filter(|(_, is_shown)| *is_shown).map(|(what, _)| what.to_owned()));
     words.join(",")
 }
@@ -103,6 +101,7 @@ fn prepare(admin: &mut Client) -> Names {
     until("a record", || (admin.produce(TOPIC) == 0).then_some(()));
     until("a producer id", || (admin.call(4, &InitProducerIdRequest::default().with_transactional_id(None)).error_code == 0).then_some(()));
     matrix_cases::committed(admin, &mut names);
+    matrix_cases::initialized(admin);
     names
 }
 
@@ -160,7 +159,7 @@ fn cve_2023_50976_every_api_and_version_is_authorized_as_by_kafka() {
         return std::fs::write(RECORDED, write(&run(target.parse().unwrap()))).unwrap();
     }
     let data = common::dir();
-    let (broker, _) = protected(data.path(), &["log.durability.class=replicated"]);
+    let (broker, _) = protected(data.path(), &["log.durability.class=replicated", "transaction.state.log.num.partitions=2"]);
     let (ours, kafka) = (run(broker.addr), read(&std::fs::read_to_string(RECORDED).unwrap()));
     assert!(ours.keys().eq(kafka.keys()), "the cases have changed: record them again");
     let (mut differences, mut used) = (BTreeMap::new(), BTreeSet::new());
@@ -194,7 +193,7 @@ fn the_matrix_has_every_api_and_version() {
 
 /// Everything that the cases could change, as the administrator sees it.
 fn state(admin: &mut Client, to: SocketAddr) -> Vec<String> {
-    let commands = ["topic describe m-*", "group lag", "user list", "config list", "config list broker-logger 1"];
+    let commands = ["topic describe m-*", "group lag", "transaction list --json", "user list", "config list", "config list broker-logger 1"];
     let mut state: Vec<String> = commands.map(|line| crate::asking::ok(to, line)).into();
     state.push(format!("{:?}", admin.call(3, &matrix_cases::describe_acls(None))));
     state.push(format!("{:?}", admin.call(1, &DescribeClientQuotasRequest::default())));

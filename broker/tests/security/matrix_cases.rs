@@ -9,7 +9,7 @@ use coreline_wire::message::{offset_commit, offset_fetch};
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::{TopicId, api};
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::Request;
+use kafka_protocol::protocol::{Encodable, Request};
 use uuid::Uuid;
 
 use crate::asking::{Client, commit, create_acls, create_topics, fetch, join, produce, s, until, with};
@@ -65,7 +65,7 @@ impl Case {
 }
 
 pub(crate) fn all() -> Vec<Case> {
-    [records(), topics(), settings(), members(), offsets(), cluster()].into_iter().flatten().collect()
+    [records(), topics(), settings(), members(), offsets(), transactions(), cluster()].into_iter().flatten().collect()
 }
 
 fn records() -> Vec<Case> {
@@ -318,6 +318,73 @@ fn offsets() -> Vec<Case> {
             with!(OffsetDeleteRequest { group_id: s(n.group), topics: vec![topic] })
         })),
         doomed(case("", &[(Group, Delete)], |n, _| with!(DeleteGroupsRequest { groups_names: vec![s(n.group)] }))),
+    ]
+}
+
+/// Makes sure that the coordinator knows the transactional id. The cases name another producer id, so that none opens a transaction.
+pub(crate) fn initialized(admin: &mut Client) {
+    until("a transactional id", || {
+        admin.call(3, &with!(FindCoordinatorRequest { key: s(TRANSACTIONAL_ID), key_type: 1 }));
+        let request = with!(InitProducerIdRequest { transactional_id: Some(s(TRANSACTIONAL_ID)), transaction_timeout_ms: 900_000 });
+        (admin.call(4, &request).error_code == 0).then_some(())
+    });
+}
+
+fn transactions() -> Vec<Case> {
+    const STRANGER: ProducerId = ProducerId(900_000);
+    let add = |n: Names, version| {
+        use add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+        let (id, topics) = (s(TRANSACTIONAL_ID), vec![with!(AddPartitionsToTxnTopic { name: s(n.topic), partitions: vec![0] })]);
+        if version < 4 {
+            let request = with!(AddPartitionsToTxnRequest { v3_and_below_transactional_id: id, v3_and_below_producer_id: STRANGER });
+            return request.with_v3_and_below_topics(topics);
+        }
+        let transaction = with!(AddPartitionsToTxnTransaction { transactional_id: id, producer_id: STRANGER, topics: topics });
+        with!(AddPartitionsToTxnRequest { transactions: vec![transaction] })
+    };
+    let markers = |name, needs| {
+        let request = |n: Names| {
+            use write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+            let topics = vec![with!(WritableTxnMarkerTopic { name: s(n.topic), partition_indexes: vec![0] })];
+            with!(WriteTxnMarkersRequest { markers: vec![with!(WritableTxnMarker { producer_id: STRANGER, topics: topics })] })
+        };
+        let ask = move |client: &mut Client, n: Names, version| {
+            let mut body = Vec::new();
+            request(n).encode(&mut body, 1).unwrap();
+            if version == 2 {
+                // The version of the transaction is the last field of the marker, before its tags and those of the request.
+                body.insert(body.len() - 2, 0);
+            }
+            client.send_body(WriteTxnMarkersRequest::KEY, version, &body);
+            format!("{:?}", client.receive::<WriteTxnMarkersRequest>(version))
+        };
+        Case { ask: Box::new(ask), ..case(name, needs, move |n, _| request(n)) }
+    };
+    // The description of an open transaction names only the topics that may be described.
+    let open = |admin: &mut Client, n: &mut Names| {
+        let request = with!(DescribeTransactionsRequest { transactional_ids: vec![s(TRANSACTIONAL_ID)] });
+        let state = admin.call(0, &request).transaction_states.remove(0);
+        let topic = with!(add_partitions_to_txn_request::AddPartitionsToTxnTopic { name: s(n.topic), partitions: vec![0] });
+        let request = with!(AddPartitionsToTxnRequest { v3_and_below_transactional_id: s(TRANSACTIONAL_ID), v3_and_below_topics: vec![topic] });
+        admin.call(3, &request.with_v3_and_below_producer_id(state.producer_id).with_v3_and_below_producer_epoch(state.producer_epoch));
+    };
+    let describe = |_, _| with!(DescribeTransactionsRequest { transactional_ids: vec![s(TRANSACTIONAL_ID)] });
+    vec![
+        Case { versions: 0..=3, ..case("", &[(TransactionalId, Write), (Topic, Write)], add) },
+        case("of brokers", &[(Cluster, ClusterAction)], add).from(4),
+        case("", &[(TransactionalId, Write), (Group, Read)], |n, _| {
+            with!(AddOffsetsToTxnRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER, group_id: s(n.group) })
+        }),
+        case("", &[(TransactionalId, Write), (Group, Read), (Topic, Read)], |n, _| {
+            let topic = with!(txn_offset_commit_request::TxnOffsetCommitRequestTopic { name: s(n.topic), partitions: vec![Default::default()] });
+            let request = with!(TxnOffsetCommitRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER, group_id: s(n.group) });
+            request.with_topics(vec![topic])
+        }),
+        case("", &[(TransactionalId, Write)], |_, _| with!(EndTxnRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER })),
+        markers("", &[(Cluster, Alter)]),
+        markers("of brokers", &[(Cluster, ClusterAction)]),
+        Case { prepare: open, ..case("", &[(TransactionalId, Describe), (Topic, Describe)], describe) },
+        case("of all", &[(TransactionalId, Describe)], |_, _| ListTransactionsRequest::default()),
     ]
 }
 

@@ -24,6 +24,9 @@ authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:kafka
 offsets.topic.num.partitions=2
 offsets.topic.replication.factor=1
+transaction.state.log.num.partitions=2
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
 group.consumer.assignment.interval.ms=0
 END
 printf 'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=%s\n' "$login" >"$work/client.properties"
@@ -33,5 +36,5 @@ kafka=$!
 trap 'kill -9 $kafka; wait $kafka 2>/dev/null || true; rm -r "$work"' EXIT
 until (: </dev/tcp/127.0.0.1/$((port + 2))) 2>/dev/null; do kill -0 $kafka && sleep 1; done
 "${java[@]}" org.apache.kafka.tools.AclCommand --bootstrap-server "127.0.0.1:$((port + 2))" --command-config "$work/client.properties" \
-    --add --allow-principal User:ANONYMOUS --allow-host 127.0.0.1 --operation All --cluster --topic '*' --group '*' >/dev/null
-CORELINE_MATRIX_TARGET=127.0.0.1:$port cargo test -p coreline-broker --test security as_by_kafka
+    --add --allow-principal User:ANONYMOUS --allow-host 127.0.0.1 --operation All --cluster --topic '*' --group '*' --transactional-id '*' >/dev/null
+CORELINE_MATRIX_TARGET=127.0.0.1:$port cargo test --workspace --test security as_by_kafka

@@ -84,7 +84,7 @@ impl Machine {
         let mut args: Vec<String> = line.args.iter().map(|arg| arg.replace("$DIR", &folder)).collect();
         // A sub-command comes first.
         let at = usize::from(args.first().is_some_and(|first| !first.starts_with("--")));
-        let at = if line.tool == "metadata-quorum" || line.tool == "features" { 0 } else { at };
+        let at = if ["metadata-quorum", "features", "transactions"].contains(&line.tool.as_str()) { 0 } else { at };
         args.splice(at..at, [(*option).to_owned(), self.bootstrap.clone()]);
         self.commands += 1;
         let id = line.background.clone().unwrap_or_else(|| self.commands.to_string());

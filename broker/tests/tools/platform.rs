@@ -20,14 +20,14 @@ use std::time::{Duration, Instant};
 const LIMIT: Duration = Duration::from_secs(90);
 
 /// A Java program of the platform; its output goes to a log in the folder.
-struct Platform {
+pub(crate) struct Platform {
     child: Ended,
     log: PathBuf,
 }
 
 impl Platform {
     /// `java` is the command of the suite up to its main class.
-    fn start(java: &[String], class: &str, args: &[&Path], log: PathBuf) -> Result<Platform, String> {
+    pub(crate) fn start(java: &[String], class: &str, args: &[&Path], log: PathBuf) -> Result<Platform, String> {
         let out = OpenOptions::new().create(true).append(true).open(&log).map_err(|error| error.to_string())?;
         let err = out.try_clone().map_err(|error| error.to_string())?;
         let mut command = Command::new(&java[0]);
@@ -36,7 +36,7 @@ impl Platform {
         Ok(Platform { child: Ended(child), log })
     }
 
-    fn signal(mut self, signal: Signal) -> Result<(), String> {
+    pub(crate) fn signal(mut self, signal: Signal) -> Result<(), String> {
         let _ = kill(Pid::from_raw(self.child.0.id() as i32), signal);
         self.child.wait(LIMIT)?.map(drop).ok_or_else(|| format!("it still runs after {signal}\n{}", self.tail()))
     }
@@ -46,7 +46,7 @@ impl Platform {
     }
 }
 
-fn tail(log: &Path) -> String {
+pub(crate) fn tail(log: &Path) -> String {
     let text = fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let lines: Vec<&str> = text.lines().collect();
@@ -54,16 +54,16 @@ fn tail(log: &Path) -> String {
 }
 
 /// The suite's command without its main class, logging warnings.
-fn java(command: &[String]) -> Vec<String> {
+pub(crate) fn java(command: &[String]) -> Vec<String> {
     let words = command[..command.len() - 1].iter();
     words.map(|word| word.replace("defaultLogLevel=off", "defaultLogLevel=warn").replace("-Xmx512m", "-Xmx256m")).collect()
 }
 
-fn write(path: &Path, text: &str) -> Result<(), String> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), String> {
     fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn append(path: &Path, lines: std::ops::Range<usize>) -> Result<(), String> {
+pub(crate) fn append(path: &Path, lines: std::ops::Range<usize>) -> Result<(), String> {
     let mut file = OpenOptions::new().create(true).append(true).open(path).map_err(|error| format!("{}: {error}", path.display()))?;
     lines.into_iter().try_for_each(|line| writeln!(file, "line {line}")).map_err(|error| format!("{}: {error}", path.display()))
 }
@@ -192,7 +192,7 @@ fn lagless(description: &str) -> bool {
     !rows.is_empty() && rows.iter().all(|row| row.len() > 5 && (row[5] == "0" || row[4] == "0"))
 }
 
-fn until(mut done: impl FnMut() -> Result<bool, String>, what: &str) -> Result<(), String> {
+pub(crate) fn until(mut done: impl FnMut() -> Result<bool, String>, what: &str) -> Result<(), String> {
     let deadline = Instant::now() + LIMIT;
     while !done()? {
         if Instant::now() > deadline {
@@ -205,7 +205,7 @@ fn until(mut done: impl FnMut() -> Result<bool, String>, what: &str) -> Result<(
 
 // Connect --------------------------------------------------------------------------------------------------------------
 
-const CONVERTERS: &str = "key.converter=org.apache.kafka.connect.storage.StringConverter\nvalue.converter=org.apache.kafka.connect.storage.StringConverter\n\
+pub(crate) const CONVERTERS: &str = "key.converter=org.apache.kafka.connect.storage.StringConverter\nvalue.converter=org.apache.kafka.connect.storage.StringConverter\n\
                           offset.flush.interval.ms=300\nplugin.discovery=service_load\nconsumer.session.timeout.ms=6000\nconsumer.heartbeat.interval.ms=500\n";
 
 /// A standalone worker with the file source and the file sink, over a restart of the broker and a kill -9 of the worker.
@@ -327,12 +327,12 @@ fn distributed(command: &[String], broker: &mut Broker, folder: &Path) -> Result
 }
 
 /// Whether the refusal says that the connector is there already: an earlier request did it without telling.
-fn known(body: &Value) -> bool {
+pub(crate) fn known(body: &Value) -> bool {
     body["message"].as_str().is_some_and(|message| message.contains("already exists"))
 }
 
 /// One request; status and body, if there was an answer.
-fn http(port: u16, method: &str, path: &str, body: &str) -> Option<(u16, Value)> {
+pub(crate) fn http(port: u16, method: &str, path: &str, body: &str) -> Option<(u16, Value)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(30))).ok()?;
     let length = body.len();

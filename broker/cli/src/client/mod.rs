@@ -17,6 +17,7 @@
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |
+//! | `transactions` | transactions at their coordinators and in partitions; aborting them |
 
 pub(crate) mod address;
 pub(crate) mod assign;
@@ -38,6 +39,7 @@ pub(crate) mod sasl;
 pub(crate) mod security;
 mod stop;
 mod stream;
+pub(crate) mod transactions;
 mod versions;
 
 use std::time::Duration;

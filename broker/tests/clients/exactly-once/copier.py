@@ -1,0 +1,89 @@
+"""The copier of broker/tests/interop/exactly_once.rs with confluent-kafka or aiokafka, which the first argument chooses."""
+
+import asyncio
+import itertools
+import os
+import sys
+
+library, bootstrap, name, hold = *sys.argv[1:4], int(sys.argv[4])
+
+
+def say(line, last=False):
+    print(line, flush=True)
+    if last:
+        os._exit(0)
+
+
+def librdkafka():
+    from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name})
+    producer.init_transactions()
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": name, "group.instance.id": name, "isolation.level": "read_committed",
+                         "enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50})
+    consumer.subscribe([f"{name}-in"])
+    for number in itertools.count(1):
+        records = []
+        while not records:
+            records = [record for record in consumer.consume(10, 0.1) if not record.error()]
+        producer.begin_transaction()
+        for record in records:
+            producer.produce(f"{name}-out", b"copy of " + record.value(), partition=int(record.value()) % 3)
+        producer.flush()
+        last = {record.partition(): TopicPartition(record.topic(), record.partition(), record.offset() + 1) for record in records}
+        producer.send_offsets_to_transaction(list(last.values()), consumer.consumer_group_metadata())
+        if number == hold:
+            say("holding")
+            sys.stdin.readline()
+            try:
+                producer.commit_transaction()
+                say("committed", last=True)
+            except KafkaException as refusal:
+                say(f"refused {refusal}", last=True)
+        elif number % 3 == 0:
+            producer.abort_transaction()
+            for record in {record.partition(): record for record in reversed(records)}.values():
+                consumer.seek(TopicPartition(record.topic(), record.partition(), record.offset()))
+            say("aborted")
+        else:
+            producer.commit_transaction()
+            say("committed")
+
+
+async def aiokafka():
+    from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+    from aiokafka.errors import KafkaError
+
+    producer = AIOKafkaProducer(bootstrap_servers=bootstrap, transactional_id=name)
+    await producer.start()
+    consumer = AIOKafkaConsumer(f"{name}-in", bootstrap_servers=bootstrap, group_id=name, group_instance_id=name,
+                                isolation_level="read_committed", enable_auto_commit=False, auto_offset_reset="earliest", fetch_max_wait_ms=50)
+    await consumer.start()
+    for number in itertools.count(1):
+        batches = {}
+        while not batches:
+            batches = await consumer.getmany(timeout_ms=100, max_records=10)
+        await producer.begin_transaction()
+        records = [record for batch in batches.values() for record in batch]
+        sent = [await producer.send(f"{name}-out", b"copy of " + record.value, partition=int(record.value) % 3) for record in records]
+        await asyncio.gather(*sent)
+        await producer.send_offsets_to_transaction({partition: batch[-1].offset + 1 for partition, batch in batches.items()}, name)
+        if number == hold:
+            say("holding")
+            sys.stdin.readline()
+            try:
+                await producer.commit_transaction()
+                say("committed", last=True)
+            except KafkaError as refusal:
+                say(f"refused {refusal!r}", last=True)
+        elif number % 3 == 0:
+            await producer.abort_transaction()
+            for partition, batch in batches.items():
+                consumer.seek(partition, batch[0].offset)
+            say("aborted")
+        else:
+            await producer.commit_transaction()
+            say("committed")
+
+
+librdkafka() if library == "librdkafka" else asyncio.run(aiokafka())

@@ -1,0 +1,65 @@
+//! `Reader`: reads the committed records of a topic as Kafka's consumers do, by the list of aborted transactions and the markers.
+
+use std::collections::BTreeSet;
+
+use coreline_wire::record::batch::HEADER_BYTES;
+use coreline_wire::record::control::EndTransactionMarker;
+use coreline_wire::record::{Batches, Records};
+use futures_lite::future::block_on;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+
+use crate::client::{Client, Failed, TIMEOUT, checked, text};
+use crate::sockets::Sockets;
+
+pub(crate) struct Reader {
+    client: Client<Sockets>,
+    topic: &'static str,
+    /// The next offset of each partition.
+    positions: Vec<i64>,
+    /// Partition and value of each record that was read.
+    pub(crate) records: Vec<(i32, String)>,
+}
+
+impl Reader {
+    pub(crate) fn new(sockets: &Sockets, topic: &'static str, partitions: i32) -> Reader {
+        Reader { client: Client::new(sockets), topic, positions: vec![0; partitions as usize], records: Vec::new() }
+    }
+
+    /// Fetches once from each partition. True if all are read to their high watermark, so that no transaction is open.
+    pub(crate) fn poll(&mut self) -> bool {
+        let results: Vec<_> = (0..self.positions.len()).map(|partition| block_on(self.fetch(partition))).collect();
+        if let Some(failed) = results.iter().find_map(|result| result.err()) {
+            assert!(failed.is_retriable(), "a fetch at {:?}: {results:?}", self.positions);
+            block_on(self.client.back_off());
+        }
+        results.iter().all(|result| *result == Ok(true))
+    }
+
+    async fn fetch(&mut self, partition: usize) -> Result<bool, Failed> {
+        let ((leader, epoch), position) = (self.client.leader(self.topic, partition as i32)?, &mut self.positions[partition]);
+        let part = FetchPartition::default().with_partition(partition as i32).with_current_leader_epoch(epoch).with_fetch_offset(*position);
+        let topic = FetchTopic::default().with_topic(text(self.topic).into()).with_partitions(vec![part.with_partition_max_bytes(1 << 14)]);
+        let request = FetchRequest::default().with_isolation_level(1).with_topics(vec![topic]);
+        let mut response = self.client.call(&leader, 12, &request, TIMEOUT).await?;
+        checked(response.error_code)?;
+        let part = response.responses.remove(0).partitions.remove(0);
+        checked(part.error_code)?;
+        let (mut listed, mut aborted) = (part.aborted_transactions.unwrap_or_default(), BTreeSet::new());
+        // The protocol allows a response to end inside a batch.
+        for (header, batch) in Batches::new(part.records.unwrap_or_default()).map_while(Result::ok) {
+            aborted.extend(listed.extract_if(.., |one| one.first_offset <= header.last_offset()).map(|one| *one.producer_id));
+            for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap().map(Result::unwrap) {
+                if header.attributes.is_control() {
+                    if EndTransactionMarker::parse(&record).unwrap().is_some_and(|marker| !marker.committed) {
+                        aborted.remove(&header.producer_id);
+                    }
+                } else if !aborted.contains(&header.producer_id) {
+                    self.records.push((partition as i32, String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned()));
+                }
+            }
+            *position = header.next_offset();
+        }
+        Ok(*position == part.high_watermark)
+    }
+}
