@@ -111,7 +111,7 @@ impl Actor {
 fn until(producer: &mut Transactor, is_reached: impl Fn(&mut Transactor) -> Result<bool, Failed>) -> Result<(), Failed> {
     let deadline = Instant::now() + PATIENCE;
     while !is_reached(producer)? {
-        assert!(Instant::now() < deadline, "{} stays {:?}", producer.id, producer.state());
+        assert!(Instant::now() < deadline, "{} stays {:?}", producer.id.clone(), producer.state());
         sleep(Duration::from_millis(10));
     }
     Ok(())

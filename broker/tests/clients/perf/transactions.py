@@ -1,0 +1,157 @@
+"""Transactions with Coreline and Apache Kafka in one run, in alternating blocks; transactions.sh starts it and says what it measures."""
+
+import argparse
+import contextlib
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import confluent_kafka
+
+options = argparse.ArgumentParser(description=__doc__)
+options.add_argument("libs", help="the folder with the jars of Kafka and Streams")
+options.add_argument("coreline", type=lambda path: Path(path).resolve(), help="a release build")
+options.add_argument("--rounds", type=int, default=3, help="blocks of each kind (3)")
+options.add_argument("--seconds", type=float, default=3, help="length of a block of single transactions (3)")
+options.add_argument("--warm-seconds", type=float, default=60, help="single transactions for Kafka before the first block (60)")
+options.add_argument("--records", type=int, default=1_500_000, help="input of Streams (1500000)")
+options.add_argument("--shards", default="1", help="of Coreline (1)")
+options.add_argument("--work", default=".", help="the data go to a temporary folder below this one, which must be on a disk")
+options = options.parse_args()
+
+CLASSES = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{Path(options.libs).resolve()}/*"]
+GUARANTEES = ["at_least_once", "exactly_once_v2"]
+FLUSHING = "Kafka, flushing"
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def coreline(address, *arguments, check=True):
+    done = subprocess.run([options.coreline, *arguments, "-b", address], capture_output=True, text=True)
+    if check and done.returncode:
+        sys.exit(f"coreline {' '.join(arguments)}: {done.stderr}")
+    return done.returncode == 0
+
+
+def start(stack, command, work, **streams):
+    process = subprocess.Popen(command, cwd=work, text=True, **streams)
+    stack.callback(process.wait)
+    stack.callback(process.kill)
+    return process
+
+
+def start_broker(stack, work, name):
+    address, controller, log = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}", work / f"{name}.log"
+    if name == "Kafka":
+        (work / "server.properties").write_text(
+            f"process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\ncontroller.listener.names=CONTROLLER\n"
+            f"listeners=PLAINTEXT://{address},CONTROLLER://{controller}\nlog.dirs=kafka\ngroup.initial.rebalance.delay.ms=0\n"
+            "offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
+            "log.segment.delete.delay.ms=0\n")
+        format_it = ["kafka.tools.StorageTool", "format", "-t", "7HrZhZ2pQjS0lbcSgkBQ3w", "-c", "server.properties"]
+        subprocess.run(["java", *CLASSES, *format_it], cwd=work, check=True, stdout=subprocess.DEVNULL)
+        command = ["java", "-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", *CLASSES, "kafka.Kafka", "server.properties"]
+    else:
+        command = [options.coreline, "serve", "--listen", address, "--admin-listen", "127.0.0.1:0", "--shards", options.shards,
+                   "--set", "group.initial.rebalance.delay.ms=0"]
+    process = start(stack, command, work, stdout=stack.enter_context(log.open("w")), stderr=subprocess.STDOUT)
+    while not coreline(address, "topic", "create", "single", "--if-not-exists", check=False):
+        if process.poll() is not None:
+            sys.exit(f"{name} has ended:\n{log.read_text()}")
+        time.sleep(0.5)
+    coreline(address, "topic", "create", "input", "-p", "4")
+    return address
+
+
+def librdkafka(address, seconds):
+    """Transactions of one record each; the nanoseconds of each but the first twenty."""
+    producer = confluent_kafka.Producer({"bootstrap.servers": address, "transactional.id": "librdkafka", "linger.ms": 0})
+    producer.init_transactions()
+    producer.list_topics("single")
+    times, spent = [], 0
+    while spent < seconds * 1e9:
+        began = time.perf_counter_ns()
+        producer.begin_transaction()
+        producer.produce("single", bytes(100))
+        producer.commit_transaction()
+        times.append(time.perf_counter_ns() - began)
+        spent += times[-1] if len(times) > 20 else 0
+    return times[20:]
+
+
+def measure(brokers, java):
+    def ask(*words):
+        print(*words, file=java.stdin, flush=True)
+        return [int(number) for number in java.stdout.readline().split()] or sys.exit("the Java client has ended")
+
+    def streams(address, guarantee, run):
+        application = f"{guarantee}-{run}"
+        coreline(address, "topic", "create", f"{application}-output", "-p", "4")
+        [nanoseconds] = ask("count", address, application, guarantee, options.records)
+        coreline(address, "topic", "delete", f"{application}-*", "--execute")
+        return options.records / nanoseconds * 1e9
+
+    clients = {f"librdkafka {confluent_kafka.libversion()[0]}, TV1": librdkafka, "Java, TV2": lambda *words: ask("commit", *words)}
+    for name, address in brokers.items():
+        ask("fill", address, options.records)
+        for guarantee in GUARANTEES:
+            streams(address, guarantee, "warm")
+    for name, address in brokers.items():
+        for client in clients.values():
+            client(address, options.warm_seconds / (2 if name == "Kafka" else 20))
+    subprocess.run(["sync"], check=True)
+
+    blocks, rates = {}, {}
+    for run in range(options.rounds):
+        for name in ["Kafka", "Coreline", FLUSHING][:: -1 if run % 2 else 1]:
+            address = brokers.get(name, brokers["Kafka"])
+            if name == FLUSHING:
+                coreline(address, "config", "set", "broker", "all", "log.flush.interval.messages=1")
+            for label, client in clients.items():
+                blocks.setdefault(label, {}).setdefault(name, []).append(client(address, options.seconds))
+            if name == FLUSHING:
+                coreline(address, "config", "unset", "broker", "all", "log.flush.interval.messages")
+    for run in range(options.rounds):
+        for name, guarantee in [(name, guarantee) for name in brokers for guarantee in GUARANTEES][:: -1 if run % 2 else 1]:
+            rates.setdefault(name, {}).setdefault(guarantee, []).append(streams(brokers[name], guarantee, run))
+            subprocess.run(["sync"], check=True)
+    return blocks, rates
+
+
+def spread(values, form):
+    return f"{statistics.median(values):{form}} ({min(values):{form}} to {max(values):{form}})"
+
+
+def show(blocks, rates):
+    print("One node each. Coreline flushes records, markers and the coordinator's log before it answers. Kafka leaves them in the page cache;")
+    print(f'"{FLUSHING}" is the same process with log.flush.interval.messages=1. Median and range of {options.rounds} blocks.\n')
+    print("| one record per transaction | broker | transactions/s | p50 ms | p99 ms | Coreline's rate / this | Coreline's p99 / this |")
+    print("|---|---|--:|--:|--:|--:|--:|")
+    for label, by_broker in blocks.items():
+        figures = {}
+        for name, runs in by_broker.items():
+            times = sorted(took / 1e6 for run in runs for took in run)
+            figures[name] = [len(run) / sum(run) * 1e9 for run in runs], times[len(times) // 2], times[len(times) * 99 // 100]
+        our_rates, _, our_p99 = figures["Coreline"]
+        for name, (per_second, p50, p99) in figures.items():
+            ratio = statistics.median(our_rates) / statistics.median(per_second)
+            print(f"| {label} | {name} | {spread(per_second, ',.0f')} | {p50:.2f} | {p99:.2f} | {ratio:.2f} | {our_p99 / p99:.2f} |")
+    print("\n| Streams, count by key | at_least_once records/s | exactly_once_v2 records/s | kept |\n|---|--:|--:|--:|")
+    for name, by_guarantee in rates.items():
+        plain, exact = (by_guarantee[guarantee] for guarantee in GUARANTEES)
+        print(f"| {name} | {spread(plain, ',.0f')} | {spread(exact, ',.0f')} | {spread([b / a for a, b in zip(plain, exact)], '.0%')} |")
+
+
+with contextlib.ExitStack() as stack:
+    work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="transactions-", dir=options.work))).resolve()
+    brokers = {name: start_broker(stack, work, name) for name in ["Kafka", "Coreline"]}
+    source = Path(__file__).resolve().with_name("Transactions.java")
+    java = start(stack, ["java", "-Xmx1g", "-XX:+UseParallelGC", *CLASSES, source], work, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    show(*measure(brokers, java))
