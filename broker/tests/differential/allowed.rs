@@ -2,13 +2,6 @@
 
 /// APIs, or versions of them, that the broker does not advertise, with the reason.
 pub const NOT_SERVED: &[(&str, &str)] = &[
-    ("AddOffsetsToTxn", "there are no transactions yet"),
-    ("AddPartitionsToTxn", "the same"),
-    ("EndTxn", "the same"),
-    ("TxnOffsetCommit", "the same"),
-    ("WriteTxnMarkers", "the same"),
-    ("DescribeTransactions", "the same"),
-    ("ListTransactions", "the same"),
     ("ShareGroupHeartbeat", "there are no share groups"),
     ("ShareGroupDescribe", "the same"),
     ("ShareFetch", "the same"),
@@ -34,7 +27,6 @@ pub const LOG_AND_METADATA: &[(&str, &str)] = &[
     ("Produce v9 codec 5", "unsupported compression; Kafka fails with an unknown error"),
     ("Produce v9 codec 7", "the same"),
     ("Produce v9 producer with epoch -1", "a producer id comes with an epoch; Kafka stores it"),
-    ("transactional", "there are no transactions yet"),
     ("Fetch v12 partition twice", "each naming is answered; Kafka answers the last"),
     ("Fetch v12 topic twice", "the same"),
     ("Fetch v12 session, empty", "a session without partitions gets no slot"),

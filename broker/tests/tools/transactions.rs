@@ -63,8 +63,7 @@ impl Operator {
     /// Leaves two transactions hanging: their coordinator loses its log.
     fn lose_transactions(&mut self) -> [i64; 2] {
         let lost = [("lost", 0), ("forgotten", 1)].map(|(id, partition)| self.application(id, partition == 0, &[partition]).producer_id);
-        self.ok("topic alter __transaction_state --set cleanup.policy=delete");
-        until(|| Ok(self.run("topic trim __transaction_state -o end").is_ok()), "the loss of the log").expect("it can be trimmed");
+        self.ok("topic delete __transaction_state");
         self.broker.stop().and_then(|()| self.broker.start_again(1)).expect("a restart");
         lost
     }
