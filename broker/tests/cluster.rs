@@ -12,6 +12,8 @@
 //! The simulation uses `client`, `requests`, `load`, `member` and `history` too.
 #![allow(clippy::unwrap_used)]
 
+#[path = "cluster/actor.rs"]
+mod actor;
 #[path = "cluster/client.rs"]
 mod client;
 #[path = "cluster/commands.rs"]

@@ -191,5 +191,5 @@ fn random_transactions_end_as_in_kafka() {
 #[test]
 #[ignore = "takes minutes: four producers use up their 32,766 epochs"]
 fn the_last_epoch_of_a_producer_ends_as_in_kafka() {
-    check_on(&["1"], &Part { file: "kafka-4.3-transaction-epochs.txt", allowed: &[], words: Words::Present }, txn_states::last_epochs);
+    check_on(&["1"], &Part { file: "kafka-4.3-transaction-epochs.txt", allowed: allowed::LAST_EPOCHS, words: Words::Present }, txn_states::last_epochs);
 }

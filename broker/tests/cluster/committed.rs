@@ -1,4 +1,4 @@
-//! `Reader`: reads the committed records of a topic as Kafka's consumers do, by the list of aborted transactions and the markers.
+//! `Reader`: reads the committed records of some partitions as Kafka's consumers do, by the list of aborted transactions and the markers.
 
 use std::collections::BTreeSet;
 
@@ -12,23 +12,25 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::client::{Client, Failed, TIMEOUT, checked, text};
 use crate::sockets::Sockets;
 
+/// A topic and a partition of it.
+pub(crate) type Partition = (&'static str, i32);
+
 pub(crate) struct Reader {
     client: Client<Sockets>,
-    topic: &'static str,
     /// The next offset of each partition.
-    positions: Vec<i64>,
+    positions: Vec<(Partition, i64)>,
     /// Partition and value of each record that was read.
-    pub(crate) records: Vec<(i32, String)>,
+    pub(crate) records: Vec<(Partition, String)>,
 }
 
 impl Reader {
-    pub(crate) fn new(sockets: &Sockets, topic: &'static str, partitions: i32) -> Reader {
-        Reader { client: Client::new(sockets), topic, positions: vec![0; partitions as usize], records: Vec::new() }
+    pub(crate) fn new(sockets: &Sockets, partitions: impl Iterator<Item = Partition>) -> Reader {
+        Reader { client: Client::new(sockets), positions: partitions.map(|partition| (partition, 0)).collect(), records: Vec::new() }
     }
 
     /// Fetches once from each partition. True if all are read to their high watermark, so that no transaction is open.
     pub(crate) fn poll(&mut self) -> bool {
-        let results: Vec<_> = (0..self.positions.len()).map(|partition| block_on(self.fetch(partition))).collect();
+        let results: Vec<_> = (0..self.positions.len()).map(|place| block_on(self.fetch(place))).collect();
         if let Some(failed) = results.iter().find_map(|result| result.err()) {
             assert!(failed.is_retriable(), "a fetch at {:?}: {results:?}", self.positions);
             block_on(self.client.back_off());
@@ -36,10 +38,11 @@ impl Reader {
         results.iter().all(|result| *result == Ok(true))
     }
 
-    async fn fetch(&mut self, partition: usize) -> Result<bool, Failed> {
-        let ((leader, epoch), position) = (self.client.leader(self.topic, partition as i32)?, &mut self.positions[partition]);
-        let part = FetchPartition::default().with_partition(partition as i32).with_current_leader_epoch(epoch).with_fetch_offset(*position);
-        let topic = FetchTopic::default().with_topic(text(self.topic).into()).with_partitions(vec![part.with_partition_max_bytes(1 << 14)]);
+    async fn fetch(&mut self, place: usize) -> Result<bool, Failed> {
+        let (partition, position) = &mut self.positions[place];
+        let (leader, epoch) = self.client.leader(partition.0, partition.1)?;
+        let part = FetchPartition::default().with_partition(partition.1).with_current_leader_epoch(epoch).with_fetch_offset(*position);
+        let topic = FetchTopic::default().with_topic(text(partition.0).into()).with_partitions(vec![part.with_partition_max_bytes(1 << 14)]);
         let request = FetchRequest::default().with_isolation_level(1).with_topics(vec![topic]);
         let mut response = self.client.call(&leader, 12, &request, TIMEOUT).await?;
         checked(response.error_code)?;
@@ -55,7 +58,7 @@ impl Reader {
                         aborted.remove(&header.producer_id);
                     }
                 } else if !aborted.contains(&header.producer_id) {
-                    self.records.push((partition as i32, String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned()));
+                    self.records.push((*partition, String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned()));
                 }
             }
             *position = header.next_offset();

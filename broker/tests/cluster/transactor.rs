@@ -54,16 +54,21 @@ impl Transactor {
         Ok(this)
     }
 
-    /// Writes one record in the open transaction, or in a new one.
-    pub(crate) fn write(&mut self, topic: &str, partition: i32, value: &str) -> Result<(), Failed> {
-        if !self.is_tv2 {
+    /// Adds a partition to the open transaction, or to a new one.
+    fn add(&mut self, topic: &str, partition: i32) -> Result<(), Failed> {
             let topics = vec![AddPartitionsToTxnTopic::default().with_name(text(topic).into()).with_partitions(vec![partition])];
             let request = AddPartitionsToTxnRequest::default().with_v3_and_below_transactional_id(self.name());
             let request = request.with_v3_and_below_producer_id(self.producer_id.into()).with_v3_and_below_producer_epoch(self.epoch);
             let code = |response: &AddPartitionsToTxnResponse| {
                 response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
             };
-            self.ask(To::Coordinator, 3, &request.with_v3_and_below_topics(topics), code)?;
+            self.ask(To::Coordinator, 3, &request.with_v3_and_below_topics(topics), code).map(drop)
+    }
+
+    /// Writes one record in the open transaction, or in a new one.
+    pub(crate) fn write(&mut self, topic: &str, partition: i32, value: &str) -> Result<(), Failed> {
+        if !self.is_tv2 {
+            self.add(topic, partition)?;
         }
         let sequence = self.sequences.entry((topic.to_owned(), partition)).or_default();
         let mut batch = BatchBuilder::new().producer(self.producer_id, self.epoch, *sequence).transactional();
@@ -101,12 +106,14 @@ impl Transactor {
         Ok(())
     }
 
-    /// Makes a partition refuse this producer's markers from coordinators below this epoch. Nothing of the producer may be open there.
-    pub(crate) fn hold_markers(&mut self, topic: &str, partition: i32, coordinator_epoch: i32) -> Result<(), Failed> {
+    /// Adds a partition that will refuse the marker, because it is shown one of a much later coordinator first.
+    #[allow(dead_code, reason = "only for tools.rs")]
+    pub(crate) fn add_refusing(&mut self, topic: &str, partition: i32) -> Result<(), Failed> {
         let topics = vec![WritableTxnMarkerTopic::default().with_name(text(topic).into()).with_partition_indexes(vec![partition])];
         let marker = WritableTxnMarker::default().with_producer_id(self.producer_id.into()).with_producer_epoch(self.epoch);
-        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker.with_coordinator_epoch(coordinator_epoch).with_topics(topics)]);
-        self.ask(To::Leader(topic, partition), 1, &request, |response| response.markers[0].topics[0].partitions[0].error_code).map(drop)
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker.with_coordinator_epoch(1000).with_topics(topics)]);
+        self.ask(To::Leader(topic, partition), 1, &request, |response| response.markers[0].topics[0].partitions[0].error_code)?;
+        self.add(topic, partition)
     }
 
     /// The state of the transactional id at its coordinator.

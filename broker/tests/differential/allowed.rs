@@ -94,7 +94,22 @@ pub const MIXED: &[(&str, &str)] =
     &[("of badly named topic", "a name that no topic can have is told before what is wrong with its settings")];
 
 /// The states of a transaction.
-pub const TRANSACTION_STATES: &[(&str, &str)] = &[];
+pub const TRANSACTION_STATES: &[(&str, &str)] = &[
+    ("Ongoing(Tv1), Bump(5), epoch -", "a fenced instance changes nothing; Kafka aborts its successor's transaction before it refuses"),
+    ("Ongoing(Tv2), Bump(5), epoch -", "the same"),
+    ("Ongoing(Tv1), Bump(4), epoch -1", "the same"),
+    ("Ongoing(Tv1), Bump(3), epoch -1", "the same"),
+    ("Ongoing(Tv1), Bump(5), epoch +1", "an epoch that nobody was given is refused; Kafka aborts, and then has that epoch"),
+    ("Ongoing(Tv2), Bump(5), epoch +1", "the same"),
+    ("the end of this transaction$", "the result is known, and is told at once; Kafka tells the same after the markers"),
+];
 
 /// Transactions in partitions and groups, and what operators ask about them.
-pub const TRANSACTIONS: &[(&str, &str)] = &[];
+pub const TRANSACTIONS: &[(&str, &str)] = &[
+    ("verify v5, partition twice", "each naming is answered; Kafka answers one"),
+    ("Tv1: its batch again after its commit", "a repeated batch is told its offset; Kafka says that it is in no transaction"),
+    ("two open, largest timestamp, isolation 1", "the largest among the stable records; Kafka has none if the log's largest is not stable"),
+];
+
+/// The last epoch of a producer id.
+pub const LAST_EPOCHS: &[(&str, &str)] = &[];

@@ -131,11 +131,11 @@ fn markers(session: &mut Session) {
     let mut client = Client::new(session, "markers", 1);
     let mut count = 0;
     for (is_open, protocol) in [true, false].into_iter().flat_map(|is_open| [None, Some(1), Some(2)].map(|protocol| (is_open, protocol))) {
-        for (shift, coordinator_epoch, commit) in [(-1, 5, false), (0, 5, false), (0, 5, true), (1, 5, false), (1, 4, false), (0, -1, false)] {
+        for (shift, coordinator_epoch, commit) in [(-1, 0, false), (0, 0, false), (0, 0, true), (1, 5, false), (1, -1, false)] {
             count += 1;
             let mut producer = client.producer(&format!("marked{count}"));
             client.run(&mut producer, &[Step::Init(5)]);
-            assert_eq!(client.marker(&producer, None, false, 5, 0), 0);
+            assert_eq!(client.marker(&producer, None, false, 0, 0), 0);
             if is_open {
                 client.write(&mut producer, Protocol::Tv1, 0);
             }
@@ -143,7 +143,7 @@ fn markers(session: &mut Session) {
             let code = client.marker(&producer.shifted(shift), protocol, commit, coordinator_epoch, 0);
             let fetched = client.call(12, &client.fetch_request(0, end, 0)).responses.remove(0).partitions.remove(0);
             let (appended, is_stable) = (client.batches(&fetched).pop().map(|(.., words)| words), fetched.last_stable_offset == fetched.high_watermark);
-            let case = format!("open {is_open}, protocol {protocol:?}, epoch {shift:+}, coordinator {coordinator_epoch} after 5, commit {commit}");
+            let case = format!("open {is_open}, protocol {protocol:?}, epoch {shift:+}, coordinator {coordinator_epoch} after 0, commit {commit}");
             let state = client.state(&producer.name);
             client.record(&case, &format!("{code}, appended {appended:?}, stable {is_stable}, {state}").replace(&producer.name, "id"));
             if !is_stable {

@@ -44,8 +44,8 @@ fn reach(client: &mut Client<'_>, name: &str, state: State) -> Producer {
             client.run(&mut producer, &[Step::Init(5)]);
         }
         State::TimedOut => {
-            // No record: the timeout could come before it.
-            client.run(&mut producer, &[Step::Add(3, 0)]);
+            // The timeout may come even before the answer.
+            client.step(&mut producer, Step::Add(3, 0));
             client.wait_for(name, |state| state.starts_with("CompleteAbort"));
             producer = Producer { epoch: producer.epoch + 1, timeout_ms: super::txn_client::LONG_MS, ..producer };
         }
@@ -124,10 +124,11 @@ pub fn prepared(session: &mut Session) {
         for (step, shift) in steps.clone().map(|step| (step, 0)).chain(repeated) {
             let mut producer = client.producer(&format!("held{}", cases.len()));
             assert_eq!(client.marker(&producer, None, false, 1000, 0), 0);
-            client.write(&mut producer, protocol, 0);
+            client.run(&mut producer, &[Add(3, 0)]);
             assert!(client.step(&mut producer, protocol.end(commit)).starts_with('0'));
             let state = if commit { "PrepareCommit" } else { "PrepareAbort" };
-            cases.push((format!("{state}({protocol:?}), {step:?}, epoch {shift:+}"), step, producer.shifted(shift)));
+            let again = if matches!((step, shift), (End(4, _), _) | (_, -1)) { ", the end of this transaction" } else { "" };
+            cases.push((format!("{state}({protocol:?}), {step:?}, epoch {shift:+}{again}"), step, producer.shifted(shift)));
         }
     }
     let answers: Vec<(String, String)> = std::thread::scope(|scope| {
@@ -138,7 +139,8 @@ pub fn prepared(session: &mut Session) {
         let threads: Vec<_> = cases.into_iter().map(ask).collect();
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
-    answers.iter().for_each(|(case, answer)| client.record(case, answer));
+    // Clients repeat a request after each of these codes.
+    answers.iter().for_each(|(case, answer)| client.record(case, if ["14", "19", "51"].contains(&&**answer) { "later" } else { answer }));
 }
 
 /// The ways in which an id that has used up its epochs gets a new producer id.

@@ -1,7 +1,8 @@
-//! `coreline transaction` and Kafka's `kafka-transactions` on open, ending and hanging transactions.
+//! `coreline transaction` and Kafka's `kafka-transactions` on open, ending and hanging transactions of three nodes.
 
 use std::sync::{Arc, Mutex};
 
+use coreline_broker::coordinator::partition::partition_of;
 use coreline_cli::examples::EXAMPLES;
 use serde_json::{Value, json};
 
@@ -60,18 +61,27 @@ impl Operator {
         producer
     }
 
-    /// Leaves two transactions hanging: their coordinator loses its log.
+    /// Leaves two transactions hanging: the first node loses its disk, with the only replica of their coordinator's log.
     fn lose_transactions(&mut self) -> [i64; 2] {
-        let lost = [("lost", 0), ("forgotten", 1)].map(|(id, partition)| self.application(id, partition == 0, &[partition]).producer_id);
-        self.ok("topic delete __transaction_state");
-        self.broker.stop().and_then(|()| self.broker.start_again(1)).expect("a restart");
+        self.application("idle", true, &[]);
+        let json = |line: &str| serde_json::from_str::<Vec<Value>>(&self.ok(line)).expect("JSON");
+        let (brokers, topics) = (json("cluster brokers --json"), json("topic describe __transaction_state --json"));
+        let first = brokers.iter().find(|one| self.broker.bootstrap().ends_with(&format!(":{}", one["port"]))).expect("the first node");
+        let is_doomed = |id: &String| topics[0]["partitions"][partition_of(id, 3) as usize]["leader"] == first["id"];
+        let mut ids = (0..100).map(|number| format!("lost-{number}")).filter(is_doomed);
+        let lost = [0, 1].map(|partition| self.application(&ids.next().expect("an id"), partition == 0, &[partition]).producer_id);
+        self.ok("topic alter __transaction_state --set unclean.leader.election.enable=true");
+        self.broker.kill().expect("a kill");
+        std::fs::remove_dir_all(self.broker.data()).expect("its directory");
+        self.broker.start_again(1).expect("a start");
         lost
     }
 }
 
 /// One story, since a virtual machine for Kafka's tool takes seconds to start.
 pub(crate) fn operate(command: &[String]) -> Result<String, String> {
-    let broker = Broker::start_nodes(Target::from_env(), 1, 2, &["transaction.state.log.num.partitions=2"])?;
+    let settings = ["transaction.state.log.num.partitions=3", "transaction.state.log.replication.factor=1", "journal.file.bytes=4194304"];
+    let broker = Broker::start_nodes(Target::Coreline, 3, 1, &settings)?;
     let kafka = Machine::start(command, broker.bootstrap(), broker.data())?;
     let mut operator = Operator { broker, kafka };
     operator.ok("topic create orders other");
@@ -92,7 +102,7 @@ fn hanging(operator: &mut Operator) {
     let found = operator.rows("list --hanging", &["topic", "partition", "first_offset", "producer_id"]);
     assert_eq!(found, json!([["orders", 0, 0, lost], ["orders", 1, 0, forgotten]]));
     assert_eq!(operator.ok("transaction list --hanging --topic other"), "");
-    let mut found: Vec<String> = operator.kafka("find-hanging --broker-id 1 --max-transaction-timeout 0").iter().map(|row| row[..3].join(" ")).collect();
+    let mut found: Vec<String> = operator.kafka("find-hanging --topic orders --max-transaction-timeout 0").iter().map(|row| row[..3].join(" ")).collect();
     found.sort();
     assert_eq!(found, [format!("orders 0 {lost}"), format!("orders 1 {forgotten}")]);
     operator.kafka("abort --topic orders --partition 1 --start-offset 0");
@@ -100,6 +110,7 @@ fn hanging(operator: &mut Operator) {
     assert_eq!(operator.rows("abort --hanging --execute", &["name", "status"]), json!([["orders:0=0", "aborted"]]));
     assert_eq!(operator.ok("transaction abort --hanging --execute"), "");
     alive.end(true).expect("a transaction beside the hanging ones is left alone");
+    until(|| Ok(alive.state() == Ok("CompleteCommit".to_owned())), "its markers").expect("they are written");
     until(|| Ok(operator.ok("consume orders -e") == "alive\n".repeat(3)), "the committed records").expect("nothing else is read");
 }
 
@@ -122,9 +133,10 @@ fn open(operator: &mut Operator) {
     assert_eq!(operator.rows("describe stuck", &["producer_id", "timeout_ms", "partitions"]), json!([[stuck.producer_id, LONG_MS, partitions]]));
 
     let id = stuck.producer_id.to_string();
-    assert!(operator.kafka("list").contains(&["stuck", "1", &id, "Ongoing"].map(str::to_owned).to_vec()));
+    let node = operator.rows("list stuck", &["coordinator"])[0][0].to_string();
+    assert!(operator.kafka("list").contains(&["stuck", &node, &id, "Ongoing"].map(str::to_owned).to_vec()));
     let described = operator.kafka("describe --transactional-id stuck").remove(0);
-    assert_eq!([&described[..6], &described[8..]].concat(), ["1", "stuck", &id, "0", "Ongoing", "900000", "orders-2"]);
+    assert_eq!([&described[..6], &described[8..]].concat(), [&node, "stuck", &id, "0", "Ongoing", "900000", "orders-2"]);
     let producer = operator.kafka("describe-producers --topic orders --partition 2").into_iter().find(|row| row[0] == id).expect("a row");
     assert_eq!([&producer[1..4], &producer[5..]].concat(), ["0", "-1", "1", "2"]);
 
@@ -146,7 +158,7 @@ fn open(operator: &mut Operator) {
 
 fn ending(operator: &mut Operator) {
     let mut slow = operator.application("slow", true, &[]);
-    slow.hold_markers("orders", 1, 1000).and_then(|()| slow.write("orders", 1, "slow")).and_then(|()| slow.end(true)).expect("a commit");
+    slow.add_refusing("orders", 1).and_then(|()| slow.end(true)).expect("a commit");
     let described = operator.ok("transaction describe slow");
     assert!(described.starts_with("transaction slow: PrepareCommit, open for ") && described.contains("marker missing"), "{described}");
     operator.fails("transaction abort slow --execute", "its commit is decided");
