@@ -47,7 +47,8 @@ use differential::golden::{Part, Words};
 use differential::session::Session;
 use differential::{
     allowed, configs, consumer_groups, fetch, golden, group_admin, group_odd, groups, hostile, later, log_reads, metadata, migration,
-    mixed, odd, produce, quotas, records, resources, surface, telemetry, topics, two_clients, txn_admin, txn_history, txn_offsets, txn_partitions, txn_reads, txn_states, users,
+    mixed, odd, produce, quotas, records, resources, surface, telemetry, topics, two_clients, txn_admin, txn_history, txn_offsets,
+    txn_partitions, txn_reads, txn_states, users,
 };
 
 /// Settings that both brokers run with, as `--set` takes them.
@@ -191,5 +192,9 @@ fn random_transactions_end_as_in_kafka() {
 #[test]
 #[ignore = "takes minutes: four producers use up their 32,766 epochs"]
 fn the_last_epoch_of_a_producer_ends_as_in_kafka() {
-    check_on(&["1"], &Part { file: "kafka-4.3-transaction-epochs.txt", allowed: allowed::LAST_EPOCHS, words: Words::Present }, txn_states::last_epochs);
+    check_on(
+        &["1"],
+        &Part { file: "kafka-4.3-transaction-epochs.txt", allowed: allowed::LAST_EPOCHS, words: Words::Present },
+        txn_states::last_epochs,
+    );
 }

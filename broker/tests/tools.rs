@@ -113,7 +113,7 @@ fn streams_counts_words_exactly_once() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[ignore = "takes half a minute of CPU time"]
 fn connect_reads_lines_exactly_once() {
     platform("connect_reads_lines_exactly_once", tools::exactly_once::connect_source);
 }

@@ -105,9 +105,10 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::DelegationTokenRequestNotAllowed => "tokens need a login with a password, a certificate or OAuth",
         ErrorCode::DelegationTokenAuthorizationFailed => "a token for another user needs the right CreateTokens on that user",
         ErrorCode::InvalidRecord => "records in a compacted topic need a key",
-        ErrorCode::TopicAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::GroupAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
-            "ask the cluster's operator for permission"
-        }
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed => "ask the cluster's operator for permission",
         ErrorCode::SecurityDisabled => {
             "authorization is off; after `coreline acl mode report`, rules can be added and nobody is refused yet"
         }

@@ -79,7 +79,8 @@ pub(crate) fn list(session: &mut Session, patterns: &[Pattern], args: &ListArgs)
     found.retain(|one| args.states.is_empty() || args.states.iter().any(|state| format!("{state:?}") == one.state));
     found.retain(|one| args.older_than.is_none_or(|least| age_ms(one).is_some_and(|age| age >= least.as_millis())));
     found.retain(|one| args.topics.is_empty() || one.partitions.iter().any(|(topic, _)| args.topics.contains(topic)));
-    let rows: Vec<_> = found.into_iter().map(|one| (one.partitions.len(), one)).map(|(count, one)| TransactionRow::of(one, count)).collect();
+    let rows: Vec<_> =
+        found.into_iter().map(|one| (one.partitions.len(), one)).map(|(count, one)| TransactionRow::of(one, count)).collect();
     session.out.rows(&rows)?;
     session.out.flush()
 }

@@ -42,7 +42,8 @@ impl Reader {
         let (partition, position) = &mut self.positions[place];
         let (leader, epoch) = self.client.leader(partition.0, partition.1)?;
         let part = FetchPartition::default().with_partition(partition.1).with_current_leader_epoch(epoch).with_fetch_offset(*position);
-        let topic = FetchTopic::default().with_topic(text(partition.0).into()).with_partitions(vec![part.with_partition_max_bytes(1 << 14)]);
+        let topic =
+            FetchTopic::default().with_topic(text(partition.0).into()).with_partitions(vec![part.with_partition_max_bytes(1 << 14)]);
         let request = FetchRequest::default().with_isolation_level(1).with_topics(vec![topic]);
         let mut response = self.client.call(&leader, 12, &request, TIMEOUT).await?;
         checked(response.error_code)?;

@@ -292,5 +292,8 @@ fn transactions_are_all_or_nothing_whoever_is_killed_in_any_phase() {
     (trial.reader, trial.compared) = (reader(&trial.cluster.sockets), 0);
     trial.compare();
     let (least, records, seconds) = (trial.hits.values().min().unwrap(), trial.committed.len(), began.elapsed().as_secs());
-    report(&format!("transactions: {} kills in {seconds} s, at least {least} of each victim in each phase, {records} committed records", trial.kills));
+    report(&format!(
+        "transactions: {} kills in {seconds} s, at least {least} of each victim in each phase, {records} committed records",
+        trial.kills
+    ));
 }

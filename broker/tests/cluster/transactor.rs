@@ -56,13 +56,12 @@ impl Transactor {
 
     /// Adds a partition to the open transaction, or to a new one.
     fn add(&mut self, topic: &str, partition: i32) -> Result<(), Failed> {
-            let topics = vec![AddPartitionsToTxnTopic::default().with_name(text(topic).into()).with_partitions(vec![partition])];
-            let request = AddPartitionsToTxnRequest::default().with_v3_and_below_transactional_id(self.name());
-            let request = request.with_v3_and_below_producer_id(self.producer_id.into()).with_v3_and_below_producer_epoch(self.epoch);
-            let code = |response: &AddPartitionsToTxnResponse| {
-                response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
-            };
-            self.ask(To::Coordinator, 3, &request.with_v3_and_below_topics(topics), code).map(drop)
+        let topics = vec![AddPartitionsToTxnTopic::default().with_name(text(topic).into()).with_partitions(vec![partition])];
+        let request = AddPartitionsToTxnRequest::default().with_v3_and_below_transactional_id(self.name());
+        let request = request.with_v3_and_below_producer_id(self.producer_id.into()).with_v3_and_below_producer_epoch(self.epoch);
+        let code =
+            |response: &AddPartitionsToTxnResponse| response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code;
+        self.ask(To::Coordinator, 3, &request.with_v3_and_below_topics(topics), code).map(drop)
     }
 
     /// Writes one record in the open transaction, or in a new one.
@@ -78,7 +77,8 @@ impl Transactor {
         let topics = vec![TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data])];
         let request = ProduceRequest::default().with_transactional_id(Some(self.name())).with_acks(-1).with_topic_data(topics);
         let (request, version) = (request.with_timeout_ms(RESPONSE.as_millis() as i32), 11 + i16::from(self.is_tv2));
-        self.ask(To::Leader(topic, partition), version, &request, |response| response.responses[0].partition_responses[0].error_code).map(drop)
+        self.ask(To::Leader(topic, partition), version, &request, |response| response.responses[0].partition_responses[0].error_code)
+            .map(drop)
     }
 
     /// Commits an offset of partition 0 in the transaction.
@@ -125,7 +125,8 @@ impl Transactor {
 
     /// Whether a partition has records of this producer that no marker has followed.
     pub(crate) fn is_open(&mut self, topic: &str, partition: i32) -> Result<bool, Failed> {
-        let asked = describe_producers_request::TopicRequest::default().with_name(text(topic).into()).with_partition_indexes(vec![partition]);
+        let asked =
+            describe_producers_request::TopicRequest::default().with_name(text(topic).into()).with_partition_indexes(vec![partition]);
         let request = DescribeProducersRequest::default().with_topics(vec![asked]);
         let response = self.ask(To::Leader(topic, partition), 0, &request, |response| response.topics[0].partitions[0].error_code)?;
         let mut producers = response.topics[0].partitions[0].active_producers.iter();
@@ -135,7 +136,8 @@ impl Transactor {
     /// The group's offset of partition 0, as soon as none is pending.
     pub(crate) fn offset(&mut self, topic: &str) -> Result<i64, Failed> {
         let topics = vec![OffsetFetchRequestTopic::default().with_name(text(topic).into()).with_partition_indexes(vec![0])];
-        let request = OffsetFetchRequest::default().with_group_id(text(&self.id).into()).with_topics(Some(topics)).with_require_stable(true);
+        let request =
+            OffsetFetchRequest::default().with_group_id(text(&self.id).into()).with_topics(Some(topics)).with_require_stable(true);
         let code = |response: &OffsetFetchResponse| match response.error_code {
             0 => response.topics[0].partitions[0].error_code,
             code => code,
@@ -147,7 +149,13 @@ impl Transactor {
         TransactionalId(text(&self.id))
     }
 
-    fn ask<R: Request>(&mut self, to: To<'_>, version: i16, request: &R, code: impl Fn(&R::Response) -> i16) -> Result<R::Response, Failed> {
+    fn ask<R: Request>(
+        &mut self,
+        to: To<'_>,
+        version: i16,
+        request: &R,
+        code: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, Failed> {
         let deadline = self.client.network.now() + RETRIES;
         loop {
             let result = block_on(async {

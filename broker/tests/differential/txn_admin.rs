@@ -27,24 +27,37 @@ fn coordinators(client: &mut Client<'_>) {
     }
     let topic = metadata_request::MetadataRequestTopic::default().with_name(Some(TopicName(s("__transaction_state"))));
     client.session.ask_as("the coordinator's topic", 12, &MetadataRequest::default().with_topics(Some(vec![topic])), |_, metadata| {
-        format!("{} internal {} partitions {}", metadata.topics[0].error_code, metadata.topics[0].is_internal, metadata.topics[0].partitions.len())
+        format!(
+            "{} internal {} partitions {}",
+            metadata.topics[0].error_code,
+            metadata.topics[0].is_internal,
+            metadata.topics[0].partitions.len()
+        )
     });
     let mut request = super::produce::request(client.session, "admin", 0, Some(super::produce::batch(1).build().unwrap()));
     request.topic_data[0].name = TopicName(s("__transaction_state"));
-    client.session.ask_as("the coordinator's topic", 9, &request, |_, answer| answer.responses[0].partition_responses[0].error_code.to_string());
-    client.session.ask_as("transaction.version", 4, &ApiVersionsRequest::default().with_client_software_name(s("a")).with_client_software_version(s("1")), |_, told| {
-        let supported = told.supported_features.iter().find(|feature| &*feature.name == "transaction.version").map(|f| f.max_version);
-        let finalized = told.finalized_features.iter().find(|feature| &*feature.name == "transaction.version");
-        let finalized = finalized.map(|feature| (feature.min_version_level, feature.max_version_level));
-        format!("supported {supported:?} finalized {finalized:?} has an epoch {}", told.finalized_features_epoch >= 0)
-    });
+    client
+        .session
+        .ask_as("the coordinator's topic", 9, &request, |_, answer| answer.responses[0].partition_responses[0].error_code.to_string());
+    client.session.ask_as(
+        "transaction.version",
+        4,
+        &ApiVersionsRequest::default().with_client_software_name(s("a")).with_client_software_version(s("1")),
+        |_, told| {
+            let supported = told.supported_features.iter().find(|feature| &*feature.name == "transaction.version").map(|f| f.max_version);
+            let finalized = told.finalized_features.iter().find(|feature| &*feature.name == "transaction.version");
+            let finalized = finalized.map(|feature| (feature.min_version_level, feature.max_version_level));
+            format!("supported {supported:?} finalized {finalized:?} has an epoch {}", told.finalized_features_epoch >= 0)
+        },
+    );
 }
 
 /// Ids that are empty or unknown, and timeouts out of range.
 fn strangers(client: &mut Client<'_>) {
     use Step::*;
     for (case, name) in [("empty id", ""), ("unknown id", "nobody")] {
-        let steps = [Add(0, 0), Add(3, 0), Add(5, 0), Verify(5, 0), AddOffsets(0), AddOffsets(4), End(0, true), End(4, false), End(5, true)];
+        let steps =
+            [Add(0, 0), Add(3, 0), Add(5, 0), Verify(5, 0), AddOffsets(0), AddOffsets(4), End(0, true), End(4, false), End(5, true)];
         for step in steps.into_iter().chain([Produce(9, 0), Produce(11, 0), Produce(12, 0), Offset(3, 1), Offset(4, 1), Offset(5, 1)]) {
             let answer = client.step(&mut Producer { id: 900_000, epoch: 0, ..Producer::named(name) }, step);
             client.record(&format!("{case}, {step:?}"), &answer);
@@ -72,7 +85,11 @@ fn added(client: &mut Client<'_>) {
     ];
     let tell = |topics: &[add_partitions_to_txn_response::AddPartitionsToTxnTopicResult]| {
         let of = |topic: &add_partitions_to_txn_response::AddPartitionsToTxnTopicResult| -> Vec<String> {
-            topic.results_by_partition.iter().map(|p| format!("{}-{} {}", &*topic.name.0, p.partition_index, p.partition_error_code)).collect()
+            topic
+                .results_by_partition
+                .iter()
+                .map(|p| format!("{}-{} {}", &*topic.name.0, p.partition_index, p.partition_error_code))
+                .collect()
         };
         let mut all: Vec<String> = topics.iter().flat_map(of).collect();
         all.sort();
@@ -95,7 +112,8 @@ fn added(client: &mut Client<'_>) {
     let mut request = client.add_request(&one, 4, false, &[("admin", &[0])]);
     request.transactions.extend(client.add_request(&two.shifted(1), 4, false, &[("admin", &[1])]).transactions);
     client.session.ask_as("two transactions", 4, &request, |_, answer| {
-        let mut all: Vec<_> = answer.results_by_transaction.iter().map(|r| (r.transactional_id.to_string(), tell(&r.topic_results))).collect();
+        let mut all: Vec<_> =
+            answer.results_by_transaction.iter().map(|r| (r.transactional_id.to_string(), tell(&r.topic_results))).collect();
         all.sort();
         format!("{} {all:?}", answer.error_code)
     });
@@ -147,9 +165,13 @@ fn listed(client: &mut Client<'_>) {
     for (case, version, request) in requests {
         let answer = client.call(version, &request);
         let mine = answer.transaction_states.iter().filter(|one| client.session.is_mine(&one.transactional_id));
-        let mut all: Vec<String> =
-            mine.map(|one| format!("{} {} {}", &*one.transactional_id.0, client.owner(*one.producer_id), &*one.transaction_state)).collect();
+        let mut all: Vec<String> = mine
+            .map(|one| format!("{} {} {}", &*one.transactional_id.0, client.owner(*one.producer_id), &*one.transaction_state))
+            .collect();
         all.sort();
-        client.record(&format!("list v{version}, {case}"), &format!("{} unknown {:?} {all:?}", answer.error_code, answer.unknown_state_filters));
+        client.record(
+            &format!("list v{version}, {case}"),
+            &format!("{} unknown {:?} {all:?}", answer.error_code, answer.unknown_state_filters),
+        );
     }
 }

@@ -151,11 +151,15 @@ fn removed(session: &mut Session) {
         client.write_offset(&mut producer, Protocol::Tv2, 2);
         let code = match what {
             "offset" => {
-                let topic = OffsetDeleteRequestTopic::default().with_name(topic).with_partitions(vec![OffsetDeleteRequestPartition::default()]);
+                let topic =
+                    OffsetDeleteRequestTopic::default().with_name(topic).with_partitions(vec![OffsetDeleteRequestPartition::default()]);
                 client.call(0, &OffsetDeleteRequest::default().with_group_id(group.clone()).with_topics(vec![topic])).error_code
             }
             "group" => client.call(2, &DeleteGroupsRequest::default().with_groups_names(vec![group.clone()])).results[0].error_code,
-            _ => client.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![topic]).with_timeout_ms(10_000)).responses[0].error_code,
+            _ => {
+                client.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![topic]).with_timeout_ms(10_000)).responses[0]
+                    .error_code
+            }
         };
         client.session.settle();
         if what == "topic" {

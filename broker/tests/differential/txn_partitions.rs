@@ -142,8 +142,10 @@ fn markers(session: &mut Session) {
             let (_, end) = client.offset_at(7, 0, -1, 0);
             let code = client.marker(&producer.shifted(shift), protocol, commit, coordinator_epoch, 0);
             let fetched = client.call(12, &client.fetch_request(0, end, 0)).responses.remove(0).partitions.remove(0);
-            let (appended, is_stable) = (client.batches(&fetched).pop().map(|(.., words)| words), fetched.last_stable_offset == fetched.high_watermark);
-            let case = format!("open {is_open}, protocol {protocol:?}, epoch {shift:+}, coordinator {coordinator_epoch} after 0, commit {commit}");
+            let (appended, is_stable) =
+                (client.batches(&fetched).pop().map(|(.., words)| words), fetched.last_stable_offset == fetched.high_watermark);
+            let case =
+                format!("open {is_open}, protocol {protocol:?}, epoch {shift:+}, coordinator {coordinator_epoch} after 0, commit {commit}");
             let state = client.state(&producer.name);
             client.record(&case, &format!("{code}, appended {appended:?}, stable {is_stable}, {state}").replace(&producer.name, "id"));
             if !is_stable {

@@ -27,7 +27,10 @@ fn look(client: &mut Client<'_>, first_ms: i64, when: &str) {
         let found = [-1, -2, -3].map(|timestamp| client.offset_at(7, 0, timestamp, isolation));
         let found = found.map(|(code, offset)| if code == 0 { offset } else { -i64::from(code) });
         let by_time: Vec<i64> = (first_ms..=client.clock).map(|timestamp| client.offset_at(7, 0, timestamp, isolation).1).collect();
-        client.record(&format!("{when}, offsets, isolation {isolation}"), &format!("latest and earliest {:?}, by time {by_time:?}", &found[..2]));
+        client.record(
+            &format!("{when}, offsets, isolation {isolation}"),
+            &format!("latest and earliest {:?}, by time {by_time:?}", &found[..2]),
+        );
         if !producers.contains("coordinator 0") {
             client.record(&format!("{when}, largest timestamp, isolation {isolation}"), &found[2].to_string());
         }

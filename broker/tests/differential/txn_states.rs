@@ -70,7 +70,8 @@ fn questions(state: State) -> Vec<(Step, Option<i16>)> {
         all.extend((0..5).map(|version| (Init(version), Some(0))));
     }
     // The next transaction would time out while it is looked at.
-    let begins = |(step, shift): &(Step, Option<i16>)| *shift == Some(0) && matches!(step, Add(..) | AddOffsets(_) | Produce(12, _) | Offset(5, _));
+    let begins =
+        |(step, shift): &(Step, Option<i16>)| *shift == Some(0) && matches!(step, Add(..) | AddOffsets(_) | Produce(12, _) | Offset(5, _));
     all.retain(|question| !(matches!(state, State::TimedOut) && begins(question)));
     all
 }

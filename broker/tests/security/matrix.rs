@@ -193,7 +193,8 @@ fn the_matrix_has_every_api_and_version() {
 
 /// Everything that the cases could change, as the administrator sees it.
 fn state(admin: &mut Client, to: SocketAddr) -> Vec<String> {
-    let commands = ["topic describe m-*", "group lag", "transaction list --json", "user list", "config list", "config list broker-logger 1"];
+    let commands =
+        ["topic describe m-*", "group lag", "transaction list --json", "user list", "config list", "config list broker-logger 1"];
     let mut state: Vec<String> = commands.map(|line| crate::asking::ok(to, line)).into();
     state.push(format!("{:?}", admin.call(3, &matrix_cases::describe_acls(None))));
     state.push(format!("{:?}", admin.call(1, &DescribeClientQuotasRequest::default())));

@@ -365,7 +365,8 @@ fn transactions() -> Vec<Case> {
         let request = with!(DescribeTransactionsRequest { transactional_ids: vec![s(TRANSACTIONAL_ID)] });
         let state = admin.call(0, &request).transaction_states.remove(0);
         let topic = with!(add_partitions_to_txn_request::AddPartitionsToTxnTopic { name: s(n.topic), partitions: vec![0] });
-        let request = with!(AddPartitionsToTxnRequest { v3_and_below_transactional_id: s(TRANSACTIONAL_ID), v3_and_below_topics: vec![topic] });
+        let request =
+            with!(AddPartitionsToTxnRequest { v3_and_below_transactional_id: s(TRANSACTIONAL_ID), v3_and_below_topics: vec![topic] });
         admin.call(3, &request.with_v3_and_below_producer_id(state.producer_id).with_v3_and_below_producer_epoch(state.producer_epoch));
     };
     let describe = |_, _| with!(DescribeTransactionsRequest { transactional_ids: vec![s(TRANSACTIONAL_ID)] });
@@ -376,8 +377,10 @@ fn transactions() -> Vec<Case> {
             with!(AddOffsetsToTxnRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER, group_id: s(n.group) })
         }),
         case("", &[(TransactionalId, Write), (Group, Read), (Topic, Read)], |n, _| {
-            let topic = with!(txn_offset_commit_request::TxnOffsetCommitRequestTopic { name: s(n.topic), partitions: vec![Default::default()] });
-            let request = with!(TxnOffsetCommitRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER, group_id: s(n.group) });
+            let topic =
+                with!(txn_offset_commit_request::TxnOffsetCommitRequestTopic { name: s(n.topic), partitions: vec![Default::default()] });
+            let request =
+                with!(TxnOffsetCommitRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER, group_id: s(n.group) });
             request.with_topics(vec![topic])
         }),
         case("", &[(TransactionalId, Write)], |_, _| with!(EndTxnRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER })),

@@ -53,7 +53,8 @@ impl Words {
     /// Keeps writing until the words that were written before are counted and a transaction is open.
     fn until_in_mid_work(&mut self) -> Result<(), String> {
         let before = self.written + 1;
-        let is_open = |bootstrap: &str| coreline(bootstrap, &["transaction", "list", "--state", "ongoing"], "").map(|list| !list.is_empty());
+        let is_open =
+            |bootstrap: &str| coreline(bootstrap, &["transaction", "list", "--state", "ongoing"], "").map(|list| !list.is_empty());
         until(|| Ok(self.write().and_then(|()| self.counted())? >= before && is_open(&self.bootstrap)?), "the counts of Streams")
     }
 }
@@ -66,7 +67,8 @@ pub(crate) fn word_count(command: &[String]) -> Result<String, String> {
         // As a static member it need not wait for the session of its killed predecessor.
         let settings = "processing.guarantee=exactly_once_v2\ncommit.interval.ms=300\ngroup.instance.id=demo\nreconnect.backoff.max.ms=200";
         write(&properties, &format!("bootstrap.servers={bootstrap}\nstate.dir={}\n{settings}\n", folder.join("state").display()))?;
-        let begin = || Platform::start(&java(command), "org.apache.kafka.streams.examples.wordcount.WordCountDemo", &[&properties], log.into());
+        let begin =
+            || Platform::start(&java(command), "org.apache.kafka.streams.examples.wordcount.WordCountDemo", &[&properties], log.into());
         let (mut words, demo) = (Words { bootstrap, written: 0 }, begin()?);
         words.until_in_mid_work()?;
         demo.signal(Signal::SIGKILL)?;
@@ -89,10 +91,14 @@ pub(crate) fn connect_source(command: &[String]) -> Result<String, String> {
     with_broker(|broker, folder, log| {
         let (start, bootstrap, port) = (Instant::now(), broker.all_addresses(), free_port());
         let (properties, input) = (folder.join("worker.properties"), folder.join("in.txt"));
-        let topics = ["config", "offset", "status"].map(|kind| format!("{kind}.storage.topic=connect-{kind}\n{kind}.storage.replication.factor=-1\n"));
+        let topics = ["config", "offset", "status"]
+            .map(|kind| format!("{kind}.storage.topic=connect-{kind}\n{kind}.storage.replication.factor=-1\n"));
         let settings = "exactly.once.source.support=enabled\ngroup.id=connect\nsession.timeout.ms=6000\nheartbeat.interval.ms=500\n\
                         scheduled.rebalance.max.delay.ms=0\noffset.storage.partitions=3";
-        write(&properties, &format!("bootstrap.servers={bootstrap}\nlisteners=http://127.0.0.1:{port}\n{CONVERTERS}{}{settings}\n", topics.concat()))?;
+        write(
+            &properties,
+            &format!("bootstrap.servers={bootstrap}\nlisteners=http://127.0.0.1:{port}\n{CONVERTERS}{}{settings}\n", topics.concat()),
+        )?;
         coreline(&bootstrap, &["topic", "create", "lines", "-p", "1"], "")?;
         let begin = || Platform::start(&java(command), "org.apache.kafka.connect.cli.ConnectDistributed", &[&properties], log.into());
         // With transactions by interval one is open most of the time.
@@ -110,7 +116,8 @@ pub(crate) fn connect_source(command: &[String]) -> Result<String, String> {
             let step = || {
                 append(&input, written..written + 2)?;
                 written += 2;
-                Ok(read("committed")? >= before && coreline(&bootstrap, &["transaction", "list", "--topic", "lines"], "")?.contains("Ongoing"))
+                Ok(read("committed")? >= before
+                    && coreline(&bootstrap, &["transaction", "list", "--topic", "lines"], "")?.contains("Ongoing"))
             };
             until(step, "the lines of the source")
         };

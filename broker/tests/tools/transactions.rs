@@ -102,7 +102,8 @@ fn hanging(operator: &mut Operator) {
     let found = operator.rows("list --hanging", &["topic", "partition", "first_offset", "producer_id"]);
     assert_eq!(found, json!([["orders", 0, 0, lost], ["orders", 1, 0, forgotten]]));
     assert_eq!(operator.ok("transaction list --hanging --topic other"), "");
-    let mut found: Vec<String> = operator.kafka("find-hanging --topic orders --max-transaction-timeout 0").iter().map(|row| row[..3].join(" ")).collect();
+    let mut found: Vec<String> =
+        operator.kafka("find-hanging --topic orders --max-transaction-timeout 0").iter().map(|row| row[..3].join(" ")).collect();
     found.sort();
     assert_eq!(found, [format!("orders 0 {lost}"), format!("orders 1 {forgotten}")]);
     operator.kafka("abort --topic orders --partition 1 --start-offset 0");
@@ -130,7 +131,10 @@ fn open(operator: &mut Operator) {
         assert_eq!(operator.rows(&format!("list {filter}"), &["id"]), ids, "{filter}");
     }
     let partitions = json!([{"topic": "orders", "partition": 2, "first_offset": 2, "status": "open"}]);
-    assert_eq!(operator.rows("describe stuck", &["producer_id", "timeout_ms", "partitions"]), json!([[stuck.producer_id, LONG_MS, partitions]]));
+    assert_eq!(
+        operator.rows("describe stuck", &["producer_id", "timeout_ms", "partitions"]),
+        json!([[stuck.producer_id, LONG_MS, partitions]])
+    );
 
     let id = stuck.producer_id.to_string();
     let node = operator.rows("list stuck", &["coordinator"])[0][0].to_string();

@@ -8,9 +8,12 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.stream.IntStream;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
@@ -30,16 +33,24 @@ public final class Transactions {
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             String[] words = line.split(" ");
             System.out.println(switch (words[0]) {
-                case "commit" -> commit(words[1], Double.parseDouble(words[2]));
+                case "commit" -> commit(words[1], Double.parseDouble(words[2]), Integer.parseInt(words[3]));
                 case "fill" -> fill(words[1], Integer.parseInt(words[2]));
                 default -> count(words[1], words[2], words[3], Integer.parseInt(words[4]));
             });
         }
     }
 
+    /** Producers side by side; the times of the first. */
+    private static String commit(String bootstrap, double seconds, int producers) throws Exception {
+        var threads = Executors.newFixedThreadPool(producers);
+        var times = threads.invokeAll(IntStream.range(0, producers).<Callable<String>>mapToObj(n -> () -> commit(bootstrap, seconds, "java-" + n)).toList());
+        threads.shutdown();
+        return times.get(0).get();
+    }
+
     /** Transactions of one record each; the nanoseconds of each but the first twenty. */
-    private static String commit(String bootstrap, double seconds) {
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", "java", "linger.ms", 0);
+    private static String commit(String bootstrap, double seconds, String id) {
+        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", id, "linger.ms", 0);
         try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
             producer.initTransactions();
             List<String> times = new ArrayList<>();

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import confluent_kafka
@@ -16,9 +17,9 @@ options = argparse.ArgumentParser(description=__doc__)
 options.add_argument("libs", help="the folder with the jars of Kafka and Streams")
 options.add_argument("coreline", type=lambda path: Path(path).resolve(), help="a release build")
 options.add_argument("--rounds", type=int, default=3, help="blocks of each kind (3)")
-options.add_argument("--seconds", type=float, default=3, help="length of a block of single transactions (3)")
-options.add_argument("--warm-seconds", type=float, default=60, help="single transactions for Kafka before the first block (60)")
-options.add_argument("--records", type=int, default=1_500_000, help="input of Streams (1500000)")
+options.add_argument("--seconds", type=float, default=4, help="length of a block of single transactions (4)")
+options.add_argument("--warm-seconds", type=float, default=50, help="single transactions for Kafka before the first block (50)")
+options.add_argument("--records", type=int, default=1_000_000, help="input of Streams (1000000)")
 options.add_argument("--shards", default="1", help="of Coreline (1)")
 options.add_argument("--work", default=".", help="the data go to a temporary folder below this one, which must be on a disk")
 options = options.parse_args()
@@ -70,9 +71,15 @@ def start_broker(stack, work, name):
     return address
 
 
-def librdkafka(address, seconds):
+def librdkafka(address, seconds, producers):
+    """Producers side by side; the times of the first."""
+    with ThreadPoolExecutor(producers) as threads:
+        return list(threads.map(lambda number: commit(address, seconds, f"librdkafka-{number}"), range(producers)))[0]
+
+
+def commit(address, seconds, name):
     """Transactions of one record each; the nanoseconds of each but the first twenty."""
-    producer = confluent_kafka.Producer({"bootstrap.servers": address, "transactional.id": "librdkafka", "linger.ms": 0})
+    producer = confluent_kafka.Producer({"bootstrap.servers": address, "transactional.id": name, "linger.ms": 0})
     producer.init_transactions()
     producer.list_topics("single")
     times, spent = [], 0
@@ -103,9 +110,10 @@ def measure(brokers, java):
         ask("fill", address, options.records)
         for guarantee in GUARANTEES:
             streams(address, guarantee, "warm")
+    # One producer mostly sleeps between Kafka's transactions, and would run its code too seldom to get it compiled.
     for name, address in brokers.items():
         for client in clients.values():
-            client(address, options.warm_seconds / (2 if name == "Kafka" else 20))
+            client(address, options.warm_seconds / (2 if name == "Kafka" else 20), 24)
     subprocess.run(["sync"], check=True)
 
     blocks, rates = {}, {}
@@ -115,7 +123,7 @@ def measure(brokers, java):
             if name == FLUSHING:
                 coreline(address, "config", "set", "broker", "all", "log.flush.interval.messages=1")
             for label, client in clients.items():
-                blocks.setdefault(label, {}).setdefault(name, []).append(client(address, options.seconds))
+                blocks.setdefault(label, {}).setdefault(name, []).append(client(address, options.seconds, 1))
             if name == FLUSHING:
                 coreline(address, "config", "unset", "broker", "all", "log.flush.interval.messages")
     for run in range(options.rounds):
