@@ -2,13 +2,6 @@
 
 /// APIs, or versions of them, that the broker does not advertise, with the reason.
 pub const NOT_SERVED: &[(&str, &str)] = &[
-    ("AddOffsetsToTxn", "there are no transactions yet"),
-    ("AddPartitionsToTxn", "the same"),
-    ("EndTxn", "the same"),
-    ("TxnOffsetCommit", "the same"),
-    ("WriteTxnMarkers", "the same"),
-    ("DescribeTransactions", "the same"),
-    ("ListTransactions", "the same"),
     ("ShareGroupHeartbeat", "there are no share groups"),
     ("ShareGroupDescribe", "the same"),
     ("ShareFetch", "the same"),
@@ -34,7 +27,6 @@ pub const LOG_AND_METADATA: &[(&str, &str)] = &[
     ("Produce v9 codec 5", "unsupported compression; Kafka fails with an unknown error"),
     ("Produce v9 codec 7", "the same"),
     ("Produce v9 producer with epoch -1", "a producer id comes with an epoch; Kafka stores it"),
-    ("transactional", "there are no transactions yet"),
     ("Fetch v12 partition twice", "each naming is answered; Kafka answers the last"),
     ("Fetch v12 topic twice", "the same"),
     ("Fetch v12 session, empty", "a session without partitions gets no slot"),
@@ -100,3 +92,24 @@ pub const TELEMETRY: &[(&str, &str)] =
 /// Requests that are half right.
 pub const MIXED: &[(&str, &str)] =
     &[("of badly named topic", "a name that no topic can have is told before what is wrong with its settings")];
+
+/// The states of a transaction.
+pub const TRANSACTION_STATES: &[(&str, &str)] = &[
+    ("Ongoing(Tv1), Bump(5), epoch -", "a fenced instance changes nothing; Kafka aborts its successor's transaction before it refuses"),
+    ("Ongoing(Tv2), Bump(5), epoch -", "the same"),
+    ("Ongoing(Tv1), Bump(4), epoch -1", "the same"),
+    ("Ongoing(Tv1), Bump(3), epoch -1", "the same"),
+    ("Ongoing(Tv1), Bump(5), epoch +1", "an epoch that nobody was given is refused; Kafka aborts, and then has that epoch"),
+    ("Ongoing(Tv2), Bump(5), epoch +1", "the same"),
+    ("the end of this transaction$", "the result is known, and is told at once; Kafka tells the same after the markers"),
+];
+
+/// Transactions in partitions and groups, and what operators ask about them.
+pub const TRANSACTIONS: &[(&str, &str)] = &[
+    ("verify v5, partition twice", "each naming is answered; Kafka answers one"),
+    ("Tv1: its batch again after its commit", "a repeated batch is told its offset; Kafka says that it is in no transaction"),
+    ("two open, largest timestamp, isolation 1", "the largest among the stable records; Kafka has none if the log's largest is not stable"),
+];
+
+/// The last epoch of a producer id.
+pub const LAST_EPOCHS: &[(&str, &str)] = &[];
