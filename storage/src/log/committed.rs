@@ -1,4 +1,4 @@
-//! What a log says about transactions: its last stable offset, the standing of a producer, and reads with their aborted transactions.
+//! What a log says about producers and transactions: their standing, its last stable offset, and reads with their aborted transactions.
 //!
 //! All of it comes from the producer state, which a log that was just opened may not have read yet: see [`Log::knows_producers`].
 
@@ -24,6 +24,25 @@ impl<D: Disk> Log<D> {
     /// below the log start.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         self.0.state.borrow().stable_below(high_watermark)
+    }
+
+    /// The producers with state in this log, by id.
+    pub async fn producers(&self) -> Result<Vec<ActiveProducer>, StorageError> {
+        self.load().await?;
+        Ok(self.0.state.borrow().producers.active())
+    }
+
+    /// Forgets producers idle for longer than the configured time. Call now and then.
+    pub fn expire_producers(&self, now_ms: i64) {
+        let expiration_ms = self.0.config.borrow().producer_id_expiration_ms;
+        let mut state = self.0.state.borrow_mut();
+        if state.producers_missing {
+            return;
+        }
+        // Not saved for that alone: what is saved would be written over in place, and after a start they expire again.
+        state.producers.expire(now_ms, expiration_ms);
+        let log_start = state.log_start;
+        state.forget_aborted_below(log_start);
     }
 
     /// What is remembered of a producer.

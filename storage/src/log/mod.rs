@@ -47,7 +47,6 @@ use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
 use crate::io::{Disk, SendFile};
 use crate::journal::Ticket;
-use crate::log::producer_state::ActiveProducer;
 use crate::log::shard_logs::ShardLogs;
 use crate::notify::Notify;
 use read_plan::ReadRequest;
@@ -492,25 +491,6 @@ impl<D: Disk> Log<D> {
             }
             Err(why) => tracing::error!(partition = %self.0.tp, why, "invalid log configuration ignored, the previous one stays in effect"),
         }
-    }
-
-    /// The producers with state in this log, by id.
-    pub async fn producers(&self) -> Result<Vec<ActiveProducer>, StorageError> {
-        self.load().await?;
-        Ok(self.0.state.borrow().producers.active())
-    }
-
-    /// Forgets producers idle for longer than the configured time. Call now and then.
-    pub fn expire_producers(&self, now_ms: i64) {
-        let expiration_ms = self.0.config.borrow().producer_id_expiration_ms;
-        let mut state = self.0.state.borrow_mut();
-        if state.producers_missing {
-            return;
-        }
-        // Not saved for that alone: what is saved would be written over in place, and after a start they expire again.
-        state.producers.expire(now_ms, expiration_ms);
-        let log_start = state.log_start;
-        state.forget_aborted_below(log_start);
     }
 }
 

@@ -317,8 +317,8 @@ impl ProducerTable {
         self.producers.retain(|id, p| now_ms.saturating_sub(p.last_seen_ms) < expiration_ms || is_open(*id));
     }
 
-    /// Whether a snapshot that covers the offsets below `covered` may be used for a log that ends at `end`, which is lower only if a journal
-    /// has lost its end.
+    /// Whether a snapshot that covers the offsets below `covered` may be used for a log that ends at `end`, which is lower only if a
+    /// journal has lost its end.
     pub fn fits(&self, covered: Offset, end: Offset) -> bool {
         covered <= end || self.transactions.is_none()
     }

@@ -73,7 +73,8 @@ impl Transactions {
 
     /// Forgets the transactions whose markers lie below the high watermark.
     pub fn settle(&mut self, high_watermark: Offset) {
-        while let Some(ended) = self.ended.pop_front_if(|ended| ended.last_offset < high_watermark) {
+        while let Some(&ended) = self.ended.front().filter(|ended| ended.last_offset < high_watermark) {
+            self.ended.pop_front();
             self.unstable.remove(&ended.first_offset);
             self.ended_from = ended.last_offset.next();
         }
@@ -92,7 +93,8 @@ impl Transactions {
     /// Forgets the batches from `end` on, and opens the transactions again whose markers are among them.
     pub(super) fn truncate_back(&mut self, end: Offset) {
         self.open.retain(|_, open| open.first_offset < end);
-        while let Some(ended) = self.ended.pop_back_if(|ended| ended.last_offset >= end) {
+        while let Some(&ended) = self.ended.back().filter(|ended| ended.last_offset >= end) {
+            self.ended.pop_back();
             if ended.first_offset < end && !planted!(TransactionNotReopened) {
                 self.open.insert(ended.producer_id, ended);
             }

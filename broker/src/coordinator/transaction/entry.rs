@@ -169,7 +169,8 @@ impl Entry {
         if is_due && self.write.is_none() && self.marker.is_none() && self.value.is_some() {
             self.append(ctx, id, self.value.clone().filter(|_| self.is_ahead_of_log), None);
         }
-        while let Some(late) = self.waiting.pop_front_if(|waiting| waiting.until_ms <= ctx.now.ticks_ms) {
+        let late = self.waiting.partition_point(|waiting| waiting.until_ms <= ctx.now.ticks_ms);
+        for late in self.waiting.drain(..late) {
             ctx.answer(late.token, Response::Refused(ErrorCode::ConcurrentTransactions));
         }
         let due_ms = Some(self.due_ms).filter(|_| self.write.is_none() && self.marker.is_none() && self.value.is_some());
