@@ -81,9 +81,16 @@ pub(crate) const ALLOWED: &[Allowed] = &[
         REFUSED,
         "times and lengths are not negative",
     ),
-    row(&["offsets.topic.num.partitions"], &[], &["2147483647"], TAKEN, REFUSED, "a topic is created with at most 10,000 partitions"),
     row(
-        &["offsets.topic.segment.bytes"],
+        &["offsets.topic.num.partitions", "transaction.state.log.num.partitions"],
+        &[],
+        &["2147483647"],
+        TAKEN,
+        REFUSED,
+        "a topic is created with at most 10,000 partitions",
+    ),
+    row(
+        &["offsets.topic.segment.bytes", "transaction.state.log.segment.bytes"],
         &[],
         &["1", "2"],
         TAKEN,

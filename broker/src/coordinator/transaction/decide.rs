@@ -53,6 +53,24 @@ pub(super) fn decide(value: Option<&Value>, step: &Step, moment: Moment, now_ms:
     }
 }
 
+/// Whether an answer may be wrong if another node has become the coordinator unnoticed. It is then given only after a write has succeeded.
+/// Above all, the commit of a later transaction in the same epoch would be taken for a repetition, and acknowledged.
+pub(super) fn needs_proof(value: Option<&Value>, step: &Step, response: &Response) -> bool {
+    let producer = match step {
+        Step::Init { current, .. } => *current,
+        Step::Add { producer, .. } | Step::End { producer, .. } => Some(*producer),
+    };
+    match response {
+        Response::NeedsProducerId => false,
+        // A partition knows the permit of a deposed coordinator by its moment.
+        Response::Added(added) if added.errors.iter().all(|error| error.is_ok()) => false,
+        // An epoch that is over stays over.
+        _ => {
+            !value.zip(producer).is_some_and(|(value, producer)| producer.id == value.producer.id && producer.epoch < value.producer.epoch)
+        }
+    }
+}
+
 fn init(value: Option<&Value>, current: Option<Producer>, fresh: Option<ProducerId>, timeout_ms: i32, now_ms: i64) -> Decision {
     let empty = |producer, last_epoch, previous_id| {
         let value = Value { last_epoch, previous_id, ..Value::empty(producer, timeout_ms, now_ms) };

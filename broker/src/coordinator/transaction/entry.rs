@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use coreline_wire::error_code::ErrorCode;
 
-use super::decide::{Decision, complete, decide, fence};
+use super::decide::{Decision, complete, decide, fence, needs_proof};
 use super::messages::{Delivery, Response, Step};
 use super::record::{Named, Record, State, Value};
 use super::{Action, Context, Timer};
@@ -48,6 +48,8 @@ pub(super) struct Entry {
 struct Write {
     records: Rc<Vec<Record>>,
     answer: Option<(Token, Response)>,
+    /// It repeats the state, only to prove that this node is still the coordinator.
+    is_proof: bool,
 }
 
 #[derive(Debug)]
@@ -129,11 +131,13 @@ impl Entry {
             (self.write, self.due_ms) = (None, self.due_ms.max(ctx.now.ticks_ms + RETRY_MS));
             return;
         }
-        let Some(Write { records, answer }) = self.write.take() else { return };
-        let was_ongoing = self.state() == Some(State::Ongoing);
-        (self.value, self.is_ahead_of_log) = (records.first().and_then(|record| record.value.clone()), false);
-        if !was_ongoing || self.state() != Some(State::Ongoing) {
-            self.begin_state(ctx, id);
+        let Some(Write { records, answer, is_proof }) = self.write.take() else { return };
+        if !is_proof {
+            let was_ongoing = self.state() == Some(State::Ongoing);
+            (self.value, self.is_ahead_of_log) = (records.first().and_then(|record| record.value.clone()), false);
+            if !was_ongoing || self.state() != Some(State::Ongoing) {
+                self.begin_state(ctx, id);
+            }
         }
         answer.into_iter().for_each(|(token, response)| ctx.answer(token, response));
     }
@@ -188,6 +192,11 @@ impl Entry {
             let token = *token;
             match decide(self.value.as_ref(), step, ctx.moment(), ctx.now.wall_ms) {
                 Decision::Park => at += 1,
+                Decision::Answer(response) if needs_proof(self.value.as_ref(), step, &response) => {
+                    self.waiting.remove(at);
+                    self.append(ctx, id, self.value.clone(), Some((token, response)));
+                    self.write.iter_mut().for_each(|write| write.is_proof = true);
+                }
                 Decision::Answer(response) => {
                     self.waiting.remove(at);
                     ctx.answer(token, response);
@@ -216,6 +225,6 @@ impl Entry {
         ctx.shared.next_write += 1;
         ctx.shared.writes.insert(write, (ctx.partition, id.clone()));
         ctx.actions.push(Action::Append { write, partition: ctx.partition, records: records.clone() });
-        self.write = Some(Write { records, answer });
+        self.write = Some(Write { records, answer, is_proof: false });
     }
 }

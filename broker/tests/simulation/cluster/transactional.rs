@@ -112,7 +112,9 @@ impl Producer {
                 Err(error) => {
                     let is_late = !self.is_punctual || (nodes.now() - began).as_millis() as i32 >= self.timeout_ms - 1;
                     let is_fenced = matches!(error, ProducerFenced | InvalidProducerEpoch | InvalidTxnState | TransactionAbortable);
-                    if !is_fenced || !is_late && !self.has_rival {
+                    // A deposed coordinator says of a partition that it is in the transaction already.
+                    let is_misled = error == TransactionAbortable && !self.instance.raises && self.is_echoed;
+                    if !is_fenced || !is_late && !self.has_rival && !is_misled {
                         return Err(format!("transactional id {id} got {error:?} as {:?}", self.instance));
                     }
                     nodes.count("transactions fenced");

@@ -8,8 +8,8 @@ use coreline_broker::time;
 use coreline_storage::{AppendContext, AppendOrigin};
 use coreline_wire::record::{BatchBuilder, Origin, RawBatch};
 
-use super::client::{Client, Network};
-use super::nodes::{Nodes, number};
+use super::client::{Client, Failed, Network};
+use super::nodes::{Nodes, address, number};
 use super::scene::{Scene, TOPIC, play, sleep_ms};
 use super::transaction_requests::{Instance, fetch_committed};
 
@@ -67,6 +67,30 @@ fn a_waiting_reader_gets_a_transaction_with_its_marker_from_any_replica() {
             assert_eq!((fetched.records.len(), fetched.stable), (2, 3));
             assert!(at > ending && at - ending < Duration::from_millis(300), "{:?} after the commit", at - ending);
         }
+    });
+}
+
+#[test]
+fn a_deposed_coordinator_does_not_take_a_commit_for_the_one_before() {
+    play(SETTINGS, &[], async |scene| {
+        let (instance, mut client, old) = start(&scene, "one", false).await;
+        instance.add(&mut client, &old, TOPIC, 0).await.unwrap();
+        instance.end(&mut client, &old, true).await.unwrap();
+        sleep_ms(100).await;
+        let deposed = scene.nodes.addresses().iter().position(|address| *address == old).unwrap();
+        for other in scene.nodes.all().filter(|other| *other != deposed) {
+            scene.nodes.network().cut(&address(deposed), &address(other));
+            scene.nodes.network().cut(&address(other), &address(deposed));
+        }
+        loop {
+            client.back_off().await;
+            let Some(new) = instance.coordinator(&mut client).await.ok().filter(|new| *new != old) else { continue };
+            if instance.add(&mut client, &new, TOPIC, 0).await.is_ok() {
+                break;
+            }
+        }
+        let answer = instance.end(&mut client, &old, true).await;
+        assert!(answer.is_err_and(Failed::is_retriable), "{answer:?}");
     });
 }
 
