@@ -112,7 +112,10 @@ async fn create_topics(nodes: &Nodes, shape: &Shape) {
     topics.extend(shape.weak.map(|class| (WEAK, 1, 3, vec![small, ("durability.class", class)])));
     topics.extend(shape.keyed.map(|cleanup| (keys::TOPIC, 1, 3, cleanup.configs().to_vec())));
     topics.extend(
-        shape.transactions.as_ref().map(|transactions| (ledger::TOPIC, ledger::PARTITIONS, shape.replicas, transactions.configs())),
+        shape
+            .transactions
+            .as_ref()
+            .map(|transactions| (ledger::TOPIC, ledger::PARTITIONS, shape.replicas, transactions.configs(shape.min_isr))),
     );
     let mut client = Client::new(nodes);
     for (topic, partitions, replicas, configs) in topics {

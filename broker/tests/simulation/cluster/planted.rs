@@ -37,13 +37,12 @@ const OF_STORAGE: [OfStorage; 6] = [
     OfStorage::TombstonesAtOnce,
 ];
 
-/// Searched in seeds that all have transactions.
-const OF_TRANSACTIONS: [(Option<Bug>, Option<OfStorage>); 5] = [
+/// Searched in seeds that all have transactions. The tests of the storage, of admission and of groups find the other bugs of transactions.
+const OF_TRANSACTIONS: [(Option<Bug>, Option<OfStorage>); 4] = [
     (Some(Bug::QueueHeldWhileAsking), None),
     (Some(Bug::EpochRaisedTwice), None),
     (Some(Bug::UnparkedOneMarkerEarly), None),
     (None, Some(OfStorage::StableOffsetOneTooHigh)),
-    (None, Some(OfStorage::TransactionNotReopened)),
 ];
 
 /// Searches the bugs with these names, or all. Prints the first seed that finds each, and what it has seen.
@@ -83,5 +82,5 @@ fn every_planted_bug_is_found() {
 
 #[test]
 fn the_plainest_bugs_are_found() {
-    search(Some("AcknowledgedBeforeFollowers,ElrKept"));
+    search(Some("AcknowledgedBeforeFollowers,ElrKept,UnparkedOneMarkerEarly"));
 }

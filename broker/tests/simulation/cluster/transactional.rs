@@ -44,9 +44,12 @@ impl Transactions {
     }
 
     /// The keys are unique, so compaction removes only aborted records.
-    pub(super) fn configs(&self) -> Vec<(&'static str, &'static str)> {
+    pub(super) fn configs(&self, min_isr: &'static str) -> Vec<(&'static str, &'static str)> {
         let compacted = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
-        [("segment.ms", "500")].into_iter().chain(compacted.into_iter().filter(|_| self.is_compacted)).collect()
+        [("segment.ms", "500"), ("min.insync.replicas", min_isr)]
+            .into_iter()
+            .chain(compacted.into_iter().filter(|_| self.is_compacted))
+            .collect()
     }
 
     /// Starts the clients, which end with the producers of `load`.
