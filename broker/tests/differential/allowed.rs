@@ -27,6 +27,7 @@ pub const LOG_AND_METADATA: &[(&str, &str)] = &[
     ("Produce v9 codec 5", "unsupported compression; Kafka fails with an unknown error"),
     ("Produce v9 codec 7", "the same"),
     ("Produce v9 producer with epoch -1", "a producer id comes with an epoch; Kafka stores it"),
+    ("Produce v9 transactional without producer", "an invalid batch; Kafka first misses the transactional id"),
     ("Fetch v12 partition twice", "each naming is answered; Kafka answers the last"),
     ("Fetch v12 topic twice", "the same"),
     ("Fetch v12 session, empty", "a session without partitions gets no slot"),

@@ -25,6 +25,11 @@ fn choose(rng: &mut Rng, protocol: Protocol, offset: i64) -> Vec<Step> {
     }
 }
 
+/// A batch is not sent again after an end that keeps its epoch: Kafka differs there, see `allowed.rs`.
+fn forget_batches(sent: &mut Vec<(Producer, Step, i32)>, producer: &Producer, step: Step) {
+    sent.retain(|(by, old, _)| !(by.name == producer.name && matches!((step, old), (Step::End(4, _), Step::Produce(..)))));
+}
+
 /// Plays one history and records every answer.
 pub fn play(session: &mut Session, seed: u64) {
     let mut rng = Rng::new(seed);
@@ -52,6 +57,7 @@ pub fn play(session: &mut Session, seed: u64) {
                     _ => client.step(&mut producer, step),
                 };
                 let state = client.settled(&producer.name);
+                forget_batches(&mut sent, &producer, step);
                 // The producer learns what the repeated request is told.
                 let current = producers.iter_mut().find(|current| current.name == producer.name).unwrap();
                 current.epoch = current.epoch.max(producer.epoch);
@@ -62,10 +68,8 @@ pub fn play(session: &mut Session, seed: u64) {
                 let mut answers = Vec::new();
                 for step in &steps {
                     let sequence = if let Step::Produce(_, partition) = step { client.sequence(producer, *partition) } else { 0 };
-                    // Where Kafka differs on purpose (see `allowed.rs`), nothing is sent again.
-                    if matches!(step, Step::End(4, _)) {
-                        sent.retain(|(by, step, _)| by.name != producer.name || !matches!(step, Step::Produce(..)));
-                    }
+                    forget_batches(&mut sent, producer, *step);
+                    // Kafka lets a late one abort the running transaction.
                     sent.extend((*step != Step::Bump(5)).then(|| (producer.clone(), *step, sequence)));
                     answers.push(client.step(producer, *step));
                 }

@@ -189,3 +189,20 @@ fn rules_reach_every_node_and_the_controller_asks_again() {
     assert_eq!(app.call(7, &create_topics("t", false)).topics[0].error_code, 0);
     assert_eq!(app.call(3, &crate::matrix_cases::describe_acls(None)), admin.call(3, &crate::matrix_cases::describe_acls(None)));
 }
+
+#[test]
+fn a_transaction_that_may_not_be_described_is_not_taken_for_hanging() {
+    let data = common::dir();
+    let (broker, mut admin) = protected(data.path(), &["transaction.state.log.num.partitions=2"]);
+    let id = admin.topic("t");
+    admin.call(3, &with!(FindCoordinatorRequest { key: s("hidden"), key_type: 1 }));
+    let start = with!(InitProducerIdRequest { transactional_id: Some(s("hidden")), transaction_timeout_ms: 900_000 });
+    let producer = until("a producer id", || Some(admin.call(4, &start)).filter(|answer| answer.error_code == 0));
+    let batch = BatchBuilder::new().producer(*producer.producer_id, producer.producer_epoch, 0).transactional();
+    let written = admin.call(12, &produce("t", id, batch).with_transactional_id(Some(s("hidden"))));
+    assert_eq!(written.responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(ok(broker.addr, "transaction abort --hanging --execute"), "");
+    admin.add_acls(&[rule(Ipv4Addr::LOCALHOST, Deny, Describe, TransactionalId, "*")]);
+    let (code, said) = coreline(broker.addr, "transaction abort --hanging --execute");
+    assert!(code == 1 && said.contains("this needs Describe on all transactional ids"), "{said}");
+}
