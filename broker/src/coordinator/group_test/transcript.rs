@@ -14,15 +14,19 @@ use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
+use super::describe::{describe_record, describe_response};
+use crate::coordinator::batch::Logged;
 use crate::coordinator::group::{Action, DeletedTopic, Event, GroupCoordinator, GroupEvent, Timer, Token, WriteId};
-use crate::coordinator::machine::Machine;
+use crate::coordinator::machine::{Machine, Transactional};
 use crate::coordinator::messages::{
-    DescribedMember, GroupRequest, GroupResponse, Heartbeat, JoinGroup, LeaveGroup, LeavingMember, ListGroups, OffsetCommit, OffsetDelete,
-    OffsetFetch, PartitionCommit, SyncGroup, TopicCommit,
+    GroupRequest, GroupResponse, Heartbeat, JoinGroup, LeaveGroup, LeavingMember, ListGroups, OffsetCommit, OffsetDelete, OffsetFetch,
+    PartitionCommit, SyncGroup, TopicCommit,
 };
 use crate::coordinator::record::Record;
 use crate::coordinator::timer::TimerSet;
 use crate::coordinator::{GroupConfig, Now};
+use crate::partition::claim::{Cause, Claim, Marker, Moment, Permit, Producer};
+use crate::planted::bugs::{Bug, PLANTED};
 
 #[test]
 fn every_transcript_is_what_the_machine_does() {
@@ -49,6 +53,14 @@ fn every_transcript_is_what_the_machine_does() {
         wrong.push(format!("{}:{}\n  expected {}\n  actual   {}", path.display(), at + 1, line(&expected), line(&actual)));
     }
     assert!(wrong.is_empty(), "repeat with: cargo test -p coreline-broker every_transcript\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn an_offset_that_is_ordered_by_its_marker_is_found() {
+    let transcript = include_str!("../../../testdata/group/of_two_offsets_the_later_record_counts.txt");
+    PLANTED.set(Some(Bug::PendingOffsetOrderedByMarker));
+    assert_ne!(run(transcript), transcript);
+    PLANTED.set(None);
 }
 
 fn run(transcript: &str) -> String {
@@ -94,7 +106,7 @@ pub(super) struct Runner {
     timers: TimerSet<Timer>,
     now: Now,
     /// The durable records, in order.
-    log: Vec<Record>,
+    log: Vec<Logged<Record>>,
     in_flight: Vec<(WriteId, Rc<Vec<Record>>)>,
     tokens: BTreeMap<Token, String>,
     next_token: u64,
@@ -136,7 +148,7 @@ impl Runner {
     }
 
     fn load(&mut self) {
-        self.log.iter().for_each(|record| self.machine.replay(0, record));
+        self.log.iter().for_each(|record| record.replay(&mut self.machine, 0));
         self.apply(Event::Loaded { partition: 0 });
     }
 
@@ -155,8 +167,10 @@ impl Runner {
             "beat" => self.beat(label, &words),
             // leave LABEL member ... (an instance id is written @name)
             "leave" => self.leave(label, &words),
-            // commit LABEL [member=] [gen=] [instance=] [v=] topic/partition:offset[:metadata] ...
+            // commit LABEL [member=] [gen=] [instance=] [v=] [producer=] topic/partition:offset[:metadata] ...
             "commit" => self.commit(label, &words),
+            // marker LABEL producer= commit|abort
+            "marker" => self.marker(label, &words),
             // fetch LABEL [topic/partition ...]
             "fetch" => self.fetch(label, &words),
             // list LABEL [states=,] [types=,]; describe LABEL; delete LABEL; forget LABEL topic/partition ...
@@ -307,9 +321,19 @@ impl Runner {
             instance_id: words.named.get("instance").map(|text| (*text).to_owned()),
             retention_ms: words.number("retention", -1),
             reports_missing_group: words.number("v", 8) >= 9,
+            transaction: words
+                .named
+                .contains_key("producer")
+                .then(|| (producer(words), Permit { moment: Moment::default(), leader_epoch: LeaderEpoch::ZERO })),
             topics,
         };
         self.request(label, GroupRequest::Commit(request));
+    }
+
+    fn marker(&mut self, label: String, words: &Words<'_>) {
+        let (producer, committed) = (producer(words), words.plain[2] == "commit");
+        let marker = Marker { producer, committed, coordinator_epoch: 0, raises_epoch: false, cause: Cause::Operator };
+        self.request(label, GroupRequest::EndTransaction { partition: 0, leader_epoch: LeaderEpoch::ZERO, marker });
     }
 
     fn fetch(&mut self, label: String, words: &Words<'_>) {
@@ -387,7 +411,14 @@ impl Runner {
         let (write, records) = self.in_flight.remove(0);
         match error {
             None => {
-                self.log.extend(records.iter().cloned());
+                let logged = |record: &Record| match self.machine.claim(write) {
+                    Some(Claim::Offsets(producer, _)) => Logged::Of(producer.id, Transactional::Record(record.clone())),
+                    _ => Logged::Record(record.clone()),
+                };
+                self.log.extend(records.iter().map(logged));
+                if let Some(Claim::Marker(Marker { producer, committed, .. })) = self.machine.claim(write) {
+                    self.log.push(Logged::Of(producer.id, Transactional::End { committed }));
+                }
                 self.apply(Event::Appended(write));
             }
             Some(error) => self.apply(Event::AppendFailed(write, error)),
@@ -478,6 +509,10 @@ impl Runner {
     }
 }
 
+fn producer(words: &Words<'_>) -> Producer {
+    Producer { id: words.number("producer", 0).into(), epoch: 0.into() }
+}
+
 fn error_named(name: &str) -> ErrorCode {
     *ErrorCode::ALL.iter().find(|error| error.name() == name).unwrap_or_else(|| panic!("no such error: {name}"))
 }
@@ -492,100 +527,4 @@ pub(super) fn subscription(topics: &str) -> Bytes {
         blob.extend(topic.as_bytes());
     }
     Bytes::from(blob)
-}
-
-fn blob(bytes: &[u8]) -> String {
-    if bytes.first() == Some(&0) {
-        return "(topics)".to_owned();
-    }
-
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// Describes a response in one line.
-pub(super) fn describe_response(response: &GroupResponse) -> String {
-    match response {
-        GroupResponse::Located(error) => format!("located {}", error.name()),
-        GroupResponse::Join(answer) if !answer.error.is_ok() => {
-            format!("join {} {:?}", answer.error.name(), answer.member_id).replace(" \"\"", "").replace('"', "")
-        }
-        GroupResponse::Join(answer) => {
-            let members: Vec<String> =
-                answer.members.iter().map(|member| format!("{}={}", member.member_id, blob(&member.metadata))).collect();
-            let skip = if answer.skip_assignment { " skip the assignment" } else { "" };
-            let protocol = answer.protocol_name.as_deref().unwrap_or("-");
-            format!(
-                "joined as {} generation {} protocol {protocol} leader {} members [{}]{skip}",
-                answer.member_id,
-                answer.generation_id,
-                answer.leader,
-                members.join(", ")
-            )
-        }
-        GroupResponse::Sync(answer) if !answer.error.is_ok() => format!("sync {}", answer.error.name()),
-        GroupResponse::Sync(answer) => format!("assigned [{}]", blob(&answer.assignment)),
-        GroupResponse::Heartbeat(error) => format!("heartbeat {}", error.name()),
-        GroupResponse::Leave(answer) => {
-            let name = |member: &LeavingMember| member.instance_id.as_ref().map_or(member.member_id.clone(), |name| format!("@{name}"));
-            let members: Vec<String> = answer.members.iter().map(|(member, error)| format!("{} {}", name(member), error.name())).collect();
-            format!("leave {} [{}]", answer.error.name(), members.join(", "))
-        }
-        GroupResponse::Commit(answer) => {
-            let topics = answer.topics.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic, p)));
-            let outcomes: Vec<String> = topics.map(|(topic, (partition, error))| format!("{topic}/{partition} {}", error.name())).collect();
-            format!("committed [{}]", outcomes.join(", "))
-        }
-        GroupResponse::ConsumerHeartbeat(_) | GroupResponse::ConsumerDescribe(_) => format!("{response:?}"),
-        GroupResponse::Fetch(answer) => {
-            let topics = answer.topics.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic, p)));
-            let offsets =
-                topics.map(|(topic, p)| format!("{topic}/{} offset {} epoch {} {:?}", p.partition, p.offset, p.leader_epoch, p.metadata));
-            format!("fetched {} [{}]", answer.error.name(), offsets.collect::<Vec<String>>().join(", "))
-        }
-        GroupResponse::Listed(answer) => {
-            let groups = answer.groups.iter().map(|g| format!("{} {:?} {} {}", g.group_id, g.protocol_type, g.state, g.kind));
-            format!("listed {} [{}]", answer.error.name(), groups.collect::<Vec<String>>().join(", "))
-        }
-        GroupResponse::Described(answer) => {
-            let member = |m: &DescribedMember| {
-                let name = m.instance_id.as_ref().map_or(String::new(), |name| format!("@{name}"));
-                format!("{}{name} of {} {} {}={}", m.member_id, m.client_id, m.client_host, blob(&m.metadata), blob(&m.assignment))
-            };
-            let members: Vec<String> = answer.members.iter().map(member).collect();
-            let error = if answer.error.is_ok() { "" } else { answer.error.name() };
-            let text = format!("{error} {} {:?} {:?} [{}]", answer.state, answer.protocol_type, answer.protocol, members.join(", "));
-            format!("described {}", text.trim_start())
-        }
-        GroupResponse::Deleted(error) => format!("deleted {}", error.name()),
-        GroupResponse::DeletedOffsets(answer) => {
-            let topics = answer.topics.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic, p)));
-            let outcomes: Vec<String> = topics.map(|(topic, (partition, error))| format!("{topic}/{partition} {}", error.name())).collect();
-            format!("forgotten {} [{}]", answer.error.name(), outcomes.join(", "))
-        }
-    }
-}
-
-fn describe_record(record: &Record) -> String {
-    match record {
-        Record::Offset { group, topic, partition, value: Some(value) } => {
-            format!(
-                "offset of {group} {topic}/{partition} = {} epoch {} at {} {:?}",
-                value.offset, value.leader_epoch, value.commit_timestamp_ms, value.metadata
-            )
-        }
-        Record::Offset { group, topic, partition, value: None } => format!("no offset of {group} {topic}/{partition}"),
-        Record::Group { group, value: Some(value) } => {
-            let members: Vec<String> =
-                value.members.iter().map(|member| format!("{}={}", member.member_id, blob(&member.assignment))).collect();
-            let leader = value.leader.as_deref().unwrap_or("-");
-            format!(
-                "group {group} generation {} leader {leader} at {} members [{}]",
-                value.generation,
-                value.state_timestamp_ms,
-                members.join(", ")
-            )
-        }
-        Record::Group { group, value: None } => format!("no group {group}"),
-        Record::Consumer(record) => format!("{record:?}"),
-    }
 }
