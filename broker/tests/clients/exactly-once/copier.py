@@ -17,7 +17,8 @@ def say(line, last=False):
 def librdkafka():
     from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name})
+    # After it has lost all brokers and bootstrapped again, librdkafka 2.16 may never send its next TxnOffsetCommit, with Kafka too.
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name, "metadata.recovery.strategy": "none"})
     producer.init_transactions()
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": name, "group.instance.id": name, "isolation.level": "read_committed",
                          "enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50})
