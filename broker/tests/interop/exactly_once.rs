@@ -98,7 +98,8 @@ impl Copier<'_> {
 
     fn feed(&self, numbers: std::ops::Range<usize>) -> Result<(), String> {
         let lines: String = numbers.map(|number| format!("{number}:{number}\n")).collect();
-        coreline(self.bootstrap, &["produce", &format!("{}-in", self.name), "-K", ":"], &lines).map(drop)
+        // Kafka may not know a topic yet that it has just created.
+        coreline(self.bootstrap, &["produce", &format!("{}-in", self.name), "-K", ":", "--create"], &lines).map(drop)
     }
 
     /// The first instance is killed in a transaction, and the second is fenced in one by the third, which is returned.
@@ -132,8 +133,9 @@ impl Copier<'_> {
                 }
                 _ => {}
             }
-            let lag = coreline(self.bootstrap, &["group", "describe", self.name, "--json"], "")?;
-            let copies = self.copies("committed")?.len();
+            // Right after its start Kafka knows neither groups nor topics.
+            let lag = coreline(self.bootstrap, &["group", "describe", self.name, "--json"], "").unwrap_or_else(|said| said);
+            let copies = self.copies("committed").map_or(0, |copies| copies.len());
             if lag.contains("\"total_lag\": 0,") && copies >= 2 * RECORDS {
                 break;
             }
