@@ -113,4 +113,5 @@ pub const TRANSACTIONS: &[(&str, &str)] = &[
 ];
 
 /// The last epoch of a producer id.
-pub const LAST_EPOCHS: &[(&str, &str)] = &[];
+pub const LAST_EPOCHS: &[(&str, &str)] =
+    &[("last-epoch: fence,", "the new producer id starts with epoch 0, and the old one is told that it is fenced; Kafka: 1, and unknown")];
