@@ -14,8 +14,12 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.IntStream;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.FeatureUpdate;
+import org.apache.kafka.clients.admin.UpdateFeaturesOptions;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
@@ -34,39 +38,63 @@ public final class Transactions {
             String[] words = line.split(" ");
             System.out.println(switch (words[0]) {
                 case "commit" -> commit(words[1], Double.parseDouble(words[2]), Integer.parseInt(words[3]));
+                case "level" -> level(words[1], Short.parseShort(words[2]));
                 case "fill" -> fill(words[1], Integer.parseInt(words[2]));
                 default -> count(words[1], words[2], words[3], Integer.parseInt(words[4]));
             });
         }
     }
 
-    /** Producers side by side; the times of the first. */
+    /** Producers side by side: how often one has failed, then the times of the first. */
     private static String commit(String bootstrap, double seconds, int producers) throws Exception {
         var threads = Executors.newFixedThreadPool(producers);
-        var times = threads.invokeAll(IntStream.range(0, producers).<Callable<String>>mapToObj(n -> () -> commit(bootstrap, seconds, "java-" + n)).toList());
+        var failures = new AtomicLong();
+        var runs = threads.invokeAll(IntStream.range(0, producers).<Callable<String>>mapToObj(n -> () -> commit(bootstrap, seconds, "java-" + n, failures)).toList());
         threads.shutdown();
-        return times.get(0).get();
+        for (var run : runs) {
+            run.get();
+        }
+        return failures + " " + runs.get(0).get();
     }
 
-    /** Transactions of one record each; the nanoseconds of each but the first twenty. */
-    private static String commit(String bootstrap, double seconds, String id) {
+    /** Transactions of one record each; the nanoseconds of each but a producer's first twenty. A producer that fails is replaced. */
+    private static String commit(String bootstrap, double seconds, String id, AtomicLong failures) {
         Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", id, "linger.ms", 0);
-        try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
-            producer.initTransactions();
-            List<String> times = new ArrayList<>();
-            for (long number = -20, spent = 0; spent < seconds * 1e9; number++) {
-                long began = System.nanoTime();
-                producer.beginTransaction();
-                producer.send(new ProducerRecord<>("single", VALUE));
-                producer.commitTransaction();
-                long took = System.nanoTime() - began;
-                if (number >= 0) {
-                    times.add(Long.toString(took));
-                    spent += took;
+        List<String> times = new ArrayList<>();
+        for (long spent = 0; spent < seconds * 1e9;) {
+            try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+                producer.initTransactions();
+                for (long number = -20; spent < seconds * 1e9; number++) {
+                    long began = System.nanoTime();
+                    producer.beginTransaction();
+                    producer.send(new ProducerRecord<>("single", VALUE));
+                    producer.commitTransaction();
+                    long took = System.nanoTime() - began;
+                    if (number >= 0) {
+                        times.add(Long.toString(took));
+                        spent += took;
+                    }
+                }
+            } catch (KafkaException error) {
+                System.err.println(id + " at " + bootstrap + ": " + error);
+                if (failures.incrementAndGet() > 100) {
+                    throw error;
                 }
             }
-            return String.join(" ", times);
         }
+        return String.join(" ", times);
+    }
+
+    /** Sets transaction.version, and waits until clients are told. Below 2 they use the first protocol. */
+    private static String level(String bootstrap, short level) throws Exception {
+        try (var admin = Admin.create(Map.of("bootstrap.servers", bootstrap))) {
+            var update = new FeatureUpdate(level, level < 2 ? FeatureUpdate.UpgradeType.SAFE_DOWNGRADE : FeatureUpdate.UpgradeType.UPGRADE);
+            admin.updateFeatures(Map.of("transaction.version", update), new UpdateFeaturesOptions()).all().get();
+            while (admin.describeFeatures().featureMetadata().get().finalizedFeatures().get("transaction.version").maxVersionLevel() != level) {
+                Thread.sleep(20);
+            }
+        }
+        return Short.toString(level);
     }
 
     /** The input of Streams: records of 100 bytes with 10,000 keys. */

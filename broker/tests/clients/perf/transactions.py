@@ -18,7 +18,7 @@ options.add_argument("libs", help="the folder with the jars of Kafka and Streams
 options.add_argument("coreline", type=lambda path: Path(path).resolve(), help="a release build")
 options.add_argument("--rounds", type=int, default=3, help="blocks of each kind (3)")
 options.add_argument("--seconds", type=float, default=4, help="length of a block of single transactions (4)")
-options.add_argument("--warm-seconds", type=float, default=50, help="single transactions for Kafka before the first block (50)")
+options.add_argument("--warm-seconds", type=float, default=66, help="single transactions for Kafka before the first block (66)")
 options.add_argument("--records", type=int, default=1_000_000, help="input of Streams (1000000)")
 options.add_argument("--shards", default="1", help="of Coreline (1)")
 options.add_argument("--work", default=".", help="the data go to a temporary folder below this one, which must be on a disk")
@@ -105,7 +105,20 @@ def measure(brokers, java):
         coreline(address, "topic", "delete", f"{application}-*", "--execute")
         return options.records / nanoseconds * 1e9
 
-    clients = {f"librdkafka {confluent_kafka.libversion()[0]}, TV1": librdkafka, "Java, TV2": lambda *words: ask("commit", *words)}
+    failures = dict.fromkeys(brokers.values(), 0)
+
+    def java_commits(address, *words):
+        failed, *times = ask("commit", address, *words)
+        failures[address] += failed
+        return times
+
+    def java_commits_in_tv1(address, *words):
+        ask("level", address, 1)
+        times = java_commits(address, *words)
+        ask("level", address, 2)
+        return times
+
+    clients = {f"librdkafka {confluent_kafka.libversion()[0]}, TV1": librdkafka, "Java, TV1": java_commits_in_tv1, "Java, TV2": java_commits}
     for name, address in brokers.items():
         ask("fill", address, options.records)
         for guarantee in GUARANTEES:
@@ -113,7 +126,7 @@ def measure(brokers, java):
     # One producer mostly sleeps between Kafka's transactions, and would run its code too seldom to get it compiled.
     for name, address in brokers.items():
         for client in clients.values():
-            client(address, options.warm_seconds / (2 if name == "Kafka" else 20), 24)
+            client(address, options.warm_seconds / (len(clients) if name == "Kafka" else 20), 24)
     subprocess.run(["sync"], check=True)
 
     blocks, rates = {}, {}
@@ -130,14 +143,14 @@ def measure(brokers, java):
         for name, guarantee in [(name, guarantee) for name in brokers for guarantee in GUARANTEES][:: -1 if run % 2 else 1]:
             rates.setdefault(name, {}).setdefault(guarantee, []).append(streams(brokers[name], guarantee, run))
             subprocess.run(["sync"], check=True)
-    return blocks, rates
+    return blocks, rates, {name: failures[address] for name, address in brokers.items()}
 
 
 def spread(values, form):
     return f"{statistics.median(values):{form}} ({min(values):{form}} to {max(values):{form}})"
 
 
-def show(blocks, rates):
+def show(blocks, rates, failures):
     print("One node each. Coreline flushes records, markers and the coordinator's log before it answers. Kafka leaves them in the page cache;")
     print(f'"{FLUSHING}" is the same process with log.flush.interval.messages=1. Median and range of {options.rounds} blocks.\n')
     print("| one record per transaction | broker | transactions/s | p50 ms | p99 ms | Coreline's rate / this | Coreline's p99 / this |")
@@ -155,11 +168,13 @@ def show(blocks, rates):
     for name, by_guarantee in rates.items():
         plain, exact = (by_guarantee[guarantee] for guarantee in GUARANTEES)
         print(f"| {name} | {spread(plain, ',.0f')} | {spread(exact, ',.0f')} | {spread([b / a for a, b in zip(plain, exact)], '.0%')} |")
+    print("\nJava producers that failed and were replaced, warm-up included:", ", ".join(f"{name} {n}" for name, n in failures.items()))
 
 
 with contextlib.ExitStack() as stack:
     work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="transactions-", dir=options.work))).resolve()
     brokers = {name: start_broker(stack, work, name) for name in ["Kafka", "Coreline"]}
+    print(brokers, file=sys.stderr)
     source = Path(__file__).resolve().with_name("Transactions.java")
     java = start(stack, ["java", "-Xmx1g", "-XX:+UseParallelGC", *CLASSES, source], work, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     show(*measure(brokers, java))

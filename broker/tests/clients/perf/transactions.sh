@@ -3,9 +3,9 @@
 #
 #   broker/tests/clients/perf/transactions.sh target/release/coreline [--rounds N] [--seconds S] [--warm-seconds S] [--records N] [--shards N]
 #
-# One producer commits one record of 100 bytes after the other, with librdkafka (the first protocol, TV1) and Java (TV2): transactions per
-# second, and the time from begin to the answered commit. Streams counts records by key with at_least_once and exactly_once_v2, each with
-# its default commit interval: the throughput that it keeps. Brokers and the Java client first run all of it unmeasured.
+# One producer commits one record of 100 bytes after the other, with librdkafka (the first protocol, TV1) and Java (TV1 and TV2):
+# transactions per second, and the time from begin to the answered commit. Streams counts records by key with at_least_once and
+# exactly_once_v2, each with its default commit interval: the throughput that it keeps. All of it first runs unmeasured.
 #
 # Needs JDK 17+, mvn and python3 with venv. It uses the clients that the tests have fetched into target/interop-clients, or fetches them.
 set -euo pipefail
