@@ -102,6 +102,10 @@ pub const TRANSACTION_STATES: &[(&str, &str)] = &[
     ("Ongoing(Tv1), Bump(3), epoch -1", "the same"),
     ("Ongoing(Tv1), Bump(5), epoch +1", "an epoch that nobody was given is refused; Kafka aborts, and then has that epoch"),
     ("Ongoing(Tv2), Bump(5), epoch +1", "the same"),
+    ("Committed(Tv1), End(5, true), epoch -1", "a fenced instance stays fenced; Kafka tells it its successor's result and epoch"),
+    ("Committed(Tv1), End(5, false), epoch -1", "the same"),
+    ("Aborted(Tv1), End(5, true), epoch -1", "the same"),
+    ("Aborted(Tv1), End(5, false), epoch -1", "the same"),
     ("the end of this transaction$", "the result is known, and is told at once; Kafka tells the same after the markers"),
 ];
 

@@ -143,7 +143,9 @@ fn end_and_raise(value: &Value, producer: Producer, committed: bool, fresh: Opti
         epoch => Producer { id: value.producer.id, epoch: ProducerEpoch::new(epoch.saturating_sub(1)) },
     };
     if producer == before && producer.id != ProducerId::NONE {
-        return if value.state.committed().is_some() { repeated(value, committed) } else { refuse(ErrorCode::ProducerFenced) };
+        // If another instance has come since, the answer would give both the same epoch.
+        let is_own = value.last_epoch == producer.epoch;
+        return if is_own && value.state.committed().is_some() { repeated(value, committed) } else { refuse(ErrorCode::ProducerFenced) };
     }
     if let Some(error) = stranger(value, producer) {
         return refuse(error);

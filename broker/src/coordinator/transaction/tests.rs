@@ -74,6 +74,15 @@ fn every_step_in_every_state() {
 }
 
 #[test]
+fn a_fenced_instance_does_not_get_the_result_and_epoch_of_its_successor() {
+    for (state, end) in [(State::CompleteCommit, "commit2"), (State::CompleteAbort, "abort2")] {
+        let successor = Value { state, ..Value::empty(producer("7/5"), 1_000, 0) };
+        let decision = decide(Some(&successor), &step(&[end, "7/4"], None), Moment::default(), 0);
+        assert_eq!(decision, Decision::Answer(Response::Refused(ErrorCode::ProducerFenced)));
+    }
+}
+
+#[test]
 fn a_record_that_is_cut_short_is_an_error() {
     let partitions = ["a-0", "a-3", "b-1"].map(named).into();
     let value = Value { state: State::PrepareCommit, partitions, next_id: 9.into(), ..Value::empty(producer("7/5"), 1_000, 44) };
