@@ -7,7 +7,7 @@
 //! | `CORELINE_TIME_FACTOR` | multiplies the time limits, 5 by default; losses are never tolerated |
 //! | `CORELINE_KEEP` | keeps logs and data of a failed trial |
 //! | `CORELINE_INTEROP_BINARY` | another build of the broker: an optimized one, or an older one |
-//! | `CORELINE_INTEROP_TARGET=kafka`, `KAFKA_LIBS=DIR` | the control: `failover`, `links` and `transactions` against Apache Kafka; times are only printed |
+//! | `CORELINE_INTEROP_TARGET=kafka`, `KAFKA_LIBS=DIR` | the control: the trials against Apache Kafka; times are only printed |
 //!
 //! The simulation uses `client`, `requests`, `load`, `member` and `history` too.
 #![allow(clippy::unwrap_used)]

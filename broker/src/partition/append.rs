@@ -97,6 +97,7 @@ pub async fn produce<D: Disk>(
         // The append queue prevents other requests from placing batches between those of this one.
         pace.steps(STEPS_OF_AN_APPEND).await;
     }
+    // Leaves the append queue, which the coordinator and its markers may need.
     let inside = Some(inside).filter(|_| crate::planted::planted!(QueueHeldWhileAsking));
     if !waiting.is_empty() {
         Box::pin(first_batch::place_all(partitions, waiting, &terms, &mut placed)).await;

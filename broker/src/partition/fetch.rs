@@ -1,6 +1,6 @@
 //! Reads from partitions for fetch requests, and waits for new records.
 //!
-//! Nothing is copied here: an answer is a list of ranges in memory and in files. Caller: `messages.rs`.
+//! Nothing is copied here: an answer is a list of ranges in memory and in files. Caller: `serve.rs`.
 
 use std::rc::Rc;
 

@@ -311,9 +311,9 @@ pub enum PartitionRequest {
 pub enum PartitionReply {
     /// To `Produce`: what became of each batch, and where the time went.
     Produced(List<Produced>, StageStamps),
-    /// To `FetchRead`.
+    /// To `FetchRead`, and to a wait that ends with a read.
     Fetched(List<Fetched>),
-    /// To `FetchWait`.
+    /// To `FetchWait` and `FetchAtEnd`: the caller has to read.
     Moved,
     /// To `ListOffsets`.
     Offsets(Vec<OffsetFound>),

@@ -1,8 +1,8 @@
 //! Executes a read plan: loads what the plan needs, then builds spans. Nothing here blocks the thread.
 //!
-//! Bytes below the segment's send mark are returned as a file span for `sendfile` (or read directly where the disk has none), bytes above
-//! it as slices of memory. Batches that a cut may remove are always returned as memory. After every await the plan is made again, because
-//! the log may have changed.
+//! Bytes below the segment's send mark are returned as a file span for `sendfile` (or read directly, if asked for or where the disk has
+//! none), bytes above it as slices of memory. Batches that a cut may remove are always returned as memory. After every await the plan is
+//! made again, because the log may have changed.
 
 use std::rc::Rc;
 use std::sync::Arc;
