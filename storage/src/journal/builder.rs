@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::frame::{self, FILE_UNIT, FRAME_HEADER_BYTES, Fragment, FrameHeader, entry_bytes, fragment_bytes_max};
+use super::frame::{self, EntriesSum, FILE_UNIT, FRAME_HEADER_BYTES, Fragment, FrameHeader, entry_bytes, fragment_bytes_max};
 use super::shared::SharedFrames;
 use super::space::{Place, Space};
 use super::{EntryHeader, Identity};
@@ -16,6 +16,9 @@ use crate::limits::ALIGNMENT_MAX;
 /// Size of the first buffer in bytes. A buffer doubles when its frame needs more; later buffers start at the size that recent frames
 /// needed.
 const FIRST_BUFFER_BYTES: usize = 16 * 1024;
+
+/// An entry of this size goes into the frame's checksum while it is in the CPU's caches.
+const SUMMED_AT_ONCE_BYTES: usize = 32 * 1024;
 
 /// The longest that a frame is kept open while nobody waits for it, which is what `kill -9` takes of class `memory`, and the bytes with
 /// which it is written at once: enough for the device, and still in the CPU's caches.
@@ -75,6 +78,7 @@ impl<D: Disk> FrameBuffer<D> {
 struct Building<D: Disk> {
     buffer: FrameBuffer<D>,
     used: usize,
+    sum: EntriesSum,
     place: Place,
     sequence: u64,
     entries: u32,
@@ -215,6 +219,7 @@ impl<D: Disk> FrameQueue<D> {
         self.building = Some(Building {
             buffer,
             used: FRAME_HEADER_BYTES,
+            sum: EntriesSum::default(),
             place,
             sequence,
             entries: 0,
@@ -238,6 +243,9 @@ impl<D: Disk> FrameQueue<D> {
             building.buffer = FrameBuffer::Own(larger);
         }
         building.used += frame::put_entry(&mut building.buffer.bytes_mut()[building.used..], header, fragment, data);
+        if data.len() >= SUMMED_AT_ONCE_BYTES {
+            building.sum.extend(&building.buffer.bytes()[..building.used]);
+        }
         building.entries += 1;
         building.durable |= durable;
         building.data_bytes += data.len() as u64;
@@ -291,7 +299,7 @@ impl<D: Disk> FrameQueue<D> {
             payload_len: (building.used - FRAME_HEADER_BYTES) as u32,
             entries: building.entries,
         };
-        frame::seal(building.buffer.bytes_mut(), &header);
+        frame::seal(building.buffer.bytes_mut(), &header, building.sum);
         let sealed = Sealed {
             sequence: building.sequence,
             place: building.place,

@@ -88,8 +88,32 @@ pub(super) fn put_entry(out: &mut [u8], header: &EntryHeader, fragment: Fragment
     bytes
 }
 
+/// The checksum of a frame's first entries. Taking it right after a big entry was copied saves reading that from memory again.
+#[derive(Default)]
+pub(super) struct EntriesSum {
+    hasher: Option<crc32fast::Hasher>,
+    len: usize,
+}
+
+impl EntriesSum {
+    /// Covers all of `frame`, which has grown since the last call.
+    pub(super) fn extend(&mut self, frame: &[u8]) {
+        self.hasher.get_or_insert_default().update(&frame[FRAME_HEADER_BYTES + self.len..]);
+        self.len = frame.len() - FRAME_HEADER_BYTES;
+    }
+
+    fn of_whole(self, frame: &[u8]) -> u32 {
+        let Some(mut entries) = self.hasher else { return crc32fast::hash(&frame[8..]) };
+        entries.update(&frame[FRAME_HEADER_BYTES + self.len..]);
+        let mut whole = crc32fast::Hasher::new();
+        whole.update(&frame[8..FRAME_HEADER_BYTES]);
+        whole.combine(&entries);
+        whole.finalize()
+    }
+}
+
 /// Fills in the header and the checksum of a frame whose entries and padding are already in `frame`.
-pub(super) fn seal(frame: &mut [u8], header: &FrameHeader) {
+pub(super) fn seal(frame: &mut [u8], header: &FrameHeader, sum: EntriesSum) {
     debug_assert_eq!(frame.len(), header.len as usize);
     frame[0..4].copy_from_slice(&MAGIC.to_le_bytes());
     frame[8..10].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -102,7 +126,7 @@ pub(super) fn seal(frame: &mut [u8], header: &FrameHeader) {
     frame[48..56].copy_from_slice(&header.released.to_le_bytes());
     frame[56..60].copy_from_slice(&header.len.to_le_bytes());
     frame[60..64].copy_from_slice(&header.payload_len.to_le_bytes());
-    let crc = crc32fast::hash(&frame[8..]);
+    let crc = sum.of_whole(frame);
     frame[4..8].copy_from_slice(&crc.to_le_bytes());
 }
 
@@ -237,7 +261,7 @@ mod tests {
             payload_len: payload as u32,
             entries: data.len() as u32,
         };
-        seal(&mut bytes, &header);
+        seal(&mut bytes, &header, EntriesSum::default());
         (bytes, header)
     }
 
@@ -267,7 +291,7 @@ mod tests {
             bytes[FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + payload.len()].copy_from_slice(&payload);
             let payload_len = payload.len() as u32;
             let header = FrameHeader { journal: 1, generation: 1, sequence: 1, completed: 0, released: 0, file_units: 4, len: 4096, payload_len, entries: count };
-            seal(&mut bytes, &header);
+            seal(&mut bytes, &header, EntriesSum::default());
             if let Some(found) = check(&bytes) {
                 prop_assert!(entries(&bytes, &found).count() <= count as usize + 1);
             }
@@ -297,7 +321,7 @@ mod tests {
             let mut copy = bytes.clone();
             let len = changed.len;
             changed.len = header.len;
-            seal(&mut copy, &changed);
+            seal(&mut copy, &changed, EntriesSum::default());
             copy[56..60].copy_from_slice(&len.to_le_bytes());
             peek(&copy)
         };
