@@ -18,7 +18,7 @@ use super::log_start::take_segments_below_start;
 use super::table::{self, CheckpointEntry, CheckpointFile, Covered, SavedCut, SavedProducers};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
-use crate::journal::Ticket;
+use crate::journal::{JournalStats, Ticket};
 use crate::log::aborted::AbortedFile;
 use crate::log::flusher::{FlushMode, flush_all, segment_file, write_bytes_for};
 use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, file_content};
@@ -33,6 +33,8 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
     let store = &checkpoints.logs;
     let mut last_cycle = store.disk.now();
     let mut last_bytes = 0;
+    // At the last cycle, and at the one before.
+    let mut last_awaited = [0; 2];
     let mut last_completed = Ticket(0);
     let mut last_released = None;
     loop {
@@ -47,13 +49,13 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         let memory_pressed = store.memory.unflushed().saturating_mul(2) >= store.config.tail_budget_bytes as u64;
         let since_last = store.disk.now().saturating_sub(last_cycle);
         // What a start has to read is bounded by bytes too: where much is written, cycles come sooner.
-        let bytes = store.journal.stats().bytes;
+        let JournalStats { bytes, frames_awaited, .. } = store.journal.stats();
         let written = bytes - last_bytes;
         let much = written >= RESTART_BYTES;
         let due = since_last >= store.config.flush_interval || (much && since_last >= store.config.flush_interval / 8);
         let waited_for = store.has_waiting_appends();
         let is_behind = journal_pressed || memory_pressed || waited_for || store.memory.unflushed() >= RESTART_BYTES / 2;
-        let write_bytes = if is_behind { usize::MAX } else { write_bytes_for(written, since_last) };
+        let write_bytes = if is_behind { usize::MAX } else { write_bytes_for(written, since_last, frames_awaited > last_awaited[1]) };
         // Also if only frames of deleted logs are left and appends wait for their space.
         let dirty = store.dirty_count() > 0 || (waited_for && needless(store) > checkpoints.covered.get());
         if dirty && (journal_pressed || memory_pressed || due || waited_for) {
@@ -78,6 +80,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             last_cycle = store.disk.now();
             // What was written meanwhile counts for the next one.
             last_bytes = bytes;
+            last_awaited = [frames_awaited, last_awaited[0]];
             store.wake_appends();
             // Without progress (everything is in flight) wait for the journal instead of turning in a circle.
             let released = store.journal.usage().oldest;

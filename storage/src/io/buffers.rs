@@ -2,8 +2,6 @@
 //!
 //! Single-threaded. Keeps at most `kept_max` buffers and frees the others. `clear` frees all while there is nothing to write.
 
-use std::rc::Rc;
-
 use super::{Disk, DiskBuffer};
 
 /// Buffers kept for reuse. See the module documentation.
@@ -25,12 +23,9 @@ impl<D: Disk> Buffers<D> {
         kept.unwrap_or_else(|| disk.buffer_for_overwrite(len))
     }
 
-    /// Keeps a buffer whose write is complete, if it has the right size and no other owner.
-    pub(crate) fn put(&mut self, buffer: Rc<D::Buffer>) {
-        if let Ok(buffer) = Rc::try_unwrap(buffer)
-            && buffer.len() == self.len
-            && self.kept.len() < self.kept_max
-        {
+    /// Keeps a buffer whose write is complete, if it has the right size.
+    pub(crate) fn put(&mut self, buffer: D::Buffer) {
+        if buffer.len() == self.len && self.kept.len() < self.kept_max {
             self.kept.push(buffer);
         }
     }
@@ -52,14 +47,11 @@ mod tests {
         let mut buffers = Buffers::new(8192, 2);
         let first = buffers.take(&disk, 8192);
         let address = first.bytes().as_ptr();
-        buffers.put(Rc::new(first));
-        buffers.put(Rc::new(disk.buffer(4096)));
+        buffers.put(first);
+        buffers.put(disk.buffer(4096));
         assert_eq!((buffers.kept.len(), buffers.take(&disk, 4096).len()), (1, 4096));
         assert_eq!(buffers.take(&disk, 8192).bytes().as_ptr(), address);
-        let held = Rc::new(disk.buffer(8192));
-        buffers.put(held.clone());
-        assert!(buffers.kept.is_empty(), "somebody still reads it: {}", held.len());
-        (0..3).for_each(|_| buffers.put(Rc::new(disk.buffer(8192))));
+        (0..3).for_each(|_| buffers.put(disk.buffer(8192)));
         assert_eq!(buffers.kept.len(), 2);
         buffers.clear();
         assert!(buffers.kept.is_empty());

@@ -31,7 +31,7 @@ use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::{Piece, SharedMemory};
 use super::write_threads::{WriteThreads, Written};
-use super::{DirEntry, Disk, DiskBuffer, DiskFile, IoError, IoOp, IoResult, OpenMode, ReactorTurn, Sleep, closer, regular};
+use super::{DirEntry, Disk, DiskBuffer, DiskFile, Gathered, IoError, IoOp, IoResult, OpenMode, ReactorTurn, Sleep, closer, regular};
 
 /// Largest single read submitted to the ring, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -508,6 +508,15 @@ impl DiskFile for GlommioFile {
 
     async fn write_at(&self, buffer: Rc<DmaBuffer>, position: u64) -> IoResult<()> {
         self.count_write(self.0.write_whole(buffer, position).await)
+    }
+
+    async fn write_gathered(&self, bytes: Rc<Gathered<DmaBuffer>>, position: u64) -> IoResult<()> {
+        self.0.check_aligned(IoOp::Write, position, bytes.buffer.len())?;
+        let written = self.0.file.write_parts_at(bytes.clone(), position).await;
+        self.count_write(match written.map_err(|e| self.0.error(IoOp::Write, Some(position), os_error(e))) {
+            Ok(done) if done < bytes.buffer.len() => self.0.write_rest(&bytes.to_vec(), position, done).await,
+            whole => whole.map(|len| len as u64),
+        })
     }
 
     async fn write_now(&self, buffer: Rc<DmaBuffer>, position: u64, sync: bool) -> IoResult<Duration> {

@@ -19,6 +19,7 @@ mod check_threads;
 pub(crate) mod closer;
 pub mod descriptors;
 pub mod disk_space;
+mod gathered;
 pub mod glommio;
 #[cfg(test)]
 mod glommio_tests;
@@ -44,6 +45,7 @@ use bytes::Bytes;
 pub use crate::error::{IoError, IoOp, IoResult};
 pub use aligned::{Chunk, ChunkPool, Slice};
 pub use disk_space::DiskSpace;
+pub use gathered::Gathered;
 pub use glommio::GlommioDisk;
 /// The production disk, so that callers need not name the I/O engine.
 pub use glommio::GlommioDisk as HostDisk;
@@ -103,6 +105,8 @@ pub trait DiskFile: Clone + 'static {
     type Buffer: DiskBuffer;
     /// Writes the whole buffer at an aligned position. Writes everything or returns an error, never less.
     fn write_at(&self, buffer: Rc<Self::Buffer>, position: u64) -> impl Future<Output = IoResult<()>>;
+    /// Like `write_at`, from several places in memory.
+    fn write_gathered(&self, bytes: Rc<Gathered<Self::Buffer>>, position: u64) -> impl Future<Output = IoResult<()>>;
     /// Like `write_at`, for a write that a producer waits for. With `sync`, everything written to this file so far is durable afterwards.
     /// Returns the duration of that flush, or 0 if it was not measured separately.
     fn write_now(&self, buffer: Rc<Self::Buffer>, position: u64, sync: bool) -> impl Future<Output = IoResult<Duration>> {

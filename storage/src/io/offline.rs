@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{DirEntry, Disk, DiskBuffer, DiskFile, IoError, IoOp, IoResult, OpenMode, Piece, SharedMemory, regular};
+use super::{DirEntry, Disk, DiskBuffer, DiskFile, Gathered, IoError, IoOp, IoResult, OpenMode, Piece, SharedMemory, regular};
 use crate::io::DiskSpace;
 use crate::limits::ALIGNMENT_MIN;
 
@@ -160,6 +160,10 @@ impl DiskFile for OfflineFile {
     type Buffer = OfflineBuffer;
 
     async fn write_at(&self, _buffer: Rc<OfflineBuffer>, _position: u64) -> IoResult<()> {
+        refuse(IoOp::Write, &self.0.1)
+    }
+
+    async fn write_gathered(&self, _bytes: Rc<Gathered<Self::Buffer>>, _position: u64) -> IoResult<()> {
         refuse(IoOp::Write, &self.0.1)
     }
 

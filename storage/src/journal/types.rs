@@ -133,6 +133,8 @@ pub struct JournalUsage {
 pub struct JournalStats {
     /// Frames written, each by one device write.
     pub frames: u64,
+    /// Those of them that an acknowledgement has waited for.
+    pub frames_awaited: u64,
     /// Bytes of the frames, padding included.
     pub bytes: u64,
     /// Entries in the frames.

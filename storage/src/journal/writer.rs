@@ -360,6 +360,7 @@ impl<D: Disk> Inner<D> {
             let before = (state.marks.written(), state.marks.completed());
             state.marks.wrote(frame.sequence);
             state.stats.frames += 1;
+            state.stats.frames_awaited += u64::from(frame.durable || frame.awaited);
             state.stats.bytes += bytes;
             state.stats.entries += u64::from(frame.entries);
             state.stats.data_bytes += frame.data_bytes;

@@ -17,8 +17,9 @@ use futures_util::stream::StreamExt;
 use super::state::{BlockHead, LogState};
 use super::{Log, LogInner};
 use crate::error::StorageError;
-use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
+use crate::io::{Disk, DiskBuffer, DiskFile, Gathered, OpenMode};
 use crate::journal::Ticket;
+use crate::limits::ALIGNMENT_MIN;
 use crate::log::shard_logs::ShardLogs;
 use crate::segment::name;
 
@@ -88,16 +89,20 @@ pub(crate) fn next_write(state: &LogState, mode: FlushMode, completed: Ticket, w
     (to > segment.written).then_some(SegmentWrite { segment_base: base, from, to, partial: write_ragged })
 }
 
-/// Size of the writes for a shard that received `bytes` within `time`. A large write holds the shard and the device for a millisecond or
-/// more, so they are only as large as the rate makes necessary.
-pub(crate) fn write_bytes_for(bytes: u64, time: Duration) -> usize {
-    let each = bytes.saturating_mul(WRITE_EVERY_MS) / (time.as_millis() as u64).max(WRITE_EVERY_MS);
+/// Size of the writes for a shard that received `bytes` within `time`. A large write holds the device for a millisecond or more, so they
+/// are only as large as the rate makes necessary. They are larger if no acknowledgement has lately waited for the device.
+pub(crate) fn write_bytes_for(bytes: u64, time: Duration, is_awaited: bool) -> usize {
+    let every_ms = if is_awaited { WRITE_EVERY_MS } else { WRITE_UNAWAITED_EVERY_MS };
+    let each = bytes.saturating_mul(every_ms) / (time.as_millis() as u64).max(every_ms);
     each.clamp(WRITE_BYTES_MIN, 1 << 30).next_power_of_two() as usize
 }
 
 const WRITE_EVERY_MS: u64 = 10;
+const WRITE_UNAWAITED_EVERY_MS: u64 = 40;
 const WRITE_BYTES_MIN: u64 = 64 << 10;
-/// Bytes that are copied for writes before other tasks run.
+/// Most runs of blocks that a write takes from the tail itself; the rest is copied. The kernel takes 1,024 parts.
+const LENT_RUNS_MAX: usize = 256;
+/// Bytes that are gathered for writes before other tasks run.
 const FILLED_PER_TURN: u64 = 256 << 10;
 
 /// Keeps the logs of one flush, which share a task, from all filling their buffers in the same turn.
@@ -171,20 +176,20 @@ async fn flush_log<D: Disk>(
                 return Ok(());
             }
             let Some(step) = next_write(&state, mode, store.journal.completed(), write_bytes, alignment) else { return Ok(()) };
-            let buffer = fill(store, &state, &step);
-            sum_up(&mut state, &step, buffer.bytes(), alignment);
+            let bytes = gather(store, &state, &step);
+            sum_up(&mut state, &step, bytes.parts(), alignment);
             let head_before = state.written_head.clone();
             if step.partial {
                 // From this moment on, not from the write's end: an append that comes while the write is in flight needs the image already.
-                state.written_head = Some(head_of(&step, buffer.bytes(), alignment));
+                state.written_head = Some(head_of(&step, bytes.buffer.bytes(), alignment));
                 state.image_needed = !planted!(BlockImageOmitted);
             }
-            (step, buffer, head_before)
+            (step, bytes, head_before)
         };
-        let (step, buffer, head_before) = step;
-        let written = buffer.len() as u64;
+        let (step, bytes, head_before) = step;
+        let written = bytes.buffer.len() as u64;
         turns.filled.set(turns.filled.get() + written);
-        match write_step(store, log, &step, buffer).await {
+        match write_step(store, log, &step, bytes).await {
             // Nothing is lost: the bytes are in the journal and in memory, and are written again when there is space. What the block holds
             // on the disk is what it held before, and its image lies in the journal before the first batch after it.
             Err(error) if error.is_disk_full() => {
@@ -208,20 +213,27 @@ async fn flush_log<D: Disk>(
 }
 
 /// Opens the segment and writes to it. An error but that of a full disk ends the store.
-async fn write_step<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, step: &SegmentWrite, buffer: D::Buffer) -> Result<(), StorageError> {
+async fn write_step<D: Disk>(
+    store: &ShardLogs<D>,
+    log: &LogInner<D>,
+    step: &SegmentWrite,
+    bytes: Gathered<D::Buffer>,
+) -> Result<(), StorageError> {
     let file = segment_file(store, log, step.segment_base).await?;
     reserve_space(store, log, &file, step).await;
-    let buffer = Rc::new(buffer);
-    match file.write_at(buffer.clone(), u64::from(step.from)).await {
+    let bytes = Rc::new(bytes);
+    match file.write_gathered(bytes.clone(), u64::from(step.from)).await {
         Err(error) if error.is_disk_full() => return Err(error.into()),
         written => store.poison.guard(written)?,
     }
-    store.open.buffers().put(buffer);
+    if let Some(bytes) = Rc::into_inner(bytes) {
+        store.open.buffers().put(bytes.buffer);
+    }
     Ok(())
 }
 
 /// The bytes of a write: what the last block held already, then batches from the tail, then padding.
-fn fill<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) -> D::Buffer {
+fn gather<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) -> Gathered<D::Buffer> {
     let len = (step.to - step.from) as usize;
     let mut buffer = store.open.buffers().take(&store.disk, len.next_multiple_of(store.disk.alignment()));
     let bytes = buffer.bytes_mut();
@@ -231,18 +243,31 @@ fn fill<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) ->
         bytes[..head.bytes.len()].copy_from_slice(&head.bytes);
         from = head.end();
     }
-    let at = (from - step.from) as usize;
-    let copied = state.tail.copy_to(step.segment_base, from, step.to, &mut bytes[at..]);
-    assert_eq!(copied, (step.to - from) as usize, "unflushed bytes of segment {} left the memory", step.segment_base);
-    buffer
+    let mut copy = |from: u32, to: u32| {
+        let copied = state.tail.copy_to(step.segment_base, from, to, &mut bytes[(from - step.from) as usize..]);
+        assert_eq!(copied, (to - from) as usize, "unflushed bytes of segment {} left the memory", step.segment_base);
+    };
+    let mut lent = Vec::new();
+    let lent_max = if store.disk.alignment() == ALIGNMENT_MIN { LENT_RUNS_MAX } else { 0 };
+    for (position, blocks) in state.tail.blocks(step.segment_base, from, step.to).take(lent_max) {
+        copy(from, position);
+        from = position + blocks.as_ref().len() as u32;
+        lent.push(((position - step.from) as usize, blocks));
+    }
+    copy(from, step.to);
+    Gathered { buffer, lent }
 }
 
 /// Hashes what a write adds to its segment: from memory, so that the sums say what the disk ought to hold.
-fn sum_up(state: &mut LogState, step: &SegmentWrite, bytes: &[u8], alignment: u32) {
+fn sum_up<'a>(state: &mut LogState, step: &SegmentWrite, parts: impl Iterator<Item = &'a [u8]>, alignment: u32) {
     let crossing = state.tail.batches_from_position(step.segment_base, step.to).next();
     let boundary = crossing.filter(|(base, batch)| *base == step.segment_base && batch.position < step.to).map(|(_, batch)| batch.position);
-    if let Some(segment) = state.segments.get_mut(step.segment_base) {
-        segment.sums.extend(step.from, &bytes[..(step.to - step.from) as usize], alignment, boundary.unwrap_or(step.to));
+    let Some(segment) = state.segments.get_mut(step.segment_base) else { return };
+    let mut at = step.from;
+    for part in parts {
+        let len = (part.len() as u32).min(step.to - at);
+        segment.sums.extend(at, &part[..len as usize], alignment, boundary.unwrap_or(step.to));
+        at += len;
     }
 }
 
@@ -385,8 +410,9 @@ mod tests {
 
     #[test]
     fn writes_grow_with_the_rate() {
-        let per_second = |bytes| write_bytes_for(bytes, Duration::from_secs(1)) >> 10;
-        assert_eq!([0, 5_000_000, 20_000_000, 100_000_000].map(per_second), [64, 64, 256, 1024]);
-        assert_eq!(write_bytes_for(u64::MAX, Duration::ZERO), 1 << 30);
+        let per_second = |is_awaited| move |bytes| write_bytes_for(bytes, Duration::from_secs(1), is_awaited) >> 10;
+        assert_eq!([0, 5_000_000, 20_000_000, 100_000_000].map(per_second(true)), [64, 64, 256, 1024]);
+        assert_eq!([0, 5_000_000, 20_000_000].map(per_second(false)), [64, 256, 1024]);
+        assert_eq!(write_bytes_for(u64::MAX, Duration::ZERO, true), 1 << 30);
     }
 }

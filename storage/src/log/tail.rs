@@ -3,6 +3,8 @@
 //! A chunk fills with whole batches that follow each other without a gap, so any run of them is one reference-counted slice. Chunks start
 //! small and double while a partition stays busy; they leave from the front once their bytes are on the disk. An idle partition whose
 //! chunks were evicted holds none. Memory comes from the shard's `ChunkPool`, which has the budget.
+//!
+//! In a large chunk each byte lies as far into a page as it does in the segment, so that direct writes can take whole blocks from there.
 
 use std::collections::VecDeque;
 
@@ -11,6 +13,7 @@ use coreline_wire::ids::Offset;
 
 use crate::io::{Chunk, ChunkPool, Slice};
 use crate::journal::Ticket;
+use crate::limits::ALIGNMENT_MIN;
 
 /// One batch in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +42,8 @@ pub struct TailChunk {
     /// Base offset of the segment its batches belong to.
     pub segment_base: Offset,
     start: u32,
+    /// The position that the first byte of `memory` stands for: `start`, or the beginning of its page.
+    origin: u32,
     batches: Vec<TailBatch>,
     memory: Chunk,
 }
@@ -46,7 +51,7 @@ pub struct TailChunk {
 impl TailChunk {
     /// Position after its last batch.
     pub fn end(&self) -> u32 {
-        self.start + self.memory.len() as u32
+        self.origin + self.memory.len() as u32
     }
 
     /// Memory it takes, bytes.
@@ -85,11 +90,16 @@ impl Tail {
             return Ok(false);
         }
         let doubled = self.chunks.back().map_or(CHUNK_BYTES_MIN, |last| last.memory.capacity().saturating_mul(2));
-        let capacity = doubled.min(chunk_bytes_max).max(bytes);
-        let memory = pool.chunk(capacity).or_else(|| pool.chunk(bytes)).ok_or(NoRoom { bytes })?;
+        let usual = doubled.min(chunk_bytes_max);
+        let lead = if usual.max(bytes) >= LARGE_CHUNK_BYTES { position as usize % ALIGNMENT_MIN } else { 0 };
+        let (memory, lead) = match pool.chunk(usual.max(lead + bytes)) {
+            Some(memory) => (memory, lead),
+            None => (pool.chunk(bytes).ok_or(NoRoom { bytes })?, 0),
+        };
+        memory.append(&[0; ALIGNMENT_MIN][..lead]);
         self.drop_empty_newest();
         let batches = Vec::with_capacity(self.chunks.back().map_or(0, |last| last.batches.len()));
-        self.chunks.push_back(TailChunk { id, segment_base, start: position, batches, memory });
+        self.chunks.push_back(TailChunk { id, segment_base, start: position, origin: position - lead as u32, batches, memory });
         Ok(true)
     }
 
@@ -103,7 +113,7 @@ impl Tail {
     /// The newest chunk's bytes from a position on.
     pub fn written_from(&self, position: u32) -> &[u8] {
         let chunk = self.chunks.back().expect("written before");
-        &chunk.memory.bytes()[(position - chunk.start) as usize..]
+        &chunk.memory.bytes()[(position - chunk.origin) as usize..]
     }
 
     /// Notes the batch that was written last.
@@ -177,11 +187,20 @@ impl Tail {
     pub fn copy_to(&self, segment_base: Offset, from: u32, to: u32, out: &mut [u8]) -> usize {
         let mut copied = 0;
         for (chunk, start, end) in self.pieces(segment_base, from, to) {
-            let at = (chunk.start as usize + start) - from as usize;
+            let at = (chunk.origin as usize + start) - from as usize;
             out[at..at + (end - start)].copy_from_slice(&chunk.memory.bytes()[start..end]);
             copied += end - start;
         }
         copied
+    }
+
+    /// The runs of whole blocks in a range of positions of a segment that a direct write can take from here, each with its position.
+    pub fn blocks(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = (u32, Slice)> {
+        let pieces = self.pieces(segment_base, from, to).filter(|(chunk, ..)| (chunk.origin as usize).is_multiple_of(ALIGNMENT_MIN));
+        pieces.filter_map(|(chunk, start, end)| {
+            let run = start.next_multiple_of(ALIGNMENT_MIN)..end - end % ALIGNMENT_MIN;
+            (!run.is_empty()).then(|| (chunk.origin + run.start as u32, chunk.memory.share(run)))
+        })
     }
 
     fn pieces(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = (&TailChunk, usize, usize)> {
@@ -191,7 +210,7 @@ impl Tail {
             let filled = c.batches.last().map_or(c.start, |b| b.end);
             let start = from.max(c.start);
             let end = to.min(filled);
-            (start < end).then(|| (c, (start - c.start) as usize, (end - c.start) as usize))
+            (start < end).then(|| (c, (start - c.origin) as usize, (end - c.origin) as usize))
         })
     }
 
@@ -209,6 +228,8 @@ pub struct NoRoom {
     pub bytes: usize,
 }
 
+/// From this size on a chunk is laid out like the segment, which costs up to a page.
+const LARGE_CHUNK_BYTES: usize = 32 * 1024;
 /// Smallest chunk.
 const CHUNK_BYTES_MIN: usize = 4096;
 
@@ -271,6 +292,24 @@ mod tests {
         let newest: Vec<Bytes> = tail.slices(Offset::new(60), 0, 50).collect();
         assert_eq!(newest.concat(), [60; 50]);
         assert_eq!(newest[0].as_ptr(), tail.written_from(0).as_ptr(), "a reader gets the chunk's own memory, not a copy");
+    }
+
+    #[test]
+    fn whole_blocks_of_large_chunks_are_lent_where_they_are() {
+        let pool = ChunkPool::new(1 << 20);
+        let mut tail = Tail::default();
+        for (offset, (position, len)) in (0..).zip([(0, 1000), (1000, 100_000), (101_000, 50_000), (151_000, 20_000)]) {
+            push(&mut tail, &pool, 0, position, offset, len).unwrap();
+        }
+        let all = tail.slices(Offset::ZERO, 0, 171_000).collect::<Vec<_>>().concat();
+        assert_eq!(all, [vec![0; 1000], vec![1; 100_000], vec![2; 50_000], vec![3; 20_000]].concat());
+        let mut runs = Vec::new();
+        for (position, slice) in tail.blocks(Offset::ZERO, 0, 171_000) {
+            let bytes = slice.as_ref();
+            assert!(bytes.as_ptr().addr().is_multiple_of(4096) && all[position as usize..].starts_with(bytes));
+            runs.push((position / 4096, bytes.len() / 4096));
+        }
+        assert_eq!(runs, [(1, 23), (25, 11), (37, 4)]);
     }
 
     #[test]

@@ -204,6 +204,18 @@ impl Reactor {
         source
     }
 
+    pub(crate) fn write_parts(
+        &self,
+        raw: RawFd,
+        parts: crate::io::HeldParts,
+        pos: u64,
+        pollable: PollableStatus,
+    ) -> Source {
+        let source = self.new_source(raw, SourceType::WriteParts(pollable, parts), None);
+        self.sys.write_dma(&source, pos);
+        source
+    }
+
     pub(crate) fn poll_read_ready(&self, fd: RawFd) -> Source {
         let source = self.new_source(fd, SourceType::PollAdd, None);
         self.sys.poll_ready(&source, common_flags() | read_flags());

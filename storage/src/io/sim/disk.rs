@@ -14,7 +14,7 @@ use super::model::{Node, Op};
 use super::{SIM_ALIGNMENT, SLEEP_POLLS, SimBuffer, SimDisk, SimFile, yield_now};
 use crate::io::DiskSpace;
 use crate::io::shared_memory::{Piece, SharedMemory};
-use crate::io::{DirEntry, Disk, DiskFile, IoError, IoOp, IoResult, OpenMode};
+use crate::io::{DirEntry, Disk, DiskFile, Gathered, IoError, IoOp, IoResult, OpenMode};
 
 impl Disk for SimDisk {
     type File = SimFile;
@@ -246,6 +246,12 @@ impl DiskFile for SimFile {
         self.disk.check_space(Some(self.inode), end, IoOp::Write, &self.path)?;
         let write = Op::Write { inode: self.inode, position, data: super::content::shared(&buffer.0), dsync: self.dsync };
         self.disk.perform(write, IoOp::Write, &self.path, Some(position)).await
+    }
+
+    async fn write_gathered(&self, bytes: Rc<Gathered<SimBuffer>>, position: u64) -> IoResult<()> {
+        let is_aligned = |part: &[u8]| part.as_ptr().addr().is_multiple_of(SIM_ALIGNMENT) && part.len().is_multiple_of(SIM_ALIGNMENT);
+        assert!(bytes.lent.iter().all(|(place, slice)| place.is_multiple_of(SIM_ALIGNMENT) && is_aligned(slice.as_ref())));
+        self.write_at(Rc::new(SimBuffer(bytes.to_vec())), position).await
     }
 
     async fn write_piece_now(&self, piece: Rc<Piece>, position: u64, sync: bool) -> IoResult<Duration> {

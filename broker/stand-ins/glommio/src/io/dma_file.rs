@@ -147,6 +147,16 @@ impl DmaFile {
         enhanced_try!(source.collect_rw().await, "Writing", self.file)
     }
 
+    pub async fn write_parts_at(&self, parts: Rc<dyn super::Parts>, pos: u64) -> Result<usize> {
+        let source = self.file.reactor.upgrade().unwrap().write_parts(
+            self.as_raw_fd(),
+            super::HeldParts::new(parts),
+            pos,
+            self.pollable,
+        );
+        enhanced_try!(source.collect_rw().await, "Writing", self.file)
+    }
+
     pub async fn read_at_aligned(&self, pos: u64, size: usize) -> Result<ReadResult> {
         let source = self.file.reactor.upgrade().unwrap().read_dma(
             self.as_raw_fd(),

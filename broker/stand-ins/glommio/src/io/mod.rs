@@ -26,6 +26,7 @@ macro_rules! enhanced_try {
 mod dma_file;
 mod glommio_file;
 mod open_options;
+mod parts;
 mod pollable_fd;
 mod read_result;
 mod ring_socket;
@@ -53,9 +54,11 @@ pub(crate) use self::sched::{FileScheduler, IoScheduler};
 pub use self::{
     dma_file::{CloseResult, DmaFile},
     open_options::OpenOptions,
+    parts::Parts,
     pollable_fd::{PollState, PollableFd},
     read_result::ReadResult,
     ring_socket::RingSocket,
     sched::ScheduledSource,
 };
+pub(crate) use self::parts::HeldParts;
 pub use crate::sys::DmaBuffer;

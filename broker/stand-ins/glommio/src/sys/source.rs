@@ -30,6 +30,7 @@ use std::{
                     // but they are certainly used, and read by debug
 pub(crate) enum SourceType {
     Write(PollableStatus, IoBuffer),
+    WriteParts(PollableStatus, crate::io::HeldParts),
     Read(PollableStatus, Option<IoBuffer>),
     PollAdd,
     SockSend(DmaBuffer),

@@ -53,6 +53,7 @@ enum UringOpDescriptor {
     Cancel(u64),
     Write(*const u8, usize, u64),
     WriteFixed(*const u8, usize, u64, u32),
+    WriteVectored(*const libc::iovec, usize, u64),
     ReadFixed(u64, usize),
     Read(u64, usize),
     Open(*const u8, libc::c_int, u32),
@@ -356,6 +357,9 @@ where
             }
             UringOpDescriptor::Write(ptr, len, pos) => {
                 opcode::Write::new(fd, ptr, len as u32).offset(pos).build()
+            }
+            UringOpDescriptor::WriteVectored(ptr, len, pos) => {
+                opcode::Writev::new(fd, ptr, len as u32).offset(pos).build()
             }
             UringOpDescriptor::Read(pos, len) => {
                 source_map.peek_source_mut(from_user_data(op.user_data), |mut x| {
@@ -1447,6 +1451,9 @@ impl Reactor {
                 Some(id) => UringOpDescriptor::WriteFixed(buf.as_ptr(), buf.len(), pos, id),
                 None => UringOpDescriptor::Write(buf.as_ptr(), buf.len(), pos),
             },
+            SourceType::WriteParts(_, held) => {
+                UringOpDescriptor::WriteVectored(held.vectors.as_ptr(), held.vectors.len(), pos)
+            }
             x => panic!("Unexpected source type for write: {:?}", x),
         };
         queue_request_into_ring(
@@ -1743,7 +1750,7 @@ impl Reactor {
         // because the more request we issue there, the less effective it becomes.
 
         match &*source.source_type() {
-            SourceType::Read(p, _) | SourceType::Write(p, _) => match p {
+            SourceType::Read(p, _) | SourceType::Write(p, _) | SourceType::WriteParts(p, _) => match p {
                 PollableStatus::Pollable => self.poll_ring.borrow_mut(),
                 PollableStatus::NonPollable(_) => self.main_ring.borrow_mut(),
             },
