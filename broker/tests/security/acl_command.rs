@@ -1,6 +1,9 @@
 //! `coreline acl`, above all what it refuses to do.
 
-use crate::asking::{coreline, ok, protect};
+use coreline_wire::record::BatchBuilder;
+use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest};
+
+use crate::asking::{coreline, ok, produce, protect, protected, s, until};
 use crate::{common, server};
 
 #[test]
@@ -44,4 +47,25 @@ fn rules_are_added_explained_and_removed_without_surprises() {
     let listed: serde_json::Value = serde_json::from_str(&ok(broker.addr, "acl list alice --topic orders --json")).unwrap();
     let rules: Vec<_> = listed.as_array().unwrap().iter().map(|rule| format!("{} {}", rule["operation"], rule["name"])).collect();
     assert_eq!(rules, [r#""read" "ord""#, r#""describe" "ord""#]);
+}
+
+#[test]
+fn a_transaction_that_a_rule_hides_is_not_taken_for_hanging() {
+    let data = common::dir();
+    let (broker, mut admin) = protected(data.path(), &["transaction.state.log.num.partitions=1"]);
+    let topic = admin.topic("orders");
+    let producer = until("a producer", || {
+        admin.call(3, &FindCoordinatorRequest::default().with_key(s("billing-1")).with_key_type(1));
+        let request = InitProducerIdRequest::default().with_transactional_id(Some(s("billing-1"))).with_transaction_timeout_ms(900_000);
+        Some(admin.call(4, &request)).filter(|answer| answer.error_code == 0)
+    });
+    let batch = BatchBuilder::new().producer(*producer.producer_id, producer.producer_epoch, 0).transactional();
+    let answer = admin.call(12, &produce("orders", topic, batch).with_transactional_id(Some(s("billing-1"))));
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+
+    ok(broker.addr, "acl add alice --deny describe --transactional-id billing*");
+    assert!(!ok(broker.addr, "transaction abort --hanging --execute").contains("orders"), "the rule of another user hides nothing");
+    ok(broker.addr, "acl add ANONYMOUS --deny describe --transactional-id billing*");
+    let refused = coreline(broker.addr, "transaction abort --hanging --execute");
+    assert!(refused.0 == 1 && refused.1.contains("needs Describe on all transactional ids"), "{refused:?}");
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use coreline_wire::ErrorCode;
+use coreline_wire::acl::{self, Permission, ResourceType};
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{
-    DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, ProducerId, TransactionalId,
-    WriteTxnMarkersRequest,
+    DescribeAclsRequest, DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, ProducerId,
+    TransactionalId, WriteTxnMarkersRequest,
 };
 
 use super::metadata::Topics;
@@ -146,9 +147,19 @@ impl Cluster {
         })
     }
 
-    /// A transaction that the user may not describe is not listed, and would be taken for hanging. No rule has the name that is tried here.
+    /// A transaction that the user may not describe is not listed, and would be taken for hanging. So a name that no rule has is tried,
+    /// and the name of each rule that denies something. Who may abort with the right to alter the cluster may also read those.
     fn may_describe_all(&mut self) -> Result<(), ClientError> {
-        let ids = vec![TransactionalId(text("\u{1}any"))];
+        let denying = DescribeAclsRequest::default()
+            .with_resource_type_filter(ResourceType::TransactionalId.code())
+            .with_resource_name_filter(None)
+            .with_pattern_type_filter(acl::ANY)
+            .with_principal_filter(None)
+            .with_host_filter(None)
+            .with_operation(acl::ANY)
+            .with_permission_type(Permission::Deny.code());
+        let denied = self.call(&To::Any, |_| denying)?.resources.into_iter().map(|resource| resource.resource_name);
+        let ids = denied.chain([text("\u{1}any")]).map(TransactionalId).collect();
         let answer = self.call(&To::Any, |_| DescribeTransactionsRequest::default().with_transactional_ids(ids))?;
         let refused = ErrorCode::TransactionalIdAuthorizationFailed.code();
         match answer.transaction_states.iter().any(|state| state.error_code == refused) {
