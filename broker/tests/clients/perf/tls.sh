@@ -1,30 +1,35 @@
 #!/bin/bash
-# CPU time per GB of Coreline and Apache Kafka with TLS and without, under Kafka's own producer and consumer, with one cipher in one run.
+# CPU time per GB of Coreline and Apache Kafka under Kafka's own producer and consumer, with one cipher, in alternating blocks of one run.
 #
-#   KAFKA_LIBS=DIR broker/tests/clients/perf/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
+#   KAFKA_LIBS=DIR [ROUNDS=3] [PROTOCOLS="SSL PLAINTEXT"] broker/tests/clients/perf/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
 #
 # Each broker first takes and serves the same load unmeasured, Kafka for SECONDS_WARM (90), so that Java's compiler has done its work.
 # The first reader gets Coreline's records from the disk and Kafka's from the page cache; the second gets both from the page cache.
+# Only the broker's process counts: that includes Coreline's writes to the disk, and not the kernel's write-back for Kafka.
 set -euo pipefail
-coreline=$(realpath "$1") megabytes=${2:-1000} plain=${3:-29092}
-tls=$((plain + 1)) controller=$((plain + 2)) server=
+coreline=$(realpath "$1") megabytes=${2:-1000} first=${3:-29092} protocols=${PROTOCOLS:-SSL}
+declare -A server base=([coreline]=$first [kafka]=$((first + 3))) above=([PLAINTEXT]=0 [SSL]=1)
 work=$(mktemp -d)
-stop() { [ -z "$server" ] || { kill "$server"; wait "$server" || true; server=; }; }
-trap '[ $? = 0 ] || tail -n 20 ./*.log; stop; rm -rf "$work"' EXIT
+trap '[ $? = 0 ] || tail -n 20 ./*.log; kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
 cd "$work"
 
 openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out ca.pem -subj /CN=localhost -addext subjectAltName=IP:127.0.0.1 2>/dev/null
 (umask 077 && cat key.pem ca.pem >server.pem)
-printf '%s\n' security.protocol=SSL ssl.truststore.type=PEM ssl.truststore.location=ca.pem >"$tls.properties"
-echo security.protocol=PLAINTEXT >"$plain.properties"
-cat >server.properties <<END
+printf '%s\n' security.protocol=SSL ssl.truststore.type=PEM ssl.truststore.location=ca.pem >SSL.properties
+echo security.protocol=PLAINTEXT >PLAINTEXT.properties
+
+tool() { java -cp "$KAFKA_LIBS/*" "$@"; }
+start() {
+  local plain=${base[$1]}
+  local tls=$((plain + 1)) controller=$((plain + 2))
+  cat >"$1.properties" <<END
 process.roles=broker,controller
 node.id=1
 controller.quorum.voters=1@127.0.0.1:$controller
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT
 listeners=PLAINTEXT://127.0.0.1:$plain,SSL://127.0.0.1:$tls,CONTROLLER://127.0.0.1:$controller
-log.dirs=data
+log.dirs=$1
 num.partitions=4
 log.segment.delete.delay.ms=1000
 offsets.topic.replication.factor=1
@@ -34,48 +39,72 @@ ssl.keystore.type=PEM
 ssl.keystore.location=server.pem
 ssl.cipher.suites=TLS_AES_128_GCM_SHA256
 END
+  if [ "$1" = kafka ]; then
+    tool kafka.tools.StorageTool format -t 7HrZhZ2pQjS0lbcSgkBQ3w -c kafka.properties >kafka.log 2>&1
+    java -Xmx1g -Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$KAFKA_LIBS/*" kafka.Kafka kafka.properties >kafka.log 2>&1 &
+  else
+    "$coreline" serve --config coreline.properties --admin-listen 127.0.0.1:0 --set log.durability.class=replicated >coreline.log 2>&1 &
+  fi
+  server[$1]=$!
+  until "$coreline" topic list -b "127.0.0.1:$plain" >/dev/null 2>&1; do kill -0 "${server[$1]}"; sleep 0.5; done
+}
 
-tool() { java -cp "$KAFKA_LIBS/*" "$@"; }
-produce() {
-  tool org.apache.kafka.tools.ProducerPerformance --bootstrap-server "127.0.0.1:$1" --command-config "$1.properties" --topic "t$1" \
-    --num-records $((megabytes * 1000)) --record-size 1000 --throughput -1 --command-property acks=1 batch.size=262144 linger.ms=5
+# These use $broker, $protocol and $topic.
+perf() {
+  tool "org.apache.kafka.tools.$1Performance" --bootstrap-server "127.0.0.1:$((base[$broker] + above[$protocol]))" \
+    --command-config "$protocol.properties" --topic "$topic" --num-records $((megabytes * 1000)) "${@:2}" >"$1.log" 2>&1
 }
-consume() {
-  tool org.apache.kafka.tools.ConsumerPerformance --bootstrap-server "127.0.0.1:$1" --command-config "$1.properties" --topic "t$1" \
-    --num-records $((megabytes * 1000)) --timeout 60000
-}
-again() { consume "$1"; }
-ticks() { awk '{ print $14 + $15 }' "/proc/$server/stat"; }
+produce() { perf Producer --record-size 1000 --throughput -1 --command-property acks=1 batch.size=262144 linger.ms=5; }
+consume() { perf Consumer --timeout 60000 && ! grep -q WARNING Consumer.log; }
+both() { consume & produce; wait $!; }
+admin() { "$coreline" topic "$@" "$topic" -b "127.0.0.1:${base[$broker]}" >admin.log 2>&1; }
+ticks() { awk '{ print $14 + $15 }' "/proc/${server[$broker]}/stat"; }
 measure() {
   local before
   before=$(ticks)
-  "$2" "$3" >tool.log 2>&1
-  awk -v ticks=$(($(ticks) - before)) -v hz="$(getconf CLK_TCK)" -v mb="$megabytes" -v what="$1 $2 $4" \
-    'BEGIN { s = ticks / hz / mb * 1000; printf "%-28s %6.2f CPU-s/GB  %5.2f GB/s per core\n", what, s, 1 / s }'
+  "$1"
+  echo "$protocol, $2|$broker|$(($(ticks) - before))" >>"$blocks"
+}
+round() {
+  topic=apart-$((++topics))
+  admin create
+  measure produce produce
+  measure consume "first read"
+  measure consume "second read"
+  admin delete
+  topic=together-$topics
+  admin create
+  measure both "produce, and a consumer that keeps up"
+  admin delete
+  sleep 2 && sync
 }
 
+topics=0 blocks=/dev/null
 for broker in coreline kafka; do
-  rm -rf data
-  if [ $broker = kafka ]; then
-    tool kafka.tools.StorageTool format -t 7HrZhZ2pQjS0lbcSgkBQ3w -c server.properties >server.log 2>&1
-    java -Xmx1g -Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$KAFKA_LIBS/*" kafka.Kafka server.properties >server.log 2>&1 &
-  else
-    "$coreline" serve --config server.properties --admin-listen 127.0.0.1:0 --set log.durability.class=replicated >server.log 2>&1 &
-  fi
-  server=$!
-  until "$coreline" topic list -b "127.0.0.1:$plain" >/dev/null 2>&1; do kill -0 "$server"; sleep 0.5; done
+  start $broker
   warm=$((SECONDS + $([ $broker = kafka ] && echo "${SECONDS_WARM:-90}" || echo 1)))
   while [ $SECONDS -lt $warm ]; do
-    for port in "$tls" "$plain"; do
-      produce "$port" >tool.log 2>&1
-      consume "$port" >tool.log 2>&1
-      "$coreline" topic delete "t$port" -b "127.0.0.1:$plain" >tool.log 2>&1
-    done
+    for protocol in $protocols; do round; done
   done
-  sleep 3 && sync
-  for step in produce consume again; do
-    measure $broker $step "$tls" TLS
-    measure $broker $step "$plain" plain
-  done
-  stop
 done
+blocks=blocks order="kafka coreline"
+for _ in $(seq "${ROUNDS:-3}"); do
+  for protocol in $protocols; do
+    for broker in $order; do round; done
+  done
+  order="${order#* } ${order% *}"
+done
+
+echo "| CPU seconds per GB, and of each block | Coreline | Kafka | ratio |"
+echo "|---|--:|--:|--:|"
+awk -F '|' -v hz="$(getconf CLK_TCK)" -v mb="$megabytes" '
+  function mean(key) { return sum[key] / count[key] }
+  function cell(key) { return sprintf("%.2f (%s)", mean(key), substr(each[key], 2)) }
+  !($1 in seen) { seen[$1]; row[++rows] = $1 }
+  { s = $3 / hz / mb * 1000; sum[$1 $2] += s; count[$1 $2]++; each[$1 $2] = each[$1 $2] sprintf(" %.2f", s) }
+  END {
+    for (n = 1; n <= rows; n++) {
+      ours = row[n] "coreline"; theirs = row[n] "kafka"
+      printf "| %s | %s | %s | %.2f |\n", row[n], cell(ours), cell(theirs), mean(ours) / mean(theirs)
+    }
+  }' blocks

@@ -17,6 +17,7 @@ options = argparse.ArgumentParser(description=__doc__)
 options.add_argument("libs", help="the folder with the jars of Kafka and Streams")
 options.add_argument("coreline", type=lambda path: Path(path).resolve(), help="a release build")
 options.add_argument("--rounds", type=int, default=3, help="blocks of each kind (3)")
+options.add_argument("--streams-rounds", type=int, default=3, help="runs of Streams with each broker and guarantee (3)")
 options.add_argument("--seconds", type=float, default=4, help="length of a block of single transactions (4)")
 options.add_argument("--warm-seconds", type=float, default=66, help="single transactions for Kafka before the first block (66)")
 options.add_argument("--records", type=int, default=1_000_000, help="input of Streams (1000000)")
@@ -27,6 +28,8 @@ options = options.parse_args()
 CLASSES = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{Path(options.libs).resolve()}/*"]
 GUARANTEES = ["at_least_once", "exactly_once_v2"]
 FLUSHING = "Kafka, flushing"
+# It runs in the client's process, stores nothing and never makes a client back off.
+MOCK = "librdkafka's mock"
 
 
 def free_port():
@@ -79,7 +82,8 @@ def librdkafka(address, seconds, producers):
 
 def commit(address, seconds, name):
     """Transactions of one record each; the nanoseconds of each but the first twenty."""
-    producer = confluent_kafka.Producer({"bootstrap.servers": address, "transactional.id": name, "linger.ms": 0})
+    broker = {"test.mock.num.brokers": 1, "log_level": 3} if address == MOCK else {"bootstrap.servers": address}
+    producer = confluent_kafka.Producer({**broker, "transactional.id": name, "linger.ms": 0})
     producer.init_transactions()
     producer.list_topics("single")
     times, spent = [], 0
@@ -139,7 +143,8 @@ def measure(brokers, java):
                 blocks.setdefault(label, {}).setdefault(name, []).append(client(address, options.seconds, 1))
             if name == FLUSHING:
                 coreline(address, "config", "unset", "broker", "all", "log.flush.interval.messages")
-    for run in range(options.rounds):
+        blocks[next(iter(clients))].setdefault(MOCK, []).append(librdkafka(MOCK, options.seconds, 1))
+    for run in range(options.streams_rounds):
         for name, guarantee in [(name, guarantee) for name in brokers for guarantee in GUARANTEES][:: -1 if run % 2 else 1]:
             rates.setdefault(name, {}).setdefault(guarantee, []).append(streams(brokers[name], guarantee, run))
             subprocess.run(["sync"], check=True)
@@ -168,6 +173,11 @@ def show(blocks, rates, failures):
     for name, by_guarantee in rates.items():
         plain, exact = (by_guarantee[guarantee] for guarantee in GUARANTEES)
         print(f"| {name} | {spread(plain, ',.0f')} | {spread(exact, ',.0f')} | {spread([b / a for a, b in zip(plain, exact)], '.0%')} |")
+    kept = {name: [b / a for a, b in zip(*(by_guarantee[one] for one in GUARANTEES))] for name, by_guarantee in rates.items()}
+    points = [100 * (ours - theirs) for ours, theirs in zip(kept["Coreline"], kept["Kafka"])]
+    if len(points) > 1:
+        error = statistics.stdev(points) / len(points) ** 0.5
+        print(f"\nKept, Coreline minus Kafka: {statistics.mean(points):+.1f} points in the mean of {len(points)} rounds, standard error {error:.1f}")
     print("\nJava producers that failed and were replaced, warm-up included:", ", ".join(f"{name} {n}" for name, n in failures.items()))
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Transactions with Coreline and Apache Kafka in one run of about five minutes, on the loopback interface.
 #
-#   transactions.sh target/release/coreline [--rounds N] [--seconds S] [--warm-seconds S] [--records N] [--shards N]
+#   transactions.sh target/release/coreline [--rounds N] [--streams-rounds N] [--seconds S] [--warm-seconds S] [--records N] [--shards N]
 #
 # One producer commits one record of 100 bytes after the other, with librdkafka (the first protocol, TV1) and Java (TV1 and TV2):
 # transactions per second, and the time from begin to the answered commit. Streams counts records by key with at_least_once and
