@@ -9,6 +9,8 @@ pub const RECEIVE_BUFFER_BYTES: usize = 16 * 1024;
 pub const RECEIVE_TRUST_BYTES: usize = 1024 * 1024;
 /// Most bytes read from a socket by one `recv`, which limits how long the task runs without yielding.
 pub const RECEIVE_STEP_BYTES: usize = 256 * 1024;
+/// While a frame lacks this much or more, the shard is woken only when the rest has arrived, or [`RECEIVE_STEP_BYTES`] of it.
+pub const RECEIVE_AWAITED_BYTES_MIN: usize = 32 * 1024;
 /// A frame at least this big gets its own buffer, which grows with the received bytes and not with the announced length.
 pub const BIG_FRAME_BYTES: usize = 64 * 1024;
 /// Longest header of a request: a client id has up to 32 KiB. A longer one closes the connection.
@@ -64,8 +66,12 @@ pub const STRANGERS_LOGGED_MAX: usize = 1024;
 pub const HANDSHAKE_STEPS_AT_ONCE: usize = 1;
 /// Most steps of one handshake, which usually has two; more close the connection.
 pub const HANDSHAKE_STEPS_MAX: usize = 32;
+/// Most bytes of the records of one message in a handshake; more close the connection.
+pub const HANDSHAKE_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Bytes that are read from a socket or a file, or encrypted, at a time on a connection with TLS.
-pub const TLS_STEP_BYTES: usize = 64 * 1024;
+pub const TLS_STEP_BYTES: usize = 128 * 1024;
+/// Most records in a row without data, such as empty ones and changes of keys; more close the connection.
+pub const TLS_IDLE_RECORDS_MAX: u32 = 32;
 /// How often the files of keys and certificates are compared with those in use.
 pub const CERTIFICATES_CHECKED_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
 /// Smallest backlog of the listener, so that the kernel does not reject bursts within the accept rate.

@@ -27,6 +27,15 @@ pub fn recv(socket: BorrowedFd<'_>, buffer: &mut BytesMut, len_max: usize) -> io
     Ok(read)
 }
 
+/// Lets a TCP socket count as readable only from this many bytes on (`SO_RCVLOWAT`), or when its buffer is full or its stream has ended.
+pub fn set_readable_from(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()> {
+    let bytes = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
+    let size = size_of_val(&bytes) as libc::socklen_t;
+    // SAFETY: the pointer and size describe a live integer, which the kernel only reads.
+    let result = unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, (&raw const bytes).cast(), size) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
 /// Reads at most `len_max` bytes of a file into the spare capacity of `buffer`. On a shard they must be in the page cache.
 pub fn read_at(file: BorrowedFd<'_>, position: i64, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
     let spare = buffer.spare_capacity_mut();

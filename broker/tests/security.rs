@@ -46,6 +46,8 @@ mod matrix_cases;
 mod nodes;
 #[path = "security/oauth.rs"]
 mod oauth;
+#[path = "security/pieces.rs"]
+mod pieces;
 #[path = "security/provider.rs"]
 mod provider;
 #[path = "security/rights.rs"]

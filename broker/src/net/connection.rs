@@ -76,6 +76,8 @@ struct Progress {
     /// Start of the current deadline of a partial frame, and the bytes that must have arrived by its end.
     frame_at: Cell<Option<Instant>>,
     frame_due_bytes: Cell<usize>,
+    /// The reader is woken only for many bytes, so fewer may have arrived unnoticed.
+    awaits_many: Cell<bool>,
     /// A request that waits for earlier responses: since when, and its size in bytes.
     held_up: Cell<Option<(Instant, usize)>>,
 }
@@ -203,6 +205,7 @@ pub async fn serve(
             active_at: Cell::new(time::now()),
             frame_at: Cell::new(None),
             frame_due_bytes: Cell::new(0),
+            awaits_many: Cell::new(false),
             held_up: Cell::new(None),
         },
         quotas: Rc::clone(&shard.quotas),
@@ -409,6 +412,7 @@ impl Reader {
         loop {
             if self.emptied.replace(false) {
                 buffer.shrink();
+                self.connection.wake_from(buffer.awaited_bytes()).map_err(|_| Closing::Peer)?;
                 let arrival = transport.next_bytes(|bytes, emptied| buffer.put(bytes, emptied)).await.map_err(|_| Closing::Peer)?;
                 if let Arrival::Taken { bytes, emptied } = arrival {
                     self.emptied.set(emptied);

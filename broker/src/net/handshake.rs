@@ -1,21 +1,20 @@
 //! The TLS handshake. The shard receives and sends; each step in between runs on a pool thread, because a signature takes up to a
 //! millisecond. Few steps run at a time, so that storage always finds a free thread.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSlice};
 use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use coreline_cli::tls::explain;
 use glommio::io::RingSocket;
-use rustls::Connection;
 
 use super::receive_buffer::TLS_HANDSHAKE;
 use super::strangers::Stranger;
-use super::tls::Session;
-use super::transport::Transport;
+use super::tls::{Negotiation, Session};
+use super::transport::{Transport, send_now};
 use crate::limits::{HANDSHAKE_STEPS_AT_ONCE, HANDSHAKE_STEPS_MAX, LAST_ANSWERS};
 use crate::runtime::credits::Credits;
 use crate::runtime::{blocking, clock};
@@ -23,9 +22,6 @@ use crate::sys;
 use crate::time;
 use crate::tls::TlsContext;
 
-const RECORD_HEADER_BYTES: usize = 5;
-/// Largest record of TLS 1.2, which allows more than 1.3.
-const RECORD_BYTES_MAX: usize = RECORD_HEADER_BYTES + (16 + 2) * 1024;
 const READ_BYTES: usize = 4096;
 
 /// Who is at the other end. Each kind has its own queue, so that a crowd of clients does not keep nodes apart.
@@ -63,19 +59,20 @@ impl From<io::Error> for HandshakeError {
 pub async fn run(transport: &Transport, context: &TlsContext, other: Other, stranger: &Stranger) -> Result<Box<Session>, HandshakeError> {
     let Transport::Plain(socket) = transport else { return Err(HandshakeError::Failed("TLS needs a socket".into())) };
     let failed = |error| HandshakeError::Failed(explain(&error, if other == Other::Client { "the client" } else { "the other end" }));
-    let mut session = Session::new(if other == Other::Dialled { context.dialling() } else { context.accepting() }.map_err(failed)?);
+    let beginning = if other == Other::Dialled { context.dialling() } else { context.accepting() };
+    let mut negotiation = beginning.and_then(Negotiation::new).map_err(failed)?;
     for step in 0..HANDSHAKE_STEPS_MAX {
-        let exchange = exchange(socket, &mut session, step == 0);
+        let exchange = exchange(socket, &mut negotiation, step == 0 && other != Other::Dialled);
         let left = stranger.time_left(time::now());
         let exchanged = clock::within(left.unwrap_or(Duration::from_secs(60)), exchange).await;
         exchanged.ok_or_else(|| HandshakeError::Failed("the TLS handshake took too long".into()))??;
-        if !session.connection.is_handshaking() {
-            return Ok(session);
+        if negotiation.is_done() {
+            return negotiation.into_session().map_err(failed);
         }
         let outcome;
-        (session, outcome) = stranger.excused(compute(session, other)).await;
+        (negotiation, outcome) = stranger.excused(compute(negotiation, other)).await;
         if let Err(error) = outcome {
-            let _ = session.flush(socket, false);
+            let _ = flush(socket, &mut negotiation);
             linger(transport).await;
             return Err(failed(error));
         }
@@ -97,25 +94,32 @@ pub async fn linger(transport: &Transport) {
     clock::within(LAST_ANSWERS, read_on).await;
 }
 
+fn flush(socket: &RingSocket, negotiation: &mut Negotiation) -> io::Result<()> {
+    while !negotiation.outgoing.is_empty() {
+        let sent = send_now(socket, &[IoSlice::new(&negotiation.outgoing)], false)?;
+        negotiation.outgoing.advance(sent);
+    }
+    Ok(())
+}
+
 /// Sends what is to be sent, and receives until there is a whole record, unless the handshake is over.
-async fn exchange(socket: &RingSocket, session: &mut Session, is_first: bool) -> Result<(), HandshakeError> {
-    while let Err(error) = session.flush(socket, false) {
+async fn exchange(socket: &RingSocket, negotiation: &mut Negotiation, awaits_hello: bool) -> Result<(), HandshakeError> {
+    while let Err(error) = flush(socket, negotiation) {
         if error.kind() != ErrorKind::WouldBlock {
             return Err(error.into());
         }
         socket.writable().await?;
     }
-    while session.connection.is_handshaking() {
-        let is_accepted = matches!(session.connection, Connection::Server(_));
-        if is_first && is_accepted && session.incoming.first().is_some_and(|kind| *kind != TLS_HANDSHAKE[0]) {
-            return Err(HandshakeError::NotTls(session.incoming.split()));
+    while !negotiation.is_done() {
+        if awaits_hello && negotiation.incoming.first().is_some_and(|kind| *kind != TLS_HANDSHAKE[0]) {
+            return Err(HandshakeError::NotTls(negotiation.incoming.split()));
         }
-        if record_bytes(&session.incoming).is_some() {
+        if negotiation.has_record() {
             break;
         }
         socket.readable().await?;
-        session.incoming.reserve(READ_BYTES);
-        match sys::recv(socket.as_fd(), &mut session.incoming, READ_BYTES) {
+        negotiation.incoming.reserve(READ_BYTES);
+        match sys::recv(socket.as_fd(), &mut negotiation.incoming, READ_BYTES) {
             Ok(0) => return Err(HandshakeError::Closed),
             Err(error) if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => return Err(error.into()),
             _ => {}
@@ -124,17 +128,8 @@ async fn exchange(socket: &RingSocket, session: &mut Session, is_first: bool) ->
     Ok(())
 }
 
-/// The size of the first record if it is complete. Of one that is too long the header is enough for rustls to refuse it.
-fn record_bytes(bytes: &[u8]) -> Option<usize> {
-    let [_, _, _, high, low] = *bytes.first_chunk()?;
-    match RECORD_HEADER_BYTES + usize::from(u16::from_be_bytes([high, low])) {
-        len if len > RECORD_BYTES_MAX => Some(RECORD_HEADER_BYTES),
-        len => (len <= bytes.len()).then_some(len),
-    }
-}
-
 /// Processes the whole records on a pool thread, when it is their turn.
-async fn compute(mut session: Box<Session>, other: Other) -> (Box<Session>, Result<(), rustls::Error>) {
+async fn compute(mut negotiation: Box<Negotiation>, other: Other) -> (Box<Negotiation>, Result<(), rustls::Error>) {
     struct Turn(Rc<Credits>);
     impl Drop for Turn {
         fn drop(&mut self) {
@@ -148,20 +143,8 @@ async fn compute(mut session: Box<Session>, other: Other) -> (Box<Session>, Resu
     queue.take().await;
     let _turn = Turn(queue);
     blocking::compute(move || {
-        let outcome = process_records(&mut session);
-        (session, outcome)
+        let outcome = negotiation.process();
+        (negotiation, outcome)
     })
     .await
-}
-
-fn process_records(session: &mut Session) -> Result<(), rustls::Error> {
-    while let Some(mut left) = record_bytes(&session.incoming).filter(|_| session.connection.is_handshaking()) {
-        while left > 0 {
-            match session.process(left)? {
-                0 => return Err(rustls::Error::HandshakeNotComplete),
-                taken => left -= taken,
-            }
-        }
-    }
-    Ok(())
 }

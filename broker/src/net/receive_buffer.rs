@@ -6,7 +6,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::limits::{RECEIVE_BUFFER_BYTES, RECEIVE_STEP_BYTES, RECEIVE_TRUST_BYTES, STRANGER_FRAME_BYTES_MAX};
+use crate::limits::{RECEIVE_AWAITED_BYTES_MIN, RECEIVE_BUFFER_BYTES, RECEIVE_STEP_BYTES, RECEIVE_TRUST_BYTES, STRANGER_FRAME_BYTES_MAX};
 use crate::spare;
 
 /// Bytes of a frame's length prefix.
@@ -83,6 +83,12 @@ impl ReceiveBuffer {
     /// Received bytes that are not returned as frames yet.
     pub fn pending_bytes(&self) -> usize {
         self.bytes.len()
+    }
+
+    /// The number of bytes that is worth a wake-up: the rest of a big frame, or a step of it; otherwise any.
+    pub fn awaited_bytes(&self) -> usize {
+        let missing = self.frame_bytes().ok().flatten().map_or(0, |size| size.saturating_sub(self.bytes.len()));
+        if missing < RECEIVE_AWAITED_BYTES_MIN { 1 } else { missing.min(RECEIVE_STEP_BYTES) }
     }
 
     /// Reserves space and returns the buffer to read into, with the most bytes to read.

@@ -92,6 +92,16 @@ impl Transport {
         Ok(received.map_or(Arrival::Readable, |bytes| Arrival::Taken { bytes, emptied: is_all(bytes) }))
     }
 
+    /// From now on, also in a wait that has begun, nobody needs to be woken before [`Transport::receive`] may have this many bytes.
+    pub fn wake_from(&self, bytes: usize) -> io::Result<()> {
+        match self {
+            Transport::Plain(socket) => sys::set_readable_from(socket.as_fd(), bytes),
+            // Records are longer than their data, so at least this much still has to arrive.
+            Transport::Tls(tls) => sys::set_readable_from(tls.socket.as_fd(), bytes.saturating_sub(tls.held_bytes()).max(1)),
+            Transport::Memory(_) => Ok(()),
+        }
+    }
+
     /// On a busy shard, sends a short response with the same system call as those of other connections. The future has the result, as of
     /// [`Transport::send`]. `None` if nothing was sent.
     pub fn send_with_others(&self, slices: &[IoSlice<'_>]) -> Option<impl Future<Output = io::Result<usize>> + use<'_>> {

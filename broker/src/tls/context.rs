@@ -10,13 +10,14 @@ use coreline_cli::tls::pem::Pem;
 use coreline_cli::tls::trust::{Trust, names_host};
 use coreline_cli::tls::{client_config, explain, provider};
 use coreline_wire::ids::BrokerId;
+use rustls::client::UnbufferedClientConnection;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
+use rustls::{ClientConfig, ServerConfig};
 
 use super::sources::{Source, Sources};
 use crate::time;
@@ -33,6 +34,14 @@ pub struct TlsContext {
     current: Mutex<Current>,
     /// Held during a reload, so that older files never replace newer ones.
     reloading: Mutex<()>,
+}
+
+/// A connection before its handshake, after which rustls hands out its keys.
+pub enum Beginning {
+    /// This end has dialled.
+    Client(UnbufferedClientConnection),
+    /// This end has accepted.
+    Server(UnbufferedServerConnection),
 }
 
 #[derive(Clone)]
@@ -88,15 +97,15 @@ impl TlsContext {
     }
 
     /// The beginning of a connection that was accepted.
-    pub fn accepting(&self) -> Result<Connection, rustls::Error> {
+    pub fn accepting(&self) -> Result<Beginning, rustls::Error> {
         let config = Arc::clone(&self.current().loaded.server);
-        ServerConnection::new(config).map(Connection::Server)
+        UnbufferedServerConnection::new(config).map(Beginning::Server)
     }
 
     /// The beginning of a connection to another node.
-    pub fn dialling(&self) -> Result<Connection, rustls::Error> {
+    pub fn dialling(&self) -> Result<Beginning, rustls::Error> {
         let config = self.current().loaded.client.clone().ok_or_else(|| rustls::Error::General("not the port between nodes".into()))?;
-        ClientConnection::new(config, any_host()).map(Connection::Client)
+        UnbufferedClientConnection::new(config, any_host()).map(Beginning::Client)
     }
 
     /// The user that a client's verified certificate stands for; `None` if certificates do not say that on this listener.
@@ -175,7 +184,8 @@ impl Loaded {
             (trust.is_required, trust.checks_host) = (sources.requires_certificate, false);
             if let Some(node) = sources.node {
                 check_node(&identity.cert, trust, node).map_err(|why| format!("{}: {why}", texts.key.place()))?;
-                client = Some(client_config(trust.clone(), Some(Arc::clone(&identity)))?);
+                let config = client.insert(client_config(trust.clone(), Some(Arc::clone(&identity)))?);
+                Arc::make_mut(config).enable_secret_extraction = true;
             }
         }
         let provider = Arc::new(CryptoProvider { cipher_suites: sources.suites.clone(), ..provider() });
@@ -186,7 +196,7 @@ impl Loaded {
         };
         let chain = identity.cert.clone();
         let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-        server.ignore_client_order = true;
+        (server.ignore_client_order, server.enable_secret_extraction) = (true, true);
         // A resumed session would skip the check of a certificate whose authority was removed. Kafka's connections last long anyway.
         (server.session_storage, server.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
         Ok(Loaded { texts, chain, trust, server: Arc::new(server), client })

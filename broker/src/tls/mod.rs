@@ -13,7 +13,7 @@ use std::sync::Arc;
 use coreline_cli::tls::certificate::Certificate;
 use coreline_wire::ids::BrokerId;
 
-pub use context::TlsContext;
+pub use context::{Beginning, TlsContext};
 
 use crate::config::Config;
 use crate::limits::CERTIFICATES_CHECKED_EVERY;

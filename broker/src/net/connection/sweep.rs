@@ -1,5 +1,6 @@
 //! The deadlines of a connection, which the shard's sweeper checks once a second.
 
+use std::io;
 use std::time::Instant;
 
 use super::{Closing, Connection};
@@ -12,13 +13,16 @@ impl Connection {
         self.sweep_held_up(now);
         self.sweep_stranger(now);
         self.sweep_session();
+        // A slow client has until the next sweep to show what it has sent.
+        let is_unread = self.progress.awaits_many.get() && self.wake_from(1).is_ok();
         let quiet = now.saturating_duration_since(self.progress.active_at.get());
+        let is_idle = idle_ms >= 0 && quiet.as_millis() as i64 >= idle_ms && !is_unread;
         if let Some(since) = self.progress.frame_at.get()
             && now.saturating_duration_since(since).as_secs() >= limits::FRAME_PROGRESS_SECONDS
         {
             let reason = format!("a request did not arrive within {} s", limits::FRAME_PROGRESS_SECONDS);
             self.close(Closing::Fault { request: None, reason });
-        } else if idle_ms >= 0 && quiet.as_millis() as i64 >= idle_ms && self.muted_until.get().is_none_or(|until| until <= now) {
+        } else if is_idle && self.muted_until.get().is_none_or(|until| until <= now) {
             let pipeline = self.pipeline.borrow();
             // A long poll in flight is not idle, but a response that the client does not read is.
             let stuck = pipeline.in_flight() == 0 || pipeline.pending_bytes() > 0;
@@ -27,6 +31,12 @@ impl Connection {
                 self.close(Closing::Idle);
             }
         }
+    }
+
+    /// Has the reader woken only for this many bytes, at most until the next sweep. Costs nothing as long as that is 1.
+    pub(super) fn wake_from(&self, bytes: usize) -> io::Result<()> {
+        let awaited_many = self.progress.awaits_many.replace(bytes > 1);
+        if awaited_many || bytes > 1 { self.transport.wake_from(bytes) } else { Ok(()) }
     }
 
     /// Checks a request that waits for its turn. Until then the connection is not read, so nothing else detects that the client has closed

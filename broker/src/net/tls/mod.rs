@@ -1,0 +1,11 @@
+//! TLS on a connection: rustls makes the keys ([`Negotiation`]), `records` uses them, and [`TlsSocket`] moves the bytes.
+
+mod keys;
+mod negotiation;
+mod records;
+#[cfg(test)]
+mod records_tests;
+mod socket;
+
+pub use negotiation::Negotiation;
+pub use socket::{Session, TlsSocket};

@@ -1,0 +1,198 @@
+//! `Records`: a TLS connection after its handshake, as bytes in and bytes out. Sans-I/O.
+//!
+//! Received records are opened where they are. Alerts and changes of keys are dealt with here; renegotiation ends the connection. After the
+//! first error nothing more is opened or sealed.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf, BytesMut};
+use rustls::crypto::cipher::{InboundOpaqueMessage, OutboundChunks};
+use rustls::{AlertDescription, ContentType, Error, InvalidMessage, ProtocolVersion};
+
+use super::keys::Keys;
+use crate::limits::{TLS_IDLE_RECORDS_MAX, TLS_STEP_BYTES};
+
+const HEADER_BYTES: usize = 5;
+const PLAIN_BYTES_MAX: usize = 16 * 1024;
+/// Largest record of TLS 1.2, which allows more than 1.3.
+const RECORD_BYTES_MAX: usize = HEADER_BYTES + PLAIN_BYTES_MAX + 2048;
+const WARNING: u8 = 1;
+const FATAL: u8 = 2;
+/// A KeyUpdate up to its last byte, which says whether the other end shall change its key too.
+const KEY_UPDATE: [u8; 4] = [24, 0, 0, 1];
+const NEW_SESSION_TICKET: u8 = 4;
+
+/// The size of the first record if it is complete. Of one that is too long the header is enough to refuse it.
+pub(super) fn record_bytes(bytes: &[u8]) -> Option<usize> {
+    let [_, _, _, high, low] = *bytes.first_chunk()?;
+    match HEADER_BYTES + usize::from(u16::from_be_bytes([high, low])) {
+        len if len > RECORD_BYTES_MAX => Some(HEADER_BYTES),
+        len => (len <= bytes.len()).then_some(len),
+    }
+}
+
+/// See the module documentation.
+pub(super) struct Records {
+    pub(super) keys: Keys,
+    /// Sealed records, to be sent in this order.
+    pub(super) outgoing: VecDeque<Vec<u8>>,
+    /// The beginning of a KeyUpdate that is spread over records.
+    key_update: Vec<u8>,
+    owes_key_update: bool,
+    /// Records since the last one with data.
+    idle_records: u32,
+    has_heard_goodbye: bool,
+    has_said_goodbye: bool,
+    failure: Option<Error>,
+}
+
+impl Records {
+    pub(super) fn new(keys: Keys) -> Records {
+        Records {
+            keys,
+            outgoing: VecDeque::new(),
+            key_update: Vec::new(),
+            owes_key_update: false,
+            idle_records: 0,
+            has_heard_goodbye: false,
+            has_said_goodbye: false,
+            failure: None,
+        }
+    }
+
+    /// Whether nothing more comes: the other end has said so, or the connection has failed.
+    pub(super) fn is_over(&self) -> bool {
+        self.has_heard_goodbye || self.failure.is_some()
+    }
+
+    /// Takes records from the front of `incoming` up to the first with data, and returns those. `None` if there is no such record.
+    pub(super) fn open(&mut self, incoming: &mut BytesMut) -> Result<Option<BytesMut>, Error> {
+        while let Some(len) = record_bytes(incoming).filter(|_| !self.is_over()) {
+            match self.open_one(incoming.split_to(len)) {
+                Ok(None) => {}
+                Ok(data) => return Ok(data),
+                Err(error) => self.fail(error),
+            }
+        }
+        self.failure.clone().map_or(Ok(None), Err)
+    }
+
+    fn open_one(&mut self, mut record: BytesMut) -> Result<Option<BytesMut>, Error> {
+        let start = record.as_ptr().addr();
+        let (&mut [typ, major, minor, high, low], body) = record.split_first_chunk_mut().ok_or(Error::DecryptError)?;
+        if body.len() != usize::from(u16::from_be_bytes([high, low])) {
+            return Err(Error::PeerSentOversizedRecord);
+        }
+        // The cipher of TLS 1.3 does not cover the type on the outside.
+        if self.keys.is_tls13() && ContentType::from(typ) != ContentType::ApplicationData {
+            return Err(unexpected(typ.into()));
+        }
+        let version = ProtocolVersion::from(u16::from_be_bytes([major, minor]));
+        let message = self.keys.open(InboundOpaqueMessage::new(typ.into(), version, body))?;
+        match (message.typ, message.payload) {
+            (ContentType::Handshake, part @ [_, ..]) if self.keys.is_tls13() => self.handshake(part)?,
+            (typ, _) if !self.key_update.is_empty() => return Err(unexpected(typ)),
+            (ContentType::ApplicationData, []) => {}
+            (ContentType::ApplicationData, data) => {
+                let (at, len) = (data.as_ptr().addr() - start, data.len());
+                record.advance(at);
+                record.truncate(len);
+                self.idle_records = 0;
+                return Ok(Some(record));
+            }
+            (ContentType::Alert, &[level, description]) => self.alert(level, description.into())?,
+            (ContentType::Handshake, [_, ..]) => return Err(Error::General("renegotiation is not supported".into())),
+            (typ, _) => return Err(unexpected(typ)),
+        }
+        self.idle_records += 1;
+        if self.idle_records > TLS_IDLE_RECORDS_MAX {
+            return Err(Error::General(format!("more than {TLS_IDLE_RECORDS_MAX} records in a row without data")));
+        }
+        Ok(None)
+    }
+
+    /// A KeyUpdate must end its record, because the next one has another key. Tickets are of no use: sessions are not resumed.
+    fn handshake(&mut self, part: &[u8]) -> Result<(), Error> {
+        if self.keys.is_client() && self.key_update.is_empty() && part.starts_with(&[NEW_SESSION_TICKET]) {
+            return Ok(());
+        }
+        self.key_update.extend_from_slice(part);
+        match self.key_update.strip_prefix(&KEY_UPDATE) {
+            _ if KEY_UPDATE.starts_with(&self.key_update) => Ok(()),
+            Some(&[asks @ (0 | 1)]) => {
+                self.owes_key_update |= asks == 1;
+                self.key_update.clear();
+                self.keys.renew_theirs()
+            }
+            _ => Err(InvalidMessage::InvalidKeyUpdate.into()),
+        }
+    }
+
+    fn alert(&mut self, level: u8, description: AlertDescription) -> Result<(), Error> {
+        match description {
+            AlertDescription::CloseNotify => self.has_heard_goodbye = true,
+            // Java says this before its goodbye.
+            AlertDescription::UserCanceled if level == WARNING => {}
+            _ if level == WARNING && !self.keys.is_tls13() => {}
+            _ => return Err(Error::AlertReceived(description)),
+        }
+        Ok(())
+    }
+
+    /// Seals one step from the start of the data and returns the number of bytes taken.
+    pub(super) fn seal(&mut self, data: &[&[u8]]) -> Result<usize, Error> {
+        if self.has_said_goodbye {
+            return Err(self.failure.clone().unwrap_or_else(|| Error::General("the connection is closed".into())));
+        }
+        self.seal_step(OutboundChunks::new(data)).inspect_err(|error| self.fail(error.clone()))
+    }
+
+    fn seal_step(&mut self, data: OutboundChunks<'_>) -> Result<usize, Error> {
+        if std::mem::take(&mut self.owes_key_update) || self.keys.is_worn() {
+            if !self.keys.is_tls13() {
+                return Err(Error::General("the key has reached the limit of its cipher, and TLS 1.2 cannot change it".into()));
+            }
+            self.push(ContentType::Handshake, OutboundChunks::new(&[&KEY_UPDATE, &[0]]))?;
+            self.keys.renew_ours()?;
+        }
+        let taken = data.len().min(TLS_STEP_BYTES);
+        let mut rest = data.split_at(taken).0;
+        while !rest.is_empty() {
+            let record;
+            (record, rest) = rest.split_at(rest.len().min(PLAIN_BYTES_MAX));
+            self.push(ContentType::ApplicationData, record)?;
+        }
+        Ok(taken)
+    }
+
+    fn push(&mut self, typ: ContentType, payload: OutboundChunks<'_>) -> Result<(), Error> {
+        self.outgoing.push_back(self.keys.seal(typ, payload)?);
+        Ok(())
+    }
+
+    /// Tells the other end that nothing more is sent.
+    pub(super) fn say_goodbye(&mut self) {
+        self.end_with(WARNING, AlertDescription::CloseNotify);
+    }
+
+    fn fail(&mut self, error: Error) {
+        match error {
+            Error::AlertReceived(_) => self.has_said_goodbye = true,
+            Error::DecryptError => self.end_with(FATAL, AlertDescription::BadRecordMac),
+            Error::PeerSentOversizedRecord => self.end_with(FATAL, AlertDescription::RecordOverflow),
+            _ => self.end_with(FATAL, AlertDescription::UnexpectedMessage),
+        }
+        self.failure = Some(error);
+    }
+
+    fn end_with(&mut self, level: u8, description: AlertDescription) {
+        if !std::mem::replace(&mut self.has_said_goodbye, true) {
+            // Without it the other end only learns less.
+            let _ = self.push(ContentType::Alert, OutboundChunks::Single(&[level, description.into()]));
+        }
+    }
+}
+
+fn unexpected(got_type: ContentType) -> Error {
+    Error::InappropriateMessage { expect_types: vec![ContentType::ApplicationData], got_type }
+}

@@ -1,0 +1,264 @@
+//! The records against rustls's own, with every cipher, and against an end that breaks the rules.
+
+use std::io::{Read, Write};
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use coreline_cli::tls::provider;
+use rustls::client::UnbufferedClientConnection;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::cipher::OutboundChunks;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
+use rustls::server::UnbufferedServerConnection;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{
+    AlertDescription, ClientConfig, ClientConnection, ContentType, DigitallySignedStruct, Error, ServerConfig, SignatureAlgorithm,
+    SignatureScheme, SupportedCipherSuite,
+};
+
+use super::{Negotiation, Session};
+use crate::limits::TLS_IDLE_RECORDS_MAX;
+use crate::tls::Beginning;
+
+#[derive(Debug)]
+struct Anybody;
+
+type Signed = Result<HandshakeSignatureValid, Error>;
+
+impl ServerCertVerifier for Anybody {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signed {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signed {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ED25519]
+    }
+}
+
+/// Three ciphers of each version of TLS.
+fn suites() -> Vec<SupportedCipherSuite> {
+    let mut suites = provider().cipher_suites;
+    suites.retain(|suite| suite.usable_for_signature_algorithm(SignatureAlgorithm::ED25519));
+    assert_eq!(suites.len(), 6);
+    suites
+}
+
+fn configs(suite: SupportedCipherSuite) -> (Arc<ClientConfig>, Box<Negotiation>) {
+    let provider = Arc::new(CryptoProvider { cipher_suites: vec![suite], ..provider() });
+    let key = ring::signature::Ed25519KeyPair::generate_pkcs8(&ring::rand::SystemRandom::new()).unwrap();
+    let key = provider.key_provider.load_private_key(PrivatePkcs8KeyDer::from(key.as_ref().to_vec()).into()).unwrap();
+    // Spread over three records.
+    let identity = SingleCertAndKey::from(CertifiedKey::new(vec![vec![7; 40_000].into()], key));
+    let server = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&[suite.version()]).unwrap();
+    let mut server = server.with_no_client_auth().with_cert_resolver(Arc::new(identity));
+    let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[suite.version()]).unwrap();
+    let mut client = client.dangerous().with_custom_certificate_verifier(Arc::new(Anybody)).with_no_client_auth();
+    (server.enable_secret_extraction, client.enable_secret_extraction, server.send_tls13_tickets) = (true, true, 0);
+    (Arc::new(client), Negotiation::new(Beginning::Server(UnbufferedServerConnection::new(Arc::new(server)).unwrap())).unwrap())
+}
+
+fn host() -> ServerName<'static> {
+    "host".try_into().unwrap()
+}
+
+fn written(client: &mut ClientConnection) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while client.wants_write() {
+        client.write_tls(&mut bytes).unwrap();
+    }
+    bytes
+}
+
+fn read(client: &mut ClientConnection, mut bytes: &[u8]) -> Result<Vec<u8>, Error> {
+    let mut data = Vec::new();
+    while !bytes.is_empty() {
+        client.read_tls(&mut bytes).unwrap();
+        client.process_new_packets()?;
+        // It ends with WouldBlock.
+        let _ = client.reader().read_to_end(&mut data);
+    }
+    Ok(data)
+}
+
+/// A client of rustls, whose first data follow its last message of the handshake at once.
+fn with_rustls(suite: SupportedCipherSuite, first: &[u8]) -> (ClientConnection, Box<Session>) {
+    let (config, mut server) = configs(suite);
+    let mut client = ClientConnection::new(config, host()).unwrap();
+    client.set_buffer_limit(None);
+    client.writer().write_all(first).unwrap();
+    while !server.is_done() {
+        server.incoming.extend(written(&mut client));
+        server.process().unwrap();
+        read(&mut client, &server.outgoing.split()).unwrap();
+    }
+    (client, server.into_session().unwrap())
+}
+
+fn pair(suite: SupportedCipherSuite) -> (Box<Session>, Box<Session>) {
+    let (config, mut server) = configs(suite);
+    let mut client = Negotiation::new(Beginning::Client(UnbufferedClientConnection::new(config, host()).unwrap())).unwrap();
+    while !server.is_done() {
+        server.incoming.extend(client.outgoing.split());
+        server.process().unwrap();
+        client.incoming.extend(server.outgoing.split());
+        client.process().unwrap();
+    }
+    (client.into_session().unwrap(), server.into_session().unwrap())
+}
+
+fn open(session: &mut Session, bytes: &[u8]) -> Result<Vec<u8>, Error> {
+    session.incoming.extend_from_slice(bytes);
+    let mut data = Vec::new();
+    while let Some(more) = session.records.open(&mut session.incoming)? {
+        data.extend(more);
+    }
+    Ok(data)
+}
+
+fn sent(session: &mut Session) -> Vec<u8> {
+    session.records.outgoing.drain(..).flatten().collect()
+}
+
+fn seal(session: &mut Session, mut data: &[u8]) -> Result<Vec<u8>, Error> {
+    while !data.is_empty() {
+        let (head, rest) = data.split_at(data.len() / 3);
+        data = &data[session.records.seal(&[head, rest])?..];
+    }
+    Ok(sent(session))
+}
+
+fn forge(session: &mut Session, typ: ContentType, payload: &[u8]) -> Vec<u8> {
+    session.records.keys.seal(typ, OutboundChunks::Single(payload)).unwrap()
+}
+
+#[test]
+fn data_pass_both_ways_in_any_cut_and_through_changes_of_keys() {
+    for suite in suites() {
+        let (mut client, mut server) = with_rustls(suite, b"first");
+        assert_eq!(open(&mut server, &written(&mut client)).unwrap(), b"first");
+        for (len, cut) in [(1, 1), (16_383, 1), (16_384, 4096), (16_385, 16_406), (300_000, 7001), (5, 100)] {
+            let data: Vec<u8> = (0..len).map(|i: u32| (i % 251) as u8).collect();
+            client.writer().write_all(&data).unwrap();
+            assert_eq!(client.refresh_traffic_keys().is_ok(), suite.tls13().is_some());
+            let arrived: Vec<u8> = written(&mut client).chunks(cut).flat_map(|bytes| open(&mut server, bytes).unwrap()).collect();
+            assert!(arrived == data, "{suite:?}, {len} bytes");
+            assert!(read(&mut client, &seal(&mut server, &data).unwrap()).unwrap() == data, "{suite:?}, {len} bytes");
+        }
+        client.send_close_notify();
+        assert!(open(&mut server, &written(&mut client)).unwrap().is_empty() && server.records.is_over());
+        assert_eq!(read(&mut client, &seal(&mut server, b"last").unwrap()).unwrap(), b"last");
+        server.records.say_goodbye();
+        read(&mut client, &sent(&mut server)).unwrap();
+        assert!(client.process_new_packets().unwrap().peer_has_closed() && seal(&mut server, b"more").is_err());
+    }
+}
+
+#[test]
+fn a_worn_key_is_changed_or_ends_the_connection() {
+    for suite in suites() {
+        let (mut client, mut server) = with_rustls(suite, b"");
+        server.records.keys.sealed_max = 3;
+        let sizes: Result<Vec<usize>, Error> = (0..5)
+            .map(|_| seal(&mut server, b"x").inspect(|bytes| assert_eq!(read(&mut client, bytes).unwrap(), b"x")).map(|bytes| bytes.len()))
+            .collect();
+        assert_eq!(sizes.ok(), suite.tls13().map(|_| vec![23, 23, 23, 27 + 23, 23]), "{suite:?}");
+    }
+}
+
+#[test]
+fn a_request_for_a_new_key_is_answered_once_and_may_be_spread_over_records() {
+    let (mut client, mut server) = pair(suites()[0]);
+    for _ in 0..2 {
+        let parts = [&[24, 0][..], &[0, 1], &[1]].map(|part| forge(&mut client, ContentType::Handshake, part));
+        client.records.keys.renew_ours().unwrap();
+        open(&mut server, &parts.concat()).unwrap();
+    }
+    assert_eq!(open(&mut server, &seal(&mut client, b"in").unwrap()).unwrap(), b"in");
+    let answer = seal(&mut server, b"out").unwrap();
+    assert_eq!((answer.len(), open(&mut client, &answer).unwrap()), (27 + 25, b"out".to_vec()));
+}
+
+#[test]
+fn no_changed_repeated_or_missing_record_is_taken() {
+    for suite in suites() {
+        // Byte 1 and 2 are the version, which TLS 1.3 has to ignore.
+        for at in (0..20).filter(|at| suite.tls13().is_none() || !(1..=2).contains(at)) {
+            let (mut client, mut server) = pair(suite);
+            let mut bytes = seal(&mut client, &[1; 20_000]).unwrap();
+            bytes[at] ^= 1;
+            assert!(open(&mut server, &bytes).is_err(), "{suite:?}, byte {at}");
+            assert!(matches!(open(&mut client, &sent(&mut server)), Err(Error::AlertReceived(_))));
+            assert!(open(&mut server, &[]).is_err() && seal(&mut server, b"x").is_err());
+        }
+        for second in [0, 2] {
+            let (mut client, mut server) = pair(suite);
+            let records = [b"a", b"b", b"c"].map(|data| seal(&mut client, data).unwrap());
+            assert_eq!(open(&mut server, &records[0]).unwrap(), b"a");
+            assert_eq!(open(&mut server, &records[second]), Err(Error::DecryptError));
+            assert_eq!(open(&mut server, &records[1]), Err(Error::DecryptError), "the failure stays");
+        }
+    }
+}
+
+#[test]
+fn an_end_with_the_keys_gets_nothing_through_but_data() {
+    use ContentType::{Alert, ApplicationData, ChangeCipherSpec, Handshake};
+    let too_many = TLS_IDLE_RECORDS_MAX as usize + 1;
+    let cases: [Vec<(ContentType, &[u8])>; 12] = [
+        vec![(Handshake, &[1, 0, 0, 0])],
+        vec![(Handshake, &[4, 0, 0, 0])],
+        vec![(Handshake, &[])],
+        vec![(Handshake, &[24, 0, 0, 1, 2])],
+        vec![(Handshake, &[24, 0, 0, 1, 0, 24])],
+        vec![(Handshake, &[24, 0]), (ApplicationData, b"x")],
+        vec![(ChangeCipherSpec, &[1])],
+        vec![(Alert, &[1])],
+        vec![(Alert, &[2, 40])],
+        vec![(ApplicationData, &[1; 16_385])],
+        vec![(ApplicationData, &[]); too_many],
+        vec![(Alert, &[1, 90]); too_many],
+    ];
+    for suite in suites() {
+        for case in &cases {
+            let (mut client, mut server) = pair(suite);
+            let bytes: Vec<u8> = case.iter().flat_map(|(typ, payload)| forge(&mut client, *typ, payload)).collect();
+            assert!(open(&mut server, &bytes).is_err(), "{suite:?}: {:?}", case[0].0);
+        }
+        let (mut client, mut server) = pair(suite);
+        let goodbye = [&[1, 90], &[1, 0]].map(|alert| forge(&mut client, Alert, alert)).concat();
+        assert_eq!(open(&mut server, &[goodbye, seal(&mut client, b"late").unwrap()].concat()), Ok(Vec::new()));
+        assert!(server.records.is_over());
+        assert_eq!(open(&mut client, &[23, 3, 3, 0xff, 0xff]), Err(Error::PeerSentOversizedRecord));
+    }
+}
+
+#[test]
+fn a_failed_handshake_has_its_alert_and_an_endless_one_is_refused() {
+    let (config, _) = configs(suites()[0]);
+    let (_, mut server) = configs(suites()[1]);
+    let mut client = ClientConnection::new(config, host()).unwrap();
+    server.incoming.extend(written(&mut client));
+    assert!(server.process().is_err());
+    assert_eq!(read(&mut client, &server.outgoing), Err(Error::AlertReceived(AlertDescription::HandshakeFailure)));
+
+    let (_, mut server) = configs(suites()[0]);
+    server.incoming = BytesMut::from(&[22, 3, 1, 0, 4, 1, 0, 0xff, 0xff][..]);
+    let refused = (0..1000).position(|_| {
+        server.incoming.extend([22, 3, 1, 0, 95].iter().chain(&[0; 95]));
+        server.process().is_err()
+    });
+    assert_eq!(refused, Some(655), "after 64 KiB");
+}
