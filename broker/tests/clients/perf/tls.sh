@@ -1,8 +1,9 @@
 #!/bin/bash
 # CPU time per GB of Coreline and Apache Kafka under Kafka's own producer and consumer, with one cipher, in alternating blocks of one run.
 #
-#   KAFKA_LIBS=DIR [ROUNDS=3] [PROTOCOLS="SSL PLAINTEXT"] broker/tests/clients/perf/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
+#   KAFKA_LIBS=DIR broker/tests/clients/perf/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
 #
+# It takes about ten minutes. ROUNDS (3) are the blocks of each kind, SHARDS (2) are Coreline's, PROTOCOLS (SSL) may be "SSL PLAINTEXT".
 # Each broker first takes and serves the same load unmeasured, Kafka for SECONDS_WARM (90), so that Java's compiler has done its work.
 # The first reader gets Coreline's records from the disk and Kafka's from the page cache; the second gets both from the page cache.
 # Only the broker's process counts: that includes Coreline's writes to the disk, and not the kernel's write-back for Kafka.
@@ -43,7 +44,8 @@ END
     tool kafka.tools.StorageTool format -t 7HrZhZ2pQjS0lbcSgkBQ3w -c kafka.properties >kafka.log 2>&1
     java -Xmx1g -Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$KAFKA_LIBS/*" kafka.Kafka kafka.properties >kafka.log 2>&1 &
   else
-    "$coreline" serve --config coreline.properties --admin-listen 127.0.0.1:0 --set log.durability.class=replicated >coreline.log 2>&1 &
+    "$coreline" serve --config coreline.properties --shards "${SHARDS:-2}" --admin-listen 127.0.0.1:0 \
+      --set log.durability.class=replicated >coreline.log 2>&1 &
   fi
   server[$1]=$!
   until "$coreline" topic list -b "127.0.0.1:$plain" >/dev/null 2>&1; do kill -0 "${server[$1]}"; sleep 0.5; done
