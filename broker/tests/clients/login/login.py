@@ -1,5 +1,6 @@
 """librdkafka (confluent-kafka) or kafka-python with TLS and SASL. The last argument and the output are described in broker/tests/security/clients.rs."""
 
+import gc
 import json
 import os
 import sys
@@ -82,6 +83,9 @@ def run(case):
 
 # Once, before the threads: imports that run side by side can see half a module.
 __import__("confluent_kafka" if sys.argv[1] == "librdkafka" else "kafka")
+# kafka-python 3.0 makes the class of a response at its first use. If two threads do that at once, it keeps a weak reference to the class that
+# is thrown away, and its connections hang after the next collection.
+gc.disable()
 cases = json.loads(sys.argv[2])
 print(json.dumps(list(ThreadPoolExecutor(len(cases)).map(run, cases))), flush=True)
 os._exit(0)
