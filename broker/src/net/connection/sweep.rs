@@ -1,4 +1,4 @@
-//! The deadlines of a connection, which the shard's sweeper checks once a second.
+//! The deadlines of a connection, which the shard's sweeper checks once a second, and the low-water mark that lasts until its next check.
 
 use std::io;
 use std::time::Instant;
