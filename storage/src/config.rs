@@ -176,7 +176,8 @@ pub struct StoreConfig {
     pub tail_budget_bytes: usize,
     /// Largest chunk of memory a partition's tail takes at once, bytes, a multiple of 4096. Default 256 KiB, range 4 KiB to 16 MiB.
     pub tail_chunk_bytes_max: usize,
-    /// Size of one write to a segment, bytes, a multiple of 4096. Default 1 MiB, range 4 KiB to 16 MiB.
+    /// Size of one write to a segment, bytes, a multiple of 4096; twice that while no acknowledgement waits for the device. Default 1 MiB,
+    /// range 4 KiB to 16 MiB.
     pub flush_chunk_bytes: usize,
     /// How often data that waits in the journal is checkpointed although nothing presses. Default 2 s, at least 1 ms.
     pub flush_interval: Duration,
@@ -197,6 +198,9 @@ pub struct StoreConfig {
     pub sendfile: bool,
     /// Largest answer of one read that has to go through memory (no `sendfile`), bytes. Default 1 MiB, at least 4 KiB.
     pub copied_read_bytes_max: u32,
+    /// Memory for records that are read past the page cache and not sent yet, bytes; beyond it they go through the page cache. Default
+    /// 32 MiB.
+    pub uncached_budget_bytes: usize,
 }
 
 impl Default for StoreConfig {
@@ -218,6 +222,7 @@ impl Default for StoreConfig {
             preallocate_step_bytes: 64 << 20,
             sendfile: true,
             copied_read_bytes_max: 1 << 20,
+            uncached_budget_bytes: 32 << 20,
         }
     }
 }

@@ -32,6 +32,10 @@ pub const SHARED_MEMORY_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// Bytes that a thread which reads old records asks the device for at once: a journal's write waits behind what the device is already
 /// doing.
 pub const READ_PIECE_BYTES: u64 = 128 * 1024;
+/// The same for reads into memory while nobody produces: what consumers ask of a partition by default, with the blocks at both ends.
+pub const READ_PIECE_ALONE_BYTES: u64 = 1280 * 1024;
+/// Nobody produces if no write of a journal has begun for so long.
+pub const READ_ALONE_AFTER: std::time::Duration = std::time::Duration::from_millis(250);
 /// While writes of the journal are in flight, such a thread begins one piece in this time: what consumers of old records get beside a
 /// producer that never pauses, 64 MiB/s for each thread.
 pub const READ_PIECE_EVERY: std::time::Duration = std::time::Duration::from_millis(2);

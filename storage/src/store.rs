@@ -60,7 +60,7 @@ pub struct StoreStats {
     pub backpressure: u64,
     /// Blocks of segments that were found to be other than what was written; each is refused to readers.
     pub damaged_blocks: u64,
-    /// Bytes of segments that were read to check them before readers got them; again whenever they had left the page cache.
+    /// Bytes of segments that were read to check them before readers got them; again whenever they came from the disk.
     pub checked_bytes: u64,
     /// Free bytes of the device as of the last look, 0 before the first.
     pub free_bytes: u64,

@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use coreline_storage::data_dir::{DataDir, JournalId};
-use coreline_storage::io::GlommioDisk;
-use coreline_storage::{AppendContext, AppendError, AppendOrigin, Log, LogConfig, ReadSpan, Store, StoreConfig, recover};
+use coreline_storage::io::{GlommioDisk, page_cache};
+use coreline_storage::log::Reader;
+use coreline_storage::log::read_plan::ReadRequest;
+use coreline_storage::{AppendContext, AppendError, AppendOrigin, Log, LogConfig, ReadPlan, ReadSpan, Store, StoreConfig, recover};
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::{BatchBuilder, Origin, RawBatch, ValidBatch};
@@ -27,6 +29,7 @@ fn config() -> StoreConfig {
         journal_file_bytes: 1 << 20,
         journal_bytes_max: 4 << 20,
         tail_budget_bytes: 1 << 20,
+        uncached_budget_bytes: 1 << 20,
         flush_chunk_bytes: 64 << 10,
         flush_interval: Duration::from_millis(20),
         ..StoreConfig::default()
@@ -35,6 +38,10 @@ fn config() -> StoreConfig {
 
 fn log_config() -> LogConfig {
     LogConfig { segment_bytes: 512 << 10, ..LogConfig::default() }
+}
+
+fn request(offset: Offset, max_bytes: u32) -> ReadRequest {
+    ReadRequest { offset, max_bytes, upper: Offset::MAX, at_least_one: true }
 }
 
 fn batch(number: u64) -> ValidBatch {
@@ -231,7 +238,7 @@ fn a_direct_read_gives_the_same_bytes_and_leaves_the_page_cache_alone() {
         log.set_high_watermark(log.log_end_offset());
         let (mut offset, mut found) = (Offset::ZERO, Vec::new());
         while offset < log.log_end_offset() {
-            let plan = log.read_direct(offset, 100_000, log.log_end_offset()).await.unwrap();
+            let plan = log.read_for(Reader::Once, request(offset, 100_000)).await.unwrap();
             for span in plan.spans {
                 let ReadSpan::Memory(bytes) = span else { panic!("a file span at offset {offset}") };
                 found.extend_from_slice(&bytes);
@@ -241,6 +248,82 @@ fn a_direct_read_gives_the_same_bytes_and_leaves_the_page_cache_alone() {
         assert!(found == expected);
         assert_eq!(store.stats().checked_bytes, 0, "bytes that came through the page cache");
         assert!(read_all(&log).await.1 > 512 << 10, "an ordinary read uses the files");
+        close(store, tasks).await;
+    });
+    shard.unwrap().join().unwrap();
+}
+
+/// A closed store with a sealed segment of 4 MiB and more that is not in the page cache; the segment's path and the log's bytes.
+async fn cold_log(root: &Path) -> (PathBuf, Vec<u8>) {
+    let (store, tasks) = open(root).await;
+    let log = store.open_log(tp(0), LogConfig { segment_bytes: 4 << 20, ..log_config() }).await.unwrap();
+    let mut bytes = Vec::new();
+    for number in 0..1100 {
+        bytes.extend(append(&store, &log, number).await);
+    }
+    close(store, tasks).await;
+    (DataDir::new(root).partition(tp(0)).join("00000000000000000000.log"), bytes)
+}
+
+/// What a reader gets in one piece of memory.
+fn copied(plan: &ReadPlan) -> Option<&[u8]> {
+    if let [ReadSpan::Memory(bytes)] = &plan.spans[..] { Some(bytes) } else { None }
+}
+
+#[test]
+fn a_copying_reader_gets_long_ranges_past_the_page_cache_while_there_is_memory() {
+    let temp = tempfile::tempdir().unwrap();
+    let root = temp.path().to_path_buf();
+    let shard = glommio::LocalExecutorBuilder::default().spawn(move || async move {
+        let (path, expected) = cold_log(&root).await;
+        let (store, tasks) = open(&root).await;
+        let log = store.open_log(tp(0), log_config()).await.unwrap();
+        log.set_high_watermark(log.log_end_offset());
+        let read = async |offset, most| log.read_for(Reader::Copying, request(offset, most)).await.unwrap();
+        let (mut offset, mut at, mut unsent) = (Offset::ZERO, 0, Vec::new());
+        // Each takes 512 KiB, and answers may hold one and a half times the budget.
+        for _ in 0..3 {
+            let plan = read(offset, 300_000).await;
+            assert!(copied(&plan) == Some(&expected[at..at + plan.bytes]), "at {at}");
+            (offset, at) = (plan.next_offset, at + plan.bytes);
+            unsent.push(plan);
+        }
+        let file = File::open(&path).unwrap();
+        assert!(!page_cache::is_resident(file.as_fd(), 0, 4096));
+        assert!(copied(&read(offset, 300_000).await).is_none(), "there is no memory left");
+        drop(unsent);
+        assert!(copied(&read(offset, 300_000).await).is_none(), "it is in the page cache now");
+        assert!(copied(&read(Offset::new(1000), 200_000).await).is_none(), "the range is short");
+        let last = read(Offset::new(1600), 700_000).await;
+        let end = file.metadata().unwrap().len() as usize;
+        assert!(!end.is_multiple_of(4096) && copied(&last) == Some(&expected[end - last.bytes..end]), "up to the end of the file");
+        close(store, tasks).await;
+    });
+    shard.unwrap().join().unwrap();
+}
+
+#[test]
+fn a_copying_reader_gets_what_lies_before_damage_and_then_the_error() {
+    let temp = tempfile::tempdir().unwrap();
+    let root = temp.path().to_path_buf();
+    let shard = glommio::LocalExecutorBuilder::default().spawn(move || async move {
+        let (path, expected) = cold_log(&root).await;
+        let file = File::options().write(true).open(&path).unwrap();
+        file.write_all_at(&[!expected[1_000_000]], 1_000_000).unwrap();
+        file.sync_all().unwrap();
+        nix::fcntl::posix_fadvise(&file, 0, 0, nix::fcntl::PosixFadviseAdvice::POSIX_FADV_DONTNEED).unwrap();
+        let (store, tasks) = open(&root).await;
+        let log = store.open_log(tp(0), log_config()).await.unwrap();
+        log.set_high_watermark(log.log_end_offset());
+        let (mut offset, mut served) = (Offset::ZERO, 0);
+        let error = loop {
+            match log.read_for(Reader::Copying, request(offset, 400_000)).await {
+                Ok(plan) if plan.bytes > 0 => (offset, served) = (plan.next_offset, served + plan.bytes),
+                Ok(_) => panic!("all was served"),
+                Err(error) => break error.to_string(),
+            }
+        };
+        assert!(error.contains("checksum mismatch in bytes 983040..") && (970_000..=983_040).contains(&served), "{served}: {error}");
         close(store, tasks).await;
     });
     shard.unwrap().join().unwrap();

@@ -13,6 +13,8 @@ use coreline_storage::config::{CleanupPolicy, DurabilityClass};
 use coreline_storage::data_dir::{DataDir, JournalId, Meta};
 use coreline_storage::io::Disk;
 use coreline_storage::io::sim::{CrashMode, Rng, SimDisk};
+use coreline_storage::log::Reader;
+use coreline_storage::log::read_plan::ReadRequest;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, Log, LogConfig, ReadSpan, Store, StoreConfig, recover};
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::record::control::EndTransactionMarker;
@@ -232,7 +234,9 @@ impl Model {
         let (mut next, mut read, mut empty) = (at(from), BTreeSet::new(), 0);
         while next < at(stable) && empty < 3 {
             log.load().await.unwrap();
-            let (plan, aborted) = log.read_committed(next, [1, 700, 1 << 20][self.between(0, 2)], at(stable), true).await.unwrap();
+            let request =
+                ReadRequest { offset: next, max_bytes: [1, 700, 1 << 20][self.between(0, 2)], upper: at(stable), at_least_one: true };
+            let (plan, aborted) = log.read_committed(Reader::Sendfile, request).await.unwrap();
             let mut bytes = BytesMut::new();
             for span in &plan.spans {
                 let ReadSpan::Memory(part) = span else { panic!("the simulated disk has no sendfile") };

@@ -442,6 +442,10 @@ settings! {
         read_ahead_threads: i32 = "read.ahead.threads" => Spec::new("2").range(1, 64);
         /// Most bytes that are read ahead of consumers at once, for the whole process. 0 disables reading ahead.
         read_ahead_bytes: i64 = "read.ahead.bytes" => Spec::new("33554432").at_least(0).unit(Unit::Bytes);
+        /// Memory per shard for old records that are read past the page cache for consumers with TLS, which takes less CPU time. Responses
+        /// that clients have not read yet may hold half as much in addition. At the limit, and with 0, the records go through the page
+        /// cache and are read ahead, which is faster on a disk with a long latency.
+        read_direct_bytes: i64 = "read.direct.bytes" => Spec::new("33554432").at_least(0).unit(Unit::Bytes);
 
         /// Free bytes in the data directory's file system below which produce requests are refused with KAFKA_STORAGE_ERROR, which clients
         /// retry. Accepted records that are not in segments yet do not count as free. -1 takes 2 %, between 64 and 512 MiB (a quarter of a

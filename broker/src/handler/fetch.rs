@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coreline_storage::log::Reader;
 use coreline_storage::log::aborted::Aborted;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
@@ -58,6 +59,7 @@ struct Row {
     target: Result<TopicPartition, ErrorCode>,
     source: Source,
     committed_only: bool,
+    reader: Reader,
     fetched: Fetched,
     /// False if the session makes it unnecessary in the response.
     is_sent: bool,
@@ -65,7 +67,7 @@ struct Row {
 
 impl Row {
     fn part(&self, partition: TopicPartition) -> FetchPart {
-        FetchPart { partition, want: self.want, source: self.source, committed_only: self.committed_only }
+        FetchPart { partition, want: self.want, source: self.source, committed_only: self.committed_only, reader: self.reader }
     }
 }
 
@@ -105,6 +107,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         }
     };
     let mut rows: List<Row> = List::default();
+    let committed_only = request.isolation_level == READ_COMMITTED;
+    let reader = if ctx.connection.protocol.is_tls() { Reader::Copying } else { Reader::Sendfile };
     let follower = (request.replica_id >= 0)
         .then(|| if gate.cluster() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::TopicAuthorizationFailed });
     for (key, want) in wanted {
@@ -115,7 +119,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         };
         let fetched = Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError));
         let source = target.map_or(Source::Leader, |id| other_replicas::source(shard, &image, id, &request.rack_id));
-        rows.push(Row { key, want, target, source, committed_only: request.isolation_level == READ_COMMITTED, fetched, is_sent: true });
+        rows.push(Row { key, want, target, source, committed_only, reader, fetched, is_sent: true });
     }
     if !gate.is_off() && follower.is_none() {
         authorize(&gate, &image, &mut rows, &mut pace).await;

@@ -5,6 +5,7 @@
 use std::rc::Rc;
 
 use coreline_storage::io::Disk;
+use coreline_storage::log::read_plan::ReadRequest;
 use coreline_storage::{ReadError, ReadSpan};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
@@ -152,11 +153,12 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
         return answer;
     }
     // Boxed, because this future is large and most reads do not need it.
-    let (log, committed_only) = (log.clone(), part.committed_only);
+    let (log, committed_only, reader) = (log.clone(), part.committed_only, part.reader);
+    let request = ReadRequest { offset: from, max_bytes: most, upper: end, at_least_one };
     let read = async move {
         match committed_only {
-            true => log.read_committed(from, most, end, at_least_one).await,
-            false => Ok((log.read(from, most, end, at_least_one).await?, Vec::new())),
+            true => log.read_committed(reader, request).await,
+            false => Ok((log.read_for(reader, request).await?, Vec::new())),
         }
     };
     match BoxedFuture::new(read).await {

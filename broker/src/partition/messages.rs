@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_storage::log::Reader;
 use coreline_storage::log::aborted::Aborted;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
@@ -128,6 +129,8 @@ pub struct FetchPart {
     pub source: Source,
     /// Only records below the last stable offset (`read_committed`).
     pub committed_only: bool,
+    /// How the consumer's connection sends old records.
+    pub reader: Reader,
 }
 
 /// What one partition gives to a fetch.

@@ -10,6 +10,8 @@ use std::io;
 use std::rc::Rc;
 
 use coreline_storage::io::Disk;
+use coreline_storage::log::Reader;
+use coreline_storage::log::read_plan::ReadRequest;
 use coreline_storage::{ReadError, StorageError};
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -132,7 +134,8 @@ async fn read_log<D: Disk>(partition: &Partition<D>, read: &Read, chunks: &mut V
         return Ok(next);
     }
     if read.is_paced {
-        let plan = Box::pin(log.read_direct(read.from, read.max_bytes, log_end)).await?;
+        let request = ReadRequest { offset: read.from, max_bytes: read.max_bytes, upper: log_end, at_least_one: true };
+        let plan = Box::pin(log.read_for(Reader::Once, request)).await?;
         chunks.extend(plan.spans.into_iter().map(into_chunk));
         return Ok(plan.next_offset);
     }

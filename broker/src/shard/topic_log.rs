@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use coreline_storage::log::Reader;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -151,7 +152,8 @@ impl CoordinatorLog for TopicLog {
                 current_leader_epoch: epoch,
                 last_fetched_epoch: LeaderEpoch::NONE,
             };
-            let parts = List::of(FetchPart { partition: id, want, source: Source::Leader, committed_only: false });
+            let parts =
+                List::of(FetchPart { partition: id, want, source: Source::Leader, committed_only: false, reader: Reader::Sendfile });
             let PartitionReply::Fetched(answers) = self.ask(id, PartitionRequest::FetchRead { parts, max_bytes: READ_BYTES }).await? else {
                 return Err(ErrorCode::UnknownServerError);
             };

@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::io::Write;
+use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use coreline_storage::io::page_cache;
 use nix::sys::signal::Signal;
 
 use crate::certificates::Authority;
@@ -26,15 +28,15 @@ fn records_from_memory_and_from_files_arrive_whole() {
     let file = home.path().join("server.properties");
     fs::write(&file, format!("ssl.keystore.key={}\nssl.keystore.certificate.chain={}\n", inline(&own.key), inline(&own.certificate)))
         .unwrap();
-    let start = || {
-        let mut command = server::command(data.path(), &[("TLS", "SSL")], &[]);
+    let start = |settings: &[&str]| {
+        let mut command = server::command(data.path(), &[("TLS", "SSL")], settings);
         command.arg("--config").arg(&file);
         Broker::run(command)
     };
     let run = |broker: &Broker, line: &str| {
         coreline(home.path(), &format!("{line} -b {} --tls -X ssl.ca.location={ca}", server::address(broker, "TLS"))).unwrap()
     };
-    let broker = start();
+    let broker = start(&[]);
     run(&broker, "topic create t");
     let mut stream = stream::over(connect(server::address(&broker, "TLS")), &stream::config(&ca, None));
     let mut expected = String::new();
@@ -50,9 +52,14 @@ fn records_from_memory_and_from_files_arrive_whole() {
     assert!(!(shown + &broker.log.text()).contains("PRIVATE KEY"));
     broker.stop();
     assert_eq!(read_frame(&mut stream), None, "a stop says goodbye in TLS");
-    let broker = start();
-    assert!(run(&broker, "consume t -o start -n 12") == expected, "from files");
-    broker.stop();
+    let partition = fs::read_dir(data.path().join("topics")).unwrap().next().unwrap().unwrap().path();
+    let segment = fs::File::open(partition.join("00000000000000000000.log")).unwrap();
+    for (setting, fills_page_cache) in [("read.direct.bytes=33554432", false), ("read.direct.bytes=0", true)] {
+        let broker = start(&[setting]);
+        assert!(run(&broker, "consume t -o 6 -n 6") == expected.split_inclusive('\n').skip(6).collect::<String>(), "with {setting}");
+        assert_eq!(page_cache::is_resident(segment.as_fd(), 1 << 20, 4 << 20), fills_page_cache, "with {setting}");
+        broker.stop();
+    }
 }
 
 #[test]

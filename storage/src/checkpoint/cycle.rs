@@ -55,7 +55,10 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         let due = since_last >= store.config.flush_interval || (much && since_last >= store.config.flush_interval / 8);
         let waited_for = store.has_waiting_appends();
         let is_behind = journal_pressed || memory_pressed || waited_for || store.memory.unflushed() >= RESTART_BYTES / 2;
-        let write_bytes = if is_behind { usize::MAX } else { write_bytes_for(written, since_last, frames_awaited > last_awaited[1]) };
+        let is_awaited = frames_awaited > last_awaited[1];
+        let largest = store.config.flush_chunk_bytes * if is_awaited { 1 } else { UNAWAITED_CHUNKS };
+        let write_bytes = if is_behind { largest } else { write_bytes_for(written, since_last, is_awaited).min(largest) };
+        let write_behind_bytes = 2 * largest as u64;
         // Also if only frames of deleted logs are left and appends wait for their space.
         let dirty = store.dirty_count() > 0 || (waited_for && needless(store) > checkpoints.covered.get());
         if dirty && (journal_pressed || memory_pressed || due || waited_for) {
@@ -92,7 +95,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             store.disk.sleep(std::time::Duration::ZERO).await;
             continue;
         }
-        if store.memory.unflushed() >= store.write_behind_bytes() {
+        if store.memory.unflushed() >= write_behind_bytes {
             store.journal.flush_written().await?;
             let _lock = checkpoints.lock().await;
             match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind, write_bytes).await {
@@ -103,9 +106,10 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
                 done => done?,
             }
         }
-        store.memory.wake_after(store.write_behind_bytes());
+        store.memory.wake_after(write_behind_bytes);
         if !dirty && since_last >= store.config.flush_interval * IDLE_INTERVALS {
             store.memory.pool().shrink();
+            store.uncached_memory.shrink();
             store.open.buffers().clear();
         }
         wait(store, since).await;
@@ -119,6 +123,8 @@ async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
 
 /// Bytes of journal written since the last cycle that make the next one due.
 const RESTART_BYTES: u64 = 32 << 20;
+/// Largest write to a segment while no acknowledgement waits for the device, in chunks.
+const UNAWAITED_CHUNKS: usize = 2;
 /// Where each log has written this many blocks since the last cycle, its last one is written too although it is not full.
 const LAST_BLOCK_SHARE: u64 = 16;
 
@@ -138,7 +144,7 @@ pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> R
     let file = checkpoints.lock().await;
     let newest = store.journal.usage().newest;
     unless_full(store, store.wait_durable(newest)).await??;
-    cycle(checkpoints, file, newest, usize::MAX, true).await
+    cycle(checkpoints, file, newest, store.config.flush_chunk_bytes, true).await
 }
 
 /// One checkpoint. Partly filled blocks are written where they hold bytes of frames up to `horizon`.

@@ -9,7 +9,9 @@
 
 use std::alloc::Layout;
 use std::cell::Cell;
+use std::io;
 use std::ops::Range;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -204,6 +206,18 @@ impl Chunk {
         }
         self.len.set(len + taken);
         taken
+    }
+
+    /// Reads up to `most` bytes of a file, as far as they fit, after the published bytes and publishes them. Blocks. Returns their number.
+    pub fn append_from(&self, file: BorrowedFd<'_>, position: u64, most: usize) -> io::Result<usize> {
+        let position = libc::off_t::try_from(position).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
+        let (len, most) = (self.len(), most.min(self.remaining()));
+        // SAFETY: the range `len..len + most` lies within the allocation and above the published length, as in `append`. Only what the
+        // kernel has written is published.
+        let read = unsafe { libc::pread(file.as_raw_fd(), self.block.memory().start.as_ptr().add(len).cast(), most, position) };
+        let read = usize::try_from(read).map_err(|_| io::Error::last_os_error())?;
+        self.len.set(len + read);
+        Ok(read)
     }
 
     /// Published bytes.

@@ -1,12 +1,13 @@
-//! Reads a range of a segment through the page cache, as `sendfile` would, and computes the checksum of each block.
+//! Reads a range of a segment and computes the checksum of each block: through the page cache, as `sendfile` would, or into memory.
 
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
+use std::time::Instant;
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-use super::{ReadThrottle, page_cache};
+use super::{Chunk, JournalIo, ReadThrottle, page_cache};
 use crate::limits::READ_PIECE_BYTES;
 
 /// Returns the CRC-32 of each `block` bytes and the number of bytes read. An error comes with the position of the unreadable block.
@@ -43,4 +44,26 @@ pub(super) fn read(
         at += want as u64;
     }
     Ok((sums, range.end - range.start))
+}
+
+/// Reads all of the range into an empty chunk, from a file that is open for direct I/O, and returns it with the CRC-32 of each block.
+pub(super) fn read_direct(
+    file: &OwnedFd,
+    range: Range<u64>,
+    (block, alignment): (u32, usize),
+    memory: Chunk,
+    throttle: &mut ReadThrottle,
+) -> io::Result<(Chunk, Vec<u32>)> {
+    let len = (range.end - range.start) as usize;
+    while memory.len() < len {
+        let piece = (len - memory.len()).next_multiple_of(alignment).min(throttle.piece_bytes(JournalIo::begun(), Instant::now()));
+        throttle.give_way(piece as u64);
+        match memory.append_from(file.as_fd(), range.start + memory.len() as u64, piece) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
+            _ => {}
+        }
+    }
+    let sums = memory.bytes()[..len].chunks(block as usize).map(crc32fast::hash).collect();
+    Ok((memory, sums))
 }

@@ -1,4 +1,4 @@
-//! `Buffers`: keeps a few direct-I/O buffers of one size for reuse, so that steady writing causes neither allocations nor page faults.
+//! `Buffers`: keeps a few direct-I/O buffers of the full sizes for reuse, so that steady writing causes neither allocations nor page faults.
 //!
 //! Single-threaded. Keeps at most `kept_max` buffers and frees the others. `clear` frees all while there is nothing to write.
 
@@ -12,21 +12,25 @@ pub(crate) struct Buffers<D: Disk> {
 }
 
 impl<D: Disk> Buffers<D> {
-    /// Keeps up to `kept_max` buffers of exactly `len` bytes.
+    /// Keeps up to `kept_max` buffers of `len` bytes or a multiple.
     pub(crate) fn new(len: usize, kept_max: usize) -> Buffers<D> {
         Buffers { len, kept_max, kept: Vec::new() }
     }
 
     /// A buffer of `len` bytes with unspecified content.
     pub(crate) fn take(&mut self, disk: &D, len: usize) -> D::Buffer {
-        let kept = if len == self.len { self.kept.pop() } else { None };
+        let kept = self.kept.pop_if(|kept| kept.len() == len);
         kept.unwrap_or_else(|| disk.buffer_for_overwrite(len))
     }
 
     /// Keeps a buffer whose write is complete, if it has the right size.
     pub(crate) fn put(&mut self, buffer: D::Buffer) {
-        if buffer.len() == self.len && self.kept.len() < self.kept_max {
-            self.kept.push(buffer);
+        if buffer.len().is_multiple_of(self.len) {
+            // Those of another size may not be asked for again.
+            self.kept.retain(|kept| kept.len() == buffer.len());
+            if self.kept.len() < self.kept_max {
+                self.kept.push(buffer);
+            }
         }
     }
 
@@ -53,6 +57,8 @@ mod tests {
         assert_eq!(buffers.take(&disk, 8192).bytes().as_ptr(), address);
         (0..3).for_each(|_| buffers.put(disk.buffer(8192)));
         assert_eq!(buffers.kept.len(), 2);
+        buffers.put(disk.buffer(16_384));
+        assert_eq!(buffers.kept.iter().map(DiskBuffer::len).collect::<Vec<_>>(), [16_384]);
         buffers.clear();
         assert!(buffers.kept.is_empty());
     }

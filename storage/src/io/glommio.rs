@@ -27,11 +27,15 @@ use crate::io::DiskSpace;
 use super::block_sums;
 use super::blocking::{blocking, fine_if_absent, too_long, write_small};
 use super::check_threads::CheckThreads;
+use super::disk_stats::DiskStats;
 use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::{Piece, SharedMemory};
 use super::write_threads::{WriteThreads, Written};
-use super::{DirEntry, Disk, DiskBuffer, DiskFile, Gathered, IoError, IoOp, IoResult, OpenMode, ReactorTurn, Sleep, closer, regular};
+use super::{
+    Chunk, DirEntry, Disk, DiskBuffer, DiskFile, Gathered, IoError, IoOp, IoResult, OpenMode, ReactorTurn, Sleep, closer, descriptors,
+    regular,
+};
 
 /// Largest single read submitted to the ring, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -41,23 +45,6 @@ const READS_AT_ONCE: usize = 4;
 const WRITE_THREADS: usize = 2;
 /// Threads that check old records before they are served.
 const CHECK_THREADS: usize = 2;
-
-/// Counters of one shard's disk since it was opened.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DiskStats {
-    /// Direct writes completed.
-    pub writes: u64,
-    /// Bytes of these writes.
-    pub bytes_written: u64,
-    /// Direct reads completed.
-    pub reads: u64,
-    /// Bytes of these reads.
-    pub bytes_read: u64,
-    /// Flushes of files, directories and the file system.
-    pub syncs: u64,
-    /// Operations that failed.
-    pub errors: u64,
-}
 
 /// Direct I/O through glommio. Clones share it. Must be used on the executor it was opened on.
 #[derive(Clone)]
@@ -544,6 +531,21 @@ impl DiskFile for GlommioFile {
         self.0.disk.count(read, |stats, bytes| {
             stats.reads += 1;
             stats.bytes_read += bytes.len() as u64;
+        })
+    }
+
+    async fn read_summed(&self, range: Range<u64>, block: u32, memory: Chunk) -> IoResult<(Chunk, Vec<u32>)> {
+        let (disk, Range { start, end }) = (&self.0.disk, range.clone());
+        let failed = |e| self.0.error(IoOp::Read, Some(start), e);
+        // The thread needs a descriptor of its own, because it goes on if nobody waits for it any more.
+        let (file, alignment) = (self.as_fd().try_clone_to_owned().map_err(failed)?, disk.probe.alignment);
+        if descriptors::is_reserved(&file) {
+            return Err(failed(io::Error::from_raw_os_error(libc::EMFILE)));
+        }
+        let read = disk.check_threads.run(move |throttle| block_sums::read_direct(&file, range, (block, alignment), memory, throttle));
+        disk.count(read.await.map_err(failed), |stats, _| {
+            stats.reads += 1;
+            stats.bytes_read += end - start;
         })
     }
 

@@ -19,6 +19,7 @@ mod check_threads;
 pub(crate) mod closer;
 pub mod descriptors;
 pub mod disk_space;
+mod disk_stats;
 mod gathered;
 pub mod glommio;
 #[cfg(test)]
@@ -45,6 +46,7 @@ use bytes::Bytes;
 pub use crate::error::{IoError, IoOp, IoResult};
 pub use aligned::{Chunk, ChunkPool, Slice};
 pub use disk_space::DiskSpace;
+pub use disk_stats::DiskStats;
 pub use gathered::Gathered;
 pub use glommio::GlommioDisk;
 /// The production disk, so that callers need not name the I/O engine.
@@ -122,6 +124,11 @@ pub trait DiskFile: Clone + 'static {
     fn write_piece_now(&self, piece: Rc<Piece>, position: u64, sync: bool) -> impl Future<Output = IoResult<Duration>>;
     /// Reads up to `len` bytes from any position; shorter only at the end of the file.
     fn read_at(&self, position: u64, len: usize) -> impl Future<Output = IoResult<Vec<u8>>>;
+    /// Reads a range that begins at an aligned position into an empty chunk, and computes the CRC-32 of each `block` bytes. On another
+    /// thread, which lets the journal go first; `Unsupported` on a simulated disk.
+    fn read_summed(&self, range: Range<u64>, _block: u32, _memory: Chunk) -> impl Future<Output = IoResult<(Chunk, Vec<u32>)>> {
+        std::future::ready(Err(IoError::new(IoOp::Read, self.path(), Some(range.start), std::io::ErrorKind::Unsupported.into())))
+    }
     /// Makes everything written to this file durable (`fdatasync`).
     fn sync(&self) -> impl Future<Output = IoResult<()>>;
     /// Size in bytes.

@@ -4,7 +4,9 @@
 use std::time::{Duration, Instant};
 
 use super::{JournalIo, read_rate};
-use crate::limits::{READ_GIVES_WAY_MAX, READ_GIVES_WAY_STEP, READ_PIECE_EVERY};
+use crate::limits::{
+    READ_ALONE_AFTER, READ_GIVES_WAY_MAX, READ_GIVES_WAY_STEP, READ_PIECE_ALONE_BYTES, READ_PIECE_BYTES, READ_PIECE_EVERY,
+};
 
 /// The waiting time of one thread. Every piece it reads earns some waiting time for the next ones. So a single slow write is waited for,
 /// while a producer that never pauses still leaves the thread one piece per [`READ_PIECE_EVERY`].
@@ -12,17 +14,27 @@ use crate::limits::{READ_GIVES_WAY_MAX, READ_GIVES_WAY_STEP, READ_PIECE_EVERY};
 pub struct ReadThrottle {
     /// Latest start of the next piece.
     due: Instant,
+    /// The number of journal writes that had begun at the last look, and when it last was seen to change.
+    writes: (u64, Instant),
 }
 
 impl ReadThrottle {
     /// Starts without earned waiting time.
     pub fn new(now: Instant) -> ReadThrottle {
-        ReadThrottle { due: now }
+        ReadThrottle { due: now, writes: (0, now) }
     }
 
     /// Starts a new window. Idle time neither earns nor costs waiting time.
     pub fn window(&mut self, now: Instant) {
         self.due = self.due.max(now + READ_PIECE_EVERY);
+    }
+
+    /// Size of the next piece, given the number of journal writes that have begun so far. It is larger while nobody produces.
+    pub fn piece_bytes(&mut self, writes: u64, now: Instant) -> usize {
+        if writes != self.writes.0 {
+            self.writes = (writes, now);
+        }
+        (if now < self.writes.1 + READ_ALONE_AFTER { READ_PIECE_BYTES } else { READ_PIECE_ALONE_BYTES }) as usize
     }
 
     /// How long the next piece may still wait.
@@ -100,6 +112,15 @@ mod tests {
         let began = Instant::now();
         ReadThrottle::new(began + Duration::from_millis(5)).give_way_to(|| 1);
         assert!(began.elapsed() >= Duration::from_millis(5));
+    }
+
+    #[test]
+    fn pieces_are_large_only_while_the_journals_rest() {
+        let start = Instant::now();
+        let mut throttle = ReadThrottle::new(start);
+        let looks = [(5, 1000), (5, 1249), (5, 1250), (5, 9000), (6, 9001), (7, 9200), (7, 9449), (7, 9450)];
+        let sizes = looks.map(|(writes, ms)| throttle.piece_bytes(writes, start + Duration::from_millis(ms)) >> 10);
+        assert_eq!(sizes, [128, 128, 1280, 1280, 128, 128, 128, 1280]);
     }
 
     #[test]

@@ -24,7 +24,7 @@ const SUMMED_AT_ONCE_BYTES: usize = 32 * 1024;
 /// which it is written at once: enough for the device, and still in the CPU's caches.
 const GATHER: (Duration, usize) = (Duration::from_millis(5), 256 * 1024);
 /// The same in shared memory, where a frame outlives the process anyway. Each write costs several wake-ups.
-const GATHER_SHARED: (Duration, usize) = (Duration::from_millis(20), 512 * 1024);
+const GATHER_SHARED: (Duration, usize) = (Duration::from_millis(20), 1024 * 1024);
 
 /// Frames that were not handed to the writer yet: the one being built and those that are full.
 pub(super) struct FrameQueue<D: Disk> {

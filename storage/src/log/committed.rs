@@ -8,9 +8,10 @@ use coreline_wire::record::BatchHeader;
 use super::aborted::{Aborted, AbortedIndex};
 use super::append_plan::producer_batch;
 use super::producer_state::{ActiveProducer, ProducerVerdict};
+use super::read_plan::ReadRequest;
 use super::shard_logs::ShardLogs;
 use super::transactions::Transaction;
-use super::{Log, LogInner, ReadError, ReadPlan, aborted_file};
+use super::{Log, LogInner, ReadError, ReadPlan, Reader, aborted_file};
 use crate::error::StorageError;
 use crate::io::Disk;
 
@@ -68,18 +69,13 @@ impl<D: Disk> Log<D> {
         index.files_for(from, to).next().is_none().then(|| index.recent_for(from, to).collect())
     }
 
-    /// As `read`, below a last stable offset, with the aborted transactions that overlap the batches. Empty if the index of these has
+    /// As `read_for`, below a last stable offset, with the aborted transactions that overlap the batches. Empty if the index of these has
     /// changed meanwhile, or has to be made again.
-    pub async fn read_committed(
-        &self,
-        offset: Offset,
-        max_bytes: u32,
-        stable: Offset,
-        at_least_one: bool,
-    ) -> Result<(ReadPlan, Vec<Aborted>), ReadError> {
+    pub async fn read_committed(&self, reader: Reader, request: ReadRequest) -> Result<(ReadPlan, Vec<Aborted>), ReadError> {
+        let offset = request.offset;
         let void_below = || self.0.state.borrow().producers.transactions().map_or(Offset::ZERO, |all| all.aborted.void_below());
         let (cuts, void_before) = (self.0.state.borrow().cuts, void_below());
-        let plan = self.read(offset, max_bytes, stable, at_least_one).await?;
+        let plan = self.read_for(reader, request).await?;
         let aborted = aborted(&*self.0.store()?, &self.0, offset, plan.next_offset).await?;
         // Batches from before a compaction need the transactions that it has made void.
         let is_steady = self.0.state.borrow().cuts.none_since(cuts) && (void_below() == void_before || void_below() <= offset);

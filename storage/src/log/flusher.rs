@@ -131,7 +131,9 @@ pub(crate) async fn flush_all<D: Disk>(
     write_bytes: usize,
 ) -> Result<(), StorageError> {
     let failed: RefCell<Option<StorageError>> = RefCell::new(None);
-    let write_bytes = write_bytes.min(store.config.flush_chunk_bytes).next_multiple_of(store.disk.alignment()) as u32;
+    // Larger writes put no more bytes into the device's queue.
+    let at_once = store.config.flush_concurrency.div_ceil(write_bytes.div_ceil(store.config.flush_chunk_bytes));
+    let write_bytes = write_bytes.next_multiple_of(store.disk.alignment()) as u32;
     let turns = Turns::default();
     let flush = async |log: &Log<D>| {
         if failed.borrow().is_some() {
@@ -145,7 +147,7 @@ pub(crate) async fn flush_all<D: Disk>(
             }
         }
     };
-    futures_util::stream::iter(logs).for_each_concurrent(store.config.flush_concurrency, flush).await;
+    futures_util::stream::iter(logs).for_each_concurrent(at_once, flush).await;
     failed.into_inner().map_or(Ok(()), Err)
 }
 
@@ -177,7 +179,6 @@ async fn flush_log<D: Disk>(
             }
             let Some(step) = next_write(&state, mode, store.journal.completed(), write_bytes, alignment) else { return Ok(()) };
             let bytes = gather(store, &state, &step);
-            sum_up(&mut state, &step, bytes.parts(), alignment);
             let head_before = state.written_head.clone();
             if step.partial {
                 // From this moment on, not from the write's end: an append that comes while the write is in flight needs the image already.
@@ -187,6 +188,10 @@ async fn flush_log<D: Disk>(
             (step, bytes, head_before)
         };
         let (step, bytes, head_before) = step;
+        sum_up(store, log, &step, &bytes).await;
+        if log.state.borrow().deleted {
+            return Ok(());
+        }
         let written = bytes.buffer.len() as u64;
         turns.filled.set(turns.filled.get() + written);
         match write_step(store, log, &step, bytes).await {
@@ -258,15 +263,23 @@ fn gather<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) 
     Gathered { buffer, lent }
 }
 
-/// Hashes what a write adds to its segment: from memory, so that the sums say what the disk ought to hold.
-fn sum_up<'a>(state: &mut LogState, step: &SegmentWrite, parts: impl Iterator<Item = &'a [u8]>, alignment: u32) {
-    let crossing = state.tail.batches_from_position(step.segment_base, step.to).next();
-    let boundary = crossing.filter(|(base, batch)| *base == step.segment_base && batch.position < step.to).map(|(_, batch)| batch.position);
-    let Some(segment) = state.segments.get_mut(step.segment_base) else { return };
-    let mut at = step.from;
-    for part in parts {
+/// Hashes what a write adds to its segment: from memory, so that the sums say what the disk ought to hold. Others run after each chunk.
+async fn sum_up<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, step: &SegmentWrite, bytes: &Gathered<D::Buffer>) {
+    let boundary = {
+        let state = log.state.borrow();
+        let crossing = state.tail.batches_from_position(step.segment_base, step.to).next();
+        crossing.filter(|(base, _)| *base == step.segment_base).map_or(step.to, |(_, batch)| batch.position.min(step.to))
+    };
+    let (mut at, mut turn_at, chunk_bytes) = (step.from, step.from, store.config.flush_chunk_bytes);
+    for part in bytes.parts().flat_map(|part| part.chunks(chunk_bytes)) {
+        if (at - turn_at) as usize >= chunk_bytes {
+            store.disk.sleep(Duration::ZERO).await;
+            turn_at = at;
+        }
+        let mut state = log.state.borrow_mut();
+        let Some(segment) = state.segments.get_mut(step.segment_base) else { return };
         let len = (part.len() as u32).min(step.to - at);
-        segment.sums.extend(at, &part[..len as usize], alignment, boundary.unwrap_or(step.to));
+        segment.sums.extend(at, &part[..len as usize], store.disk.alignment() as u32, boundary);
         at += len;
     }
 }

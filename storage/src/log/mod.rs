@@ -33,6 +33,7 @@ pub mod tail;
 mod tail_memory;
 mod timestamp;
 pub mod transactions;
+mod uncached;
 
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -43,6 +44,7 @@ use bytes::Bytes;
 use coreline_wire::ids::{LeaderEpoch, Offset, Position, ProducerEpoch, ProducerId, TopicPartition};
 use coreline_wire::record::ValidBatch;
 
+pub use self::reader::Reader;
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
 use crate::io::{Disk, SendFile};
@@ -282,6 +284,7 @@ pub(crate) struct LogInner<D: Disk> {
     pub(crate) durable: Notify,
     /// Durable (or written) end that is not reported to the log yet; see `acks.rs`.
     pub(crate) completed_end: Cell<Option<Offset>>,
+    front: Cell<Option<uncached::Front>>,
 }
 
 type AckEndCallback = Rc<dyn Fn(Offset)>;
@@ -311,6 +314,7 @@ impl<D: Disk> Log<D> {
             swapped: Notify::default(),
             durable: Notify::default(),
             completed_end: Cell::new(None),
+            front: Cell::new(None),
         }))
     }
 
@@ -418,13 +422,12 @@ impl<D: Disk> Log<D> {
     /// Whole batches from the one that contains `offset` on, below `upper` (exclusive), at most `max_bytes`; with `at_least_one` the first
     /// batch is taken whatever its size. Empty when `offset` is at or above `upper` but not above the log end.
     pub async fn read(&self, offset: Offset, max_bytes: u32, upper: Offset, at_least_one: bool) -> Result<ReadPlan, ReadError> {
-        reader::read(&self.0, ReadRequest { offset, max_bytes, upper, at_least_one }, false).await.inspect_err(|e| self.note_read_error(e))
+        self.read_for(Reader::Sendfile, ReadRequest { offset, max_bytes, upper, at_least_one }).await
     }
 
-    /// As `read` with `at_least_one`, for a slow reader that reads once: into memory, without the page cache and without reading ahead.
-    pub async fn read_direct(&self, offset: Offset, max_bytes: u32, upper: Offset) -> Result<ReadPlan, ReadError> {
-        let request = ReadRequest { offset, max_bytes, upper, at_least_one: true };
-        reader::read(&self.0, request, true).await.inspect_err(|e| self.note_read_error(e))
+    /// As `read`, in the way that suits the reader.
+    pub async fn read_for(&self, reader: Reader, request: ReadRequest) -> Result<ReadPlan, ReadError> {
+        reader::read(&self.0, request, reader).await.inspect_err(|e| self.note_read_error(e))
     }
 
     /// As `read` for records in memory, without waiting or allocating: passes their bytes to `found` and returns the offset after them.

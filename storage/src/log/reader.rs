@@ -12,12 +12,23 @@ use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::read_plan::{self, KnownBatch, Prefer, ReadDecision, ReadRequest, ScanHint, SegmentRange};
 use super::state::LogState;
-use super::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader, locate, scan, sums};
+use super::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader, locate, scan, sums, uncached};
 use crate::error::StorageError;
 use crate::io::{Disk, IoError, IoOp, Slice, descriptors};
 use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
 use crate::segment::name;
+
+/// Who gets bytes of files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reader {
+    /// Somebody who sends ranges of files as they are.
+    Sendfile,
+    /// Somebody who has to bring them into memory, such as a connection with TLS. Long ranges come that way (`uncached.rs`).
+    Copying,
+    /// A slow reader that reads once: always into memory, without the page cache and without reading ahead.
+    Once,
+}
 
 /// Reads without waiting, when the answer is in memory.
 pub(super) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest, mut found: impl FnMut(Slice)) -> Option<Offset> {
@@ -27,8 +38,8 @@ pub(super) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest, 
     read_plan::is_from_memory(&state, request.offset, prefer).then(|| read_plan::from_memory(&state, &request, found))
 }
 
-/// Reads. With `is_direct`, bytes of files are returned as memory and bypass the page cache.
-pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadRequest, is_direct: bool) -> Result<ReadPlan, ReadError> {
+/// Reads.
+pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadRequest, mut reader: Reader) -> Result<ReadPlan, ReadError> {
     let store = log.store()?;
     let asked = request.offset;
     let mut hint: Option<ScanHint> = None;
@@ -37,7 +48,7 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
     // No file could be opened, or read where memory would do.
     let mut short: Option<StorageError> = None;
     for _ in 0..ATTEMPTS_MAX {
-        if is_direct || !store.open.send_supported() {
+        if reader == Reader::Once || !store.open.send_supported() {
             request.max_bytes = request.max_bytes.min(store.config.copied_read_bytes_max);
         }
         let prefer = if short.is_some() { Prefer::Memory } else { prefer(&store) };
@@ -71,8 +82,15 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
             {
                 request.max_bytes = store.config.copied_read_bytes_max;
             }
+            ReadDecision::Segment { range, next_offset } if reader == Reader::Copying && may_send(&store, log, next_offset) => {
+                if let Some(bytes) = Box::pin(uncached::read(&store, log, range)).await {
+                    log.state.borrow_mut().note_read_end(next_offset, range.segment_base, range.to);
+                    return Ok(ReadPlan { bytes: bytes.len(), spans: vec![ReadSpan::Memory(bytes)], next_offset });
+                }
+                (reader, hint) = (Reader::Sendfile, hint.filter(|_| log.swaps.get() == swaps));
+            }
             ReadDecision::Segment { range, next_offset } => {
-                let plan = match segment_plan(&store, log, range, next_offset, is_direct).await {
+                let plan = match segment_plan(&store, log, range, next_offset, reader == Reader::Once).await {
                     // It may still be in memory.
                     Err(error) if prefer == Prefer::File && error.is_unreadable() => {
                         (hint, short) = (None, Some(error));

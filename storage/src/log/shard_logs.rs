@@ -22,7 +22,7 @@ use super::{Log, LogInner};
 use crate::config::StoreConfig;
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
-use crate::io::{Disk, Poison};
+use crate::io::{ChunkPool, Disk, Poison};
 use crate::journal::{Journal, Ticket};
 use crate::limits::ALIGNMENT_MIN;
 use crate::notify::Notify;
@@ -37,6 +37,8 @@ pub(crate) struct ShardLogs<D: Disk> {
     pub(crate) journal: Journal<D>,
     pub(crate) poison: Poison,
     pub(crate) memory: TailMemory<D>,
+    /// For records that are read past the page cache, until they are sent.
+    pub(crate) uncached_memory: ChunkPool,
     pub(crate) open: OpenFiles<D>,
     pub(crate) acks: Acks<D>,
     pub(crate) space: SpaceGuard,
@@ -59,6 +61,7 @@ impl<D: Disk> ShardLogs<D> {
     pub(crate) fn new(disk: D, dir: DataDir, config: StoreConfig, journal: Journal<D>, poison: Poison, claims: Claims) -> ShardLogs<D> {
         ShardLogs {
             memory: TailMemory::new(config.tail_budget_bytes.next_multiple_of(ALIGNMENT_MIN)),
+            uncached_memory: ChunkPool::new(config.uncached_budget_bytes),
             open: OpenFiles::new(&config, disk.alignment()),
             acks: Acks::default(),
             space: SpaceGuard::new(claims, config.free_bytes_min == Some(0)),
@@ -200,11 +203,6 @@ impl<D: Disk> ShardLogs<D> {
     /// Bytes written to segments so far, padding included.
     pub(crate) fn segment_bytes_written(&self) -> u64 {
         self.segment_bytes_written.get()
-    }
-
-    /// Unflushed bytes from which on the flusher writes behind.
-    pub(crate) fn write_behind_bytes(&self) -> u64 {
-        2 * self.config.flush_chunk_bytes as u64
     }
 
     /// Counts a refused append and pushes the flusher.

@@ -4,8 +4,9 @@
 #   KAFKA_LIBS=DIR broker/tests/clients/perf/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
 #
 # It takes about ten minutes. ROUNDS (3) are the blocks of each kind, SHARDS (2) are Coreline's, PROTOCOLS (SSL) may be "SSL PLAINTEXT".
+# Records of 1,000 bytes go to PARTITIONS (8) in batches of BATCH (65536) bytes.
 # Each broker first takes and serves the same load unmeasured, Kafka for SECONDS_WARM (90), so that Java's compiler has done its work.
-# The first reader gets Coreline's records from the disk and Kafka's from the page cache; the second gets both from the page cache.
+# Kafka's records are read from the page cache. Coreline's come from the disk, except in the second read without TLS.
 # Only the broker's process counts: that includes Coreline's writes to the disk, and not the kernel's write-back for Kafka.
 set -euo pipefail
 coreline=$(realpath "$1") megabytes=${2:-1000} first=${3:-29092} protocols=${PROTOCOLS:-SSL}
@@ -31,7 +32,7 @@ controller.listener.names=CONTROLLER
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT
 listeners=PLAINTEXT://127.0.0.1:$plain,SSL://127.0.0.1:$tls,CONTROLLER://127.0.0.1:$controller
 log.dirs=$1
-num.partitions=4
+num.partitions=${PARTITIONS:-8}
 log.segment.delete.delay.ms=1000
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
@@ -56,7 +57,7 @@ perf() {
   tool "org.apache.kafka.tools.$1Performance" --bootstrap-server "127.0.0.1:$((base[$broker] + above[$protocol]))" \
     --command-config "$protocol.properties" --topic "$topic" --num-records $((megabytes * 1000)) "${@:2}" >"$1.log" 2>&1
 }
-produce() { perf Producer --record-size 1000 --throughput -1 --command-property acks=1 batch.size=262144 linger.ms=5; }
+produce() { perf Producer --record-size 1000 --throughput -1 --command-property acks=1 "batch.size=${BATCH:-65536}" linger.ms=5; }
 consume() { perf Consumer --timeout 60000 && ! grep -q WARNING Consumer.log; }
 both() { consume & produce; wait $!; }
 admin() { "$coreline" topic "$@" "$topic" -b "127.0.0.1:${base[$broker]}" >admin.log 2>&1; }

@@ -85,7 +85,7 @@ impl<D: Disk> Cleaner<D> {
         }
         let truncated = requests.iter().filter(|request| matches!(request.cut, Cut::Truncate(_)));
         let logs: Vec<_> = truncated.filter_map(|request| store.log(request.log.tp)).collect();
-        flush_all(store, &logs, FlushMode::Checkpoint(newest), usize::MAX).await?;
+        flush_all(store, &logs, FlushMode::Checkpoint(newest), store.config.flush_chunk_bytes).await?;
 
         let frame = FrameId { generation: store.journal.generation(), sequence: newest };
         let mark = SavedCut { journal: self.checkpoints.journal_id().0, frame, unfinished: true };
