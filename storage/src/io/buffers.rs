@@ -1,4 +1,4 @@
-//! `Buffers`: keeps a few direct-I/O buffers of the full sizes for reuse, so that steady writing causes neither allocations nor page faults.
+//! `Buffers`: keeps a few large direct-I/O buffers for reuse, so that steady writing causes neither allocations nor page faults.
 //!
 //! Single-threaded. Keeps at most `kept_max` buffers and frees the others. `clear` frees all while there is nothing to write.
 
