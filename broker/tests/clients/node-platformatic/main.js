@@ -80,12 +80,12 @@ async function withAdmin(args, work) {
 async function produce(args) {
   const topic = args.words[1]
   const acks = { all: -1, 1: 1, 0: 0 }[args.acks ?? 'all']
-  const producer = new Producer({ ...options(args), autocreateTopics: true, idempotent: Boolean(args.idempotent) })
+  const producer = new Producer({ ...options(args), ...(args.rate && { retries: 10 }), autocreateTopics: true, idempotent: Boolean(args.idempotent) })
   const start = Date.now()
   let sent = 0
   const send = async (records) => {
     const messages = records.map((record) => toMessage(topic, record))
-    const { offsets = [] } = await producer.send({ messages, acks, compression: args.codec ?? 'none' })
+    const { offsets = [] } = await sendAgain(args, producer, { messages, acks, compression: args.codec ?? 'none' })
     const next = new Map(offsets.map(({ partition, offset }) => [partition, Number(offset)]))
     for (const record of records) {
       const partition = record.partition ?? offsets[0].partition
@@ -117,6 +117,20 @@ async function produce(args) {
   }
   if (batch.length > 0) await send(batch)
   await producer.close()
+}
+
+// After NOT_LEADER_OR_FOLLOWER the library asks for the leader once and then keeps to that answer. If it is out of date, only a new call finds
+// the leader. That has the same sequence number. Only paced records are sent again, because a call with several may have succeeded in part.
+async function sendAgain(args, producer, call) {
+  const deadline = Date.now() + Number(args.timeout ?? 60) * 1000
+  for (;;) {
+    try {
+      return await producer.send(call)
+    } catch (error) {
+      if (!args.rate || Date.now() > deadline || !error.findBy?.('canRetry', true)) throw error
+      producer.clearMetadata()
+    }
+  }
 }
 
 function toMessage(topic, { partition, key, value, headers, timestamp }) {
@@ -193,6 +207,11 @@ function base64(value) {
   return value === null || value === undefined ? null : value.toString('base64')
 }
 
+function lastCause(error) {
+  const inner = error.errors?.findLast(Boolean) ?? error.cause
+  return inner ? lastCause(inner) : error
+}
+
 function print(line) {
   writeSync(1, `${JSON.stringify(line)}\n`)
 }
@@ -200,7 +219,7 @@ function print(line) {
 main(process.argv.slice(2)).then(
   () => process.exit(0),
   (error) => {
-    process.stderr.write(`${process.argv.slice(2).join(' ')}: ${error.stack}\n${JSON.stringify(error.errors ?? error.cause ?? '')}\n`)
+    process.stderr.write(`${process.argv.slice(2).join(' ')}: ${error.stack}\nlast cause: ${lastCause(error).message}\n`)
     process.exit(1)
   },
 )
