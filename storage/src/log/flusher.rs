@@ -22,6 +22,7 @@ use crate::journal::Ticket;
 use crate::limits::ALIGNMENT_MIN;
 use crate::log::shard_logs::ShardLogs;
 use crate::segment::name;
+use crate::segment::sums::SUM_BLOCK_BYTES;
 
 /// How far a flush goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -276,11 +277,22 @@ async fn sum_up<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, step: &Segment
             store.disk.sleep(Duration::ZERO).await;
             turn_at = at;
         }
-        let mut state = log.state.borrow_mut();
-        let Some(segment) = state.segments.get_mut(step.segment_base) else { return };
-        let len = (part.len() as u32).min(step.to - at);
-        segment.sums.extend(at, &part[..len as usize], store.disk.alignment() as u32, boundary);
-        at += len;
+        let LogState { segments, tail, .. } = &mut *log.state.borrow_mut();
+        let Some(segment) = segments.get_mut(step.segment_base) else { return };
+        let mut rest = &part[..part.len().min((step.to - at) as usize)];
+        while !rest.is_empty() {
+            let (block, piece) = (at / SUM_BLOCK_BYTES, rest);
+            let block_end = (block + 1) * SUM_BLOCK_BYTES;
+            rest = rest.get((block_end - at) as usize..).unwrap_or_default();
+            if block_end <= step.to
+                && let Some(sum) = tail.early_sum(step.segment_base, block)
+            {
+                segment.sums.adopt(block, sum, boundary);
+            }
+            let piece = &piece[..piece.len() - rest.len()];
+            segment.sums.extend(at, piece, store.disk.alignment() as u32, boundary);
+            at += piece.len() as u32;
+        }
     }
 }
 

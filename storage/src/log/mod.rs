@@ -13,6 +13,7 @@ mod appender;
 pub(crate) mod committed;
 pub mod cut;
 mod damage;
+mod early_sums;
 mod fields;
 pub(crate) mod flusher;
 pub(crate) mod index_loader;

@@ -11,9 +11,11 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
+use super::early_sums::EarlySums;
 use crate::io::{Chunk, ChunkPool, Slice};
 use crate::journal::Ticket;
 use crate::limits::ALIGNMENT_MIN;
+use crate::segment::sums::SUM_BLOCK_BYTES;
 
 /// One batch in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,7 @@ pub struct TailChunk {
     origin: u32,
     batches: Vec<TailBatch>,
     memory: Chunk,
+    sums: EarlySums,
 }
 
 impl TailChunk {
@@ -99,7 +102,9 @@ impl Tail {
         memory.append(&[0; ALIGNMENT_MIN][..lead]);
         self.drop_empty_newest();
         let batches = Vec::with_capacity(self.chunks.back().map_or(0, |last| last.batches.len()));
-        self.chunks.push_back(TailChunk { id, segment_base, start: position, origin: position - lead as u32, batches, memory });
+        let sums =
+            self.chunks.back().filter(|last| last.segment_base == segment_base).map(|last| last.sums.continued()).unwrap_or_default();
+        self.chunks.push_back(TailChunk { id, segment_base, start: position, origin: position - lead as u32, batches, memory, sums });
         Ok(true)
     }
 
@@ -120,7 +125,14 @@ impl Tail {
     pub fn commit(&mut self, batch: TailBatch) {
         let chunk = self.chunks.back_mut().expect("written before");
         debug_assert_eq!(chunk.end(), batch.end);
+        chunk.sums.extend(batch.position, &chunk.memory.bytes()[(batch.position - chunk.origin) as usize..]);
         chunk.batches.push(batch);
+    }
+
+    /// The checksum of a block of a segment, if it was taken when its batches were appended.
+    pub fn early_sum(&self, segment_base: Offset, block: u32) -> Option<u32> {
+        let end = (block + 1) * SUM_BLOCK_BYTES;
+        self.pieces(segment_base, end - 1, end).next()?.0.sums.of_block(block)
     }
 
     /// Closes the newest chunk after a batch was written to it that did not become part of the log.

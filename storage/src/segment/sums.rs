@@ -1,7 +1,7 @@
 //! Checksums of a segment's whole bytes, one CRC-32 per 64 KiB: what a batch's own checksum leaves out (base offset, length, leader epoch)
 //! is covered too.
 //!
-//! Taken from memory when the flusher writes, so they say what the disk ought to hold. The sidecar `<base>.sums` keeps them; bytes of
+//! Taken from memory before the flusher writes, so they say what the disk ought to hold. The sidecar `<base>.sums` keeps them; bytes of
 //! `FORMAT.md`. Pure. Callers: flusher (extends), checkpoints (save), `log/sums.rs` (loads, completes and checks).
 
 use std::ops::Range;
@@ -128,6 +128,15 @@ impl SegmentSums {
                     self.marks.boundary = here;
                 }
             }
+        }
+    }
+
+    /// Takes the sum of a block instead of its bytes, if the hashed bytes end in that block and no mark at `boundary` is needed inside it.
+    pub fn adopt(&mut self, block: u32, sum: u32, boundary: u32) {
+        let here = PrefixSum { at: (block + 1) * SUM_BLOCK_BYTES, sum: 0 };
+        if self.end() / SUM_BLOCK_BYTES == block && !(self.end()..here.at).contains(&boundary) {
+            self.full.push(sum);
+            self.marks = SumMarks { end: here, aligned: here, boundary: if boundary == here.at { here } else { self.marks.boundary } };
         }
     }
 
@@ -392,6 +401,21 @@ mod tests {
                 assert_eq!((marks.end.at as usize, marks.aligned.at as usize), (to, to & !4095));
             }
             assert_eq!((0..3).map(|b| sums.block(b).unwrap()).collect::<Vec<_>>(), expected, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn adopting_the_sum_of_a_block_is_like_hashing_it() {
+        let data = bytes(3 * BLOCK);
+        for (hashed, block) in [0, 5000, BLOCK, BLOCK + 4096, 2 * BLOCK].into_iter().flat_map(|hashed| [(hashed, 0), (hashed, 1)]) {
+            for boundary in [0, 5000, BLOCK, BLOCK + 9, 2 * BLOCK, 3 * BLOCK].map(|at| at as u32) {
+                let mut plain = SegmentSums::default();
+                plain.extend(0, &data[..hashed], 4096, 0);
+                let mut adopting = plain.clone();
+                adopting.adopt(block as u32, crc32fast::hash(&data[block * BLOCK..][..BLOCK]), boundary);
+                [&mut plain, &mut adopting].into_iter().for_each(|sums| sums.extend(0, &data[..2 * BLOCK], 4096, boundary));
+                assert_eq!(adopting, plain, "{hashed} hashed, block {block}, boundary {boundary}");
+            }
         }
     }
 

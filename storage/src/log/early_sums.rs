@@ -1,0 +1,65 @@
+//! `EarlySums`: checksums of a segment's blocks, taken while large batches are still in the CPU's caches. Pure.
+//!
+//! They belong to a chunk of the tail and end with it. The flusher hashes the blocks that have none, at five times the cost.
+
+use crate::segment::sums::{PrefixSum, SUM_BLOCK_BYTES, extend_sum};
+
+/// Only a batch of this size begins the sum of a block, so that a log of small ones pays nothing before its acknowledgements.
+const LARGE_BATCH_BYTES: usize = 8 * 1024;
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub(super) struct EarlySums {
+    /// Number and sum of blocks that end in the chunk.
+    whole: Vec<(u32, u32)>,
+    begun: Option<PrefixSum>,
+}
+
+impl EarlySums {
+    /// For the next chunk of the same segment.
+    pub(super) fn continued(&self) -> EarlySums {
+        EarlySums { whole: Vec::new(), begun: self.begun }
+    }
+
+    /// A batch was appended at this position.
+    pub(super) fn extend(&mut self, mut at: u32, mut batch: &[u8]) {
+        let is_large = batch.len() >= LARGE_BATCH_BYTES;
+        while !batch.is_empty() {
+            let piece;
+            (piece, batch) = batch.split_at(batch.len().min((SUM_BLOCK_BYTES - at % SUM_BLOCK_BYTES) as usize));
+            let begun = self.begun.take().filter(|begun| begun.at == at).map(|begun| begun.sum);
+            let before = begun.or((is_large && at.is_multiple_of(SUM_BLOCK_BYTES)).then_some(0));
+            at += piece.len() as u32;
+            match before.map(|before| extend_sum(before, piece)) {
+                Some(sum) if at.is_multiple_of(SUM_BLOCK_BYTES) => self.whole.push((at / SUM_BLOCK_BYTES - 1, sum)),
+                sum => self.begun = sum.map(|sum| PrefixSum { at, sum }),
+            }
+        }
+    }
+
+    /// The sum of a block, if it was taken.
+    pub(super) fn of_block(&self, block: u32) -> Option<u32> {
+        self.whole.binary_search_by_key(&block, |(number, _)| *number).ok().map(|index| self.whole[index].1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_block_has_its_sum_if_a_large_batch_began_it_and_nothing_of_it_is_missing() {
+        let data: Vec<u8> = (0..400_000u32).map(|i| (i % 251) as u8).collect();
+        let (mut first, block) = (EarlySums::default(), SUM_BLOCK_BYTES as usize);
+        let extend = |sums: &mut EarlySums, from: usize, to: usize| sums.extend(from as u32, &data[from..to]);
+        extend(&mut first, 0, 100);
+        extend(&mut first, 100, 140_000);
+        let mut next = first.continued();
+        for (from, to) in [(140_000, 140_100), (140_100, 3 * block), (3 * block, 270_000), (270_001, 400_000)] {
+            extend(&mut next, from, to);
+        }
+        let right = |number: usize| Some(crc32fast::hash(&data[number * block..][..block]));
+        let found: Vec<_> = (0..7).map(|number| first.of_block(number).or(next.of_block(number))).collect();
+        assert_eq!(found, [None, right(1), right(2), right(3), None, right(5), None]);
+    }
+}
