@@ -1,5 +1,6 @@
 //! `Target`: the interface of a server under test. The adapters that start processes implement it.
 
+use crate::client::stream::Tls;
 use crate::error::BenchError;
 
 /// A server under test. The engine calls `start`, `stop` and `kill` only for scenarios that need them (`restart`, `start_up`,
@@ -10,6 +11,11 @@ pub trait Target {
 
     /// `HOST:PORT` of the Kafka listener. Stays the same across restarts.
     fn bootstrap(&self) -> String;
+
+    /// How it is reached, if the listener has TLS.
+    fn tls(&self) -> Option<&Tls> {
+        None
+    }
 
     /// Process id of a server that this program has started.
     fn pid(&self) -> Option<u32>;

@@ -1,8 +1,6 @@
 //! A slow stage that is planted in the broker is named by the attribution: the whole way from the broker's stamps to the JSON of a run.
-//!
-//! Needs the `coreline` executable beside the harness (a whole build has it); without it the test says so and passes, with `CI=true` it
-//! fails.
 
+mod beside;
 mod schema_check;
 
 use std::process::Command;
@@ -15,15 +13,7 @@ const DELAY_US: u64 = 60_000;
 
 #[test]
 fn a_planted_slow_stage_is_named() {
-    let bench = std::path::Path::new(env!("CARGO_BIN_EXE_coreline-bench"));
-    if !bench.with_file_name("coreline").is_file() {
-        assert!(std::env::var("CI").as_deref() != Ok("true"), "no coreline beside {}", bench.display());
-        #[allow(clippy::print_stderr)] // A skip that nobody sees is a lie.
-        {
-            eprintln!("SKIPPED: no coreline beside {}; build it with: cargo build -p coreline-broker", bench.display());
-        }
-        return;
-    }
+    let Some(bench) = beside::bench() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let json = dir.path().join("result.json");
     let mut command = Command::new(bench);

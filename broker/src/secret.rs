@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Bytes that `Debug` hides. They have no `Display`; only the metadata log and the port between nodes get them, through serde.

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use super::fetch;
 use super::local::{Place, Recipe};
+use super::{fetch, tls};
 use crate::error::BenchError;
 use crate::interrupt::Flag;
 use crate::probe;
@@ -82,8 +82,12 @@ fn properties(place: &Place, chosen: &[(String, String)]) -> String {
         data.display()
     );
     // The last line of a key counts, so the user's settings come last.
-    let needed = NEEDED.iter().map(|(key, value)| (*key, *value));
-    for (key, value) in needed.chain(chosen.iter().map(|(key, value)| (key.as_str(), value.as_str()))) {
+    let mut needed: Vec<_> = NEEDED.iter().map(|(key, value)| (*key, value.to_string())).collect();
+    if tls::cipher(chosen).is_some() {
+        needed.extend(tls::kafka(place));
+    }
+    let chosen = chosen.iter().filter(|(key, _)| key != tls::TLS).map(|(key, value)| (key.as_str(), value.clone()));
+    for (key, value) in needed.into_iter().chain(chosen) {
         text.push_str(&format!("{key}={value}\n"));
     }
     text

@@ -12,7 +12,8 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use super::supervise::{Launch, Supervisor};
-use super::{Spec, Surroundings, cluster, kafka};
+use super::{Spec, Surroundings, cluster, kafka, tls};
+use crate::client::stream::Tls;
 use crate::cost::{Cgroup, MemoryGroup};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag, LOOK};
@@ -98,6 +99,7 @@ impl Watch {
 pub struct Local {
     name: String,
     bootstrap: String,
+    tls: Option<Tls>,
     place: Place,
     recipe: Recipe,
     // In this order: the supervisor stops the server, then its control group and its directory can be removed.
@@ -117,6 +119,7 @@ impl Local {
         let (port, second_port) = (ports[0], ports[1]);
         let place = Place { dir: dir.path().to_path_buf(), data: dir.path().join("data"), port, second_port };
         let mut bootstrap = format!("127.0.0.1:{port}");
+        let tls = tls::cipher(spec.settings()).map(|cipher| tls::prepare(&place, cipher)).transpose()?;
         let mut recipe = match spec {
             Spec::Coreline { path, settings } => {
                 cluster::recipe(settings, &place, cluster::coreline, |settings, place| coreline(path.as_deref(), settings, place, around))?
@@ -150,7 +153,8 @@ impl Local {
             cpus: around.server_cpus.clone(),
         };
         let supervisor = Supervisor::spawn(&around.program, &launch).map_err(|error| BenchError::host("starting a supervisor", error))?;
-        let mut local = Local { name, bootstrap, place, recipe, supervisor, watch, _memory: memory, flag: Arc::clone(&around.flag), dir };
+        let mut local =
+            Local { name, bootstrap, tls, place, recipe, supervisor, watch, _memory: memory, flag: Arc::clone(&around.flag), dir };
         local.make_data()?;
         Ok(local)
     }
@@ -294,6 +298,10 @@ impl Target for Local {
         self.bootstrap.clone()
     }
 
+    fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
+    }
+
     fn pid(&self) -> Option<u32> {
         self.supervisor.running()
     }
@@ -340,13 +348,17 @@ fn coreline(path: Option<&Path>, settings: &[(String, String)], place: &Place, a
     let version = said.map(|out| String::from_utf8_lossy(&out.stdout).trim().to_string()).filter(|text| !text.is_empty());
     let sha256 = probe::sha256(&path, &around.flag);
     let (listen, admin) = (format!("127.0.0.1:{}", place.port), format!("127.0.0.1:{}", place.second_port));
-    let mut argv = vec![path.display().to_string(), "serve".into(), "--listen".into(), listen, "--admin-listen".into(), admin.clone()];
+    let mut argv = vec![path.display().to_string(), "serve".into(), "--admin-listen".into(), admin.clone()];
+    match tls::cipher(settings) {
+        Some(_) => argv.extend(tls::coreline(place).into_iter().flat_map(|(key, value)| ["--set".into(), format!("{key}={value}")])),
+        None => argv.extend(["--listen".into(), listen]),
+    }
     argv.extend(["--data-dir".into(), place.data.display().to_string()]);
     let mut settings = settings.to_vec();
     if settings.iter().all(|(key, _)| key != CONNECTIONS.0) {
         settings.push((CONNECTIONS.0.to_string(), CONNECTIONS.1.to_string()));
     }
-    for (key, value) in &settings {
+    for (key, value) in settings.iter().filter(|(key, _)| key != tls::TLS) {
         argv.extend(["--set".into(), format!("{key}={value}")]);
     }
     Ok(Recipe { argv, version, sha256, settings, admin: Some(admin), ..Recipe::default() })

@@ -7,6 +7,7 @@
 //! | `kafka,durable` | the same with a flush before each acknowledgement (`log.flush.interval.messages=1`), like Coreline by default |
 //! | `kafka,heap=2g` | the same with another heap (default 1g, as Kafka's own start script) |
 //! | `coreline,nodes=3`, `kafka,nodes=3` | a cluster of that many nodes on this host |
+//! | `coreline,tls`, `kafka,tls=CIPHER` | one node whose listener has TLS |
 //! | `cmd:COMMAND` | any command for `/bin/sh`; `{port}` and `{dir}` in it are replaced by a free port and an empty directory |
 //! | `cmd@HOST:PORT:COMMAND` | the same for a server with a fixed port |
 //! | `HOST:PORT` | a running server; never started, stopped or wiped, and without figures of its cost |
@@ -19,6 +20,7 @@ mod kafka;
 mod local;
 mod spec;
 pub mod supervise;
+mod tls;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::cluster::{NODES, NODES_MAX};
+use super::tls::TLS;
+use crate::client::stream::CIPHERS;
 
 /// A server as given on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,11 +68,12 @@ impl Spec {
         if path.as_ref().is_some_and(|path| path.as_os_str().is_empty()) && (kind == "coreline" || kind == "kafka") {
             return Err(fail(format!("nothing after `{kind}:`")));
         }
-        let options = options.map_or(Ok(Vec::new()), pairs).map_err(fail)?;
+        let mut options = options.map_or(Ok(Vec::new()), pairs).map_err(fail)?;
         let is_count = |text: &str| text.parse().is_ok_and(|count| (1..=NODES_MAX).contains(&count));
         if options.iter().any(|(key, value)| key == NODES && !value.as_deref().is_some_and(is_count)) {
             return Err(fail(format!("{NODES} must be a number from 1 to {NODES_MAX}, such as {NODES}=3")));
         }
+        choose_cipher(&mut options).map_err(fail)?;
         match kind {
             "coreline" => match options.iter().find(|(_, value)| value.is_none()) {
                 Some((name, _)) => Err(fail(format!("`{name}` is not a setting; settings are KEY=VALUE"))),
@@ -81,9 +84,31 @@ impl Spec {
             _ => Err(fail(format!("only coreline and kafka accept settings; {FORMS}"))),
         }
     }
+
+    /// Its settings and options with a value.
+    pub(super) fn settings(&self) -> &[(String, String)] {
+        match self {
+            Spec::Coreline { settings, .. } | Spec::Kafka { settings, .. } => settings,
+            Spec::Command { .. } | Spec::Address(_) => &[],
+        }
+    }
 }
 
 type Options = Vec<(String, Option<String>)>;
+
+/// Checks the option `tls` and gives it the default cipher, so that reports name it.
+fn choose_cipher(options: &mut Options) -> Result<(), String> {
+    let is_cluster = options.iter().any(|(key, count)| key == NODES && count.as_deref() != Some("1"));
+    for (_, cipher) in options.iter_mut().filter(|(key, _)| key == TLS) {
+        if !CIPHERS.contains(&cipher.get_or_insert_with(|| CIPHERS[0].to_string()).as_str()) {
+            return Err(format!("write {TLS} alone, or {TLS}=CIPHER with one of {}", CIPHERS.join(", ")));
+        }
+        if is_cluster {
+            return Err(format!("{TLS} is for one node"));
+        }
+    }
+    Ok(())
+}
 
 fn pairs(text: &str) -> Result<Options, String> {
     let pair = |item: &str| match item.split_once('=') {
@@ -201,6 +226,7 @@ mod tests {
         for text in ["coreline,shards=1", "kafka,durable,heap=2g,num.io.threads=2", "kafka", "127.0.0.1:9092"] {
             assert_eq!(parse(text).to_string(), text);
         }
+        assert_eq!(parse("kafka,tls").to_string(), "kafka,tls=TLS_AES_128_GCM_SHA256");
         assert_eq!(parse("coreline:/opt/coreline").to_string(), "coreline", "paths of this machine stay out of reports");
     }
 
@@ -215,6 +241,9 @@ mod tests {
             ("coreline,=1", "no key"),
             ("coreline,nodes=0", "from 1 to 9"),
             ("kafka,nodes", "from 1 to 9"),
+            ("kafka,tls=true", "tls=CIPHER with one of TLS_AES_128_GCM_SHA256"),
+            ("coreline,tls,nodes=3", "for one node"),
+            ("host:9092,tls", "only coreline and kafka"),
             ("kafka,fast", "unknown option"),
             ("kafka,heap=lots", "must be a number"),
             ("host:port", "not a port"),

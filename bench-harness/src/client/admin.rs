@@ -20,6 +20,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::CLIENT_ID;
+use super::stream::{Stream, Tls};
 use super::topology::{Node, TopicRef, Topology};
 use super::versions::Versions;
 use crate::interrupt::{self, Flag, LOOK};
@@ -40,7 +41,8 @@ const PARTITIONS_PER_REQUEST: u32 = 2_000;
 /// A blocking connection that can be interrupted.
 #[derive(Debug)]
 pub struct Admin {
-    stream: TcpStream,
+    stream: Stream,
+    tls: Option<Tls>,
     versions: Versions,
     correlation: i32,
     flag: Flag,
@@ -103,18 +105,19 @@ fn check(what: &str, code: i16) -> io::Result<()> {
 
 impl Admin {
     /// Connects and sends ApiVersions. Raising the flag ends this and every later wait with an error.
-    pub fn connect(address: SocketAddr, flag: &Flag) -> io::Result<Admin> {
-        Admin::connect_with(address, flag, Waits { connect: CONNECT_WAIT, greeting: GREETING_WAIT, answer: ANSWER_WAIT })
+    pub fn connect(address: SocketAddr, tls: Option<&Tls>, flag: &Flag) -> io::Result<Admin> {
+        Admin::connect_with(address, tls, flag, Waits { connect: CONNECT_WAIT, greeting: GREETING_WAIT, answer: ANSWER_WAIT })
     }
 
     /// The same with a time limit for each wait, for use after an interruption.
-    pub fn connect_within(address: SocketAddr, wait: Duration) -> io::Result<Admin> {
-        Admin::connect_with(address, &Arc::default(), Waits { connect: wait, greeting: wait, answer: wait })
+    pub fn connect_within(address: SocketAddr, tls: Option<&Tls>, wait: Duration) -> io::Result<Admin> {
+        Admin::connect_with(address, tls, &Arc::default(), Waits { connect: wait, greeting: wait, answer: wait })
     }
 
-    fn connect_with(address: SocketAddr, flag: &Flag, waits: Waits) -> io::Result<Admin> {
-        let stream = connect(address, flag, waits.connect)?;
-        let mut admin = Admin { stream, versions: Versions::default(), correlation: 0, flag: Arc::clone(flag), patience: waits.greeting };
+    fn connect_with(address: SocketAddr, tls: Option<&Tls>, flag: &Flag, waits: Waits) -> io::Result<Admin> {
+        let (stream, tls) = (Stream::new(connect(address, flag, waits.connect)?, address, tls)?, tls.cloned());
+        let mut admin =
+            Admin { stream, tls, versions: Versions::default(), correlation: 0, flag: Arc::clone(flag), patience: waits.greeting };
         let answer: ApiVersionsResponse = admin.call_at(0, &ApiVersionsRequest::default()).map_err(|error| match error.kind() {
             ErrorKind::TimedOut => {
                 bad(format!("no response to ApiVersions within {} s: is this a Kafka listener?", waits.greeting.as_secs_f64()))
@@ -172,9 +175,9 @@ impl Admin {
 
     fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         let until = Instant::now() + self.patience;
-        while !bytes.is_empty() {
-            match self.stream.write(bytes) {
-                Ok(0) => return Err(ErrorKind::WriteZero.into()),
+        while !bytes.is_empty() || !self.stream.is_flushed() {
+            match if bytes.is_empty() { self.stream.flush().map(|()| 0) } else { self.stream.write(bytes) } {
+                Ok(0) if !bytes.is_empty() => return Err(ErrorKind::WriteZero.into()),
                 Ok(n) => bytes = &bytes[n..],
                 Err(e) if is_pause(&e) => self.go_on(until)?,
                 Err(e) => return Err(e),
@@ -268,6 +271,7 @@ impl Admin {
             partitions,
             leaders: vec![None; topics.len() * partitions as usize],
             versions: self.versions.clone(),
+            tls: self.tls.clone(),
         };
         let ask = |n: &String| MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(n.clone()))));
         let request = MetadataRequest::default().with_topics(Some(topics.iter().map(ask).collect())).with_allow_auto_topic_creation(false);

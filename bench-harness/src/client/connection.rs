@@ -6,6 +6,8 @@ use std::ops::Range;
 
 use socket2::{Domain, Protocol, Socket, Type};
 
+use super::stream::{Stream, Tls};
+
 /// Bytes of the length before each frame.
 const SIZE_PREFIX_BYTES: usize = 4;
 
@@ -17,7 +19,7 @@ const FRAME_BYTES_MAX: usize = 300 << 20;
 /// A connection.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     connected: bool,
     out: Vec<u8>,
     out_at: usize,
@@ -29,7 +31,7 @@ pub struct Connection {
 
 impl Connection {
     /// Begins to connect; a write event signals the end.
-    pub fn open(address: SocketAddr) -> io::Result<Connection> {
+    pub fn open(address: SocketAddr, tls: Option<&Tls>) -> io::Result<Connection> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
         socket.set_tcp_nodelay(true)?;
         match socket.connect(&address.into()) {
@@ -38,7 +40,7 @@ impl Connection {
             Err(e) => return Err(e),
         }
         Ok(Connection {
-            stream: socket.into(),
+            stream: Stream::new(socket.into(), address, tls)?,
             connected: false,
             out: Vec::new(),
             out_at: 0,
@@ -51,16 +53,16 @@ impl Connection {
 
     /// The socket, for the poll.
     pub fn socket(&self) -> &TcpStream {
-        &self.stream
+        self.stream.socket()
     }
 
     /// Whether it is connected; checks it after a write event.
     pub fn check_connected(&mut self) -> io::Result<bool> {
         if !self.connected {
-            if let Some(error) = self.stream.take_error()? {
+            if let Some(error) = self.socket().take_error()? {
                 return Err(error);
             }
-            match self.stream.peer_addr() {
+            match self.socket().peer_addr() {
                 Ok(_) => self.connected = true,
                 Err(e) if e.kind() == ErrorKind::NotConnected => {}
                 Err(e) => return Err(e),
@@ -76,7 +78,7 @@ impl Connection {
 
     /// True if everything was written.
     pub fn is_flushed(&self) -> bool {
-        self.out_at == self.out.len()
+        self.out_at == self.out.len() && self.stream.is_flushed()
     }
 
     /// The correlation id of the next request.
@@ -89,7 +91,7 @@ impl Connection {
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         let mut at = 0;
         while self.is_flushed() && at < bytes.len() {
-            match (&self.stream).write(&bytes[at..]) {
+            match self.stream.write(&bytes[at..]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(n) => at += n,
                 Err(e) if e.kind() == ErrorKind::WouldBlock => break,
@@ -106,8 +108,9 @@ impl Connection {
     /// Writes buffered data; true if nothing is left.
     pub fn flush(&mut self) -> io::Result<bool> {
         while !self.is_flushed() {
-            match (&self.stream).write(&self.out[self.out_at..]) {
-                Ok(0) => return Err(ErrorKind::WriteZero.into()),
+            let rest = &self.out[self.out_at..];
+            match if rest.is_empty() { self.stream.flush().map(|()| 0) } else { self.stream.write(rest) } {
+                Ok(0) if !rest.is_empty() => return Err(ErrorKind::WriteZero.into()),
                 Ok(n) => self.out_at += n,
                 Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(false),
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
@@ -123,7 +126,7 @@ impl Connection {
     pub fn fill(&mut self) -> io::Result<bool> {
         self.make_room();
         loop {
-            match (&self.stream).read(&mut self.read[self.tail..]) {
+            match self.stream.read(&mut self.read[self.tail..]) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(n) => {
                     self.tail += n;

@@ -5,6 +5,7 @@
 //! | `admin` | set-up and tear-down over one blocking connection |
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
+//! | `stream` | the bytes of a connection, with or without TLS |
 //! | `poll` | epoll and the clock: when a thread sleeps, spins and wakes up |
 //! | `produce`, `fetch` | the two hot APIs in place, in their last versions before the flexible ones |
 
@@ -13,6 +14,7 @@ pub mod connection;
 pub mod fetch;
 pub mod poll;
 pub mod produce;
+pub mod stream;
 pub mod topology;
 pub mod versions;
 

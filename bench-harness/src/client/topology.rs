@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use coreline_wire::TopicId;
 
+use super::stream::Tls;
 use super::versions::Versions;
 
 /// A partition counted over all topics of the run: `topic * partitions + partition`.
@@ -42,6 +43,8 @@ pub struct Topology {
     pub leaders: Vec<Option<u16>>,
     /// API versions.
     pub versions: Versions,
+    /// How the nodes are reached, if they have TLS.
+    pub tls: Option<Tls>,
 }
 
 impl Topology {

@@ -39,7 +39,8 @@ impl Link {
             return;
         }
         self.at_ns = c.now;
-        match Connection::open(address).and_then(|connection| c.poll.watch(connection.socket(), self.token).map(|()| connection)) {
+        let opened = Connection::open(address, c.topology.tls.as_ref());
+        match opened.and_then(|connection| c.poll.watch(connection.socket(), self.token).map(|()| connection)) {
             Ok(connection) => self.connection = Some(connection),
             Err(_) => self.close("connect", c),
         }

@@ -248,7 +248,7 @@ impl<'a> Conductor<'a> {
     fn refresh(&mut self) {
         let (before, _) = self.shared.topology();
         for node in &before.nodes {
-            let Ok(mut admin) = Admin::connect(node.address, self.flag) else { continue };
+            let Ok(mut admin) = Admin::connect(node.address, before.tls.as_ref(), self.flag) else { continue };
             if let Ok(Some(next)) = admin.topology(&before.topics, before.partitions, &before)
                 // New brokers would need new connections; the run uses only the brokers from its beginning.
                 && next.nodes.len() == before.nodes.len()

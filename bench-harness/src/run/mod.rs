@@ -135,7 +135,11 @@ fn clean(target: &dyn Target, topics: &[String], flag: &Flag) -> Result<(), Benc
     }
     // Retry with a new connection: the server may have been restarted.
     let address = crate::client::admin::resolve(&target.bootstrap(), flag).map_err(fail)?;
-    let admin = if interrupt::is_raised(flag) { Admin::connect_within(address, CLEAN_WAIT) } else { Admin::connect(address, flag) };
+    let admin = if interrupt::is_raised(flag) {
+        Admin::connect_within(address, target.tls(), CLEAN_WAIT)
+    } else {
+        Admin::connect(address, target.tls(), flag)
+    };
     admin.and_then(|mut admin| admin.delete_topics(topics)).map_err(fail)
 }
 

@@ -39,7 +39,7 @@ pub(super) fn connect(target: &mut dyn Target, flag: &Flag) -> Result<(Admin, So
     let begun = Instant::now();
     let mut no_kafka: Option<Instant> = None;
     loop {
-        match Admin::connect(address, flag) {
+        match Admin::connect(address, target.tls(), flag) {
             Ok(admin) => return Ok((admin, address)),
             Err(e) if begun.elapsed() > wait || interrupt::is_raised(flag) || is_no_kafka(&e, &mut no_kafka) => {
                 return Err(failed(&name, flag, format!("cannot be reached: {e}")));
@@ -55,11 +55,11 @@ pub(super) fn connect(target: &mut dyn Target, flag: &Flag) -> Result<(Admin, So
 }
 
 /// Whether the target has responded too long with something else than the Kafka protocol. `Admin` has its own error for such responses; a
-/// missing listener is a system error.
+/// missing listener is a system error. A failed TLS handshake is final.
 fn is_no_kafka(error: &std::io::Error, since: &mut Option<Instant>) -> bool {
     if error.kind() != std::io::ErrorKind::Other {
         *since = None;
-        return false;
+        return error.kind() == std::io::ErrorKind::InvalidData;
     }
     since.get_or_insert_with(Instant::now).elapsed() > NO_KAFKA_WAIT
 }
@@ -102,7 +102,7 @@ pub(super) fn offsets(topology: &Topology, which: i64, flag: &Flag) -> std::io::
     let mut out = vec![0; topology.count() as usize];
     for (i, node) in topology.nodes.iter().enumerate() {
         if topology.leaders.contains(&Some(i as u16)) {
-            Admin::connect(node.address, flag)?.offsets(topology, i as u16, which, &mut out)?;
+            Admin::connect(node.address, topology.tls.as_ref(), flag)?.offsets(topology, i as u16, which, &mut out)?;
         }
     }
     Ok(out)

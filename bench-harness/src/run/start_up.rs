@@ -78,7 +78,7 @@ pub(super) fn measure(
 
 /// Connects and sends one record until it is acknowledged.
 fn first_ack(scenario: &Scenario, topology: &Topology, address: SocketAddr, number: u32, flag: &Flag) -> io::Result<()> {
-    let mut admin = Admin::connect(address, flag)?;
+    let mut admin = Admin::connect(address, topology.tls.as_ref(), flag)?;
     let version = topology.versions.of(ApiKey::Produce).map_or_else(|| admin.version(ApiKey::Produce), Ok)?;
     let mut template = Template::new(&scenario.producers);
     let now = now_ns();

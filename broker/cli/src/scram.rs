@@ -2,8 +2,8 @@
 
 use std::num::NonZeroU32;
 
-use ring::rand::{SecureRandom, SystemRandom};
-use ring::{digest, hmac, pbkdf2};
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::{digest, hmac, pbkdf2};
 
 /// Characters of a salt. Kafka's tools make salts of the same form.
 pub const SALT_CHARS: usize = 25;

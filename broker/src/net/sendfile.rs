@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use coreline_storage::io::JournalIo;
 use coreline_storage::io::page_cache::is_resident;
 use coreline_storage::limits::READ_AHEAD_BYTES;
@@ -29,9 +29,6 @@ use crate::sys;
 const ATTEMPTS_MAX: u32 = 3;
 /// Bytes per step that is sent from memory.
 const READ_STEP_BYTES: u32 = 64 * 1024;
-/// A step for TLS begins this far into its buffer. rustls copies it to 5 bytes after the start of a page, and AMD Zen 3 and 4 copy twenty
-/// times slower to a place that is 1 to 15 bytes further into its page than the source.
-const TLS_LEAD_BYTES: usize = 256;
 /// Number of steps that stay short after the last journal write.
 const SHORT_STEPS_AFTER: u32 = 4;
 
@@ -95,9 +92,7 @@ pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize)
     let (sent, step) = match socket {
         Some(socket) => sendfile64(socket, span.file.as_fd(), Some(&mut position), len).map(|sent| (sent, Step::Sent(sent)))?,
         None => {
-            let mut bytes = spare::buffer(TLS_LEAD_BYTES + len);
-            bytes.resize(TLS_LEAD_BYTES, 0);
-            bytes.advance(TLS_LEAD_BYTES);
+            let mut bytes = spare::buffer(len);
             (sys::read_at(span.file.as_fd(), position, &mut bytes, len)?, Step::Read(bytes.freeze()))
         }
     };

@@ -1,8 +1,8 @@
 //! The public keys of an identity provider, read from a JSON Web Key Set (RFC 7517), and the check of a signature against them.
 
+use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde_json::Value;
 
 /// Most keys of a set; a larger one is refused.

@@ -4,11 +4,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{self, EcdsaKeyPair, KeyPair, RsaKeyPair, RsaPublicKeyComponents};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use coreline_cli::tls::pem::Pem;
-use ring::rand::SystemRandom;
-use ring::signature::{self, EcdsaKeyPair, KeyPair, RsaKeyPair, RsaPublicKeyComponents};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ impl Signer {
     pub(crate) fn ec(id: &'static str) -> Signer {
         let (algorithm, random) = (&signature::ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
         let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
-        Signer::Ec(id, Box::new(EcdsaKeyPair::from_pkcs8(algorithm, key.as_ref(), &random).unwrap()))
+        Signer::Ec(id, Box::new(EcdsaKeyPair::from_pkcs8(algorithm, key.as_ref()).unwrap()))
     }
 
     /// A key set with only this key.
@@ -43,7 +43,7 @@ impl Signer {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let key = match self {
             Signer::Rsa(id, pair) => {
-                let RsaPublicKeyComponents::<Vec<u8>> { n, e } = pair.public().into();
+                let RsaPublicKeyComponents::<Vec<u8>> { n, e } = pair.public_key().into();
                 json!({"kty": "RSA", "kid": id, "use": "sig", "alg": "RS256", "n": text(&n), "e": text(&e)})
             }
             Signer::Ec(id, pair) => {

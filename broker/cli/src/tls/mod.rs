@@ -18,9 +18,8 @@ const SYSTEM_BUNDLES: [&str; 4] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"];
 
 /// The algorithms.
-#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds in seconds")]
 pub fn provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    rustls::crypto::aws_lc_rs::default_provider()
 }
 
 /// The settings of a client that accepts the servers of `trust`, and shows `identity` to those that ask.

@@ -66,7 +66,8 @@ impl Pem {
         let key =
             key.ok_or_else(|| format!("{place} has no private key (BEGIN PRIVATE KEY); a keystore has the key and the certificates"))?;
         let key = super::provider().key_provider.load_private_key(key);
-        let key = key.map_err(|_| format!("the key in {place} cannot be used: take RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519"))?;
+        let key =
+            key.map_err(|_| format!("the key in {place} cannot be used: take RSA of 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519"))?;
         let (mut certificates, public) = (chain.certificates()?, key.public_key());
         let fits = |der: &CertificateDer<'_>| Certificate::parse(der).is_some_and(|own| Some(own.key_info) == public.as_deref());
         let own =

@@ -1,14 +1,14 @@
 //! The keys of a connection after its handshake: a cipher and a record number for each direction. Sans-I/O.
 //!
-//! Nonces, padding and the derivation of new keys are those of rustls. A number is used once with its key.
+//! rustls opens records and derives new keys. A number is used once with its key.
 
 use rustls::client::ClientConnectionData;
-use rustls::crypto::cipher::{
-    AeadKey, InboundOpaqueMessage, InboundPlainMessage, Iv, MessageDecrypter, MessageEncrypter, OutboundChunks, OutboundPlainMessage,
-};
+use rustls::crypto::cipher::{AeadKey, InboundOpaqueMessage, InboundPlainMessage, Iv, MessageDecrypter};
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
-use rustls::{ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, ProtocolVersion, SupportedCipherSuite};
+use rustls::{ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, SupportedCipherSuite};
+
+use super::sealer::Sealer;
 
 /// Records that a key has left when it counts as worn: enough for one step of sending and the last messages.
 const RECORDS_SPARED: u64 = 64;
@@ -23,7 +23,7 @@ pub(super) enum Schedule {
 pub(super) struct Keys {
     schedule: Schedule,
     suite: SupportedCipherSuite,
-    sealer: Box<dyn MessageEncrypter>,
+    sealer: Sealer,
     sealed: u64,
     /// From this number of sealed records on, the key is worn.
     pub(super) sealed_max: u64,
@@ -42,7 +42,7 @@ impl Keys {
             SupportedCipherSuite::Tls13(suite) => suite.common.confidentiality_limit,
         };
         let ExtractedSecrets { tx: (sealed, ours), rx: (opened, theirs) } = secrets;
-        let (sealer, opener) = (sealer(suite, ours)?, opener(suite, theirs)?);
+        let (sealer, opener) = (Sealer::new(ours, suite.tls13().is_some())?, opener(suite, theirs)?);
         Ok(Keys { schedule, suite, sealer, sealed, sealed_max: limit.saturating_sub(RECORDS_SPARED), opener, opened })
     }
 
@@ -60,9 +60,8 @@ impl Keys {
     }
 
     /// The next record to send, with its header.
-    pub(super) fn seal(&mut self, typ: ContentType, payload: OutboundChunks<'_>) -> Result<Vec<u8>, Error> {
-        let number = next(&mut self.sealed)?;
-        Ok(self.sealer.encrypt(OutboundPlainMessage { typ, version: ProtocolVersion::TLSv1_2, payload }, number)?.encode())
+    pub(super) fn seal(&mut self, typ: ContentType, data: &[u8]) -> Result<Vec<u8>, Error> {
+        self.sealer.seal(next(&mut self.sealed)?, typ, data)
     }
 
     /// Opens the next received record in place.
@@ -76,7 +75,7 @@ impl Keys {
             Schedule::Client(client) => client.update_tx_secret(),
             Schedule::Server(server) => server.update_tx_secret(),
         }?;
-        (self.sealer, self.sealed) = (sealer(self.suite, secrets)?, number);
+        (self.sealer, self.sealed) = (Sealer::new(secrets, self.is_tls13())?, number);
         Ok(())
     }
 
@@ -103,17 +102,6 @@ fn key_and_iv(secrets: ConnectionTrafficSecrets) -> Result<(AeadKey, Iv), Error>
         Aes128Gcm { key, iv } | Aes256Gcm { key, iv } | Chacha20Poly1305 { key, iv } => Ok((key, iv)),
         _ => Err(Error::General("a cipher without a key and an IV".into())),
     }
-}
-
-fn sealer(suite: SupportedCipherSuite, secrets: ConnectionTrafficSecrets) -> Result<Box<dyn MessageEncrypter>, Error> {
-    let (key, iv) = key_and_iv(secrets)?;
-    Ok(match suite {
-        SupportedCipherSuite::Tls13(suite) => suite.aead_alg.encrypter(key, iv),
-        SupportedCipherSuite::Tls12(suite) => {
-            let (fixed, explicit) = iv.as_ref().split_at(suite.aead_alg.key_block_shape().fixed_iv_len);
-            suite.aead_alg.encrypter(key, fixed, explicit)
-        }
-    })
 }
 
 fn opener(suite: SupportedCipherSuite, secrets: ConnectionTrafficSecrets) -> Result<Box<dyn MessageDecrypter>, Error> {

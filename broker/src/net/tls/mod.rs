@@ -6,6 +6,7 @@ mod negotiation;
 mod records;
 #[cfg(test)]
 mod records_tests;
+mod sealer;
 mod socket;
 
 pub use negotiation::Negotiation;

@@ -6,14 +6,16 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
-use rustls::crypto::cipher::{InboundOpaqueMessage, OutboundChunks};
+use rustls::crypto::cipher::InboundOpaqueMessage;
 use rustls::{AlertDescription, ContentType, Error, InvalidMessage, ProtocolVersion};
 
 use super::keys::Keys;
 use crate::limits::{TLS_IDLE_RECORDS_MAX, TLS_STEP_BYTES};
 
-const HEADER_BYTES: usize = 5;
+pub(super) const HEADER_BYTES: usize = 5;
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
+/// Shorter parts of the data are copied together into a record of this size; longer ones are encrypted from where they lie.
+const GATHERED_BYTES: usize = 4096;
 /// Largest record of TLS 1.2, which allows more than 1.3.
 const RECORD_BYTES_MAX: usize = HEADER_BYTES + PLAIN_BYTES_MAX + 2048;
 const WARNING: u8 = 1;
@@ -144,28 +146,46 @@ impl Records {
         if self.has_said_goodbye {
             return Err(self.failure.clone().unwrap_or_else(|| Error::General("the connection is closed".into())));
         }
-        self.seal_step(OutboundChunks::new(data)).inspect_err(|error| self.fail(error.clone()))
+        self.seal_step(data).inspect_err(|error| self.fail(error.clone()))
     }
 
-    fn seal_step(&mut self, data: OutboundChunks<'_>) -> Result<usize, Error> {
+    fn seal_step(&mut self, data: &[&[u8]]) -> Result<usize, Error> {
         if std::mem::take(&mut self.owes_key_update) || self.keys.is_worn() {
             if !self.keys.is_tls13() {
                 return Err(Error::General("the key has reached the limit of its cipher, and TLS 1.2 cannot change it".into()));
             }
-            self.push(ContentType::Handshake, OutboundChunks::new(&[&KEY_UPDATE, &[0]]))?;
+            self.push(ContentType::Handshake, &[&KEY_UPDATE[..], &[0]].concat())?;
             self.keys.renew_ours()?;
         }
-        let taken = data.len().min(TLS_STEP_BYTES);
-        let mut rest = data.split_at(taken).0;
-        while !rest.is_empty() {
-            let record;
-            (record, rest) = rest.split_at(rest.len().min(PLAIN_BYTES_MAX));
-            self.push(ContentType::ApplicationData, record)?;
+        let (mut taken, mut gathered) = (0, Vec::new());
+        for (index, part) in data.iter().enumerate() {
+            let mut rest = &part[..part.len().min(TLS_STEP_BYTES - taken)];
+            taken += rest.len();
+            let is_last = index + 1 == data.len() || taken == TLS_STEP_BYTES;
+            while !rest.is_empty() {
+                let is_own_record = gathered.is_empty() && (is_last || rest.len() >= GATHERED_BYTES);
+                let piece;
+                (piece, rest) =
+                    rest.split_at(rest.len().min(if is_own_record { PLAIN_BYTES_MAX } else { GATHERED_BYTES - gathered.len() }));
+                if is_own_record {
+                    self.push(ContentType::ApplicationData, piece)?;
+                    continue;
+                }
+                gathered.reserve_exact(GATHERED_BYTES - gathered.len());
+                gathered.extend_from_slice(piece);
+                if gathered.len() == GATHERED_BYTES {
+                    self.push(ContentType::ApplicationData, &gathered)?;
+                    gathered.clear();
+                }
+            }
+        }
+        if !gathered.is_empty() {
+            self.push(ContentType::ApplicationData, &gathered)?;
         }
         Ok(taken)
     }
 
-    fn push(&mut self, typ: ContentType, payload: OutboundChunks<'_>) -> Result<(), Error> {
+    fn push(&mut self, typ: ContentType, payload: &[u8]) -> Result<(), Error> {
         self.outgoing.push_back(self.keys.seal(typ, payload)?);
         Ok(())
     }
@@ -188,7 +208,7 @@ impl Records {
     fn end_with(&mut self, level: u8, description: AlertDescription) {
         if !std::mem::replace(&mut self.has_said_goodbye, true) {
             // Without it the other end only learns less.
-            let _ = self.push(ContentType::Alert, OutboundChunks::Single(&[level, description.into()]));
+            let _ = self.push(ContentType::Alert, &[level, description.into()]);
         }
     }
 }

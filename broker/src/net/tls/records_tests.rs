@@ -8,7 +8,6 @@ use coreline_cli::tls::provider;
 use rustls::client::UnbufferedClientConnection;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::cipher::OutboundChunks;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::server::UnbufferedServerConnection;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -18,7 +17,7 @@ use rustls::{
 };
 
 use super::{Negotiation, Session};
-use crate::limits::TLS_IDLE_RECORDS_MAX;
+use crate::limits::{TLS_IDLE_RECORDS_MAX, TLS_STEP_BYTES};
 use crate::tls::Beginning;
 
 #[derive(Debug)]
@@ -58,7 +57,7 @@ fn suites() -> Vec<SupportedCipherSuite> {
 
 fn configs(suite: SupportedCipherSuite) -> (Arc<ClientConfig>, Box<Negotiation>) {
     let provider = Arc::new(CryptoProvider { cipher_suites: vec![suite], ..provider() });
-    let key = ring::signature::Ed25519KeyPair::generate_pkcs8(&ring::rand::SystemRandom::new()).unwrap();
+    let key = aws_lc_rs::signature::Ed25519KeyPair::generate_pkcs8(&aws_lc_rs::rand::SystemRandom::new()).unwrap();
     let key = provider.key_provider.load_private_key(PrivatePkcs8KeyDer::from(key.as_ref().to_vec()).into()).unwrap();
     // Spread over three records.
     let identity = SingleCertAndKey::from(CertifiedKey::new(vec![vec![7; 40_000].into()], key));
@@ -141,7 +140,7 @@ fn seal(session: &mut Session, mut data: &[u8]) -> Result<Vec<u8>, Error> {
 }
 
 fn forge(session: &mut Session, typ: ContentType, payload: &[u8]) -> Vec<u8> {
-    session.records.keys.seal(typ, OutboundChunks::Single(payload)).unwrap()
+    session.records.keys.seal(typ, payload).unwrap()
 }
 
 #[test]
@@ -163,6 +162,29 @@ fn data_pass_both_ways_in_any_cut_and_through_changes_of_keys() {
         server.records.say_goodbye();
         read(&mut client, &sent(&mut server)).unwrap();
         assert!(client.process_new_packets().unwrap().peer_has_closed() && seal(&mut server, b"more").is_err());
+    }
+}
+
+#[test]
+fn parts_of_any_size_arrive_in_order_and_in_few_records() {
+    let data: Vec<u8> = (0..200_000u32).map(|i| (i % 251) as u8).collect();
+    let cases: [(&[usize], usize); 6] = [
+        (&[70, 0, 30, 1], 1),
+        (&[70, 65_000, 30], 6),
+        (&[4095, 1, 4096, 0], 2),
+        (&[16_385, 16_385], 3),
+        (&[3000; 60], 32),
+        (&[131_000, 70, 70, 70], 9),
+    ];
+    for suite in suites() {
+        let (mut client, mut server) = with_rustls(suite, b"");
+        for (sizes, records) in cases {
+            let mut rest = &data[..];
+            let parts: Vec<&[u8]> = sizes.iter().map(|size| rest.split_off(..*size).unwrap()).collect();
+            let taken = server.records.seal(&parts).unwrap();
+            assert_eq!((taken, server.records.outgoing.len()), (sizes.iter().sum::<usize>().min(TLS_STEP_BYTES), records), "{sizes:?}");
+            assert!(read(&mut client, &sent(&mut server)).unwrap() == data[..taken], "{suite:?}, {sizes:?}");
+        }
     }
 }
 

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{Digest, SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coreline_tuning::text_file;
 use coreline_wire::api::ApiKey;
-use ring::digest::{Digest, SHA256, digest};
 
 use crate::config::Config;
 use crate::runtime::clock;
