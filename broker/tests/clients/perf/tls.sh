@@ -3,7 +3,8 @@
 #
 #   KAFKA_LIBS=DIR broker/tests/clients/perf/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
 #
-# It takes about ten minutes. ROUNDS (3) are the blocks of each kind, SHARDS (2) are Coreline's, PROTOCOLS (SSL) may be "SSL PLAINTEXT".
+# It takes about ten minutes. ROUNDS (3) are the blocks of each kind, PROTOCOLS (SSL) may be "SSL PLAINTEXT".
+# BROKER_CPUS (0) and CLIENT_CPUS (1) are lists for taskset; Coreline has a shard on each of its CPUs.
 # Records of 1,000 bytes go to PARTITIONS (8) in batches of BATCH (65536) bytes.
 # Each broker first takes and serves the same load unmeasured, Kafka for SECONDS_WARM (90), so that Java's compiler has done its work.
 # Kafka's records are read from the page cache. Coreline's come from the disk, except in the second read without TLS.
@@ -20,10 +21,10 @@ openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out ca.pem -subj /CN=
 printf '%s\n' security.protocol=SSL ssl.truststore.type=PEM ssl.truststore.location=ca.pem >SSL.properties
 echo security.protocol=PLAINTEXT >PLAINTEXT.properties
 
-tool() { java -cp "$KAFKA_LIBS/*" "$@"; }
+tool() { taskset -c "${CLIENT_CPUS:-1}" java -cp "$KAFKA_LIBS/*" "$@"; }
 start() {
   local plain=${base[$1]}
-  local tls=$((plain + 1)) controller=$((plain + 2))
+  local tls=$((plain + 1)) controller=$((plain + 2)) confined=(taskset -c "${BROKER_CPUS:-0}")
   cat >"$1.properties" <<END
 process.roles=broker,controller
 node.id=1
@@ -43,9 +44,9 @@ ssl.cipher.suites=TLS_AES_128_GCM_SHA256
 END
   if [ "$1" = kafka ]; then
     tool kafka.tools.StorageTool format -t 7HrZhZ2pQjS0lbcSgkBQ3w -c kafka.properties >kafka.log 2>&1
-    java -Xmx1g -Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$KAFKA_LIBS/*" kafka.Kafka kafka.properties >kafka.log 2>&1 &
+    "${confined[@]}" java -Xmx1g -Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$KAFKA_LIBS/*" kafka.Kafka kafka.properties >kafka.log 2>&1 &
   else
-    "$coreline" serve --config coreline.properties --shards "${SHARDS:-2}" --admin-listen 127.0.0.1:0 \
+    "${confined[@]}" "$coreline" serve --config coreline.properties --admin-listen 127.0.0.1:0 \
       --set log.durability.class=replicated >coreline.log 2>&1 &
   fi
   server[$1]=$!
