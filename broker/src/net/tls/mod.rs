@@ -1,5 +1,5 @@
-//! TLS on a connection: rustls makes the keys ([`Negotiation`], driven by `net/handshake.rs`), `records` uses them, and [`TlsSocket`] moves
-//! the bytes.
+//! TLS on a connection: rustls makes the keys ([`Negotiation`], driven by `net/handshake.rs`), `records` cuts the stream into records,
+//! `sealer` encrypts them, and [`TlsSocket`] moves the bytes.
 
 mod keys;
 mod negotiation;
