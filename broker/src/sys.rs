@@ -1,4 +1,4 @@
-//! System calls without a safe wrapper: reading into uninitialised memory, probing io_uring, scheduling, the allocator.
+//! System calls without a safe wrapper: reading and decrypting into uninitialised memory, probing io_uring, scheduling, the allocator.
 //!
 //! One of the few files of this crate that may use `unsafe`. Each function is a thin, checked call.
 #![allow(unsafe_code)]
@@ -8,6 +8,8 @@ use std::cell::Cell;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
+use aws_lc_rs::aead::{Aad, LessSafeKey, Nonce};
+use aws_lc_rs::error::Unspecified;
 use bytes::{BufMut, BytesMut};
 use mimalloc::MiMalloc;
 
@@ -45,6 +47,24 @@ pub fn read_at(file: BorrowedFd<'_>, position: i64, buffer: &mut BytesMut, len_m
     // SAFETY: the kernel has initialised the first `read` bytes of the spare capacity.
     unsafe { buffer.advance_mut(read) };
     Ok(read)
+}
+
+/// Decrypts `sealed` to the end of `buffer`, which grows only if `tag` proves them and the `covered` bytes to be unchanged.
+pub fn decrypt(
+    key: &LessSafeKey,
+    nonce: Nonce,
+    covered: &[u8],
+    (sealed, tag): (&[u8], &[u8]),
+    buffer: &mut BytesMut,
+) -> Result<(), Unspecified> {
+    let spare = buffer.spare_capacity_mut().get_mut(..sealed.len()).ok_or(Unspecified)?;
+    // SAFETY: spare capacity that this buffer owns exclusively. The library passes its address to AWS-LC, which reads no byte of it that
+    // it has not written.
+    let out = unsafe { std::slice::from_raw_parts_mut(spare.as_mut_ptr().cast(), spare.len()) };
+    key.open_separate_gather(nonce, Aad::from(covered), sealed, tag, out)?;
+    // SAFETY: all of `out` is written.
+    unsafe { buffer.advance_mut(sealed.len()) };
+    Ok(())
 }
 
 /// Whether the peer has closed its side of a socket, even if there are unread bytes. Does not block.

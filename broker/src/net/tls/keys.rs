@@ -1,14 +1,14 @@
 //! The keys of a connection after its handshake: a cipher and a record number for each direction. Sans-I/O.
 //!
-//! rustls opens records and derives new keys. A number is used once with its key.
+//! rustls derives new keys. A number is used once with its key.
 
+use bytes::BytesMut;
 use rustls::client::ClientConnectionData;
-use rustls::crypto::cipher::{AeadKey, InboundOpaqueMessage, InboundPlainMessage, Iv, MessageDecrypter};
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
-use rustls::{ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, SupportedCipherSuite};
+use rustls::{ContentType, Error, ExtractedSecrets, SupportedCipherSuite};
 
-use super::sealer::Sealer;
+use super::cipher::Cipher;
 
 /// Records that a key has left when it counts as worn: enough for one step of sending and the last messages.
 const RECORDS_SPARED: u64 = 64;
@@ -23,11 +23,11 @@ pub(super) enum Schedule {
 pub(super) struct Keys {
     schedule: Schedule,
     suite: SupportedCipherSuite,
-    sealer: Sealer,
+    sealer: Cipher,
     sealed: u64,
     /// From this number of sealed records on, the key is worn.
     pub(super) sealed_max: u64,
-    opener: Box<dyn MessageDecrypter>,
+    opener: Cipher,
     opened: u64,
 }
 
@@ -42,7 +42,7 @@ impl Keys {
             SupportedCipherSuite::Tls13(suite) => suite.common.confidentiality_limit,
         };
         let ExtractedSecrets { tx: (sealed, ours), rx: (opened, theirs) } = secrets;
-        let (sealer, opener) = (Sealer::new(ours, suite.tls13().is_some())?, opener(suite, theirs)?);
+        let (sealer, opener) = (Cipher::new(ours, suite.tls13().is_some())?, Cipher::new(theirs, suite.tls13().is_some())?);
         Ok(Keys { schedule, suite, sealer, sealed, sealed_max: limit.saturating_sub(RECORDS_SPARED), opener, opened })
     }
 
@@ -64,9 +64,14 @@ impl Keys {
         self.sealer.seal(next(&mut self.sealed)?, typ, data)
     }
 
-    /// Opens the next received record in place.
-    pub(super) fn open<'a>(&mut self, record: InboundOpaqueMessage<'a>) -> Result<InboundPlainMessage<'a>, Error> {
-        self.opener.decrypt(record, next(&mut self.opened)?)
+    /// See [`Cipher::room_for`].
+    pub(super) fn room_for(&self, record_bytes: usize) -> (usize, usize) {
+        self.opener.room_for(record_bytes)
+    }
+
+    /// Opens the next received record: see [`Cipher::open`].
+    pub(super) fn open(&mut self, record: &[u8], out: &mut BytesMut) -> Result<ContentType, Error> {
+        self.opener.open(next(&mut self.opened)?, record, out)
     }
 
     /// Moves on to the next own key.
@@ -75,7 +80,7 @@ impl Keys {
             Schedule::Client(client) => client.update_tx_secret(),
             Schedule::Server(server) => server.update_tx_secret(),
         }?;
-        (self.sealer, self.sealed) = (Sealer::new(secrets, self.is_tls13())?, number);
+        (self.sealer, self.sealed) = (Cipher::new(secrets, self.is_tls13())?, number);
         Ok(())
     }
 
@@ -85,7 +90,7 @@ impl Keys {
             Schedule::Client(client) => client.update_rx_secret(),
             Schedule::Server(server) => server.update_rx_secret(),
         }?;
-        (self.opener, self.opened) = (opener(self.suite, secrets)?, number);
+        (self.opener, self.opened) = (Cipher::new(secrets, self.is_tls13())?, number);
         Ok(())
     }
 }
@@ -94,20 +99,4 @@ fn next(count: &mut u64) -> Result<u64, Error> {
     let number = *count;
     *count = number.checked_add(1).ok_or_else(|| Error::General("the numbers of records are used up".into()))?;
     Ok(number)
-}
-
-fn key_and_iv(secrets: ConnectionTrafficSecrets) -> Result<(AeadKey, Iv), Error> {
-    use ConnectionTrafficSecrets::{Aes128Gcm, Aes256Gcm, Chacha20Poly1305};
-    match secrets {
-        Aes128Gcm { key, iv } | Aes256Gcm { key, iv } | Chacha20Poly1305 { key, iv } => Ok((key, iv)),
-        _ => Err(Error::General("a cipher without a key and an IV".into())),
-    }
-}
-
-fn opener(suite: SupportedCipherSuite, secrets: ConnectionTrafficSecrets) -> Result<Box<dyn MessageDecrypter>, Error> {
-    let (key, iv) = key_and_iv(secrets)?;
-    Ok(match suite {
-        SupportedCipherSuite::Tls13(suite) => suite.aead_alg.decrypter(key, iv),
-        SupportedCipherSuite::Tls12(suite) => suite.aead_alg.decrypter(key, &iv.as_ref()[..suite.aead_alg.key_block_shape().fixed_iv_len]),
-    })
 }

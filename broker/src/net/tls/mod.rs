@@ -1,12 +1,12 @@
 //! TLS on a connection: rustls makes the keys ([`Negotiation`], driven by `net/handshake.rs`), `records` cuts the stream into records,
-//! `sealer` encrypts them, and [`TlsSocket`] moves the bytes.
+//! `cipher` encrypts and decrypts them, and [`TlsSocket`] moves the bytes.
 
+mod cipher;
 mod keys;
 mod negotiation;
 mod records;
 #[cfg(test)]
 mod records_tests;
-mod sealer;
 mod socket;
 
 pub use negotiation::Negotiation;

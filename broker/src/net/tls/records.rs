@@ -1,19 +1,19 @@
 //! `Records`: a TLS connection after its handshake, as bytes in and bytes out. Sans-I/O.
 //!
-//! Received records are opened where they are. Alerts and changes of keys are dealt with here; renegotiation ends the connection. After the
-//! first error nothing more is opened or sealed.
+//! Alerts and changes of keys are dealt with here; renegotiation ends the connection. After the first error nothing more is opened
+//! or sealed.
 
 use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
-use rustls::crypto::cipher::InboundOpaqueMessage;
-use rustls::{AlertDescription, ContentType, Error, InvalidMessage, ProtocolVersion};
+use rustls::{AlertDescription, ContentType, Error, InvalidMessage};
 
 use super::keys::Keys;
 use crate::limits::{TLS_IDLE_RECORDS_MAX, TLS_STEP_BYTES};
+use crate::spare;
 
 pub(super) const HEADER_BYTES: usize = 5;
-const PLAIN_BYTES_MAX: usize = 16 * 1024;
+pub(super) const PLAIN_BYTES_MAX: usize = 16 * 1024;
 /// Shorter parts of the data are copied together into a record of this size; longer ones are encrypted from where they lie.
 const GATHERED_BYTES: usize = 4096;
 /// Largest record of TLS 1.2, which allows more than 1.3.
@@ -67,21 +67,30 @@ impl Records {
         self.has_heard_goodbye || self.failure.is_some()
     }
 
-    /// Takes records from the front of `incoming` up to the first with data, and returns those. `None` if there is no such record.
-    pub(super) fn open(&mut self, incoming: &mut BytesMut) -> Result<Option<BytesMut>, Error> {
+    /// Takes records from the front of `incoming` up to the first with data; `None` if there is no such record. Appends the data to `out`
+    /// if they fit there and are no more than `most` bytes, and returns them otherwise.
+    pub(super) fn open(&mut self, incoming: &mut BytesMut, out: &mut BytesMut, most: usize) -> Result<Option<BytesMut>, Error> {
         while let Some(len) = record_bytes(incoming).filter(|_| !self.is_over()) {
-            match self.open_one(incoming.split_to(len)) {
-                Ok(None) => {}
-                Ok(data) => return Ok(data),
+            let (room, data_bytes) = self.keys.room_for(len);
+            let fits = room <= out.capacity() - out.len() && data_bytes <= most;
+            let mut apart = if fits { BytesMut::new() } else { spare::buffer(room) };
+            let to = if fits { &mut *out } else { &mut apart };
+            let start = to.len();
+            let has_data = self.open_one(&incoming[..len], to);
+            incoming.advance(len);
+            match has_data {
+                Ok(true) => return Ok(Some(apart)),
+                Ok(false) => {}
                 Err(error) => self.fail(error),
             }
+            to.truncate(start);
         }
         self.failure.clone().map_or(Ok(None), Err)
     }
 
-    fn open_one(&mut self, mut record: BytesMut) -> Result<Option<BytesMut>, Error> {
-        let start = record.as_ptr().addr();
-        let (&mut [typ, major, minor, high, low], body) = record.split_first_chunk_mut().ok_or(Error::DecryptError)?;
+    /// Whether what it appends to `out` are data.
+    fn open_one(&mut self, record: &[u8], out: &mut BytesMut) -> Result<bool, Error> {
+        let (&[typ, _, _, high, low], body) = record.split_first_chunk().ok_or(Error::DecryptError)?;
         if body.len() != usize::from(u16::from_be_bytes([high, low])) {
             return Err(Error::PeerSentOversizedRecord);
         }
@@ -89,18 +98,14 @@ impl Records {
         if self.keys.is_tls13() && ContentType::from(typ) != ContentType::ApplicationData {
             return Err(unexpected(typ.into()));
         }
-        let version = ProtocolVersion::from(u16::from_be_bytes([major, minor]));
-        let message = self.keys.open(InboundOpaqueMessage::new(typ.into(), version, body))?;
-        match (message.typ, message.payload) {
+        let start = out.len();
+        match (self.keys.open(record, out)?, &out[start..]) {
             (ContentType::Handshake, part @ [_, ..]) if self.keys.is_tls13() => self.handshake(part)?,
             (typ, _) if !self.key_update.is_empty() => return Err(unexpected(typ)),
             (ContentType::ApplicationData, []) => {}
-            (ContentType::ApplicationData, data) => {
-                let (at, len) = (data.as_ptr().addr() - start, data.len());
-                record.advance(at);
-                record.truncate(len);
+            (ContentType::ApplicationData, _) => {
                 self.idle_records = 0;
-                return Ok(Some(record));
+                return Ok(true);
             }
             (ContentType::Alert, &[level, description]) => self.alert(level, description.into())?,
             (ContentType::Handshake, [_, ..]) => return Err(Error::General("renegotiation is not supported".into())),
@@ -110,7 +115,7 @@ impl Records {
         if self.idle_records > TLS_IDLE_RECORDS_MAX {
             return Err(Error::General(format!("more than {TLS_IDLE_RECORDS_MAX} records in a row without data")));
         }
-        Ok(None)
+        Ok(false)
     }
 
     /// A KeyUpdate must end its record, because the next one has another key. Tickets are of no use: sessions are not resumed.

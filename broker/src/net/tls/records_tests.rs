@@ -121,8 +121,19 @@ fn pair(suite: SupportedCipherSuite) -> (Box<Session>, Box<Session>) {
 fn open(session: &mut Session, bytes: &[u8]) -> Result<Vec<u8>, Error> {
     session.incoming.extend_from_slice(bytes);
     let mut data = Vec::new();
-    while let Some(more) = session.records.open(&mut session.incoming)? {
-        data.extend(more);
+    // Some records fit behind what is there, and others do not.
+    for (capacity, most) in [(20_000, 20_000), (20_000, 16_383), (4, 20_000)].into_iter().cycle().skip(bytes.len() % 3) {
+        let mut out = BytesMut::with_capacity(capacity);
+        out.extend_from_slice(b"old");
+        let opened = session.records.open(&mut session.incoming, &mut out, most);
+        let Ok(Some(apart)) = opened else {
+            assert_eq!(out, &b"old"[..], "nothing but data is appended");
+            opened?;
+            break;
+        };
+        assert!(out.starts_with(b"old") && out.len() - 3 <= most && (out.len() == 3) != apart.is_empty());
+        data.extend_from_slice(&out[3..]);
+        data.extend_from_slice(&apart);
     }
     Ok(data)
 }
@@ -231,6 +242,26 @@ fn no_changed_repeated_or_missing_record_is_taken() {
             assert_eq!(open(&mut server, &records[0]).unwrap(), b"a");
             assert_eq!(open(&mut server, &records[second]), Err(Error::DecryptError));
             assert_eq!(open(&mut server, &records[1]), Err(Error::DecryptError), "the failure stays");
+        }
+    }
+}
+
+#[test]
+fn padding_is_removed_and_a_record_without_a_type_or_a_whole_tag_is_refused() {
+    let zero = ContentType::Unknown(0);
+    let (mut client, mut server) = pair(suites()[0]);
+    assert_eq!(open(&mut server, &forge(&mut client, zero, b"\0a\0\x17\0\0")).unwrap(), b"\0a\0");
+    assert!(matches!(open(&mut server, &forge(&mut client, zero, &[0; 9])), Err(Error::PeerMisbehaved(_))));
+    let (mut client, mut server) = pair(suites()[0]);
+    let padded = [&b"a\x17"[..], &[0; 16_383]].concat();
+    assert_eq!(open(&mut server, &forge(&mut client, zero, &padded)), Err(Error::PeerSentOversizedRecord));
+    for suite in suites() {
+        for cut in [1, 2, 15, 16, 17, 24] {
+            let (mut client, mut server) = pair(suite);
+            let mut record = forge(&mut client, ContentType::ApplicationData, b"");
+            record.truncate(record.len().saturating_sub(cut).max(5));
+            record[4] = record.len() as u8 - 5;
+            assert_eq!(open(&mut server, &record), Err(Error::DecryptError), "{suite:?} without {cut} bytes");
         }
     }
 }

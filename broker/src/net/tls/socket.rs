@@ -86,17 +86,17 @@ impl Session {
 
     fn receive(&mut self, socket: &RingSocket, buffer: &mut BytesMut, most: usize) -> io::Result<usize> {
         // Counted too, because tiny records take long and yield little.
-        let (mut read, mut received) = (0, 0);
+        let (start, mut received) = (buffer.len(), 0);
         let so_far = |read, otherwise: io::Result<usize>| if read > 0 { Ok(read) } else { otherwise };
         loop {
-            let len = self.opened.len().min(most - read);
+            let len = self.opened.len().min(most - (buffer.len() - start));
             buffer.extend_from_slice(&self.opened[..len]);
             self.opened.advance(len);
-            read += len;
+            let read = buffer.len() - start;
             if read == most {
                 return Ok(read);
             }
-            match self.records.open(&mut self.incoming) {
+            match self.records.open(&mut self.incoming, buffer, most - read) {
                 Err(error) => return so_far(read, Err(io::Error::new(ErrorKind::InvalidData, error))),
                 Ok(Some(data)) => self.opened = data,
                 Ok(None) if self.records.is_over() => return Ok(read),
