@@ -14,7 +14,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::future::{Either, select, try_join3};
 
 use crate::checkpoint::table::{BASE_NAME, CheckpointFile, CheckpointTable, checkpoint_dir, journal_table_name};
-use crate::checkpoint::{Checkpoints, cycle, log_start};
+use crate::checkpoint::{Checkpoints, background, cycle, log_start};
 use crate::cleaner::Cleaner;
 use crate::cleaner::compaction::{CompactionConfig, CompactionReport};
 use crate::cleaner::retention::RetentionReport;
@@ -238,7 +238,7 @@ impl<D: Disk> Store<D> {
     /// The flusher, checkpoints, cuts and the removal of deleted logs: spawn it once. Ends after `shutdown`, or with the device's error.
     pub async fn run_flusher(&self) -> Result<(), StorageError> {
         let cleaner = &self.0.cleaner;
-        let result = try_join3(cycle::run(&self.0.checkpoints), cleaner.remove_deleted(), cleaner.run_cuts()).await.map(|_| ());
+        let result = try_join3(background::run(&self.0.checkpoints), cleaner.remove_deleted(), cleaner.run_cuts()).await.map(|_| ());
         if let Err(error) = &result {
             // Also an error that is no failed write ends the flusher, and without it nothing can be promised for long.
             self.0.logs.poison.set(error);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use coreline_storage::config::DurabilityClass::{self, Durable, Memory, Replicated};
 use coreline_storage::data_dir::{DataDir, JournalId};
+use coreline_storage::io::Disk;
 use coreline_storage::io::sim::{CrashMode, Fate, Pending, Rng, SimDisk};
 use coreline_storage::journal::SyncMode;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, Log, LogConfig, ReadSpan, Store, StoreConfig, recover};
@@ -136,6 +137,38 @@ fn each_class_is_acknowledged_by_its_own_mark_at_its_own_cost() {
             .await;
         });
     }
+}
+
+#[test]
+fn a_producer_that_outruns_the_flusher_waits_longer_and_longer_before_the_memory_is_full() {
+    block_on(async {
+        let disk = disk(1);
+        let config = StoreConfig { shared_memory_bytes: 1 << 20, journal_bytes_max: 16 << 20, ..config(SyncMode::Flush) };
+        let store = open(&disk, config).await;
+        let produce = async {
+            let log = store.open_log(tp(0), of_class(Replicated)).await.unwrap();
+            acked(&log, 0).await;
+            for _ in 0..3000 {
+                yield_now().await;
+            }
+            let mut waits = Vec::new();
+            for number in 0..30 {
+                let began = disk.now();
+                log.append(&batch(number, 250_000), context(5_000)).unwrap();
+                let is_at_once = log.ack_end_offset() == log.log_end_offset();
+                until(|| log.ack_end_offset() == log.log_end_offset()).await;
+                waits.push((!is_at_once).then(|| disk.now() - began));
+                until(|| store.stats().journal.newest.0 == store.stats().journal_stats.frames).await;
+            }
+            waits
+        };
+        let waits = or(produce, async { panic!("the journal has ended: {:?}", store.run_journal().await) }).await;
+        // A quarter of the memory is nine batches.
+        let (early, late) = waits.split_at(9);
+        assert!(early.iter().all(Option::is_none) && late.iter().all(Option::is_some) && late.is_sorted(), "{waits:?}");
+        let ms = |index: usize| late[index].unwrap().as_millis();
+        assert_eq!([ms(0), ms(10), ms(20)], [0, 3, 13], "{waits:?}");
+    });
 }
 
 #[test]

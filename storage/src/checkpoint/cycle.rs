@@ -1,9 +1,7 @@
-//! The background of a store: write-behind and the checkpoint cycle.
+//! One checkpoint of a store.
 //!
 //! A cycle writes the batches whose journal files are to be released, cuts sealed segments to size, saves indexes and producers, syncs the
-//! file system ONCE, writes the checkpoint table, releases the journal and evicts flushed memory. Cycles start under journal or memory
-//! pressure, after 32 MiB of journal or `flush_interval` if a log has unsaved changes, and at shutdown. Nothing here runs on the append
-//! path.
+//! file system ONCE, writes the checkpoint table, releases the journal and evicts flushed memory. Nothing here runs on the append path.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -18,125 +16,15 @@ use super::log_start::take_segments_below_start;
 use super::table::{self, CheckpointEntry, CheckpointFile, Covered, SavedCut, SavedProducers};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
-use crate::journal::{JournalStats, Ticket};
+use crate::journal::Ticket;
 use crate::log::aborted::AbortedFile;
-use crate::log::flusher::{FlushMode, flush_all, segment_file, write_bytes_for};
+use crate::log::flusher::{FlushMode, flush_all, segment_file};
 use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, file_content};
 use crate::log::shard_logs::{LOGS_PER_TURN, ShardLogs};
 use crate::log::state::BlockHead;
 use crate::log::{Log, LogInner, aborted_file, index_loader, sums};
 use crate::segment::name;
 use crate::segment::sums::SumMarks;
-
-/// The background task: ends when the store closes, or with the device's error.
-pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
-    let store = &checkpoints.logs;
-    let mut last_cycle = store.disk.now();
-    let mut last_bytes = 0;
-    // At the last cycle, and at the one before.
-    let mut last_awaited = [0; 2];
-    let mut last_completed = Ticket(0);
-    let mut last_released = None;
-    loop {
-        let since = store.work().generation();
-        if store.is_closing() {
-            return Ok(());
-        }
-        store.poison.check()?;
-        store.refresh_space().await;
-        let usage = store.journal.usage();
-        let journal_pressed = usage.bytes_used.saturating_mul(2) >= usage.bytes_limit;
-        let memory_pressed = store.memory.unflushed().saturating_mul(2) >= store.config.tail_budget_bytes as u64;
-        let since_last = store.disk.now().saturating_sub(last_cycle);
-        // What a start has to read is bounded by bytes too: where much is written, cycles come sooner.
-        let JournalStats { bytes, frames_awaited, .. } = store.journal.stats();
-        let written = bytes - last_bytes;
-        let much = written >= RESTART_BYTES;
-        let due = since_last >= store.config.flush_interval || (much && since_last >= store.config.flush_interval / 8);
-        let waited_for = store.has_waiting_appends();
-        let is_behind = journal_pressed || memory_pressed || waited_for || store.memory.unflushed() >= RESTART_BYTES / 2;
-        let is_awaited = frames_awaited > last_awaited[1];
-        let largest = store.config.flush_chunk_bytes * if is_awaited { 1 } else { UNAWAITED_CHUNKS };
-        let write_bytes = if is_behind { largest } else { write_bytes_for(written, since_last, is_awaited).min(largest) };
-        let write_behind_bytes = 2 * largest as u64;
-        // Also if only frames of deleted logs are left and appends wait for their space.
-        let dirty = store.dirty_count() > 0 || (waited_for && needless(store) > checkpoints.covered.get());
-        if dirty && (journal_pressed || memory_pressed || due || waited_for) {
-            // What no acknowledgement waited for becomes durable here, at the latest.
-            store.journal.flush_written().await?;
-            // Everything durable goes under pressure, and where last blocks are little beside what is written. Otherwise only what was
-            // durable at the last cycle, so that busy partitions keep their last block.
-            let completed = store.journal.completed();
-            let few = written / (store.dirty_count() as u64).max(1) >= LAST_BLOCK_SHARE * store.disk.alignment() as u64;
-            let horizon = if due && !few && !journal_pressed && !memory_pressed && !waited_for { last_completed } else { completed };
-            let file = checkpoints.lock().await;
-            match cycle(checkpoints, file, horizon, write_bytes, false).await {
-                Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
-                    store.space.note_full(&error);
-                    wait_for_room(store).await;
-                    continue;
-                }
-                done => done?,
-            }
-            store.space.note_written();
-            last_completed = completed;
-            last_cycle = store.disk.now();
-            // What was written meanwhile counts for the next one.
-            last_bytes = bytes;
-            last_awaited = [frames_awaited, last_awaited[0]];
-            store.wake_appends();
-            // Without progress (everything is in flight) wait for the journal instead of turning in a circle.
-            let released = store.journal.usage().oldest;
-            if last_released == Some(released) {
-                wait(store, since).await;
-            }
-            last_released = Some(released);
-            // Let the tasks that wait for the lock run before the next cycle.
-            store.disk.sleep(std::time::Duration::ZERO).await;
-            continue;
-        }
-        if store.memory.unflushed() >= write_behind_bytes {
-            store.journal.flush_written().await?;
-            let _lock = checkpoints.lock().await;
-            match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind, write_bytes).await {
-                Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
-                    store.space.note_full(&error);
-                    wait_for_room(store).await;
-                }
-                done => done?,
-            }
-        }
-        store.memory.wake_after(write_behind_bytes);
-        if !dirty && since_last >= store.config.flush_interval * IDLE_INTERVALS {
-            store.memory.pool().shrink();
-            store.uncached_memory.shrink();
-            store.open.buffers().clear();
-        }
-        wait(store, since).await;
-    }
-}
-
-/// Waits a while before a write is repeated for which the device had no room; logs that are deleted meanwhile make some.
-async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
-    store.disk.sleep(FULL_RETRY).await;
-}
-
-/// Bytes of journal written since the last cycle that make the next one due.
-const RESTART_BYTES: u64 = 32 << 20;
-/// Largest write to a segment while no acknowledgement waits for the device, in chunks.
-const UNAWAITED_CHUNKS: usize = 2;
-/// Where each log has written this many blocks since the last cycle, its last one is written too although it is not full.
-const LAST_BLOCK_SHARE: u64 = 16;
-
-/// Waits for a wake-up, for pressure in the journal, or for a while.
-async fn wait<D: Disk>(store: &ShardLogs<D>, since: u64) {
-    let pause = (store.config.flush_interval / 4).clamp(PAUSE_MIN, PAUSE_MAX);
-    let wake = std::pin::pin!(store.work().changed(since));
-    let sleep = std::pin::pin!(store.disk.sleep(pause));
-    match select(wake, sleep).await {
-        Either::Left(_) | Either::Right(_) => {}
-    }
-}
 
 /// Flushes everything and writes the last checkpoint. Appends have stopped.
 pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
@@ -148,7 +36,7 @@ pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> R
 }
 
 /// One checkpoint. Partly filled blocks are written where they hold bytes of frames up to `horizon`.
-async fn cycle<D: Disk>(
+pub(super) async fn cycle<D: Disk>(
     checkpoints: &Checkpoints<D>,
     mut file: MutexGuard<'_, CheckpointFile>,
     horizon: Ticket,
@@ -447,7 +335,8 @@ async fn save_active_sums<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) 
         let active = state.segments.active();
         (active.base_offset, active.sums.memory_bytes())
     };
-    if grown < SUMS_SAVE_BYTES { Ok(()) } else { sums::save(store, log, base).await }
+    let share = store.config.tail_budget_bytes / SUMS_PART / store.count().max(1);
+    if grown < share.clamp(SUMS_SAVE_BYTES, 8 * SUMS_SAVE_BYTES) { Ok(()) } else { sums::save(store, log, base).await }
 }
 
 /// Waits for what the journal does; an error of a full disk when it waits itself, for a file for which there is no room. With the
@@ -560,7 +449,7 @@ fn is_full_before_rename(error: &StorageError) -> bool {
 }
 
 /// Up to where no log needs the journal any more for its recovery, when the table says what is saved of each.
-fn needless<D: Disk>(store: &ShardLogs<D>) -> Ticket {
+pub(super) fn needless<D: Disk>(store: &ShardLogs<D>) -> Ticket {
     let logs = store.dirty_logs();
     let first_live = logs.iter().filter_map(|log| log.inner().state.borrow().first_live().map(|batch| batch.ticket_first)).min();
     let completed = store.journal.completed();
@@ -570,8 +459,6 @@ fn needless<D: Disk>(store: &ShardLogs<D>) -> Ticket {
 
 /// Part of the tail's budget that flushed bytes may keep after a checkpoint.
 const CACHED_PART: usize = 4;
-/// Memory that is kept for reuse is freed after so many flush intervals without records. New memory costs a page fault every 4 KiB.
-const IDLE_INTERVALS: u32 = 5;
 /// Tables that one cycle may write.
 const TABLES_PER_CYCLE: usize = 2;
 /// Indexes of active segments saved by one cycle.
@@ -584,11 +471,11 @@ const EVICTED_PER_TURN: usize = 4096;
 const IDLE_INDEX_BYTES: usize = 2048;
 /// Memory of an active segment's checksums from which on they are saved: those of 2 MiB of batches.
 const SUMS_SAVE_BYTES: usize = 128;
+/// Few logs wait up to eight times as long: all together may keep this part of the tail's budget, which each table repeats.
+const SUMS_PART: usize = 4096;
 /// Growth of the active segment after which its index is saved again.
 const INDEX_SAVE_BYTES: u32 = 16 << 20;
 /// The same at shutdown.
 const INDEX_SAVE_BYTES_LAST: u32 = 64 << 10;
 /// Between two attempts on a full device.
-const FULL_RETRY: std::time::Duration = std::time::Duration::from_millis(250);
-const PAUSE_MIN: std::time::Duration = std::time::Duration::from_millis(1);
-const PAUSE_MAX: std::time::Duration = std::time::Duration::from_millis(250);
+pub(super) const FULL_RETRY: std::time::Duration = std::time::Duration::from_millis(250);

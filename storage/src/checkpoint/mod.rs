@@ -1,5 +1,7 @@
-//! Checkpoints: they allow the journal to be released. `table` is the file, `cycle` writes it, `log_start` moves log start offsets.
+//! Checkpoints: they allow the journal to be released. `table` is the file, `cycle` writes it, `background` decides when,
+//! `log_start` moves log start offsets.
 
+pub(crate) mod background;
 pub(crate) mod cycle;
 pub(crate) mod log_start;
 pub mod table;

@@ -18,12 +18,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
+use super::streaming;
 use crate::limits::ALIGNMENT_MIN;
 
 /// Most blocks that a pool keeps for reuse; further ones are freed.
 const FREE_BLOCKS_MAX: usize = 1024;
-/// Divisor of the budget that gives the most bytes kept for reuse.
-const FREE_BYTES_PART: usize = 2;
+/// Quarters of the budget that are kept for reuse at most: what a checkpoint frees of a full pool.
+const FREE_QUARTERS: usize = 3;
 /// Divisor of the budget that gives the lent bytes allowed in addition to it. Lent bytes beyond that count towards the budget.
 const LENT_BYTES_PART: usize = 2;
 
@@ -124,7 +125,7 @@ impl Shared {
         self.used_bytes.fetch_sub(memory.layout.size(), Ordering::Relaxed);
         let Ok(mut free) = self.free.try_lock() else { return };
         let kept = self.free_bytes.load(Ordering::Relaxed) + memory.layout.size();
-        if free.len() < FREE_BLOCKS_MAX && kept <= self.budget_bytes / FREE_BYTES_PART {
+        if free.len() < FREE_BLOCKS_MAX && kept <= self.budget_bytes / 4 * FREE_QUARTERS {
             self.free_bytes.store(kept, Ordering::Relaxed);
             free.push(memory);
         }
@@ -193,7 +194,8 @@ pub struct Chunk {
 }
 
 impl Chunk {
-    /// Copies as much of `data` as fits after the published bytes and publishes it. Returns the number of bytes copied.
+    /// Copies as much of `data` as fits after the published bytes and publishes it. Returns the number of bytes copied. Many bytes
+    /// go past the CPU's caches, so whoever needs them again at once reads `data`.
     pub fn append(&self, data: &[u8]) -> usize {
         let len = self.len.get();
         let memory = self.block.memory();
@@ -202,7 +204,7 @@ impl Chunk {
         // `Slice`) covers it and no reader on any thread looks at it; this is the only writer, because `Chunk` is neither `Clone` nor
         // `Sync`. `data` cannot overlap it: a `&[u8]` into this memory lies below the published length.
         unsafe {
-            std::ptr::copy_nonoverlapping(data.as_ptr(), memory.start.as_ptr().add(len), taken);
+            streaming::copy_to(memory.start.as_ptr().add(len), &data[..taken]);
         }
         self.len.set(len + taken);
         taken

@@ -39,6 +39,7 @@ pub mod send_file;
 pub mod shared_memory;
 pub mod sim;
 mod sleep;
+pub(crate) mod streaming;
 mod write_threads;
 
 use bytes::Bytes;

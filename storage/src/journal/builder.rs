@@ -8,8 +8,9 @@ use std::time::Duration;
 use super::frame::{self, EntriesSum, FILE_UNIT, FRAME_HEADER_BYTES, Fragment, FrameHeader, entry_bytes, fragment_bytes_max};
 use super::shared::SharedFrames;
 use super::space::{Place, Space};
-use super::{EntryHeader, Identity};
+use super::{EntryData, EntryHeader, Identity};
 use crate::io::shared_memory::Piece;
+use crate::io::streaming::{self, STREAMED_BYTES_MIN};
 use crate::io::{Disk, DiskBuffer};
 use crate::limits::ALIGNMENT_MAX;
 
@@ -17,8 +18,8 @@ use crate::limits::ALIGNMENT_MAX;
 /// needed.
 const FIRST_BUFFER_BYTES: usize = 16 * 1024;
 
-/// An entry of this size goes into the frame's checksum while it is in the CPU's caches.
-const SUMMED_AT_ONCE_BYTES: usize = 32 * 1024;
+/// A buffer of this size is not expected in the CPU's caches, so large entries are copied past them.
+const COLD_BUFFER_BYTES: usize = 256 * 1024;
 
 /// The longest that a frame is kept open while nobody waits for it, which is what `kill -9` takes of class `memory`, and the bytes with
 /// which it is written at once: enough for the device, and still in the CPU's caches.
@@ -67,6 +68,10 @@ impl<D: Disk> FrameBuffer<D> {
         }
     }
 
+    fn gathers(&self) -> (Duration, usize) {
+        if matches!(self, FrameBuffer::Shared(_)) { GATHER_SHARED } else { GATHER }
+    }
+
     fn shorten(&mut self, len: usize) {
         match self {
             FrameBuffer::Own(buffer) => buffer.shorten(len),
@@ -88,6 +93,8 @@ struct Building<D: Disk> {
     /// Somebody waits until it is written.
     awaited: bool,
     began: Duration,
+    /// When it is written at the latest.
+    due: Duration,
 }
 
 /// A sealed frame on its way to the disk.
@@ -130,15 +137,20 @@ impl<D: Disk> FrameQueue<D> {
         }
     }
 
+    /// The newest frame is to be written at this time or before. True if that is sooner than it would have been.
+    pub(super) fn hasten_newest(&mut self, due: Duration) -> bool {
+        self.building.as_mut().filter(|building| due < building.due).map(|building| building.due = due).is_some()
+    }
+
     /// Whether the next frame is to be written now: it is full, or somebody waits for it, or it was open for long enough.
     pub(super) fn is_due(&self, now: Duration) -> bool {
-        let is_due = |b: &Building<D>| b.durable || b.awaited || b.used >= b.gathers().1 || now >= b.began + b.gathers().0;
+        let is_due = |b: &Building<D>| b.durable || b.awaited || b.used >= b.buffer.gathers().1 || now >= b.due;
         !self.full.is_empty() || self.building.as_ref().is_some_and(is_due)
     }
 
     /// When the frame that is kept open is due at the latest.
     pub(super) fn gathers_until(&self) -> Option<Duration> {
-        self.building.as_ref().map(|building| building.began + building.gathers().0)
+        self.building.as_ref().map(|building| building.due)
     }
 
     /// Largest entry that can ever be taken, in bytes of data.
@@ -166,7 +178,7 @@ impl<D: Disk> FrameQueue<D> {
     /// Puts an entry, for which there is room, into the frame being built, or into frames of its own when it is longer than a frame.
     /// Returns the frame that holds its end. Frames with a `durable` entry in them are made durable at once. Frames up to `written` are on
     /// the device.
-    pub(super) fn push(&mut self, disk: &D, header: &EntryHeader, data: &[u8], durable: bool, written: u64) -> u64 {
+    pub(super) fn push(&mut self, disk: &D, header: &EntryHeader, data: EntryData<'_>, durable: bool, written: u64) -> u64 {
         let total = data.len() as u32;
         if self.space.fragments(data.len()) == 1 {
             if !self.building.as_ref().is_some_and(|b| b.fits(data.len())) {
@@ -180,7 +192,7 @@ impl<D: Disk> FrameQueue<D> {
         while at < data.len() {
             let left = FRAME_HEADER_BYTES + entry_bytes(data.len() - at);
             let place = self.begin(disk, left.min(self.space.frame_bytes_max()), written);
-            let piece = &data[at..(at + fragment_bytes_max(place.len_max)).min(data.len())];
+            let piece = data.slice(at..at + fragment_bytes_max(place.len_max));
             sequence = self.put(disk, header, Fragment { at: at as u32, total }, piece, durable);
             at += piece.len();
         }
@@ -216,7 +228,9 @@ impl<D: Disk> FrameQueue<D> {
             let capacity = self.buffer_hint.next_power_of_two().max(len_min).min(place.len_max);
             FrameBuffer::Own(disk.buffer_for_overwrite(self.space.padded(capacity)))
         };
+        let began = disk.now();
         self.building = Some(Building {
+            due: began + buffer.gathers().0,
             buffer,
             used: FRAME_HEADER_BYTES,
             sum: EntriesSum::default(),
@@ -226,12 +240,12 @@ impl<D: Disk> FrameQueue<D> {
             data_bytes: 0,
             durable: false,
             awaited: false,
-            began: disk.now(),
+            began,
         });
         place
     }
 
-    fn put(&mut self, disk: &D, header: &EntryHeader, fragment: Fragment, data: &[u8], durable: bool) -> u64 {
+    fn put(&mut self, disk: &D, header: &EntryHeader, fragment: Fragment, data: EntryData<'_>, durable: bool) -> u64 {
         let building = self.building.as_mut().expect("a frame is being built");
         let end = building.used + entry_bytes(data.len());
         assert!(end <= building.place.len_max, "an entry ends at {end}, the frame at {}", building.place.len_max);
@@ -242,10 +256,13 @@ impl<D: Disk> FrameQueue<D> {
             larger.bytes_mut()[..building.used].copy_from_slice(&building.buffer.bytes()[..building.used]);
             building.buffer = FrameBuffer::Own(larger);
         }
-        building.used += frame::put_entry(&mut building.buffer.bytes_mut()[building.used..], header, fragment, data);
-        if data.len() >= SUMMED_AT_ONCE_BYTES {
-            building.sum.extend(&building.buffer.bytes()[..building.used]);
+        let bytes = building.buffer.bytes_mut();
+        let copy = if bytes.len() >= COLD_BUFFER_BYTES { streaming::copy } else { <[u8]>::copy_from_slice };
+        frame::put_entry(&mut bytes[building.used..], header, fragment, data, copy);
+        if data.len() >= STREAMED_BYTES_MIN {
+            building.sum.extend(&bytes[..building.used], header, fragment, data);
         }
+        building.used = end;
         building.entries += 1;
         building.durable |= durable;
         building.data_bytes += data.len() as u64;
@@ -314,10 +331,6 @@ impl<D: Disk> FrameQueue<D> {
 }
 
 impl<D: Disk> Building<D> {
-    fn gathers(&self) -> (Duration, usize) {
-        if matches!(self.buffer, FrameBuffer::Shared(_)) { GATHER_SHARED } else { GATHER }
-    }
-
     fn fits(&self, len: usize) -> bool {
         self.used + entry_bytes(len) <= self.place.len_max
     }

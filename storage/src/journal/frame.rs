@@ -6,7 +6,7 @@
 
 use coreline_wire::ids::{LeaderEpoch, Offset, Position, TopicId, TopicPartition};
 
-use super::{EntryHeader, EntryKind};
+use super::{EntryData, EntryHeader, EntryKind};
 use crate::limits::{ALIGNMENT_MIN, JOURNAL_ENTRY_BYTES_MAX, JOURNAL_FILE_BYTES_MAX, JOURNAL_FRAME_BYTES_MAX};
 
 /// Bytes of a frame's header.
@@ -68,10 +68,20 @@ pub(super) fn fragment_bytes_max(frame_bytes_max: usize) -> usize {
     frame_bytes_max - FRAME_HEADER_BYTES - ENTRY_HEADER_BYTES
 }
 
-/// Writes an entry or a fragment at the start of `out`, which has room for `entry_bytes(data.len())`. Returns the bytes written.
-pub(super) fn put_entry(out: &mut [u8], header: &EntryHeader, fragment: Fragment, data: &[u8]) -> usize {
-    let bytes = entry_bytes(data.len());
-    let (head, body) = out[..bytes].split_at_mut(ENTRY_HEADER_BYTES);
+/// Writes an entry or a fragment at the start of `out`, which has room for `entry_bytes(data.len())`. `copy` moves its data.
+pub(super) fn put_entry(out: &mut [u8], header: &EntryHeader, fragment: Fragment, data: EntryData<'_>, copy: fn(&mut [u8], &[u8])) {
+    let (head, mut body) = out[..entry_bytes(data.len())].split_at_mut(ENTRY_HEADER_BYTES);
+    head.copy_from_slice(&entry_head(header, fragment, data.len()));
+    for part in data.0 {
+        let place;
+        (place, body) = body.split_at_mut(part.len());
+        copy(place, part);
+    }
+    body.fill(0);
+}
+
+fn entry_head(header: &EntryHeader, fragment: Fragment, len: usize) -> [u8; ENTRY_HEADER_BYTES] {
+    let mut head = [0; ENTRY_HEADER_BYTES];
     head[0..16].copy_from_slice(&header.partition.topic.0);
     head[16..20].copy_from_slice(&header.partition.partition.to_le_bytes());
     head[20..24].copy_from_slice(&header.leader_epoch.get().to_le_bytes());
@@ -79,16 +89,14 @@ pub(super) fn put_entry(out: &mut [u8], header: &EntryHeader, fragment: Fragment
     head[32..40].copy_from_slice(&header.position.get().to_le_bytes());
     head[40..48].copy_from_slice(&header.base_offset.get().to_le_bytes());
     head[48..56].copy_from_slice(&header.last_offset.get().to_le_bytes());
-    head[56..60].copy_from_slice(&(data.len() as u32).to_le_bytes());
+    head[56..60].copy_from_slice(&(len as u32).to_le_bytes());
     head[60..64].copy_from_slice(&fragment.at.to_le_bytes());
     head[64..68].copy_from_slice(&fragment.total.to_le_bytes());
     head[68..72].copy_from_slice(&[header.kind as u8, 0, 0, 0]);
-    body[..data.len()].copy_from_slice(data);
-    body[data.len()..].fill(0);
-    bytes
+    head
 }
 
-/// The checksum of a frame's first entries. Taking it right after a big entry was copied saves reading that from memory again.
+/// The checksum of a frame's first entries. A large entry is added from its source, which is in the CPU's caches.
 #[derive(Default)]
 pub(super) struct EntriesSum {
     hasher: Option<crc32fast::Hasher>,
@@ -96,10 +104,14 @@ pub(super) struct EntriesSum {
 }
 
 impl EntriesSum {
-    /// Covers all of `frame`, which has grown since the last call.
-    pub(super) fn extend(&mut self, frame: &[u8]) {
-        self.hasher.get_or_insert_default().update(&frame[FRAME_HEADER_BYTES + self.len..]);
-        self.len = frame.len() - FRAME_HEADER_BYTES;
+    /// Covers all of `frame`, which may have grown since the last call, and the entry that follows it.
+    pub(super) fn extend(&mut self, frame: &[u8], header: &EntryHeader, fragment: Fragment, data: EntryData<'_>) {
+        let (hasher, len) = (self.hasher.get_or_insert_default(), data.len());
+        let padding = &[0; ENTRY_ALIGNMENT][..len.next_multiple_of(ENTRY_ALIGNMENT) - len];
+        for part in [&frame[FRAME_HEADER_BYTES + self.len..], &entry_head(header, fragment, len), data.0[0], data.0[1], padding] {
+            hasher.update(part);
+        }
+        self.len = frame.len() + entry_bytes(len) - FRAME_HEADER_BYTES;
     }
 
     fn of_whole(self, frame: &[u8]) -> u32 {
@@ -248,7 +260,8 @@ mod tests {
         let mut at = FRAME_HEADER_BYTES;
         for (n, data) in data.iter().enumerate() {
             let fragment = Fragment { at: 0, total: data.len() as u32 };
-            at += put_entry(&mut bytes[at..], &header(n as i64, EntryKind::Batch), fragment, data);
+            put_entry(&mut bytes[at..], &header(n as i64, EntryKind::Batch), fragment, data.into(), <[u8]>::copy_from_slice);
+            at += entry_bytes(data.len());
         }
         let header = FrameHeader {
             journal: 0x1122_3344_5566_7788,

@@ -17,6 +17,7 @@ use crate::snapshot_file::SnapshotFile;
 
 mod builder;
 mod costs;
+mod entry_data;
 mod frame;
 mod marks;
 mod read_ahead;
@@ -34,6 +35,7 @@ mod writer;
 
 pub use crate::config::SyncMode;
 pub use costs::{CostRange, JournalCosts};
+pub use entry_data::EntryData;
 pub use replay::{replay, replay_with_frames};
 pub use shared::save_left;
 pub use types::{
@@ -55,8 +57,8 @@ pub enum AckAfter {
     Flush,
     /// It outlives this process: it is in shared memory, or written to the device.
     ProcessSafe,
-    /// It is written to the device.
-    Write,
+    /// It is written to the device. The write may be put off for this long.
+    Write(std::time::Duration),
     /// Nothing.
     Push,
 }
@@ -182,8 +184,8 @@ impl<D: Disk> Journal<D> {
 
     /// As `push`, for an entry that is acknowledged earlier. It is written at once only if the acknowledgement has to wait for that, and
     /// flushed only with a durable entry or when a task waits for it.
-    pub fn push_as(&self, header: EntryHeader, data: &[u8], after: AckAfter) -> StorageResult<Ticket> {
-        let inner = &*self.0;
+    pub fn push_as<'a>(&self, header: EntryHeader, data: impl Into<EntryData<'a>>, after: AckAfter) -> StorageResult<Ticket> {
+        let (inner, data) = (&*self.0, data.into());
         let state = &mut *inner.state.borrow_mut();
         if let Err(refused) = inner.check_room(state, data.len()) {
             state.stats.pushes_refused += u64::from(matches!(refused, StorageError::Full));
@@ -196,10 +198,9 @@ impl<D: Disk> Journal<D> {
         if after == AckAfter::ProcessSafe && !state.frames.outlives_process(written) {
             state.shared_memory_wanted = true;
             state.frames.await_newest();
-        } else if after == AckAfter::Write {
-            state.frames.await_newest();
         }
-        if sequence > newest || state.frames.is_due(inner.disk.now()) {
+        let is_hastened = matches!(after, AckAfter::Write(delay) if state.frames.hasten_newest(inner.disk.now() + delay));
+        if sequence > newest || is_hastened || state.frames.is_due(inner.disk.now()) {
             inner.work.notify();
         }
         if !was_low && inner.is_low(state) {

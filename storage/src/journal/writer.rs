@@ -14,10 +14,11 @@
 //! requested flush (`Journal::want_durable`); see `marks.rs`.
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::{try_join, try_join_all, try_join4};
+use futures_util::future::{select, try_join, try_join_all, try_join4};
 
 use super::builder::{FrameBuffer, Sealed};
 use super::recycle::JournalFile;
@@ -252,7 +253,8 @@ impl<D: Disk> Inner<D> {
                 self.work.notify();
                 self.work.until(|| (self.state.borrow().frames.gathers_until() != Some(due)).then_some(())).await;
             } else {
-                self.disk.sleep(wait).await;
+                let sooner = self.work.until(|| self.state.borrow().frames.gathers_until().filter(|next| *next < due));
+                select(pin!(self.disk.sleep(wait)), pin!(sooner)).await;
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Executes an append plan: copies the batch into the tail with its offsets set, pushes it to the journal, updates the log's state.
+//! Executes an append plan: pushes the batch to the journal with its offsets set, copies it into the tail, updates the log's state.
 //!
-//! Two copies of the bytes: into the tail chunk and into the journal's frame. Synchronous; on an error nothing has changed.
+//! Two copies of the bytes, both from where they were received. Synchronous; on an error nothing has changed.
 
 use std::rc::Rc;
 
@@ -16,12 +16,9 @@ use super::{AppendContext, AppendError, Appended, LogInner};
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
 use crate::io::Disk;
-use crate::journal::{AckAfter, EntryHeader, EntryKind, Ticket};
+use crate::journal::{AckAfter, EntryData, EntryHeader, EntryKind, Ticket};
 use crate::log::producer_state::BatchMark;
 use crate::log::shard_logs::{EVICT_SCAN_MAX, ShardLogs};
-
-/// While more than this part of the memory for records waits to be flushed, no record is acknowledged before it is written.
-const EARLY_ACKS_PART: u64 = 8;
 
 /// Appends a batch.
 pub(super) fn append<D: Disk>(
@@ -110,22 +107,21 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         .tail
         .reserve(store.memory.pool(), id, segment_base, position, bytes, store.config.tail_chunk_bytes_max)
         .map_err(Refusal::NoMemory)?;
-    write_stamped(state, batch, &place);
+    let stamped = stamped_header(batch, &place);
+    let data = EntryData([&stamped, &batch.bytes()[HEADER_BYTES..]]);
     // A power cut must not take a part of a committed transaction, nor a marker that its coordinator will not send again.
     let is_of_transaction = header.attributes.is_transactional() && !(planted!(MarkerInTopicsClass) && header.attributes.is_control());
     let class = if is_of_transaction { DurabilityClass::Durable } else { config.durability };
     let after = match class {
         _ if class == DurabilityClass::Durable || flush_due(state, &config, &place, ctx.now_ms) => AckAfter::Flush,
         DurabilityClass::Memory => AckAfter::Push,
-        // Producers that are faster than the device are held back evenly, before there is no memory left.
-        _ if store.memory.unflushed() > store.memory.pool().budget_bytes() as u64 / EARLY_ACKS_PART => AckAfter::Write,
-        _ => AckAfter::ProcessSafe,
+        _ => store.memory.held_back().map_or(AckAfter::ProcessSafe, AckAfter::Write),
     };
-    let pushed = push(log, store, state, &place, segment_base, position, after);
+    let pushed = push(log, store, state, &place, (segment_base, position), data, after);
     let (ticket_first, ticket) = match pushed {
         Ok(tickets) => tickets,
         Err(error) => {
-            state.tail.abandon();
+            state.tail.drop_empty_newest();
             return Err(match error {
                 StorageError::Full => AppendError::Backpressure.into(),
                 other => other.into(),
@@ -137,7 +133,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     }
     // Cannot overflow: the plan keeps a segment below 2^31 bytes.
     let end = position + bytes as u32;
-    state.tail.commit(TailBatch {
+    let held = TailBatch {
         position,
         end,
         base_offset: log_end,
@@ -145,7 +141,8 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         max_timestamp_ms: place.max_timestamp_ms,
         ticket_first,
         ticket,
-    });
+    };
+    state.tail.push(held, data);
     // The image, if one was needed, lies before this batch in the journal.
     state.image_needed = false;
     let interval = config.index_interval_bytes;
@@ -158,7 +155,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     }
     state.last_ticket = ticket;
     state.ack_progress.appended(class, place.next_offset);
-    let is_safe = class == DurabilityClass::Replicated && after != AckAfter::Write && store.journal.outlives_process(ticket);
+    let is_safe = class == DurabilityClass::Replicated && !matches!(after, AckAfter::Write(_)) && store.journal.outlives_process(ticket);
     if is_safe {
         state.ack_progress.written(place.next_offset);
     }
@@ -196,25 +193,19 @@ fn duplicate(state: &LogState, mark: &BatchMark) -> Appended {
     }
 }
 
-/// Copies the batch into the tail and sets its offset, its epoch and, with `LogAppendTime`, its time.
-fn write_stamped(state: &mut LogState, batch: &ValidBatch, place: &Placement) {
-    let bytes = batch.bytes();
+/// The header of the batch with its offset, its epoch and, with `LogAppendTime`, its time.
+fn stamped_header(batch: &ValidBatch, place: &Placement) -> [u8; HEADER_BYTES] {
+    let mut header = [0; HEADER_BYTES];
+    header.copy_from_slice(&batch.bytes()[..HEADER_BYTES]);
     if let Some(now_ms) = place.log_append_time_ms {
         // The checksum covers the timestamps, so this needs the whole batch in one piece.
-        let mut copy = bytes.to_vec();
-        patch_base_offset(&mut copy, place.base_offset.get());
-        patch_leader_epoch(&mut copy, place.leader_epoch.get());
+        let mut copy = batch.bytes().to_vec();
         patch_log_append_time(&mut copy, now_ms);
-        state.tail.write(&copy);
-        return;
+        header.copy_from_slice(&copy[..HEADER_BYTES]);
     }
-    let (fixed, records) = bytes.split_at(HEADER_BYTES);
-    let mut header = [0u8; HEADER_BYTES];
-    header.copy_from_slice(fixed);
     patch_base_offset(&mut header, place.base_offset.get());
     patch_leader_epoch(&mut header, place.leader_epoch.get());
-    state.tail.write(&header);
-    state.tail.write(records);
+    header
 }
 
 /// Pushes the batch, and before it the image of the block it shares with bytes that only the segment has. Returns the tickets of the first
@@ -224,8 +215,8 @@ fn push<D: Disk>(
     store: &ShardLogs<D>,
     state: &LogState,
     place: &Placement,
-    segment_base: Offset,
-    position: u32,
+    (segment_base, position): (Offset, u32),
+    data: EntryData<'_>,
     after: AckAfter,
 ) -> Result<(Ticket, Ticket), StorageError> {
     let entry = EntryHeader {
@@ -252,6 +243,6 @@ fn push<D: Disk>(
         };
         ticket_first = Some(store.journal.push_as(image, &head.bytes, after)?);
     }
-    let ticket = store.journal.push_as(entry, state.tail.written_from(position), after)?;
+    let ticket = store.journal.push_as(entry, data, after)?;
     Ok((ticket_first.unwrap_or(ticket), ticket))
 }

@@ -2,6 +2,7 @@
 //!
 //! They belong to a chunk of the tail and end with it. The flusher hashes the blocks that have none, at five times the cost.
 
+use crate::journal::EntryData;
 use crate::segment::sums::{PrefixSum, SUM_BLOCK_BYTES, extend_sum};
 
 /// Only a batch of this size begins the sum of a block, so that a log of small ones pays nothing before its acknowledgements.
@@ -22,11 +23,16 @@ impl EarlySums {
     }
 
     /// A batch was appended at this position.
-    pub(super) fn extend(&mut self, mut at: u32, mut batch: &[u8]) {
-        let is_large = batch.len() >= LARGE_BATCH_BYTES;
-        while !batch.is_empty() {
+    pub(super) fn extend(&mut self, at: u32, batch: EntryData<'_>) {
+        let ([head, rest], is_large) = (batch.0, batch.len() >= LARGE_BATCH_BYTES);
+        self.extend_by_part(at, head, is_large);
+        self.extend_by_part(at + head.len() as u32, rest, is_large);
+    }
+
+    fn extend_by_part(&mut self, mut at: u32, mut part: &[u8], is_large: bool) {
+        while !part.is_empty() {
             let piece;
-            (piece, batch) = batch.split_at(batch.len().min((SUM_BLOCK_BYTES - at % SUM_BLOCK_BYTES) as usize));
+            (piece, part) = part.split_at(part.len().min((SUM_BLOCK_BYTES - at % SUM_BLOCK_BYTES) as usize));
             let begun = self.begun.take().filter(|begun| begun.at == at).map(|begun| begun.sum);
             let before = begun.or((is_large && at.is_multiple_of(SUM_BLOCK_BYTES)).then_some(0));
             at += piece.len() as u32;
@@ -51,7 +57,9 @@ mod tests {
     fn a_block_has_its_sum_if_a_large_batch_began_it_and_nothing_of_it_is_missing() {
         let data: Vec<u8> = (0..400_000u32).map(|i| (i % 251) as u8).collect();
         let (mut first, block) = (EarlySums::default(), SUM_BLOCK_BYTES as usize);
-        let extend = |sums: &mut EarlySums, from: usize, to: usize| sums.extend(from as u32, &data[from..to]);
+        let extend = |sums: &mut EarlySums, from: usize, to: usize| {
+            sums.extend(from as u32, EntryData([&data[from..from + 61], &data[from + 61..to]]))
+        };
         extend(&mut first, 0, 100);
         extend(&mut first, 100, 140_000);
         let mut next = first.continued();

@@ -47,6 +47,12 @@ pub(crate) struct SegmentWrite {
     pub partial: bool,
 }
 
+/// Whether a log has enough for a write before the next checkpoint, once it is durable in the journal.
+pub(crate) fn has_large_write(state: &LogState, write_bytes: u32, alignment: u32) -> bool {
+    let segment = state.segments.iter().find(|s| s.written < s.size);
+    segment.is_some_and(|s| s.sealed || s.size - (s.written & !(alignment - 1)) >= write_bytes)
+}
+
 /// The next write a log needs, or `None`. `completed` is the newest durable journal frame; `write_bytes` and `alignment` are powers of two
 /// or multiples.
 pub(crate) fn next_write(state: &LogState, mode: FlushMode, completed: Ticket, write_bytes: u32, alignment: u32) -> Option<SegmentWrite> {
@@ -54,7 +60,7 @@ pub(crate) fn next_write(state: &LogState, mode: FlushMode, completed: Ticket, w
     let segment = state.segments.iter().find(|s| s.written < s.size)?;
     let base = segment.base_offset;
     let from = floor(segment.written);
-    if mode == FlushMode::WriteBehind && !segment.sealed && segment.size - from < write_bytes {
+    if mode == FlushMode::WriteBehind && !has_large_write(state, write_bytes, alignment) {
         return None;
     }
     let mut durable = segment.written;

@@ -329,18 +329,12 @@ pub(crate) mod tests {
     pub(crate) fn tail_batch(state: &mut LogState, segment_base: i64, position: u32, bytes: u32, base_offset: i64, next_offset: i64) {
         let pool = ChunkPool::new(1 << 20);
         state.tail.reserve(&pool, base_offset as u64, Offset::new(segment_base), position, bytes as usize, 1 << 16).unwrap();
-        state.tail.write(&vec![base_offset as u8; bytes as usize]);
+        let content = vec![base_offset as u8; bytes as usize];
         let ticket = Ticket(base_offset as u64 + 1);
         let (base_offset, next_offset) = (Offset::new(base_offset), Offset::new(next_offset));
-        state.tail.commit(TailBatch {
-            position,
-            end: position + bytes,
-            base_offset,
-            next_offset,
-            max_timestamp_ms: 0,
-            ticket_first: ticket,
-            ticket,
-        });
+        let batch =
+            TailBatch { position, end: position + bytes, base_offset, next_offset, max_timestamp_ms: 0, ticket_first: ticket, ticket };
+        state.tail.push(batch, (&content).into());
         state.segments.active_mut().add_batch(bytes, next_offset, base_offset, 0, 0, 0);
     }
 

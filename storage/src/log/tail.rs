@@ -13,7 +13,7 @@ use coreline_wire::ids::Offset;
 
 use super::early_sums::EarlySums;
 use crate::io::{Chunk, ChunkPool, Slice};
-use crate::journal::Ticket;
+use crate::journal::{EntryData, Ticket};
 use crate::limits::ALIGNMENT_MIN;
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
@@ -108,24 +108,14 @@ impl Tail {
         Ok(true)
     }
 
-    /// Copies bytes after the newest chunk's. `reserve` has made the room.
-    pub fn write(&mut self, bytes: &[u8]) {
+    /// Copies a batch after those of the newest chunk. `reserve` has made the room.
+    pub fn push(&mut self, batch: TailBatch, bytes: EntryData<'_>) {
         let chunk = self.chunks.back_mut().expect("reserved before");
-        let taken = chunk.memory.append(bytes);
-        assert_eq!(taken, bytes.len(), "a batch was written beyond the room reserved for it");
-    }
-
-    /// The newest chunk's bytes from a position on.
-    pub fn written_from(&self, position: u32) -> &[u8] {
-        let chunk = self.chunks.back().expect("written before");
-        &chunk.memory.bytes()[(position - chunk.origin) as usize..]
-    }
-
-    /// Notes the batch that was written last.
-    pub fn commit(&mut self, batch: TailBatch) {
-        let chunk = self.chunks.back_mut().expect("written before");
-        debug_assert_eq!(chunk.end(), batch.end);
-        chunk.sums.extend(batch.position, &chunk.memory.bytes()[(batch.position - chunk.origin) as usize..]);
+        for part in bytes.0 {
+            chunk.memory.append(part);
+        }
+        assert_eq!(chunk.end(), batch.end, "a batch was written beyond the room reserved for it");
+        chunk.sums.extend(batch.position, bytes);
         chunk.batches.push(batch);
     }
 
@@ -135,11 +125,9 @@ impl Tail {
         self.pieces(segment_base, end - 1, end).next()?.0.sums.of_block(block)
     }
 
-    /// Closes the newest chunk after a batch was written to it that did not become part of the log.
-    pub fn abandon(&mut self) {
-        let Some(chunk) = self.chunks.back_mut() else { return };
-        // The bytes cannot be taken back; the next batch goes to a new chunk, because this one's end is no longer the log's.
-        if chunk.batches.is_empty() {
+    /// Gives back a chunk that was reserved for a batch that did not become part of the log.
+    pub fn drop_empty_newest(&mut self) {
+        if self.chunks.back().is_some_and(|c| c.batches.is_empty()) {
             self.chunks.pop_back();
         }
     }
@@ -218,18 +206,10 @@ impl Tail {
     fn pieces(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = (&TailChunk, usize, usize)> {
         let first = self.chunks.partition_point(|c| (c.segment_base, c.end()) <= (segment_base, from));
         self.chunks.iter().skip(first).take_while(move |c| c.segment_base == segment_base && c.start < to).filter_map(move |c| {
-            // Bytes after the last batch belong to an append that failed.
-            let filled = c.batches.last().map_or(c.start, |b| b.end);
             let start = from.max(c.start);
-            let end = to.min(filled);
+            let end = to.min(c.end());
             (start < end).then(|| (c, (start - c.origin) as usize, (end - c.origin) as usize))
         })
-    }
-
-    fn drop_empty_newest(&mut self) {
-        if self.chunks.back().is_some_and(|c| c.batches.is_empty()) {
-            self.chunks.pop_back();
-        }
     }
 }
 
@@ -251,8 +231,7 @@ mod tests {
 
     fn push(tail: &mut Tail, pool: &ChunkPool, segment: i64, position: u32, offset: i64, len: usize) -> Result<bool, NoRoom> {
         let added = tail.reserve(pool, offset as u64, Offset::new(segment), position, len, 64 << 10)?;
-        tail.write(&vec![offset as u8; len]);
-        tail.commit(TailBatch {
+        let batch = TailBatch {
             position,
             end: position + len as u32,
             base_offset: Offset::new(offset),
@@ -260,7 +239,8 @@ mod tests {
             max_timestamp_ms: 0,
             ticket_first: Ticket(0),
             ticket: Ticket(0),
-        });
+        };
+        tail.push(batch, (&vec![offset as u8; len]).into());
         Ok(added)
     }
 
@@ -303,7 +283,11 @@ mod tests {
         assert_eq!(out, expected[1500..58_700]);
         let newest: Vec<Bytes> = tail.slices(Offset::new(60), 0, 50).collect();
         assert_eq!(newest.concat(), [60; 50]);
-        assert_eq!(newest[0].as_ptr(), tail.written_from(0).as_ptr(), "a reader gets the chunk's own memory, not a copy");
+        assert_eq!(
+            newest[0].as_ptr(),
+            tail.chunks.back().unwrap().memory.bytes().as_ptr(),
+            "a reader gets the chunk's own memory, not a copy"
+        );
     }
 
     #[test]
@@ -329,10 +313,10 @@ mod tests {
         let pool = ChunkPool::new(1 << 20);
         let mut tail = Tail::default();
         push(&mut tail, &pool, 0, 0, 0, 10).unwrap();
-        assert_eq!(tail.reserve(&pool, 1, Offset::new(0), 10, 20, 4096), Ok(false));
-        tail.write(&[9; 20]);
-        tail.abandon();
-        assert_eq!(push(&mut tail, &pool, 0, 10, 1, 30), Ok(true));
+        assert_eq!(tail.reserve(&pool, 1, Offset::new(0), 10, 20_000, 4096), Ok(true));
+        tail.drop_empty_newest();
+        assert_eq!(pool.used_bytes(), 4096);
+        assert_eq!(push(&mut tail, &pool, 0, 10, 1, 30), Ok(false));
         assert_eq!(tail.slices(Offset::new(0), 0, 40).collect::<Vec<_>>().concat(), [vec![0; 10], vec![1; 30]].concat());
     }
 

@@ -3,9 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 use super::LogInner;
 use crate::io::{ChunkPool, Disk};
+
+/// Producers are held back while more than this part of the budget is unflushed: by default twice what makes a checkpoint due.
+const HELD_BACK_PART: u64 = 4;
+/// The delay when all of it is.
+const HELD_BACK_MAX: Duration = Duration::from_millis(20);
 
 /// See the module documentation.
 pub(crate) struct TailMemory<D: Disk> {
@@ -37,6 +43,15 @@ impl<D: Disk> TailMemory<D> {
     /// Bytes of batches that are not flushed to segments.
     pub(crate) fn unflushed(&self) -> u64 {
         self.unflushed.get()
+    }
+
+    /// If producers are faster than the device: how long the write may be put off that their acknowledgements then wait for. It grows
+    /// with the square of the excess, so that they slow down evenly before there is no memory left, and a short excess costs little.
+    pub(crate) fn held_back(&self) -> Option<Duration> {
+        let budget = self.pool.budget_bytes() as u64;
+        let free = budget / HELD_BACK_PART;
+        let excess = self.unflushed.get().checked_sub(free)? as f64 / (budget - free) as f64;
+        Some(HELD_BACK_MAX.mul_f64((excess * excess).min(1.0)))
     }
 
     /// A batch was appended. True when the flusher has to be woken.

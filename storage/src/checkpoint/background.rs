@@ -1,0 +1,133 @@
+//! The background task of a store: when segments are written ahead of a checkpoint, and when one begins.
+//!
+//! Checkpoints begin under journal or memory pressure, and after 32 MiB of journal or `flush_interval` if a log has unsaved changes.
+
+use futures_util::future::{Either, select};
+
+use super::Checkpoints;
+use super::cycle::{FULL_RETRY, cycle, needless};
+use crate::error::StorageError;
+use crate::io::Disk;
+use crate::journal::{JournalStats, Ticket};
+use crate::log::Log;
+use crate::log::flusher::{FlushMode, flush_all, has_large_write, write_bytes_for};
+use crate::log::shard_logs::ShardLogs;
+
+/// Ends when the store closes, or with the device's error.
+pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
+    let store = &checkpoints.logs;
+    let mut last_cycle = store.disk.now();
+    let mut last_bytes = 0;
+    // At the last cycle, and at the one before.
+    let mut last_awaited = [0; 2];
+    let mut last_completed = Ticket(0);
+    let mut last_released = None;
+    loop {
+        let since = store.work().generation();
+        if store.is_closing() {
+            return Ok(());
+        }
+        store.poison.check()?;
+        store.refresh_space().await;
+        let usage = store.journal.usage();
+        let journal_pressed = usage.bytes_used.saturating_mul(2) >= usage.bytes_limit;
+        let memory_pressed = store.memory.unflushed().saturating_mul(2) >= store.config.tail_budget_bytes as u64;
+        let since_last = store.disk.now().saturating_sub(last_cycle);
+        // What a start has to read is bounded by bytes too: where much is written, cycles come sooner.
+        let JournalStats { bytes, frames_awaited, .. } = store.journal.stats();
+        let written = bytes - last_bytes;
+        let much = written >= RESTART_BYTES;
+        let is_soon = since_last < store.config.flush_interval / 8 && store.memory.held_back().is_none();
+        let due = since_last >= store.config.flush_interval || (much && !is_soon);
+        let waited_for = store.has_waiting_appends();
+        let is_behind = journal_pressed || memory_pressed || waited_for || store.memory.unflushed() >= RESTART_BYTES / 2;
+        let is_awaited = frames_awaited > last_awaited[1];
+        let largest = store.config.flush_chunk_bytes * if is_awaited { 1 } else { UNAWAITED_CHUNKS };
+        let write_bytes = if is_behind { largest } else { write_bytes_for(written, since_last, is_awaited).min(largest) };
+        // Writes that hold up nobody are cheaper in a row, after one flush of the journal.
+        let write_behind_bytes = largest as u64 * if is_awaited { 2 } else { UNAWAITED_WRITES };
+        // Also if only frames of deleted logs are left and appends wait for their space.
+        let dirty = store.dirty_count() > 0 || (waited_for && needless(store) > checkpoints.covered.get());
+        if dirty && (journal_pressed || memory_pressed || due || waited_for) {
+            // What no acknowledgement waited for becomes durable here, at the latest.
+            store.journal.flush_written().await?;
+            // Everything durable goes under pressure, and where last blocks are little beside what is written. Otherwise only what was
+            // durable at the last cycle, so that busy partitions keep their last block.
+            let completed = store.journal.completed();
+            let few = written / (store.dirty_count() as u64).max(1) >= LAST_BLOCK_SHARE * store.disk.alignment() as u64;
+            let horizon = if due && !few && !journal_pressed && !memory_pressed && !waited_for { last_completed } else { completed };
+            let file = checkpoints.lock().await;
+            match cycle(checkpoints, file, horizon, write_bytes, false).await {
+                Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
+                    store.space.note_full(&error);
+                    wait_for_room(store).await;
+                    continue;
+                }
+                done => done?,
+            }
+            store.space.note_written();
+            last_completed = completed;
+            last_cycle = store.disk.now();
+            // What was written meanwhile counts for the next one.
+            last_bytes = bytes;
+            last_awaited = [frames_awaited, last_awaited[0]];
+            store.wake_appends();
+            // Without progress (everything is in flight) wait for the journal instead of turning in a circle.
+            let released = store.journal.usage().oldest;
+            if last_released == Some(released) {
+                wait(store, since).await;
+            }
+            last_released = Some(released);
+            // Let the tasks that wait for the lock run before the next cycle.
+            store.disk.sleep(std::time::Duration::ZERO).await;
+            continue;
+        }
+        let is_ready = |log: &Log<D>| has_large_write(&log.inner().state.borrow(), write_bytes as u32, store.disk.alignment() as u32);
+        if store.memory.unflushed() >= write_behind_bytes && store.dirty_logs().iter().any(is_ready) {
+            store.journal.flush_written().await?;
+            let _lock = checkpoints.lock().await;
+            match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind, write_bytes).await {
+                Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
+                    store.space.note_full(&error);
+                    wait_for_room(store).await;
+                }
+                done => done?,
+            }
+        }
+        store.memory.wake_after(write_behind_bytes);
+        if !dirty && since_last >= store.config.flush_interval * IDLE_INTERVALS {
+            store.memory.pool().shrink();
+            store.uncached_memory.shrink();
+            store.open.buffers().clear();
+        }
+        wait(store, since).await;
+    }
+}
+
+/// Waits a while before a write is repeated for which the device had no room; logs that are deleted meanwhile make some.
+async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
+    store.disk.sleep(FULL_RETRY).await;
+}
+
+/// Bytes of journal written since the last cycle that make the next one due.
+const RESTART_BYTES: u64 = 32 << 20;
+/// Largest write to a segment while no acknowledgement waits for the device, in chunks.
+const UNAWAITED_CHUNKS: usize = 2;
+/// So many of them are collected before any is begun.
+const UNAWAITED_WRITES: u64 = 6;
+/// Memory that is kept for reuse is freed after so many flush intervals without records. New memory costs a page fault every 4 KiB.
+const IDLE_INTERVALS: u32 = 5;
+const PAUSE_MIN: std::time::Duration = std::time::Duration::from_millis(1);
+const PAUSE_MAX: std::time::Duration = std::time::Duration::from_millis(250);
+/// Where each log has written this many blocks since the last cycle, its last one is written too although it is not full.
+const LAST_BLOCK_SHARE: u64 = 16;
+
+/// Waits for a wake-up, for pressure in the journal, or for a while.
+async fn wait<D: Disk>(store: &ShardLogs<D>, since: u64) {
+    let pause = (store.config.flush_interval / 4).clamp(PAUSE_MIN, PAUSE_MAX);
+    let wake = std::pin::pin!(store.work().changed(since));
+    let sleep = std::pin::pin!(store.disk.sleep(pause));
+    match select(wake, sleep).await {
+        Either::Left(_) | Either::Right(_) => {}
+    }
+}
