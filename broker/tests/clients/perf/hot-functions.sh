@@ -50,5 +50,5 @@ echo "# Written by tests/clients/perf/hot-functions.sh. A name that is missing o
 without_hashes() { sed -E 's/17h[0-9a-f]{16}E.*//; s/\.llvm\..*//; /^_R/s/Cs[0-9A-Za-z]+_/Cs*_/g'; }
 nm --defined-only "$coreline" | awk '$2 ~ /^[tT]$/ { print $3 }' | without_hashes >functions
 perf script -i perf.data --no-demangle -F ip,sym,dso 2>perf.log | grep -F "($coreline)" | awk '{ print $2 }' | without_hashes |
-  awk 'NR == FNR { twins[$1]++; next } ++samples[$1] == 3 && $1 ~ /^_(ZN|R)/ { print (twins[$1] > 2) + (twins[$1] > 20), $1 }' functions - |
+  awk 'NR == FNR { twins[$1]++; next } ++samples[$1] == 2 && $1 ~ /^_(ZN|R)/ { print (twins[$1] > 2) + (twins[$1] > 20), $1 }' functions - |
   LC_ALL=C sort | cut -d ' ' -f 2
