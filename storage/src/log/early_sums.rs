@@ -2,11 +2,12 @@
 //!
 //! They belong to a chunk of the tail and end with it. The flusher hashes the blocks that have none, at five times the cost.
 
+use crate::io::streaming::STREAMED_BYTES_MIN;
 use crate::journal::EntryData;
 use crate::segment::sums::{PrefixSum, SUM_BLOCK_BYTES, extend_sum};
 
-/// Only a batch of this size begins the sum of a block, so that a log of small ones pays nothing before its acknowledgements.
-const LARGE_BATCH_BYTES: usize = 8 * 1024;
+/// Only a batch that is copied past the caches begins the sum of a block, so that small ones pay nothing before their acknowledgements.
+const LARGE_BATCH_BYTES: usize = STREAMED_BYTES_MIN;
 
 /// See the module documentation.
 #[derive(Debug, Default)]
