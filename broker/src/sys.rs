@@ -1,4 +1,4 @@
-//! System calls without a safe wrapper: reading and decrypting into uninitialised memory, probing io_uring, scheduling, the allocator.
+//! Calls without a safe wrapper: reading and decrypting into uninitialised memory, probing io_uring, scheduling, the allocator.
 //!
 //! One of the few files of this crate that may use `unsafe`. Each function is a thin, checked call.
 #![allow(unsafe_code)]
