@@ -34,6 +34,8 @@ mod by_user;
 mod certificates;
 #[path = "security/clients.rs"]
 mod clients;
+#[path = "security/kernel_tls.rs"]
+mod kernel_tls;
 #[path = "security/listeners.rs"]
 mod listeners;
 #[path = "security/logins.rs"]

@@ -108,7 +108,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     };
     let mut rows: List<Row> = List::default();
     let committed_only = request.isolation_level == READ_COMMITTED;
-    let reader = if ctx.connection.protocol.is_tls() { Reader::Copying } else { Reader::Sendfile };
+    let reader = if ctx.connection.copies_files { Reader::Copying } else { Reader::Sendfile };
     let follower = (request.replica_id >= 0)
         .then(|| if gate.cluster() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::TopicAuthorizationFailed });
     for (key, want) in wanted {

@@ -425,7 +425,8 @@ async fn admit(
         if !listener.protocol.is_sasl() {
             stranger.admit();
         }
-        let state = ConnectionState::new(id, peer, listener.name, listener.protocol, principal);
+        let mut state = ConnectionState::new(id, peer, listener.name, listener.protocol, principal);
+        state.copies_files = !transport.may_sendfile();
         connection::serve(shard, net, transport, state, place, stranger).await;
     };
     task_queue::spawn(Queue::Net, "receive", serve).detach();

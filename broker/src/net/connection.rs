@@ -121,6 +121,9 @@ impl Connection {
             let answered = self.room.wait_until(|| self.pipeline.borrow().is_empty() || self.is_closing());
             let _ = clock::within(limits::LAST_ANSWERS, answered).await;
         }
+        if self.transport.is_encrypted_by_kernel() && !self.is_closing() {
+            let _ = clock::within(limits::LAST_ANSWERS, self.transport.writable()).await;
+        }
     }
 
     /// Time of the last byte received or sent, or of the last response.

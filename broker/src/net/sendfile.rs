@@ -1,5 +1,5 @@
-//! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. With TLS or without a socket, the steps are
-//! read into memory.
+//! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. If the broker encrypts or there is no socket,
+//! the steps are read into memory.
 //!
 //! A step whose pages are in the page cache is sent at once; otherwise `read_ahead` reads them first. Files sent here are never truncated
 //! or overwritten in the range (see `storage`), so bytes queued in the socket cannot change.
@@ -12,7 +12,6 @@ use bytes::Bytes;
 use coreline_storage::io::JournalIo;
 use coreline_storage::io::page_cache::is_resident;
 use coreline_storage::limits::READ_AHEAD_BYTES;
-use nix::sys::sendfile::sendfile64;
 
 use super::read_ahead::{self, ReadAhead};
 use super::transport::Transport;
@@ -66,11 +65,11 @@ pub enum Step {
 /// Sends or reads the next step of the range, at most `step_bytes` long, and removes it from the span. Fails with `WouldBlock` if the
 /// socket is full.
 pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize) -> io::Result<Step> {
-    let socket = transport.sendfile_socket();
-    if socket.is_none() && !transport.is_tls() {
+    let has_sendfile = transport.begin_sendfile();
+    if !has_sendfile && !transport.is_tls() {
         return read_step(span).await;
     }
-    let step_bytes = if socket.is_some() { step_bytes } else { step_bytes.min(TLS_STEP_BYTES) };
+    let step_bytes = if transport.is_tls() { step_bytes.min(TLS_STEP_BYTES) } else { step_bytes };
     let read_ahead = read_ahead::of_process();
     let len = (span.len as usize).min(step_bytes);
     let end = span.position + len as u64;
@@ -85,13 +84,13 @@ pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize)
         let missing = first_missing(read_ahead, &span.file, span.position, end);
         read_ahead.bring_in(&span.file, missing, span.position + u64::from(span.len) + u64::from(span.ahead)).await?;
     }
-    if span.position % READ_WINDOW_BYTES < if socket.is_some() { SENDFILE_STEP_BYTES } else { TLS_STEP_BYTES } as u64 {
+    if span.position % READ_WINDOW_BYTES < if transport.is_tls() { TLS_STEP_BYTES } else { SENDFILE_STEP_BYTES } as u64 {
         keep_ahead(read_ahead, span);
     }
-    let mut position = i64::try_from(span.position).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-    let (sent, step) = match socket {
-        Some(socket) => sendfile64(socket, span.file.as_fd(), Some(&mut position), len).map(|sent| (sent, Step::Sent(sent)))?,
-        None => {
+    let position = i64::try_from(span.position).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
+    let (sent, step) = match has_sendfile {
+        true => transport.sendfile(span.file.as_fd(), position, len).map(|sent| (sent, Step::Sent(sent)))?,
+        false => {
             let mut bytes = spare::buffer(len);
             (sys::read_at(span.file.as_fd(), position, &mut bytes, len)?, Step::Read(bytes.freeze()))
         }

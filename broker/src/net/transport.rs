@@ -10,6 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use bytes::BytesMut;
 use glommio::io::RingSocket;
+use nix::sys::sendfile::sendfile64;
 use socket2::SockRef;
 
 use super::memory::MemorySocket;
@@ -121,12 +122,43 @@ impl Transport {
         }
     }
 
-    /// The socket for `sendfile`. `None` if the transport has none: file ranges are then read and sent as bytes.
-    pub fn sendfile_socket(&self) -> Option<BorrowedFd<'_>> {
+    /// The socket, unless it has TLS.
+    pub fn plain_socket(&self) -> Option<BorrowedFd<'_>> {
+        if let Transport::Plain(socket) = self { Some(socket.as_fd()) } else { None }
+    }
+
+    /// Whether [`Transport::begin_sendfile`] will probably succeed.
+    pub fn may_sendfile(&self) -> bool {
         match self {
-            Transport::Plain(socket) => Some(socket.as_fd()),
-            Transport::Tls(_) | Transport::Memory(_) => None,
+            Transport::Plain(_) => true,
+            Transport::Tls(tls) => tls.may_sendfile(),
+            Transport::Memory(_) => false,
         }
+    }
+
+    /// Prepares for [`Transport::sendfile`]. If it cannot, file ranges are read and sent as bytes.
+    pub fn begin_sendfile(&self) -> bool {
+        if let Transport::Tls(tls) = self { tls.begin_sendfile() } else { self.may_sendfile() }
+    }
+
+    /// Sends at most `len` bytes of a file, which must be in the page cache, and returns their number.
+    pub fn sendfile(&self, file: BorrowedFd<'_>, mut position: i64, len: usize) -> io::Result<usize> {
+        let mut send = |socket: &RingSocket| Ok(sendfile64(socket, file, Some(&mut position), len)?);
+        match self {
+            Transport::Plain(socket) => send(socket),
+            Transport::Tls(tls) => tls.sendfile(|| send(&tls.socket)),
+            Transport::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    /// Whether the kernel encrypts. It keeps its last record back while the socket is full, and a shutdown would lose that.
+    pub fn is_encrypted_by_kernel(&self) -> bool {
+        matches!(self, Transport::Tls(tls) if tls.is_encrypted_by_kernel())
+    }
+
+    /// Whether the connection should end between two responses, because its key is due for a change that the kernel cannot make.
+    pub fn is_spent(&self) -> bool {
+        matches!(self, Transport::Tls(tls) if tls.is_spent())
     }
 
     /// Waits until there may be something to receive, the end of the stream or an error.

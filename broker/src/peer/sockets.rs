@@ -166,7 +166,7 @@ async fn connect(address: SocketAddr) -> io::Result<Transport> {
     }
     let transport = Transport::plain(socket.into());
     let writable = transport.writable().await;
-    match transport.sendfile_socket().map(|socket| SockRef::from(&socket).take_error()) {
+    match transport.plain_socket().map(|socket| SockRef::from(&socket).take_error()) {
         Some(Ok(Some(error)) | Err(error)) => Err(error),
         _ => writable.map(|()| transport),
     }

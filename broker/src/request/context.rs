@@ -182,6 +182,8 @@ pub struct ConnectionState {
     pub listener: Arc<str>,
     /// The protocol of that listener.
     pub protocol: Protocol,
+    /// Old records pass through the broker's memory, because it encrypts them.
+    pub copies_files: bool,
     /// Name and version of the client library, as told by ApiVersions v3 and later.
     pub client_software: RefCell<Option<(String, String)>>,
     /// The quotas that bind its client.
@@ -198,6 +200,7 @@ impl ConnectionState {
             login: OnceCell::new(),
             listener,
             protocol,
+            copies_files: false,
             client_software: RefCell::new(None),
             quotas: ResolvedCell::default(),
         }

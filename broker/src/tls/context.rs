@@ -19,6 +19,7 @@ use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 
+use super::kernel::KernelTls;
 use super::sources::{Source, Sources};
 use crate::time;
 
@@ -90,6 +91,11 @@ impl TlsContext {
     /// The name of its listener.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Set if the kernel may encrypt on this port.
+    pub fn kernel(&self) -> Option<KernelTls> {
+        self.sources.kernel
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {

@@ -6,6 +6,7 @@ use coreline_wire::ids::BrokerId;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
+use super::kernel::KernelTls;
 use super::principal::MappingRules;
 use crate::config::{Config, Listener, Settings};
 
@@ -41,6 +42,8 @@ pub(super) struct Sources {
     pub(super) rules: Option<MappingRules>,
     /// On the port between nodes: the node that the certificate must name.
     pub(super) node: Option<BrokerId>,
+    /// Set if the kernel may encrypt.
+    pub(super) kernel: Option<KernelTls>,
 }
 
 impl Sources {
@@ -49,7 +52,7 @@ impl Sources {
         // The fastest on processors with AES instructions.
         suites.sort_by_key(|suite| !java_name(suite).contains("AES_128"));
         let versions = vec![&TLS13, &TLS12];
-        Sources { key, chain: None, truststore: None, requires_certificate: true, versions, suites, rules: None, node: None }
+        Sources { key, chain: None, truststore: None, requires_certificate: true, versions, suites, rules: None, node: None, kernel: None }
     }
 
     pub(super) fn of_listener(listener: &Listener, settings: &Settings) -> Result<Sources, String> {

@@ -22,7 +22,7 @@ pub(super) struct Cipher {
 }
 
 impl Cipher {
-    pub(super) fn new(secrets: ConnectionTrafficSecrets, is_tls13: bool) -> Result<Cipher, Error> {
+    pub(super) fn new(secrets: &ConnectionTrafficSecrets, is_tls13: bool) -> Result<Cipher, Error> {
         let (algorithm, key, iv, explicit_bytes) = match secrets {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&AES_128_GCM, key, iv, EXPLICIT_NONCE_BYTES),
             ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&AES_256_GCM, key, iv, EXPLICIT_NONCE_BYTES),
@@ -30,7 +30,7 @@ impl Cipher {
             _ => return Err(Error::General("an unknown cipher".into())),
         };
         let key = LessSafeKey::new(UnboundKey::new(algorithm, key.as_ref()).map_err(|_| Error::EncryptError)?);
-        Ok(Cipher { key, iv, is_tls13, explicit_bytes: if is_tls13 { 0 } else { explicit_bytes } })
+        Ok(Cipher { key, iv: Iv::copy(iv.as_ref()), is_tls13, explicit_bytes: if is_tls13 { 0 } else { explicit_bytes } })
     }
 
     /// The record with its header. The caller gives each `number` only once.

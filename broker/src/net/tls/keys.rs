@@ -6,12 +6,16 @@ use bytes::BytesMut;
 use rustls::client::ClientConnectionData;
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
-use rustls::{ContentType, Error, ExtractedSecrets, SupportedCipherSuite};
+use rustls::{ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, SupportedCipherSuite};
 
 use super::cipher::Cipher;
+use super::records::PLAIN_BYTES_MAX;
+use crate::tls::kernel::KernelKey;
 
 /// Records that a key has left when it counts as worn: enough for one step of sending and the last messages.
 const RECORDS_SPARED: u64 = 64;
+/// What a record costs a key besides its data, generously.
+const RECORD_WEAR_BYTES: usize = 64;
 
 /// What derives the next keys.
 pub(super) enum Schedule {
@@ -23,8 +27,12 @@ pub(super) enum Schedule {
 pub(super) struct Keys {
     schedule: Schedule,
     suite: SupportedCipherSuite,
-    sealer: Cipher,
+    ours: ConnectionTrafficSecrets,
+    /// `None` once the kernel has the key, and with it the numbers.
+    sealer: Option<Cipher>,
     sealed: u64,
+    /// What the kernel has encrypted with the key.
+    kernel_bytes: u64,
     /// From this number of sealed records on, the key is worn.
     pub(super) sealed_max: u64,
     opener: Cipher,
@@ -42,8 +50,18 @@ impl Keys {
             SupportedCipherSuite::Tls13(suite) => suite.common.confidentiality_limit,
         };
         let ExtractedSecrets { tx: (sealed, ours), rx: (opened, theirs) } = secrets;
-        let (sealer, opener) = (Cipher::new(ours, suite.tls13().is_some())?, Cipher::new(theirs, suite.tls13().is_some())?);
-        Ok(Keys { schedule, suite, sealer, sealed, sealed_max: limit.saturating_sub(RECORDS_SPARED), opener, opened })
+        let (sealer, opener) = (Some(Cipher::new(&ours, suite.tls13().is_some())?), Cipher::new(&theirs, suite.tls13().is_some())?);
+        Ok(Keys {
+            schedule,
+            suite,
+            ours,
+            sealer,
+            sealed,
+            kernel_bytes: 0,
+            sealed_max: limit.saturating_sub(RECORDS_SPARED),
+            opener,
+            opened,
+        })
     }
 
     pub(super) fn is_tls13(&self) -> bool {
@@ -56,12 +74,31 @@ impl Keys {
 
     /// Whether the own key has sealed nearly as much as its cipher allows.
     pub(super) fn is_worn(&self) -> bool {
-        self.sealed >= self.sealed_max
+        self.sealed.saturating_add(self.kernel_bytes / PLAIN_BYTES_MAX as u64) >= self.sealed_max
+    }
+
+    /// The own key with the number of the next record.
+    pub(super) fn for_kernel(&self) -> Option<KernelKey> {
+        KernelKey::new(&self.ours, self.is_tls13(), self.sealed)
+    }
+
+    /// The kernel has taken the own key: nothing is sealed here any more.
+    pub(super) fn give_up_ours(&mut self) {
+        self.sealer = None;
+    }
+
+    pub(super) fn is_with_kernel(&self) -> bool {
+        self.sealer.is_none()
+    }
+
+    /// Counts one call in which the kernel has encrypted this many bytes. A cipher's limit is one of bytes, given in records of full size.
+    pub(super) fn wear(&mut self, bytes: usize) {
+        self.kernel_bytes = self.kernel_bytes.saturating_add((bytes + RECORD_WEAR_BYTES) as u64);
     }
 
     /// The next record to send, with its header.
     pub(super) fn seal(&mut self, typ: ContentType, data: &[u8]) -> Result<Vec<u8>, Error> {
-        self.sealer.seal(next(&mut self.sealed)?, typ, data)
+        self.sealer.as_ref().ok_or(Error::EncryptError)?.seal(next(&mut self.sealed)?, typ, data)
     }
 
     /// See [`Cipher::room_for`].
@@ -80,7 +117,8 @@ impl Keys {
             Schedule::Client(client) => client.update_tx_secret(),
             Schedule::Server(server) => server.update_tx_secret(),
         }?;
-        (self.sealer, self.sealed) = (Cipher::new(secrets, self.is_tls13())?, number);
+        self.sealer = self.sealer.as_ref().map(|_| Cipher::new(&secrets, self.is_tls13())).transpose()?;
+        (self.ours, self.sealed, self.kernel_bytes) = (secrets, number, 0);
         Ok(())
     }
 
@@ -90,7 +128,7 @@ impl Keys {
             Schedule::Client(client) => client.update_rx_secret(),
             Schedule::Server(server) => server.update_rx_secret(),
         }?;
-        (self.opener, self.opened) = (Cipher::new(secrets, self.is_tls13())?, number);
+        (self.opener, self.opened) = (Cipher::new(&secrets, self.is_tls13())?, number);
         Ok(())
     }
 }

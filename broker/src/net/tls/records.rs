@@ -22,6 +22,8 @@ const WARNING: u8 = 1;
 const FATAL: u8 = 2;
 /// A KeyUpdate up to its last byte, which says whether the other end shall change its key too.
 const KEY_UPDATE: [u8; 4] = [24, 0, 0, 1];
+/// The KeyUpdate that this end sends.
+pub(super) const NEW_KEY: [u8; 5] = [24, 0, 0, 1, 0];
 const NEW_SESSION_TICKET: u8 = 4;
 
 /// The size of the first record if it is complete. Of one that is too long the header is enough to refuse it.
@@ -38,6 +40,8 @@ pub(super) struct Records {
     pub(super) keys: Keys,
     /// Sealed records, to be sent in this order.
     pub(super) outgoing: VecDeque<Vec<u8>>,
+    /// The last alert, if the kernel has to seal it.
+    pub(super) unsealed_alert: Option<[u8; 2]>,
     /// The beginning of a KeyUpdate that is spread over records.
     key_update: Vec<u8>,
     owes_key_update: bool,
@@ -53,6 +57,7 @@ impl Records {
         Records {
             keys,
             outgoing: VecDeque::new(),
+            unsealed_alert: None,
             key_update: Vec::new(),
             owes_key_update: false,
             idle_records: 0,
@@ -148,19 +153,41 @@ impl Records {
 
     /// Seals one step from the start of the data and returns the number of bytes taken.
     pub(super) fn seal(&mut self, data: &[&[u8]]) -> Result<usize, Error> {
-        if self.has_said_goodbye {
-            return Err(self.failure.clone().unwrap_or_else(|| Error::General("the connection is closed".into())));
-        }
+        self.may_send()?;
         self.seal_step(data).inspect_err(|error| self.fail(error.clone()))
     }
 
+    /// Fails after the last alert.
+    pub(super) fn may_send(&self) -> Result<(), Error> {
+        if self.has_said_goodbye {
+            return Err(self.failure.clone().unwrap_or_else(|| Error::General("the connection is closed".into())));
+        }
+        Ok(())
+    }
+
+    /// Whether the own key is to be changed before the next data.
+    pub(super) fn needs_new_key(&self) -> bool {
+        self.owes_key_update || self.keys.is_worn()
+    }
+
+    /// Moves on to the next own key, after [`NEW_KEY`] was sealed with the old one.
+    pub(super) fn renew_key(&mut self) -> Result<(), Error> {
+        self.owes_key_update = false;
+        self.keys.renew_ours()
+    }
+
+    /// Nothing more is sent, not even an alert.
+    pub(super) fn fall_silent(&mut self) {
+        self.has_said_goodbye = true;
+    }
+
     fn seal_step(&mut self, data: &[&[u8]]) -> Result<usize, Error> {
-        if std::mem::take(&mut self.owes_key_update) || self.keys.is_worn() {
+        if self.needs_new_key() {
             if !self.keys.is_tls13() {
                 return Err(Error::General("the key has reached the limit of its cipher, and TLS 1.2 cannot change it".into()));
             }
-            self.push(ContentType::Handshake, &[&KEY_UPDATE[..], &[0]].concat())?;
-            self.keys.renew_ours()?;
+            self.push(ContentType::Handshake, &NEW_KEY)?;
+            self.renew_key()?;
         }
         let (mut taken, mut gathered) = (0, Vec::new());
         for (index, part) in data.iter().enumerate() {
@@ -202,7 +229,7 @@ impl Records {
 
     fn fail(&mut self, error: Error) {
         match error {
-            Error::AlertReceived(_) => self.has_said_goodbye = true,
+            Error::AlertReceived(_) => self.fall_silent(),
             Error::DecryptError => self.end_with(FATAL, AlertDescription::BadRecordMac),
             Error::PeerSentOversizedRecord => self.end_with(FATAL, AlertDescription::RecordOverflow),
             _ => self.end_with(FATAL, AlertDescription::UnexpectedMessage),
@@ -211,7 +238,12 @@ impl Records {
     }
 
     fn end_with(&mut self, level: u8, description: AlertDescription) {
-        if !std::mem::replace(&mut self.has_said_goodbye, true) {
+        if std::mem::replace(&mut self.has_said_goodbye, true) {
+            return;
+        }
+        if self.keys.is_with_kernel() {
+            self.unsealed_alert = Some([level, description.into()]);
+        } else {
             // Without it the other end only learns less.
             let _ = self.push(ContentType::Alert, &[level, description.into()]);
         }

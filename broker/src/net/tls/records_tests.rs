@@ -48,7 +48,7 @@ impl ServerCertVerifier for Anybody {
 }
 
 /// Three ciphers of each version of TLS.
-fn suites() -> Vec<SupportedCipherSuite> {
+pub(super) fn suites() -> Vec<SupportedCipherSuite> {
     let mut suites = provider().cipher_suites;
     suites.retain(|suite| suite.usable_for_signature_algorithm(SignatureAlgorithm::ED25519));
     assert_eq!(suites.len(), 6);
@@ -73,7 +73,7 @@ fn host() -> ServerName<'static> {
     "host".try_into().unwrap()
 }
 
-fn written(client: &mut ClientConnection) -> Vec<u8> {
+pub(super) fn written(client: &mut ClientConnection) -> Vec<u8> {
     let mut bytes = Vec::new();
     while client.wants_write() {
         client.write_tls(&mut bytes).unwrap();
@@ -81,7 +81,7 @@ fn written(client: &mut ClientConnection) -> Vec<u8> {
     bytes
 }
 
-fn read(client: &mut ClientConnection, mut bytes: &[u8]) -> Result<Vec<u8>, Error> {
+pub(super) fn read(client: &mut ClientConnection, mut bytes: &[u8]) -> Result<Vec<u8>, Error> {
     let mut data = Vec::new();
     while !bytes.is_empty() {
         client.read_tls(&mut bytes).unwrap();
@@ -93,7 +93,7 @@ fn read(client: &mut ClientConnection, mut bytes: &[u8]) -> Result<Vec<u8>, Erro
 }
 
 /// A client of rustls, whose first data follow its last message of the handshake at once.
-fn with_rustls(suite: SupportedCipherSuite, first: &[u8]) -> (ClientConnection, Box<Session>) {
+pub(super) fn with_rustls(suite: SupportedCipherSuite, first: &[u8]) -> (ClientConnection, Box<Session>) {
     let (config, mut server) = configs(suite);
     let mut client = ClientConnection::new(config, host()).unwrap();
     client.set_buffer_limit(None);
@@ -118,7 +118,7 @@ fn pair(suite: SupportedCipherSuite) -> (Box<Session>, Box<Session>) {
     (client.into_session().unwrap(), server.into_session().unwrap())
 }
 
-fn open(session: &mut Session, bytes: &[u8]) -> Result<Vec<u8>, Error> {
+pub(super) fn open(session: &mut Session, bytes: &[u8]) -> Result<Vec<u8>, Error> {
     session.incoming.extend_from_slice(bytes);
     let mut data = Vec::new();
     // Some records fit behind what is there, and others do not.
@@ -142,7 +142,7 @@ fn sent(session: &mut Session) -> Vec<u8> {
     session.records.outgoing.drain(..).flatten().collect()
 }
 
-fn seal(session: &mut Session, mut data: &[u8]) -> Result<Vec<u8>, Error> {
+pub(super) fn seal(session: &mut Session, mut data: &[u8]) -> Result<Vec<u8>, Error> {
     while !data.is_empty() {
         let (head, rest) = data.split_at(data.len() / 3);
         data = &data[session.records.seal(&[head, rest])?..];

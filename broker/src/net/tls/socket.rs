@@ -11,15 +11,18 @@ use std::os::fd::AsFd;
 use bytes::{Buf, BytesMut};
 use glommio::io::RingSocket;
 
+use super::offload::{self, Offload};
 use super::records::{Records, record_bytes};
 use crate::limits::{RECEIVE_STEP_BYTES, SEND_PARTS_MAX, TLS_STEP_BYTES};
 use crate::net::transport::send_now;
 use crate::spare;
 use crate::sys;
+use crate::tls::kernel::KernelTls;
 
 /// The state of TLS, apart from the socket. It may move to another thread.
 pub struct Session {
     pub(super) records: Records,
+    offload: Offload,
     certificate: Option<Vec<u8>>,
     /// Received bytes that are not opened yet.
     pub(super) incoming: BytesMut,
@@ -37,8 +40,23 @@ pub struct Session {
 
 impl Session {
     pub(super) fn new(records: Records, certificate: Option<Vec<u8>>, incoming: BytesMut) -> Box<Session> {
-        let opened = BytesMut::new();
-        Box::new(Session { records, certificate, incoming, holds_step: false, opened, socket_is_empty: false, sent: 0, unconfirmed: 0 })
+        let (opened, offload) = (BytesMut::new(), Offload::Never);
+        Box::new(Session {
+            records,
+            offload,
+            certificate,
+            incoming,
+            holds_step: false,
+            opened,
+            socket_is_empty: false,
+            sent: 0,
+            unconfirmed: 0,
+        })
+    }
+
+    /// Lets the kernel encrypt from the first file on, if it has the cipher.
+    pub fn offer_to(&mut self, kernel: Option<KernelTls>) {
+        self.offload = Offload::new(kernel, &self.records);
     }
 
     /// The verified certificate of the other end, if it has shown one.
@@ -167,6 +185,9 @@ impl TlsSocket {
 
     pub(in crate::net) fn send(&self, slices: &[IoSlice<'_>], more_follows: bool) -> io::Result<usize> {
         let session = &mut **self.session.borrow_mut();
+        if session.offload.has_begun() {
+            return session.offload.send(self.socket.as_fd(), &mut session.records, || send_now(&self.socket, slices, more_follows));
+        }
         let offered: usize = slices.iter().map(|slice| slice.len()).sum();
         if session.unconfirmed == 0 {
             let mut parts = [&[][..]; SEND_PARTS_MAX];
@@ -180,12 +201,36 @@ impl TlsSocket {
         Ok(std::mem::take(&mut session.unconfirmed))
     }
 
+    pub(in crate::net) fn may_sendfile(&self) -> bool {
+        self.session.borrow().offload != Offload::Never
+    }
+
+    pub(in crate::net) fn begin_sendfile(&self) -> bool {
+        let session = &mut **self.session.borrow_mut();
+        session.offload.begin(self.socket.as_fd(), &mut session.records);
+        session.offload.has_begun()
+    }
+
+    pub(in crate::net) fn sendfile(&self, send: impl FnOnce() -> io::Result<usize>) -> io::Result<usize> {
+        let session = &mut **self.session.borrow_mut();
+        session.offload.send(self.socket.as_fd(), &mut session.records, send)
+    }
+
+    pub(in crate::net) fn is_encrypted_by_kernel(&self) -> bool {
+        self.session.borrow().offload.has_begun()
+    }
+
+    pub(in crate::net) fn is_spent(&self) -> bool {
+        self.session.borrow().offload == Offload::Spent
+    }
+
     /// Tells the other end that nothing more is sent, if the socket has room for that.
     pub(in crate::net) fn say_goodbye(&self, how: Shutdown) {
         if how != Shutdown::Read {
             let mut session = self.session.borrow_mut();
             session.records.say_goodbye();
             let _ = session.flush(&self.socket, false);
+            offload::send_alert(self.socket.as_fd(), &mut session.records);
         }
     }
 }

@@ -1,0 +1,52 @@
+#!/bin/bash
+# Runs the tests of kernel TLS in an emulated machine, for hosts whose own kernel has no TLS. It has no network and changes nothing here.
+#
+#   broker/tests/kernel_tls/run.sh [KERNEL.deb ...]
+#
+# The packages are those of one Debian kernel for amd64; by default this release's linux-image-cloud-amd64 is downloaded.
+# It needs the packages qemu-system-x86, busybox-static, kmod, cpio, xz-utils and e2fsprogs, and takes about a minute.
+# FILTER (kernel_tls) chooses other tests of broker/tests/security.rs.
+set -euo pipefail
+PATH=$PATH:/usr/sbin:/sbin
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+if [ $# = 0 ]; then
+  (cd "$work" && apt-get -qq download "$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends: linux-image/ { print $2; exit }')")
+  set -- "$work"/*.deb
+fi
+for package in "$@"; do dpkg-deb -x "$package" "$work/kernel"; done
+cd "$(dirname "$0")/../../.."
+
+cargo test --workspace --no-run --lib --test security --message-format json-render-diagnostics >"$work/built"
+built() { grep "\"name\":\"$1\"" "$work/built" | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' | grep "$2"; }
+unit=$(built coreline_broker /deps/) security=$(built security /deps/) coreline=$(built coreline '/coreline$')
+
+# Programs keep their paths, which the tests know.
+root=$work/root modules=$(dirname "$(find "$work/kernel" -name modules.order)")
+mkdir -p "$root"/{bin,sbin,dev,proc,sys,tmp,etc/ssl,usr/lib/ssl,lib/modules/"${modules##*/}"}
+programs=("$unit" "$security" "$coreline" "$(command -v openssl)" "$(command -v date)")
+cp -L --parents "${programs[@]}" /usr/lib/ssl/openssl.cnf $(ldd "${programs[@]}" | grep -o '[[:space:]]/[^ ]*' | sort -u) "$root"
+strip "$root"{"$unit","$security","$coreline"}
+cp "$(command -v busybox)" "$root/bin"
+(cd "$modules" && find . -type f | grep -E 'modules\.|/crypto/|/lib/|/tls/|virtio' | cpio --quiet -pd "$root/lib/modules/${modules##*/}")
+find "$root/lib/modules" -name '*.xz' -exec unxz {} +
+depmod -b "$root" "${modules##*/}" 2>/dev/null
+cat >"$root/init" <<END
+#!/bin/busybox sh
+/bin/busybox --install -s /bin && ln -s /bin/busybox /sbin/modprobe
+export PATH=/usr/bin:/bin TMPDIR=/disk
+mount -t devtmpfs dev /dev && mount -t proc proc /proc && mount -t sysfs sys /sys && ip link set lo up
+echo 127.0.0.1 localhost >/etc/hosts
+modprobe virtio_pci; modprobe virtio_blk; modprobe aesni-intel
+mkdir /disk && mount /dev/vda /disk
+uname -r && modprobe tls && "$unit" --nocapture offload_tests && "$security" --nocapture ${FILTER:-kernel_tls} && echo ALL PASSED
+poweroff -f
+END
+chmod +x "$root/init"
+(cd "$root" && find . | cpio --quiet -o -H newc) >"$work/initrd"
+truncate -s 4G "$work/disk" && mkfs.ext4 -q "$work/disk"
+
+timeout "${SECONDS_MAX:-300}" qemu-system-x86_64 -accel tcg -cpu Westmere -smp 2 -m 3G -nographic -no-reboot -nic none \
+  -kernel "$(find "$work/kernel" -name 'vmlinuz*' -type f)" -initrd "$work/initrd" -append 'console=ttyS0 quiet panic=-1 mitigations=off' \
+  -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tr -d '\r\033' | tee "$work/console"
+grep -q '^ALL PASSED' "$work/console" && ! grep -q 'skipped: no TLS' "$work/console"

@@ -1,0 +1,108 @@
+//! Old records with `ssl.kernel.enable=probe`, on a kernel with TLS and on one without. `kernel_tls/run.sh` has one with it.
+
+use std::io::{Read, Write};
+use std::path::Path;
+
+use crate::certificates::Authority;
+use crate::common::{Broker, connect, dir, frame, read_frame};
+use crate::server;
+use crate::stream::{self, TlsStream, coreline, eventually, produce};
+
+const KERNEL_CONNECTIONS: &str = "coreline_tls_kernel_connections_total";
+const SUITES: [(&str, &str); 6] = [
+    ("A", "TLS_AES_128_GCM_SHA256"),
+    ("B", "TLS_AES_256_GCM_SHA384"),
+    ("C", "TLS_CHACHA20_POLY1305_SHA256"),
+    ("D", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"),
+    ("E", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
+    ("F", "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"),
+];
+
+/// A broker with a listener for each suite.
+fn start(data: &Path, keystore: &str, mode: &str) -> Broker {
+    let mut settings = vec![format!("ssl.keystore.location={keystore}"), format!("ssl.kernel.enable={mode}")];
+    settings.extend(SUITES.map(|(name, suite)| format!("listener.name.{}.ssl.cipher.suites={suite}", name.to_lowercase())));
+    server::start(data, &SUITES.map(|(name, _)| (name, "SSL")), &settings.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+/// Fetch v4 of partition 0 of `t` from its start.
+fn ask(stream: &mut impl Write, most: i32) {
+    let numbers = |numbers: &[i32]| numbers.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>();
+    let body = [numbers(&[-1, 0, 0, most]), vec![0], numbers(&[1]), b"\0\x01t".to_vec(), numbers(&[1, 0, 0, 0, most])].concat();
+    stream.write_all(&frame(1, 4, 1, &body)).unwrap();
+}
+
+fn fetch(stream: &mut (impl Read + Write), most: i32) -> Vec<u8> {
+    ask(stream, most);
+    read_frame(stream).expect("an answer")
+}
+
+fn has_said_goodbye(stream: &mut TlsStream) -> bool {
+    matches!(stream.read(&mut [0]), Ok(0))
+}
+
+#[test]
+fn old_records_arrive_whole_whoever_encrypts_them() {
+    let (data, authority) = (dir(), Authority::new("ca"));
+    let (keystore, config) = (authority.issue("server", "/CN=server").keystore, stream::config(&authority.truststore(), None));
+    let open = |broker: &Broker, listener| stream::over(connect(server::address(broker, listener)), &config);
+    let broker = start(data.path(), &keystore, "off");
+    coreline(data.path(), &format!("topic create t -b {}", broker.addr)).unwrap();
+    let mut producer = broker.connect();
+    for len in [1, 16_384, 300_001].into_iter().chain([1_000_000; 12]) {
+        produce(&mut producer, "t", &(0..len).map(|i: u32| (i % 251) as u8).collect::<Vec<u8>>());
+    }
+    broker.stop();
+
+    let broker = start(data.path(), &keystore, "off");
+    let (some, all) = (fetch(&mut broker.connect(), 400_000), fetch(&mut broker.connect(), 20_000_000));
+    assert!(some.len() > 316_000 && all.len() > 12_000_000 && fetch(&mut open(&broker, "A"), 400_000) == some);
+    assert!(broker.metric(KERNEL_CONNECTIONS) == 0.0 && !broker.log.text().contains("kernel TLS"));
+    broker.stop();
+
+    let broker = start(data.path(), &keystore, "probe");
+    let verdict = broker.log.wait_for("kernel TLS ").unwrap();
+    let (has_tls, renews_keys) = (verdict.starts_with("sends old records"), verdict.contains("and followers"));
+    if !has_tls {
+        println!("skipped: no TLS in this kernel, so only the fallback is tested: {verdict}");
+    }
+    let expect_with_kernel = |count: u8| assert_eq!(broker.metric(KERNEL_CONNECTIONS), if has_tls { count.into() } else { 0.0 });
+    // Its socket is full from now on, which holds up nobody.
+    let mut slow = open(&broker, "A");
+    ask(&mut slow, 20_000_000);
+    slow.sock.peek(&mut [0]).unwrap();
+    for (listener, suite) in SUITES {
+        let mut stream = open(&broker, listener);
+        assert!(fetch(&mut stream, 400_000) == some && fetch(&mut stream, 400_000) == some, "{suite}");
+        if stream.conn.refresh_traffic_keys().is_ok() {
+            assert!(fetch(&mut stream, 400_000) == some, "{suite}");
+            if has_tls && !renews_keys {
+                assert!(has_said_goodbye(&mut stream) && broker.log.wait_for("the kernel cannot change its key").is_some());
+            } else {
+                assert!(fetch(&mut stream, 400_000) == some, "{suite}");
+            }
+        }
+    }
+    expect_with_kernel(7);
+
+    // A consumer that leaves in the middle of an answer is no fault.
+    let mut leaving = open(&broker, "B");
+    ask(&mut leaving, 20_000_000);
+    leaving.read_exact(&mut vec![0; 500_000]).unwrap();
+    drop(leaving);
+    // A producer keeps its keys in the broker, where they can always be changed.
+    let mut producer = open(&broker, "A");
+    for _ in 0..3 {
+        produce(&mut producer, "t", b"new");
+        producer.conn.refresh_traffic_keys().unwrap();
+    }
+    expect_with_kernel(8);
+    assert_eq!(broker.metric("coreline_connections_closed_by_broker_total"), 0.0, "{}", broker.log.text());
+
+    let address = broker.addr;
+    let stopping = std::thread::spawn(|| broker.stop());
+    eventually("the stop", || std::net::TcpStream::connect(address).is_err());
+    assert!(read_frame(&mut slow).is_some_and(|answer| answer == all), "a stop completes the answer");
+    assert!(!has_tls || has_said_goodbye(&mut slow));
+    stopping.join().unwrap();
+}
