@@ -72,6 +72,8 @@ pub const HANDSHAKE_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 pub const TLS_STEP_BYTES: usize = 128 * 1024;
 /// Most records in a row without data, such as empty ones and changes of keys; more close the connection.
 pub const TLS_IDLE_RECORDS_MAX: u32 = 32;
+/// Each sent record allows one more, up to this number: Java asks for a new key after every record until it has one.
+pub const TLS_IDLE_RECORDS_EARNED_MAX: u32 = 16 * 1024;
 /// How often the files of keys and certificates are compared with those in use.
 pub const CERTIFICATES_CHECKED_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
 /// Smallest backlog of the listener, so that the kernel does not reject bursts within the accept rate.

@@ -5,7 +5,8 @@
 #
 # The packages are those of one Debian kernel for amd64; by default this release's linux-image-cloud-amd64 is downloaded.
 # It needs the packages qemu-system-x86, busybox-static, kmod, cpio, xz-utils and e2fsprogs, and takes about a minute.
-# FILTER (kernel_tls) chooses other tests of broker/tests/security.rs.
+# FILTER (kernel_tls) chooses other tests of broker/tests/security.rs, and SECONDS_MAX (300) is their time.
+# Those of a cluster need CORELINE_INTEROP_BINARY, the absolute path of an optimized broker.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 work=$(mktemp -d)
@@ -26,6 +27,7 @@ root=$work/root modules=$(dirname "$(find "$work/kernel" -name modules.order)")
 mkdir -p "$root"/{bin,sbin,dev,proc,sys,tmp,etc/ssl,usr/lib/ssl,lib/modules/"${modules##*/}"}
 programs=("$unit" "$security" "$coreline" "$(command -v openssl)" "$(command -v date)")
 cp -L --parents "${programs[@]}" /usr/lib/ssl/openssl.cnf $(ldd "${programs[@]}" | grep -o '[[:space:]]/[^ ]*' | sort -u) "$root"
+[ -z "${CORELINE_INTEROP_BINARY:-}" ] || cp "$CORELINE_INTEROP_BINARY" "$root$coreline"
 strip "$root"{"$unit","$security","$coreline"}
 cp "$(command -v busybox)" "$root/bin"
 (cd "$modules" && find . -type f | grep -E 'modules\.|/crypto/|/lib/|/tls/|virtio' | cpio --quiet -pd "$root/lib/modules/${modules##*/}")
@@ -46,7 +48,7 @@ chmod +x "$root/init"
 (cd "$root" && find . | cpio --quiet -o -H newc) >"$work/initrd"
 truncate -s 4G "$work/disk" && mkfs.ext4 -q "$work/disk"
 
-timeout "${SECONDS_MAX:-300}" qemu-system-x86_64 -accel tcg -cpu Westmere -smp 2 -m 3G -nographic -no-reboot -nic none \
+timeout "${SECONDS_MAX:-300}" qemu-system-x86_64 -accel tcg -cpu Westmere -smp 2 -m 3G -display none -serial stdio -no-reboot -nic none \
   -kernel "$(find "$work/kernel" -name 'vmlinuz*' -type f)" -initrd "$work/initrd" -append 'console=ttyS0 quiet panic=-1 mitigations=off' \
-  -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tr -d '\r\033' | tee "$work/console"
+  -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tr -d '\r' | tee "$work/console"
 grep -q '^ALL PASSED' "$work/console" && ! grep -q 'skipped: no TLS' "$work/console"

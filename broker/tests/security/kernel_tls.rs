@@ -25,15 +25,15 @@ fn start(data: &Path, keystore: &str, mode: &str) -> Broker {
     server::start(data, &SUITES.map(|(name, _)| (name, "SSL")), &settings.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-/// Fetch v4 of partition 0 of `t` from its start.
-fn ask(stream: &mut impl Write, most: i32) {
+/// Fetch v4 of partition 0 of `t`.
+fn ask(stream: &mut impl Write, offset: i32, most: i32) {
     let numbers = |numbers: &[i32]| numbers.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>();
-    let body = [numbers(&[-1, 0, 0, most]), vec![0], numbers(&[1]), b"\0\x01t".to_vec(), numbers(&[1, 0, 0, 0, most])].concat();
+    let body = [numbers(&[-1, 0, 0, most]), vec![0], numbers(&[1]), b"\0\x01t".to_vec(), numbers(&[1, 0, 0, offset, most])].concat();
     stream.write_all(&frame(1, 4, 1, &body)).unwrap();
 }
 
-fn fetch(stream: &mut (impl Read + Write), most: i32) -> Vec<u8> {
-    ask(stream, most);
+fn fetch(stream: &mut (impl Read + Write), offset: i32, most: i32) -> Vec<u8> {
+    ask(stream, offset, most);
     read_frame(stream).expect("an answer")
 }
 
@@ -55,8 +55,8 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
     broker.stop();
 
     let broker = start(data.path(), &keystore, "off");
-    let (some, all) = (fetch(&mut broker.connect(), 400_000), fetch(&mut broker.connect(), 20_000_000));
-    assert!(some.len() > 316_000 && all.len() > 12_000_000 && fetch(&mut open(&broker, "A"), 400_000) == some);
+    let (some, all) = (fetch(&mut broker.connect(), 0, 400_000), fetch(&mut broker.connect(), 0, 20_000_000));
+    assert!(some.len() > 316_000 && all.len() > 12_000_000 && fetch(&mut open(&broker, "A"), 0, 400_000) == some);
     assert!(broker.metric(KERNEL_CONNECTIONS) == 0.0 && !broker.log.text().contains("kernel TLS"));
     broker.stop();
 
@@ -69,17 +69,17 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
     let expect_with_kernel = |count: u8| assert_eq!(broker.metric(KERNEL_CONNECTIONS), if has_tls { count.into() } else { 0.0 });
     // Its socket is full from now on, which holds up nobody.
     let mut slow = open(&broker, "A");
-    ask(&mut slow, 20_000_000);
+    ask(&mut slow, 0, 20_000_000);
     slow.sock.peek(&mut [0]).unwrap();
     for (listener, suite) in SUITES {
         let mut stream = open(&broker, listener);
-        assert!(fetch(&mut stream, 400_000) == some && fetch(&mut stream, 400_000) == some, "{suite}");
+        assert!(fetch(&mut stream, 0, 400_000) == some && fetch(&mut stream, 0, 400_000) == some, "{suite}");
         if stream.conn.refresh_traffic_keys().is_ok() {
-            assert!(fetch(&mut stream, 400_000) == some, "{suite}");
+            assert!(fetch(&mut stream, 0, 400_000) == some, "{suite}");
             if has_tls && !renews_keys {
                 assert!(has_said_goodbye(&mut stream) && broker.log.wait_for("the kernel cannot change its key").is_some());
             } else {
-                assert!(fetch(&mut stream, 400_000) == some, "{suite}");
+                assert!(fetch(&mut stream, 0, 400_000) == some, "{suite}");
             }
         }
     }
@@ -87,7 +87,7 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
 
     // A consumer that leaves in the middle of an answer is no fault.
     let mut leaving = open(&broker, "B");
-    ask(&mut leaving, 20_000_000);
+    ask(&mut leaving, 0, 20_000_000);
     leaving.read_exact(&mut vec![0; 500_000]).unwrap();
     drop(leaving);
     // A producer keeps its keys in the broker, where they can always be changed.
@@ -98,6 +98,12 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
     }
     expect_with_kernel(8);
     assert_eq!(broker.metric("coreline_connections_closed_by_broker_total"), 0.0, "{}", broker.log.text());
+
+    // Records from memory follow those from files, in more than one step.
+    let mut caught_up = open(&broker, "A");
+    assert_eq!(fetch(&mut caught_up, 0, 400_000).len(), some.len());
+    let offset = produce(&mut producer, "t", &[5; 300_000]) as i32;
+    assert!(fetch(&mut caught_up, offset, 400_000) == fetch(&mut broker.connect(), offset, 400_000));
 
     let address = broker.addr;
     let stopping = std::thread::spawn(|| broker.stop());

@@ -21,7 +21,8 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
     let for_clients = format!("ssl.keystore.location={}", clients.issue("server", "/CN=server").keystore);
     let command = |id: usize, keystore: &str| -> Command {
         let own = [format!("cluster.ssl.keystore.location={keystore}"), format!("cluster.ssl.truststore.location={}", nodes.truststore())];
-        let settings = [&own[0], &own[1], &for_clients, "broker.session.timeout.ms=20000", "ssl.kernel.enable=probe"];
+        let settings =
+            [&own[0], &own[1], &for_clients, "broker.session.timeout.ms=20000", "ssl.kernel.enable=probe", "tail.memory.bytes=1048576"];
         let mut command = server::command(&data.path().join(id.to_string()), &[("TLS", "SSL")], &settings);
         command.args(["--join", &ports.join(","), "--cluster-listen", &ports[id - 1], "--node-id", &id.to_string()]);
         command
@@ -65,6 +66,8 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
     eventually("a leader", || recover(&stores).is_err_and(|why| why.contains("leads the metadata quorum")));
     let third = Broker::run(command(3, &keystores[2]));
     eventually("all replicas in sync", || run(&third, "cluster health").is_ok());
+    let by_kernel = [&first, &second].iter().any(|node| node.metric("coreline_tls_kernel_connections_total") > 0.0);
+    assert_eq!(by_kernel, first.log.text().contains("for consumers and followers"));
     first.stop();
     let mut read: Vec<String> = run(&third, "consume t -o start -n 6000").unwrap().lines().map(str::to_owned).collect();
     read.sort();

@@ -70,7 +70,7 @@ impl Offload {
         } else if records.needs_new_key() {
             *self = Offload::Spent;
         }
-        send().inspect(|sent| records.keys.wear(*sent))
+        send().inspect(|sent| records.sealed_by_kernel(*sent))
     }
 }
 

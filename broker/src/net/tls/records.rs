@@ -9,7 +9,7 @@ use bytes::{Buf, BytesMut};
 use rustls::{AlertDescription, ContentType, Error, InvalidMessage};
 
 use super::keys::Keys;
-use crate::limits::{TLS_IDLE_RECORDS_MAX, TLS_STEP_BYTES};
+use crate::limits::{TLS_IDLE_RECORDS_EARNED_MAX, TLS_IDLE_RECORDS_MAX, TLS_STEP_BYTES};
 use crate::spare;
 
 pub(super) const HEADER_BYTES: usize = 5;
@@ -47,6 +47,8 @@ pub(super) struct Records {
     owes_key_update: bool,
     /// Records since the last one with data.
     idle_records: u32,
+    /// Records without data that do not count, because this end has sent as many.
+    excused_records: u32,
     has_heard_goodbye: bool,
     has_said_goodbye: bool,
     failure: Option<Error>,
@@ -61,6 +63,7 @@ impl Records {
             key_update: Vec::new(),
             owes_key_update: false,
             idle_records: 0,
+            excused_records: 0,
             has_heard_goodbye: false,
             has_said_goodbye: false,
             failure: None,
@@ -116,7 +119,10 @@ impl Records {
             (ContentType::Handshake, [_, ..]) => return Err(Error::General("renegotiation is not supported".into())),
             (typ, _) => return Err(unexpected(typ)),
         }
-        self.idle_records += 1;
+        match self.excused_records.checked_sub(1) {
+            Some(left) => self.excused_records = left,
+            None => self.idle_records += 1,
+        }
         if self.idle_records > TLS_IDLE_RECORDS_MAX {
             return Err(Error::General(format!("more than {TLS_IDLE_RECORDS_MAX} records in a row without data")));
         }
@@ -219,7 +225,18 @@ impl Records {
 
     fn push(&mut self, typ: ContentType, payload: &[u8]) -> Result<(), Error> {
         self.outgoing.push_back(self.keys.seal(typ, payload)?);
+        self.excuse(1);
         Ok(())
+    }
+
+    /// Counts one call in which the kernel has sealed this many bytes, in records whose size it does not tell.
+    pub(super) fn sealed_by_kernel(&mut self, bytes: usize) {
+        self.keys.wear(bytes);
+        self.excuse(bytes.div_ceil(GATHERED_BYTES));
+    }
+
+    fn excuse(&mut self, records: usize) {
+        self.excused_records = (self.excused_records as usize + records).min(TLS_IDLE_RECORDS_EARNED_MAX as usize) as u32;
     }
 
     /// Tells the other end that nothing more is sent.

@@ -225,6 +225,18 @@ fn a_request_for_a_new_key_is_answered_once_and_may_be_spread_over_records() {
 }
 
 #[test]
+fn a_consumer_may_ask_for_a_new_key_after_each_record_of_an_answer_but_not_for_ever() {
+    let (mut client, mut server) = pair(suites()[0]);
+    seal(&mut server, &vec![1; 100 * TLS_STEP_BYTES]).unwrap();
+    let refused = (0..2000).position(|_| {
+        let request = forge(&mut client, ContentType::Handshake, &[24, 0, 0, 1, 1]);
+        client.records.keys.renew_ours().unwrap();
+        open(&mut server, &request).is_err()
+    });
+    assert!(refused.is_some_and(|after| (800..900).contains(&after)), "{refused:?}");
+}
+
+#[test]
 fn no_changed_repeated_or_missing_record_is_taken() {
     for suite in suites() {
         // Byte 1 and 2 are the version, which TLS 1.3 has to ignore.

@@ -185,10 +185,18 @@ impl TlsSocket {
 
     pub(in crate::net) fn send(&self, slices: &[IoSlice<'_>], more_follows: bool) -> io::Result<usize> {
         let session = &mut **self.session.borrow_mut();
-        if session.offload.has_begun() {
-            return session.offload.send(self.socket.as_fd(), &mut session.records, || send_now(&self.socket, slices, more_follows));
-        }
         let offered: usize = slices.iter().map(|slice| slice.len()).sum();
+        if session.offload.has_begun() {
+            // The kernel encrypts on the shard too, so it gets no more than a step.
+            let (mut step, mut left) = ([IoSlice::new(&[]); SEND_PARTS_MAX], TLS_STEP_BYTES);
+            let mut used = 0;
+            for (part, slice) in step.iter_mut().zip(slices.iter().filter(|slice| !slice.is_empty())) {
+                *part = IoSlice::new(&slice[..slice.len().min(left)]);
+                (left, used) = (left - part.len(), used + 1);
+            }
+            let send = || send_now(&self.socket, &step[..used], more_follows || TLS_STEP_BYTES - left < offered);
+            return session.offload.send(self.socket.as_fd(), &mut session.records, send);
+        }
         if session.unconfirmed == 0 {
             let mut parts = [&[][..]; SEND_PARTS_MAX];
             let used = parts.iter_mut().zip(slices.iter().filter(|slice| !slice.is_empty())).map(|(part, slice)| *part = slice).count();
