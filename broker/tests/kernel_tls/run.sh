@@ -5,7 +5,8 @@
 #
 # The packages are those of one Debian kernel for amd64; by default this release's linux-image-cloud-amd64 is downloaded.
 # It needs the packages qemu-system-x86, busybox-static, kmod, cpio, xz-utils and e2fsprogs, and takes about a minute.
-# FILTER (kernel_tls) chooses other tests of broker/tests/security.rs, and SECONDS_MAX (300) is their time.
+# FILTER (kernel_tls) chooses other tests of broker/tests/security.rs that need no program but openssl,
+# and SECONDS_MAX (300) is their time.
 # Those of a cluster need CORELINE_INTEROP_BINARY, the absolute path of an optimized broker.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
@@ -48,7 +49,8 @@ chmod +x "$root/init"
 (cd "$root" && find . | cpio --quiet -o -H newc) >"$work/initrd"
 truncate -s 4G "$work/disk" && mkfs.ext4 -q "$work/disk"
 
-timeout "${SECONDS_MAX:-300}" qemu-system-x86_64 -accel tcg -cpu Westmere -smp 2 -m 3G -display none -serial stdio -no-reboot -nic none \
+# With a thread for each processor, QEMU can crash a kernel that patches its own code, as it does when it loads a module.
+timeout "${SECONDS_MAX:-300}" qemu-system-x86_64 -accel tcg,thread=single -cpu Westmere -smp 2 -m 3G -display none -serial stdio -no-reboot -nic none \
   -kernel "$(find "$work/kernel" -name 'vmlinuz*' -type f)" -initrd "$work/initrd" -append 'console=ttyS0 quiet panic=-1 mitigations=off' \
   -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tr -d '\r' | tee "$work/console"
 grep -q '^ALL PASSED' "$work/console" && ! grep -q 'skipped: no TLS' "$work/console"

@@ -64,10 +64,15 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
     assert!(recover("").is_err_and(|why| why.contains("give this node's --keystore and --truststore")));
     let stores = format!(" --keystore {} --truststore {}", keystores[2], nodes.truststore());
     eventually("a leader", || recover(&stores).is_err_and(|why| why.contains("leads the metadata quorum")));
+    let has_kernel_tls = first.log.text().contains("for consumers and followers");
+    if has_kernel_tls {
+        // For 5 s after the last producer a follower gets its records in paced pieces, without `sendfile`.
+        std::thread::sleep(std::time::Duration::from_secs(6));
+    }
     let third = Broker::run(command(3, &keystores[2]));
     eventually("all replicas in sync", || run(&third, "cluster health").is_ok());
     let by_kernel = [&first, &second].iter().any(|node| node.metric("coreline_tls_kernel_connections_total") > 0.0);
-    assert_eq!(by_kernel, first.log.text().contains("for consumers and followers"));
+    assert_eq!(by_kernel, has_kernel_tls);
     first.stop();
     let mut read: Vec<String> = run(&third, "consume t -o start -n 6000").unwrap().lines().map(str::to_owned).collect();
     read.sort();
