@@ -2,6 +2,7 @@
 //!
 //! It behaves like the socket itself. Bytes count as sent only when the kernel has their records, so nothing is left to flush: after
 //! `WouldBlock` the caller offers the same bytes again. A quiet connection holds no more than the part of a record that it has received.
+//! Once the kernel has the key (`offload.rs`), the bytes to send go to it unsealed.
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind, IoSlice};
