@@ -9,7 +9,7 @@ import socket
 import struct
 import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.realpath(__file__)), "../clients/perf"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.realpath(__file__)), "../../../bench-harness/clients"))
 from storage import ask, crc32c, string, varint  # noqa: E402
 
 # A broker that does not answer for so long hangs, seconds.

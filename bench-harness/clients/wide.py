@@ -2,7 +2,7 @@
 """Measures how long one request over very many partitions holds its shard: the longest turn of the shard's loop, by kind of request.
 
   cargo build --release -p coreline-broker --bin coreline
-  python3 broker/tests/clients/perf/wide.py [--partitions 10000] [--rounds 20] [--only Fetch]
+  python3 bench-harness/clients/wide.py [--partitions 10000] [--rounds 20] [--only Fetch]
 
 Standard library only; the broker (one shard on CPU 0, this script on the others) is a child process with a directory below target/, which is
 removed. Each request is sent many times; told is the turn of the quietest round: work that a request always does is in each of them, what other

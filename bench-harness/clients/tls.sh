@@ -1,7 +1,7 @@
 #!/bin/bash
 # CPU time per GB of Coreline and Apache Kafka under Kafka's own producer and consumer, with one cipher, in alternating blocks of one run.
 #
-#   KAFKA_LIBS=DIR broker/tests/clients/perf/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
+#   KAFKA_LIBS=DIR bench-harness/clients/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
 #
 # It takes about ten minutes. ROUNDS (3) are the blocks of each kind, PROTOCOLS (SSL) may be "SSL PLAINTEXT", KERNEL_TLS (off) may be probe.
 # BROKER_CPUS (0) and CLIENT_CPUS (1) are lists for taskset; Coreline has a shard on each of its CPUs.

@@ -10,12 +10,12 @@
 # Needs JDK 17+, mvn and python3 with venv. It uses the clients that the tests have fetched into target/interop-clients, or fetches them.
 set -euo pipefail
 here=$(dirname "$(readlink -f "$0")")
-target=${CARGO_TARGET_DIR:-$here/../../../../target}
+target=${CARGO_TARGET_DIR:-$here/../../target} tests=$here/../../broker/tests/clients
 libs=$target/interop-clients/java-tools/target/libs venv=$target/interop-clients/start-python/venv
 mkdir -p "$target/interop-clients"
-[ -d "$libs" ] || mvn -q -B -f "$here/../java-tools/pom.xml" dependency:copy-dependencies "-DoutputDirectory=$(readlink -m "$libs")"
+[ -d "$libs" ] || mvn -q -B -f "$tests/java-tools/pom.xml" dependency:copy-dependencies "-DoutputDirectory=$(readlink -m "$libs")"
 if ! "$venv/bin/python" -c 'import confluent_kafka' 2>/dev/null; then
   python3 -m venv "$venv"
-  "$venv/bin/pip" install -q --only-binary :all: --require-hashes -r "$here/../start-python/requirements.txt"
+  "$venv/bin/pip" install -q --only-binary :all: --require-hashes -r "$tests/start-python/requirements.txt"
 fi
 exec "$venv/bin/python" -B "$here/transactions.py" "$libs" --work "$target" "$@"

@@ -2,9 +2,9 @@
 """Measures what the log promises of reads, restarts and memory, on this machine with a release build.
 
   cargo build --release -p coreline-broker --bin coreline
-  python3 broker/tests/clients/perf/storage.py cold     [--gb 10]           # a reader of everything, from the disk, beside a producer
-  python3 broker/tests/clients/perf/storage.py restart  [--gb 10]           # kill -9 under load, then the first accepted produce
-  python3 broker/tests/clients/perf/storage.py many     [--partitions 10000] # memory per partition, descriptors, kill -9 and restart
+  python3 bench-harness/clients/storage.py cold     [--gb 10]           # a reader of everything, from the disk, beside a producer
+  python3 bench-harness/clients/storage.py restart  [--gb 10]           # kill -9 under load, then the first accepted produce
+  python3 bench-harness/clients/storage.py many     [--partitions 10000] # memory per partition, descriptors, kill -9 and restart
 
 Standard library only; the broker is a child process on free ports with a directory below target/, which is removed. `cold` drops the segments
 from the page cache (POSIX_FADV_DONTNEED), so that its reader comes to the disk whatever the memory of the machine.
@@ -34,7 +34,7 @@ RECEIVE_BYTES = 64 * 1024
 # What issue and design promise of cold reads.
 TURN_MS_MAX, PRODUCE_RATIO_MAX = 2.0, 1.3
 
-ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../../.."))
+ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
 TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(ROOT, "target"))
 
 
