@@ -11,7 +11,7 @@ here=$(dirname "$(readlink -f "$0")")
 root=$(readlink -f "$here/../..")
 libs=$(readlink -m "${CARGO_TARGET_DIR:-$root/target}/interop-clients/java-tools/target/libs")
 [ -d "$libs" ] || mvn -q -B -f "$root/broker/tests/clients/java-tools/pom.xml" dependency:copy-dependencies "-DoutputDirectory=$libs"
-tool() { java -XX:TieredStopAtLevel=1 -cp "$libs/*" "$@" 2>&1 | grep -v ' INFO ' || true; }
+tool() { java -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp "$libs/*" "$@"; }
 configs() { tool kafka.admin.ConfigCommand --bootstrap-server "$server" "$@"; }
 configs --alter --add-config producer_byte_rate=1000000,consumer_byte_rate=1000000 --entity-type clients --entity-name perf
 configs --alter --add-config request_percentage=150 --entity-type users --entity-default
