@@ -1,0 +1,98 @@
+"""The three nodes: their settings, and samples of what each one holds."""
+
+import gzip
+import os
+import re
+import socket
+import subprocess
+import time
+import urllib.request
+from collections import Counter
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from events import Events
+
+# What is kept for days by default is kept for a minute or two, so that a run sees it go.
+SETTINGS = {
+    "log.retention.check.interval.ms": 10_000,
+    "log.roll.ms": 30_000,
+    "log.cleaner.delete.retention.ms": 60_000,
+    "producer.id.expiration.ms": 120_000,
+    "transactional.id.expiration.ms": 120_000,
+    "offsets.retention.minutes": 1,
+    "offsets.retention.check.interval.ms": 10_000,
+    "offsets.topic.num.partitions": 6,
+    "transaction.state.log.num.partitions": 6,
+    "journal.file.bytes": 4 << 20,
+    # A quarter of it is a cache. With the default that would fill for half an hour and hide a leak.
+    "tail.memory.bytes": 16 << 20,
+    "auto.create.topics.enable": "false",
+    # With the defaults, every change of a group is a pause of seconds that could hide another.
+    "group.initial.rebalance.delay.ms": 0,
+    "group.consumer.min.heartbeat.interval.ms": 300,
+    "group.consumer.heartbeat.interval.ms": 300,
+}
+SAMPLED_METRICS = re.compile(rb'^(?:\w++(?<!_bucket)[{ ].*|.*le="1"} .*)\n', re.MULTILINE)
+
+
+def free_addresses(count: int) -> list[str]:
+    with ExitStack() as stack:
+        bound = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [f"127.0.0.1:{one.getsockname()[1]}" for one in bound]
+
+
+class Node:
+    def __init__(self, program: Path, folder: Path, memory: str, index: int, addresses: list[str]):
+        """`addresses` has three for clients, three for HTTP and three for the nodes themselves."""
+        self.name = f"node-{index + 1}"
+        self.address, self.admin, between = addresses[index::3]
+        self.data = folder / self.name
+        line = [str(program), "serve", "--data-dir", str(self.data), "--shards", "2"]
+        line += ["--listen", self.address, "--admin-listen", self.admin]
+        line += ["--cluster-listen", between, "--join", ",".join(addresses[6:])]
+        line += ["--node-id", str(index + 1), "--set", f"journal.memory.dir={memory}"]
+        line += [f"--set={key}={value}" for key, value in SETTINGS.items()]
+        with self.data.with_suffix(".log").open("wb") as log:
+            self.process = subprocess.Popen(line, stdout=log, stderr=log)
+
+    def sample(self, events: Events) -> None:
+        proc = Path(f"/proc/{self.process.pid}")
+        status = dict(re.findall(r"(\w+):\s+(\d+)", (proc / "status").read_text()))
+        ticks = (proc / "stat").read_text().rpartition(")")[2].split()[11:13]
+        disk: Counter[str] = Counter()
+        files = 0
+        for folder, folders, names in os.walk(self.data):
+            part = os.path.relpath(folder, self.data).partition("/")[0]
+            files += len(folders) + len(names)
+            for name in names:
+                with suppress(FileNotFoundError):
+                    disk[part] += os.stat(f"{folder}/{name}").st_blocks * 512
+        events.add(
+            "sample",
+            node=self.name,
+            memory=sum(int(status[key]) for key in ("RssAnon", "RssShmem", "VmSwap")) * 1024,
+            descriptors=len(os.listdir(proc / "fd")),
+            threads=int(status["Threads"]),
+            disk=disk.total(),
+            disk_parts=disk,
+            files=files,
+            cpu_s=sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK"),
+        )
+
+    def keep_metrics(self) -> None:
+        """Appends /metrics to the node's file; of the buckets only that of one second."""
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(f"http://{self.admin}/metrics", timeout=60) as answer:
+            lines = SAMPLED_METRICS.findall(answer.read())
+        with gzip.open(self.data.with_suffix(".metrics.gz"), "ab", compresslevel=1) as file:
+            file.write(b"# %f\n" % time.time() + b"".join(lines))
+
+    def stop(self, events: Events) -> None:
+        self.process.terminate()
+        try:
+            self.process.wait(60)
+        except subprocess.TimeoutExpired:
+            self.process.kill()
+        if self.process.wait() != 0:
+            events.add("fault", text=f"{self.name} ended with status {self.process.returncode}")
