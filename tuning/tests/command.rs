@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use coreline_testkit::machine;
+
 fn tune(arguments: &[&str]) -> (i32, String, String) {
     let out = Command::new(env!("CARGO_BIN_EXE_coreline-tune")).args(arguments).output().expect("the binary runs");
     let text = |b: Vec<u8>| String::from_utf8(b).expect("UTF-8");
@@ -192,7 +194,7 @@ fn a_proof_that_is_killed_is_found_by_status() {
 
 #[test]
 fn check_opens_nothing_for_writing() {
-    if Command::new("strace").arg("-V").output().is_err() {
+    if !machine::has("strace") {
         return writes_nothing_by_types_alone();
     }
     let log = tempfile::NamedTempFile::new().expect("temporary file");
@@ -476,11 +478,12 @@ fn a_real_setting_is_applied_proved_and_put_back() {
     // One host, one setting: other runs of this test wait.
     let lock =
         std::fs::OpenOptions::new().create(true).truncate(false).write(true).open(std::env::temp_dir().join("coreline-tune-test.lock"));
-    let Ok(Ok(_lock)) = lock.map(|file| nix::fcntl::Flock::lock(file, nix::fcntl::FlockArg::LockExclusive)) else { return };
-    let Ok(before) = std::fs::read_to_string(PATH) else { return };
-    let Ok(now) = before.trim().parse::<u64>() else { return };
+    let skipped = || machine::skipped(&format!("needs the right to write {PATH}"));
+    let Ok(Ok(_lock)) = lock.map(|file| nix::fcntl::Flock::lock(file, nix::fcntl::FlockArg::LockExclusive)) else { return skipped() };
+    let Ok(before) = std::fs::read_to_string(PATH) else { return skipped() };
+    let Ok(now) = before.trim().parse::<u64>() else { return skipped() };
     if !nix::unistd::geteuid().is_root() || now >= 299 || std::fs::write(PATH, &before).is_err() {
-        return;
+        return skipped();
     }
     let _put_back = PutBack(before.clone());
     let state = tempfile::tempdir().expect("temporary directory");

@@ -8,10 +8,6 @@ pub(crate) fn bench() -> Option<&'static Path> {
     if bench.with_file_name("coreline").is_file() {
         return Some(bench);
     }
-    assert!(std::env::var("CI").as_deref() != Ok("true"), "no coreline beside {}", bench.display());
-    #[allow(clippy::print_stderr)] // A skip that nobody sees is a lie.
-    {
-        eprintln!("SKIPPED: no coreline beside {}; build it with: cargo build -p coreline-broker", bench.display());
-    }
+    coreline_testkit::machine::missing("coreline", "build it with `cargo build -p coreline-broker`");
     None
 }

@@ -11,6 +11,7 @@ use coreline_bench::latency::{Latency, Recorder};
 use coreline_bench::report::{html, html_compare};
 use coreline_bench::result::{Metric, Phase, RunResult, Verdict, Window};
 use coreline_bench::stats::{self, Better};
+use coreline_testkit::turn;
 
 /// Writes what only a browser knows into the page, for `--dump-dom`.
 const MEASURE: &str = "<script>document.documentElement.dataset.plots=[...document.querySelectorAll('svg')]\
@@ -72,13 +73,9 @@ fn check(browser: &str, name: &str, html: &str, plots: usize) {
 
 #[test]
 fn the_reports_work_in_a_browser() {
+    let _turn = turn::alone();
     let Some(browser) = browser() else {
-        assert!(std::env::var("CI").as_deref() != Ok("true"), "no chromium: .ci/run installs chromium-headless-shell");
-        #[allow(clippy::print_stderr)] // A skip that nobody sees is a lie.
-        {
-            eprintln!("SKIPPED: no chromium-headless-shell, chromium or google-chrome; the reports were not looked at");
-        }
-        return;
+        return coreline_testkit::machine::missing("a browser", "no chromium-headless-shell, chromium or google-chrome");
     };
     check(&browser, "run.html", &html::run(&sample()), 4);
     check(&browser, "compare.html", &html_compare::page_of(&sample_compare()), 3);

@@ -1,10 +1,13 @@
 //! The command line as a user types it.
 
-mod fake;
-mod schema_check;
-
 use std::io::{Read, Write};
 use std::process::Command;
+
+use coreline_testkit::needs;
+use coreline_testkit::turn;
+
+use crate::fake;
+use crate::schema_check;
 
 #[test]
 fn host_prints_the_facts_of_this_host() {
@@ -35,12 +38,13 @@ fn the_readme_lists_every_scenario_and_every_key() {
     if std::env::var_os("CORELINE_UPDATE_DOCS").is_some() {
         std::fs::write(path, &wanted).expect("written");
     } else {
-        assert!(text == wanted, "stale; rewrite with CORELINE_UPDATE_DOCS=1 cargo test -p coreline-bench --test command");
+        assert!(text == wanted, "stale; rewrite with CORELINE_UPDATE_DOCS=1 cargo test -p coreline-bench --test bench command::");
     }
 }
 
 #[test]
 fn the_published_tables_are_those_of_the_result_files() {
+    needs!("python3");
     let table = concat!(env!("CARGO_MANIFEST_DIR"), "/baseline/table");
     let out = Command::new("python3").args([table, "--check"]).output().expect("python3 runs");
     let said = String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
@@ -110,6 +114,7 @@ fn wrong_input_ends_with_2_and_an_unreachable_target_with_3() {
 /// never does is told before anything is measured.
 #[test]
 fn a_comparison_whose_target_fails_keeps_what_it_has_and_one_that_never_served_measures_nothing() {
+    let _turn = turn::shared();
     let dir = tempfile::tempdir().expect("a directory");
     let fake = fake::Fake::start(fake::Fault::None);
     let compare = |b: &str, json: &std::path::Path| {

@@ -1,7 +1,5 @@
 //! The engine against a server in memory that does things wrong: what is planted must be found, and nothing else.
 
-mod fake;
-
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +10,9 @@ use coreline_bench::result::{Metric, RunResult};
 use coreline_bench::run::{Progress, run};
 use coreline_bench::scenario::{Overrides, Scenario, load};
 use coreline_bench::target::{Address, Target};
-use fake::{Fake, Fault};
+use coreline_testkit::turn;
+
+use crate::fake::{Fake, Fault};
 
 /// A second of load without warm-up. Lateness is no failure here: tests share their CPUs.
 fn scenario(name: &str, rate: &str, set: &[&str]) -> Scenario {
@@ -35,6 +35,7 @@ fn against(fault: Fault, set: &[&str]) -> RunResult {
 
 #[test]
 fn a_sound_server_gets_a_valid_result_with_every_record_accounted_for() {
+    let _turn = turn::shared();
     for set in [
         &[][..],
         &["producers.compression=zstd", "producers.filler=text", "producers.linger_ms=5"],
@@ -78,6 +79,7 @@ fn a_sound_server_gets_a_valid_result_with_every_record_accounted_for() {
 
 #[test]
 fn servers_of_every_age_are_spoken_to() {
+    let _turn = turn::shared();
     // Produce, Fetch, Metadata: Kafka 0.11, 1.1, 2.3, 2.8, 3.9; ids in Metadata but not in Produce; a server of today.
     let ages = [[3, 4, 4], [5, 7, 5], [7, 11, 8], [9, 12, 10], [11, 17, 12], [12, 18, 13], [13, 18, 9], [i16::MAX; 3]];
     let sets = [&["load.rate=300"][..], &["load.rate=300", "topic.count=3", "producers.partitioner=round-robin", "producers.linger_ms=9"]];
@@ -94,6 +96,7 @@ fn servers_of_every_age_are_spoken_to() {
 
 #[test]
 fn a_planted_loss_is_found() {
+    let _turn = turn::shared();
     // Where the readers share the check among threads it is found as well.
     let shared = ["generator.threads=2", "consumers.tail.threads=2", "consumers.tail.members=2"];
     for (fault, found) in
@@ -115,6 +118,7 @@ fn a_planted_loss_is_found() {
 
 #[test]
 fn a_planted_duplicate_is_found() {
+    let _turn = turn::shared();
     let r = against(Fault::Double(2), &[]);
     let tail = &r.delivery.consumers[0];
     assert!(tail.duplicates > 0 && tail.lost + tail.reordered + tail.corrupt == 0, "{tail:?}");
@@ -124,6 +128,7 @@ fn a_planted_duplicate_is_found() {
 
 #[test]
 fn a_planted_reorder_is_found() {
+    let _turn = turn::shared();
     let r = against(Fault::Swap(2), &["topic.partitions=1"]);
     let tail = &r.delivery.consumers[0];
     assert!(tail.reordered > 0 && tail.lost + tail.duplicates + tail.corrupt == 0, "{tail:?}");
@@ -132,6 +137,7 @@ fn a_planted_reorder_is_found() {
 
 #[test]
 fn planted_damage_is_found() {
+    let _turn = turn::shared();
     let r = against(Fault::Damage(2), &[]);
     let tail = &r.delivery.consumers[0];
     assert!(tail.corrupt > 0 && tail.duplicates == 0, "{tail:?}");
@@ -140,6 +146,7 @@ fn planted_damage_is_found() {
 
 #[test]
 fn a_lost_answer_is_repeated_and_doubles_only_without_idempotence() {
+    let _turn = turn::shared();
     let r = against(Fault::Hang(2), &[]);
     assert_eq!((r.delivery.consumers[0].duplicates, r.delivery.consumers[0].lost), (0, 0), "{:?}", r.delivery);
     assert!(r.verdict.valid && r.errors["disconnect"] >= 1, "{:?} {:?}", r.verdict, r.errors);
@@ -187,6 +194,7 @@ impl Target for Restartable {
 
 #[test]
 fn a_restart_under_load_is_survived_without_loss_and_its_length_is_known() {
+    let _turn = turn::shared();
     let set = ["warmup_s=0", "duration_s=2", "restart.at_s=1", "restart.down_ms=300", "producers.value_bytes=100"];
     let r = measure(&scenario("restart", "1000", &set), &mut Restartable(Fake::start(Fault::None), None)).expect("measured");
     let tail = &r.delivery.consumers[0];
@@ -198,6 +206,7 @@ fn a_restart_under_load_is_survived_without_loss_and_its_length_is_known() {
 
 #[test]
 fn a_late_reader_checks_the_backlog_and_the_tail_does_not_ask_for_it() {
+    let _turn = turn::shared();
     let set = [
         "warmup_s=0",
         "duration_s=2",
@@ -227,6 +236,7 @@ fn a_late_reader_checks_the_backlog_and_the_tail_does_not_ask_for_it() {
 
 #[test]
 fn starts_are_measured() {
+    let _turn = turn::shared();
     let set = ["start_up.repeats=3"];
     let s = load("start-up", &Overrides { set: set.map(String::from).to_vec(), ..Default::default() }).expect("sound");
     let r = measure(&s, &mut Restartable(Fake::start(Fault::None), None)).expect("measured");
@@ -239,6 +249,7 @@ fn starts_are_measured() {
 
 #[test]
 fn a_server_that_falls_silent_ends_the_run_with_what_there_is() {
+    let _turn = turn::shared();
     let r = against(Fault::Mute(20), &["generator.dead_after_s=1", "duration_s=60"]);
     assert!(r.target.died.as_ref().is_some_and(|why| why.contains("no response")), "{:?}", r.target);
     assert!(!r.verdict.valid && r.delivery.unanswered > 0 && r.delivery.acked > 0, "{:?}", r.delivery);
@@ -246,6 +257,7 @@ fn a_server_that_falls_silent_ends_the_run_with_what_there_is() {
 
 #[test]
 fn a_server_that_ended_ends_the_run_at_once_and_is_named_as_the_reason() {
+    let _turn = turn::shared();
     let s = end_to_end(&["duration_s=600", "consumers.tail.start_at_s=1"]);
     let r = measure(&s, &mut Restartable(Fake::start(Fault::None), Some("SIGKILL"))).expect("measured");
     assert_eq!(r.target.died.as_deref(), Some("the server exited (SIGKILL)"));
@@ -259,6 +271,7 @@ fn a_server_that_ended_ends_the_run_at_once_and_is_named_as_the_reason() {
 
 #[test]
 fn a_restart_of_a_server_that_is_only_an_address_is_refused_before_the_load() {
+    let _turn = turn::shared();
     let error =
         measure(&scenario("restart", "100", &["restart.at_s=0"]), &mut Address(Fake::start(Fault::None).address())).expect_err("refused");
     assert!(error.to_string().contains("restarts the server"), "{error}");
@@ -266,6 +279,7 @@ fn a_restart_of_a_server_that_is_only_an_address_is_refused_before_the_load() {
 
 #[test]
 fn an_unreachable_server_is_an_error_of_the_target() {
+    let _turn = turn::shared();
     let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
     for address in [free.to_string(), "no.such.host.invalid:9".to_string(), "nonsense".to_string()] {
         let error = measure(&end_to_end(&[]), &mut Address(address.clone())).expect_err("refused");
@@ -275,6 +289,7 @@ fn an_unreachable_server_is_an_error_of_the_target() {
 
 #[test]
 fn an_interrupted_run_still_tells_what_it_measured() {
+    let _turn = turn::shared();
     let interrupt = Arc::new(AtomicBool::new(false));
     let raise = Arc::clone(&interrupt);
     let r = run(&end_to_end(&["duration_s=600"]), &mut Address(Fake::start(Fault::None).address()), &interrupt, &mut |event| {
@@ -306,11 +321,12 @@ impl Drop for Ended {
 
 #[test]
 fn a_server_stopped_for_a_tenth_of_a_second_shows_it_fully_in_response_time() {
+    let _turn = turn::shared();
     use std::io::{BufRead, BufReader};
     const STOPPED: Duration = Duration::from_millis(100);
     let exe = std::env::current_exe().expect("this test");
     let child = Command::new(exe)
-        .args(["--ignored", "--exact", "a_server_to_be_stopped", "--nocapture"])
+        .args(["--ignored", "--exact", "engine::a_server_to_be_stopped", "--nocapture"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

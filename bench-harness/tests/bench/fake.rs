@@ -1,5 +1,4 @@
 //! A small Kafka-protocol server in memory for the load tester's tests, one thread per connection, with faults on demand.
-#![allow(dead_code)] // Each test that includes it uses a part of it.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};

@@ -1,8 +1,5 @@
 //! Ctrl-C while something is awaited: the run ends soon, and what it has is written, marked as interrupted.
 
-mod fake;
-mod schema_check;
-
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::Ordering;
@@ -12,11 +9,14 @@ use coreline_bench::interrupt::Flag;
 use coreline_bench::run::run;
 use coreline_bench::scenario::{Overrides, Scenario, load};
 use coreline_bench::target::Address;
+use coreline_testkit::turn;
 use coreline_wire::ApiKey;
-use fake::{Fake, Fault};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+
+use crate::fake::{Fake, Fault};
+use crate::schema_check;
 
 /// Longest time from the interruption to the end. It takes a twentieth of a second; what would be waited for otherwise is 10 s and more.
 const SOON: Duration = Duration::from_secs(5);
@@ -43,6 +43,7 @@ const MOMENTS: [(&str, ApiKey, u64, &[&str]); 10] = [
 
 #[test]
 fn every_wait_of_a_run_ends_soon_with_a_result_that_says_so() {
+    let _turn = turn::shared();
     std::thread::scope(|scope| {
         for (moment, api, number, set) in MOMENTS {
             scope.spawn(move || {
@@ -102,6 +103,7 @@ fn interrupted(dir: &Path, arguments: &[&str], reached: impl FnOnce()) -> (ExitS
 
 #[test]
 fn every_command_writes_what_it_has_and_ends_with_130() {
+    let _turn = turn::shared();
     const CAPACITY: [&str; 10] =
         ["compare", "end-to-end", "--no-probe", "--load-levels", "50", "--warmup", "0", "--a", "127.0.0.1:1", "--b"];
     std::thread::scope(|scope| {
@@ -134,6 +136,7 @@ fn every_command_writes_what_it_has_and_ends_with_130() {
 #[test]
 #[allow(clippy::disallowed_methods)] // Between looks for a file that another process makes.
 fn the_wait_for_a_server_that_is_started_ends_soon_too() {
+    let _turn = turn::shared();
     std::thread::scope(|scope| {
         for command in ["run", "slo", "compare"] {
             scope.spawn(move || {

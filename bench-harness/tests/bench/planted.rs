@@ -1,18 +1,20 @@
 //! A slow stage that is planted in the broker is named by the attribution: the whole way from the broker's stamps to the JSON of a run.
 
-mod beside;
-mod schema_check;
-
 use std::process::Command;
 
 use coreline_bench::result::RunResult;
 use coreline_bench::stages::StageReport;
+use coreline_testkit::turn;
+
+use crate::beside;
+use crate::schema_check;
 
 /// Long beside everything else that a produce does, on a busy machine too.
 const DELAY_US: u64 = 60_000;
 
 #[test]
 fn a_planted_slow_stage_is_named() {
+    let _turn = turn::alone();
     let Some(bench) = beside::bench() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let json = dir.path().join("result.json");

@@ -1,14 +1,14 @@
 //! Every kind of JSON that the program writes, as it writes it, is as `schema/result-v1.json` has it; and the check can fail.
 
-mod fake;
-mod schema_check;
-
 use std::path::Path;
 use std::process::Command;
 
-use fake::{Fake, Fault};
-use schema_check::{faults, hold};
+use coreline_testkit::turn;
 use serde_json::{Value, json};
+
+use crate::fake::{Fake, Fault};
+use crate::schema_check;
+use crate::schema_check::{faults, hold};
 
 /// Runs the program; what it wrote to `--json`, or else to its standard output.
 fn written(dir: &Path, arguments: &[&str], to_file: bool) -> Value {
@@ -44,6 +44,7 @@ const SHORT: [&str; 14] = [
 
 #[test]
 fn what_every_command_writes_is_as_the_schema_has_it() {
+    let _turn = turn::shared();
     let fake = Fake::start(Fault::None).address();
     let of = |arguments: &[&str], to_file: bool| {
         let dir = tempfile::tempdir().expect("a directory");

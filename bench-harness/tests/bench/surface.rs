@@ -1,7 +1,6 @@
 //! Every command and flag of `coreline-bench` that a release had is still there, and the keys of scenario files.
 
-#[path = "../../broker/tests/common/surface.rs"]
-mod surface;
+use coreline_testkit::surface;
 
 #[test]
 fn nothing_that_a_release_had_is_gone() {

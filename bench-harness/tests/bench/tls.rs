@@ -1,14 +1,16 @@
 //! Load over TLS, against a broker that accepts only the cipher that was asked for.
 
-mod beside;
-
 use std::process::Command;
 
 use coreline_bench::client::stream::CIPHERS;
 use coreline_bench::result::RunResult;
+use coreline_testkit::turn;
+
+use crate::beside;
 
 #[test]
 fn every_record_arrives_with_each_cipher_and_no_other_one_is_offered() {
+    let _turn = turn::alone();
     let Some(bench) = beside::bench() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let json = dir.path().join("result.json");

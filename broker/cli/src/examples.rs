@@ -1,7 +1,7 @@
 //! The examples of every command's help.
 //!
-//! In this order they form a session with an empty cluster, which `broker/tests/typed.rs` runs; `broker/tests/cluster/operate.rs` runs
-//! those that need several nodes, and `broker/tests/tools/transactions.rs` those that need a transaction.
+//! In this order they form a session with an empty cluster, which `broker/tests/node/typed.rs` runs; `broker/tests/cluster/operate.rs` runs
+//! those that need several nodes, and `broker/tests/clients/tools/transactions.rs` those that need a transaction.
 
 /// Commands with their examples.
 pub const EXAMPLES: &[(&str, &[&str])] = &[

@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use coreline_broker::coordinator::partition::partition_of;
+use bytes::Bytes;
 use coreline_wire::ErrorCode;
-use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse, RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
+use kafka_protocol::protocol::{Request, StrBytes};
+
+use crate::frames::{correlation_id, decoded, framed};
 
 /// How long a client waits for a response, unless the request is parked.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
-pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub const TIMEOUT: Duration = Duration::from_secs(2);
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Sockets and the clock, real or simulated.
-pub(crate) trait Network: Clone + 'static {
+pub trait Network: Clone + 'static {
     type Connection;
     /// How long a client waits before it retries.
     const BACK_OFF: Duration = Duration::from_millis(20);
@@ -27,11 +28,13 @@ pub(crate) trait Network: Clone + 'static {
     async fn sleep(&self, duration: Duration);
     /// The time since the start of the test.
     fn now(&self) -> Duration;
+    /// The time for a record, in milliseconds since 1970.
+    fn timestamp(&self) -> i64;
 }
 
 /// Why a request had no success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failed {
+pub enum Failed {
     /// There is no route or no connection, or the connection has ended.
     Closed,
     TimedOut,
@@ -40,22 +43,28 @@ pub(crate) enum Failed {
 
 impl Failed {
     /// Whether Kafka's clients retry without telling the application.
-    pub(crate) fn is_retriable(self) -> bool {
+    pub fn is_retriable(self) -> bool {
         !matches!(self, Failed::Refused(code) if !code.is_retriable())
     }
 }
 
-pub(crate) fn checked(code: i16) -> Result<(), Failed> {
+pub fn checked(code: i16) -> Result<(), Failed> {
     if code == 0 { Ok(()) } else { Err(Failed::Refused(ErrorCode::from_code(code))) }
 }
 
-pub(crate) fn text(s: &str) -> StrBytes {
+pub fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_owned())
+}
+
+/// The partition of the offsets topic that holds a group: Kafka takes Java's hash code of the name.
+fn partition_of(group: &str, partitions: i32) -> i32 {
+    let hash = group.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+    hash.checked_abs().unwrap_or(0) % partitions
 }
 
 /// The newest known leaders. Metadata with an older leader epoch is ignored (KIP-320).
 #[derive(Default)]
-pub(crate) struct Routes {
+pub struct Routes {
     brokers: BTreeMap<i32, String>,
     /// The id of each topic. A topic that is created again starts with new epochs.
     ids: BTreeMap<String, [u8; 16]>,
@@ -64,8 +73,8 @@ pub(crate) struct Routes {
 }
 
 /// Sends one request at a time.
-pub(crate) struct Client<N: Network> {
-    pub(crate) network: N,
+pub struct Client<N: Network> {
+    pub network: N,
     routes: Arc<Mutex<Routes>>,
     connections: BTreeMap<String, N::Connection>,
     /// The broker that each group's last FindCoordinator has named.
@@ -77,38 +86,31 @@ pub(crate) struct Client<N: Network> {
 
 impl<N: Network> Client<N> {
     /// A client with routes of its own.
-    pub(crate) fn new(network: &N) -> Client<N> {
+    pub fn new(network: &N) -> Client<N> {
         Client::sharing(network, &Arc::default())
     }
 
     /// A client that never uses an older leader than the other clients of these routes.
-    pub(crate) fn sharing(network: &N, routes: &Arc<Mutex<Routes>>) -> Client<N> {
+    pub fn sharing(network: &N, routes: &Arc<Mutex<Routes>>) -> Client<N> {
         let (connections, coordinators, turns) = Default::default();
         Client { network: network.clone(), routes: Arc::clone(routes), connections, coordinators, turns, correlation: 0 }
     }
 
-    pub(crate) async fn call<R: Request>(&mut self, to: &str, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
+    pub async fn call<R: Request>(&mut self, to: &str, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
         let mut connection = match self.connections.remove(to) {
             Some(connection) => connection,
             None => self.network.connect(to).await.ok_or(Failed::Closed)?,
         };
         self.correlation += 1;
-        let mut frame = BytesMut::from(&[0; 4][..]);
-        let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
-        let header = header.with_correlation_id(self.correlation).with_client_id(Some(text("trial")));
-        header.encode(&mut frame, R::header_version(version)).unwrap();
-        request.encode(&mut frame, version).unwrap();
-        let size = frame.len() as u32 - 4;
-        frame[..4].copy_from_slice(&size.to_be_bytes());
-        let mut response = self.network.exchange(&mut connection, &frame, timeout).await?;
-        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version)).unwrap();
-        assert_eq!(header.correlation_id, self.correlation, "API {}: the response to another request", R::KEY);
+        let frame = framed("trial", self.correlation, version, request);
+        let response = self.network.exchange(&mut connection, &frame, timeout).await?;
+        assert_eq!(correlation_id(&response), self.correlation, "API {}: the response to another request", R::KEY);
         self.connections.insert(to.to_owned(), connection);
-        Ok(R::Response::decode(&mut response, version).unwrap())
+        Ok(decoded::<R>(response, version))
     }
 
     /// Sends a request to the next node in turn.
-    pub(crate) async fn call_any<R: Request>(&mut self, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
+    pub async fn call_any<R: Request>(&mut self, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
         let address = self.next_address(R::KEY);
         self.call(&address, version, request, timeout).await
     }
@@ -121,7 +123,7 @@ impl<N: Network> Client<N> {
     }
 
     /// Asks one node for all metadata, and learns the routes from them.
-    pub(crate) async fn metadata(&mut self, address: &str) -> Result<MetadataResponse, Failed> {
+    pub async fn metadata(&mut self, address: &str) -> Result<MetadataResponse, Failed> {
         let metadata = self.call(address, 12, &MetadataRequest::default().with_topics(None), TIMEOUT / 2).await?;
         let mut routes = self.routes.lock().unwrap();
         routes.brokers.extend(metadata.brokers.iter().map(|broker| (*broker.node_id, format!("{}:{}", &*broker.host, broker.port))));
@@ -143,20 +145,20 @@ impl<N: Network> Client<N> {
     }
 
     /// Waits a moment and asks for metadata, as clients do before they retry.
-    pub(crate) async fn back_off(&mut self) {
+    pub async fn back_off(&mut self) {
         self.network.sleep(N::BACK_OFF).await;
         self.coordinators.clear();
         self.refresh().await;
     }
 
     /// Asks the next node for metadata.
-    pub(crate) async fn refresh(&mut self) {
+    pub async fn refresh(&mut self) {
         let address = self.next_address(MetadataRequest::KEY);
         let _ = self.metadata(&address).await;
     }
 
     /// The address of a partition's leader, and its epoch.
-    pub(crate) fn leader(&self, topic: &str, partition: i32) -> Result<(String, i32), Failed> {
+    pub fn leader(&self, topic: &str, partition: i32) -> Result<(String, i32), Failed> {
         let routes = self.routes.lock().unwrap();
         let (leader, epoch) = routes.leaders.get(&(topic.to_owned(), partition)).ok_or(Failed::Closed)?;
         Ok((routes.brokers.get(leader).ok_or(Failed::Closed)?.clone(), *epoch))
@@ -164,7 +166,7 @@ impl<N: Network> Client<N> {
 
     /// The address of a group's coordinator. As in Kafka, a broker that has not heard of its successor still returns the offsets that it
     /// has, so the coordinator must also be the newest known leader of the group's partition.
-    pub(crate) async fn coordinator(&mut self, group: &str) -> Result<String, Failed> {
+    pub async fn coordinator(&mut self, group: &str) -> Result<String, Failed> {
         if !self.coordinators.contains_key(group) {
             let found = self.call_any(3, &FindCoordinatorRequest::default().with_key(text(group)), TIMEOUT).await?;
             checked(found.error_code)?;

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 /// A record: its producer, and its number among the records of this producer in this partition.
-pub(crate) type Sent = (u32, u64);
+pub type Sent = (u32, u64);
 /// The error says which promise was broken.
-pub(crate) type Verdict = Result<(), String>;
+pub type Verdict = Result<(), String>;
 
 /// The value of a record: `PRODUCER-NUMBER-` and padding. It is text, so that any client can write it.
-pub(crate) fn value((producer, number): Sent, padding: usize) -> Vec<u8> {
+pub fn value((producer, number): Sent, padding: usize) -> Vec<u8> {
     let mut value = format!("{producer}-{number}-").into_bytes();
     value.resize(value.len() + padding, b'a' + (number % 26) as u8);
     value
@@ -50,43 +50,43 @@ struct Commits {
 
 /// All partitions of one topic, and the groups that read it.
 #[derive(Default)]
-pub(crate) struct History {
+pub struct History {
     partitions: BTreeMap<i32, Partition>,
     commits: BTreeMap<(String, i32), Commits>,
     /// Set after faults that the topic's durability class does not survive. Records are not checked from then on.
     is_excused: bool,
     /// If set, committed offsets that go back are counted here and are no error.
-    pub(crate) old_offsets: Option<u64>,
+    pub old_offsets: Option<u64>,
 }
 
 impl History {
     /// Stops checking records.
-    pub(crate) fn excuse(&mut self) {
+    pub fn excuse(&mut self) {
         self.is_excused = true;
     }
 
     /// Whether records may be lost.
-    pub(crate) fn is_excused(&self) -> bool {
+    pub fn is_excused(&self) -> bool {
         self.is_excused
     }
 
     /// Number of records that were acknowledged or read.
-    pub(crate) fn records(&self) -> usize {
+    pub fn records(&self) -> usize {
         self.partitions.values().map(|partition| partition.known.len()).sum()
     }
 
     /// The offset after the last record that was acknowledged or read.
-    pub(crate) fn end(&self, partition: i32) -> i64 {
+    pub fn end(&self, partition: i32) -> i64 {
         self.partitions.get(&partition).and_then(|partition| partition.known.last_key_value()).map_or(0, |(offset, _)| offset + 1)
     }
 
     /// Notes a producer before its first batch.
-    pub(crate) fn producer(&mut self, partition: i32, producer: u32) {
+    pub fn producer(&mut self, partition: i32, producer: u32) {
         self.partitions.entry(partition).or_default().last_batches.entry(producer).or_insert(0);
     }
 
     /// Notes that records were acknowledged, the first of them at `base_offset`.
-    pub(crate) fn acknowledged(&mut self, partition: i32, base_offset: i64, records: &[Sent]) -> Verdict {
+    pub fn acknowledged(&mut self, partition: i32, base_offset: i64, records: &[Sent]) -> Verdict {
         for (offset, record) in (base_offset..).zip(records) {
             self.note(partition, offset, *record)?;
             self.partitions.entry(partition).or_default().last_batches.insert(record.0, base_offset);
@@ -95,7 +95,7 @@ impl History {
     }
 
     /// Notes the records of a fetch from `position`.
-    pub(crate) fn read(&mut self, partition: i32, position: i64, high_watermark: i64, records: &[(i64, Bytes)]) -> Verdict {
+    pub fn read(&mut self, partition: i32, position: i64, high_watermark: i64, records: &[(i64, Bytes)]) -> Verdict {
         for (expected, (offset, value)) in (position..).zip(records) {
             if *offset != expected {
                 return Err(format!("partition {partition}: a reader expected offset {expected} and got {offset}"));
@@ -110,7 +110,7 @@ impl History {
     }
 
     /// Checks a latest offset that the leader returned. `end` is [`History::end`] from before the request.
-    pub(crate) fn latest(&self, partition: i32, end: i64, latest: i64) -> Verdict {
+    pub fn latest(&self, partition: i32, end: i64, latest: i64) -> Verdict {
         if latest < end && !self.is_excused {
             return Err(format!("partition {partition}: the latest offset is {latest}, so the records up to {end} are lost"));
         }
@@ -119,7 +119,7 @@ impl History {
 
     /// Chooses how far a client deletes records: at most `wanted`. Each producer's last batch stays, because a broker may forget a
     /// producer together with its records.
-    pub(crate) fn delete_before(&mut self, partition: i32, wanted: i64) -> i64 {
+    pub fn delete_before(&mut self, partition: i32, wanted: i64) -> i64 {
         let known = self.partitions.entry(partition).or_default();
         let before = known.last_batches.values().fold(wanted, |before, offset| before.min(*offset));
         known.deletable = known.deletable.max(before);
@@ -127,7 +127,7 @@ impl History {
     }
 
     /// Checks a log start offset.
-    pub(crate) fn start(&self, partition: i32, start: i64) -> Verdict {
+    pub fn start(&self, partition: i32, start: i64) -> Verdict {
         let deletable = self.partitions.get(&partition).map_or(0, |known| known.deletable);
         if start > deletable && !self.is_excused {
             return Err(format!("partition {partition}: the log starts at {start}, so the records from {deletable} on are lost"));
@@ -136,7 +136,7 @@ impl History {
     }
 
     /// Compares a whole log with everything that clients know.
-    pub(crate) fn check(&mut self, partition: i32, start: i64, records: &[(i64, Bytes)]) -> Verdict {
+    pub fn check(&mut self, partition: i32, start: i64, records: &[(i64, Bytes)]) -> Verdict {
         if self.is_excused {
             return Ok(());
         }
@@ -167,22 +167,22 @@ impl History {
     }
 
     /// The highest committed offset that a client knows of. A request that is sent from now on must not return a lower one.
-    pub(crate) fn floor(&self, group: &str, partition: i32) -> Option<i64> {
+    pub fn floor(&self, group: &str, partition: i32) -> Option<i64> {
         self.commits.get(&(group.to_owned(), partition)).and_then(|commits| commits.floor)
     }
 
     /// Notes a commit before it is sent.
-    pub(crate) fn committing(&mut self, group: &str, partition: i32, offset: i64) {
+    pub fn committing(&mut self, group: &str, partition: i32, offset: i64) {
         self.commits.entry((group.to_owned(), partition)).or_default().tried.insert(offset);
     }
 
     /// Notes a commit whose request timed out.
-    pub(crate) fn commit_timed_out(&mut self, group: &str, partition: i32, offset: i64) {
+    pub fn commit_timed_out(&mut self, group: &str, partition: i32, offset: i64) {
         self.commits.entry((group.to_owned(), partition)).or_default().late.insert(offset);
     }
 
     /// Notes a committed offset that was acknowledged or returned. `floor` is [`History::floor`] from before the request.
-    pub(crate) fn committed(&mut self, group: &str, partition: i32, floor: Option<i64>, offset: Option<i64>) -> Verdict {
+    pub fn committed(&mut self, group: &str, partition: i32, floor: Option<i64>, offset: Option<i64>) -> Verdict {
         let commits = self.commits.entry((group.to_owned(), partition)).or_default();
         if let Some(offset) = offset.filter(|offset| !commits.tried.contains(offset)) {
             return Err(format!("group {group}, partition {partition}: nobody has committed offset {offset}"));

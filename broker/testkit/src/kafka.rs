@@ -19,13 +19,12 @@ group.initial.rebalance.delay.ms=0
 const JVM: [&str; 3] = ["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 /// Whether the trials run against Apache Kafka.
-pub(crate) fn is_target() -> bool {
+pub fn is_target() -> bool {
     std::env::var("CORELINE_INTEROP_TARGET").as_deref() == Ok("kafka")
 }
 
 /// Writes a node's settings and formats its directory if it is new. Returns the arguments of `java`.
-pub(crate) fn prepare(node: usize, data: &Path, listen: &str, voters: &[String]) -> Vec<String> {
-    let classes = std::env::var("KAFKA_LIBS").expect("CORELINE_INTEROP_TARGET=kafka needs KAFKA_LIBS, the folder of its jars") + "/*";
+pub fn prepare(node: usize, data: &Path, listen: &str, voters: &[String]) -> Vec<String> {
     let with_port = |address: &String| if address.contains(':') { address.clone() } else { format!("{address}:9093") };
     let all: Vec<String> = voters.iter().enumerate().map(|(id, address)| format!("{id}@{}", with_port(address))).collect();
     let own = format!(
@@ -34,8 +33,14 @@ pub(crate) fn prepare(node: usize, data: &Path, listen: &str, voters: &[String])
         all.join(","),
         data.display()
     );
+    arguments(data, &(own + SETTINGS))
+}
+
+/// The same for a node with these properties.
+pub fn arguments(data: &Path, properties: &str) -> Vec<String> {
+    let classes = std::env::var("KAFKA_LIBS").expect("CORELINE_INTEROP_TARGET=kafka needs KAFKA_LIBS, the folder of its jars") + "/*";
     let file = data.with_extension("properties").display().to_string();
-    fs::write(&file, own + SETTINGS).unwrap();
+    fs::write(&file, properties).unwrap();
     let java = |rest: &[&str]| -> Vec<String> { [&JVM[..], &["-cp", &classes], rest].concat().into_iter().map(String::from).collect() };
     if !data.exists() {
         let format = java(&["kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", &file]);

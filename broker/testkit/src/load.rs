@@ -13,46 +13,46 @@ use super::history::{History, Sent, Verdict, value};
 use super::requests::{EARLIEST, LATEST};
 
 /// The clients of one topic.
-pub(crate) struct Load {
-    pub(crate) topic: &'static str,
-    pub(crate) partitions: i32,
+pub struct Load {
+    pub topic: &'static str,
+    pub partitions: i32,
     acks: i16,
     /// Shared by all readers. Each producer has routes of its own, so that some write to old leaders.
-    pub(crate) routes: Arc<Mutex<Routes>>,
+    pub routes: Arc<Mutex<Routes>>,
     history: Mutex<History>,
     /// For each producer, when each acknowledged request was sent and answered.
-    pub(crate) acknowledgements: Mutex<BTreeMap<u32, Vec<(Duration, Duration)>>>,
+    pub acknowledgements: Mutex<BTreeMap<u32, Vec<(Duration, Duration)>>>,
     /// The highest generation or member epoch of each group.
-    pub(crate) generations: Mutex<BTreeMap<&'static str, i32>>,
+    pub generations: Mutex<BTreeMap<&'static str, i32>>,
     /// Producers end after their current batch.
-    pub(crate) is_written: AtomicBool,
+    pub is_written: AtomicBool,
     /// All clients end.
-    pub(crate) is_over: AtomicBool,
+    pub is_over: AtomicBool,
 }
 
 impl Load {
-    pub(crate) fn new(topic: &'static str, partitions: i32) -> Arc<Load> {
+    pub fn new(topic: &'static str, partitions: i32) -> Arc<Load> {
         Load::with_acks(topic, partitions, -1)
     }
 
     /// The checks are those for acks=all, whatever the producers ask for.
-    pub(crate) fn with_acks(topic: &'static str, partitions: i32, acks: i16) -> Arc<Load> {
+    pub fn with_acks(topic: &'static str, partitions: i32, acks: i16) -> Arc<Load> {
         let (routes, history, acknowledgements, generations, is_written, is_over) = Default::default();
         Arc::new(Load { topic, partitions, acks, routes, history, acknowledgements, generations, is_written, is_over })
     }
 
-    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+    pub fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap()
     }
 
     /// Whether the group has committed everything that was acknowledged.
-    pub(crate) fn is_consumed(&self, group: &str) -> bool {
+    pub fn is_consumed(&self, group: &str) -> bool {
         let history = self.history();
         (0..self.partitions).all(|partition| history.floor(group, partition).unwrap_or(0) >= history.end(partition))
     }
 
     /// Backs off after a failure that Kafka's clients retry. Any other would reach the application, and is an error.
-    pub(crate) async fn retry<N: Network>(&self, client: &mut Client<N>, who: &str, failed: Failed) -> Verdict {
+    pub async fn retry<N: Network>(&self, client: &mut Client<N>, who: &str, failed: Failed) -> Verdict {
         if !failed.is_retriable() {
             return Err(format!("topic {}: {who} got {failed:?}", self.topic));
         }
@@ -61,7 +61,7 @@ impl Load {
     }
 
     /// An idempotent producer of one partition. It repeats each batch until it is acknowledged, then pauses for up to `pause`.
-    pub(crate) async fn produce<N: Network>(self: Arc<Self>, network: N, partition: i32, id: u32, pause: Duration, seed: u64) -> Verdict {
+    pub async fn produce<N: Network>(self: Arc<Self>, network: N, partition: i32, id: u32, pause: Duration, seed: u64) -> Verdict {
         let (mut client, mut rng) = (Client::new(&network), Rng::new(seed ^ (u64::from(id) << 32)));
         let (mut identity, mut next) = (None, 0);
         self.history().producer(partition, id);
@@ -100,7 +100,7 @@ impl Load {
     }
 
     /// Reads every partition completely and compares it with the history. The producers must have ended.
-    pub(crate) async fn check<N: Network>(&self, network: &N) -> Verdict {
+    pub async fn check<N: Network>(&self, network: &N) -> Verdict {
         let mut client = Client::sharing(network, &self.routes);
         let deadline = network.now() + Duration::from_secs(60);
         for partition in 0..self.partitions {

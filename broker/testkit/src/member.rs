@@ -25,7 +25,7 @@ use super::load::Load;
 use super::requests::{EARLIEST, LATEST};
 
 /// The group with the classic protocol, and the one with the consumer protocol (KIP-848).
-pub(crate) const GROUPS: [&str; 2] = [CLASSIC, "consumer"];
+pub const GROUPS: [&str; 2] = [CLASSIC, "consumer"];
 const CLASSIC: &str = "classic";
 const SESSION_MS: i32 = 20_000;
 const REBALANCE: Duration = Duration::from_secs(10);
@@ -65,7 +65,7 @@ struct Member<N: Network> {
 }
 
 /// Runs a member of one of [`GROUPS`] until the load is over, with `pause` between its turns.
-pub(crate) async fn consume<N: Network>(load: Arc<Load>, network: N, group: &'static str, number: u32, pause: Duration) -> Verdict {
+pub async fn consume<N: Network>(load: Arc<Load>, network: N, group: &'static str, number: u32, pause: Duration) -> Verdict {
     let client = Client::sharing(&network, &load.routes);
     let id = if group == CLASSIC { StrBytes::default() } else { text(&format!("member-{number}")) };
     let (owned, partitions, positions) = Default::default();

@@ -8,29 +8,29 @@ use std::process::{Child, Command, Stdio};
 use nix::sched::{CloneFlags, unshare};
 
 /// The address of a node. Clients are on the bridge itself.
-pub(crate) fn host(node: usize) -> String {
+pub fn host(node: usize) -> String {
     format!("10.77.0.{}", node + 1)
 }
 
 /// One idle process per node, which holds its namespace until its input is closed.
-pub(crate) struct Namespaces(Vec<Child>);
+pub struct Namespaces(Vec<Child>);
 
 /// Runs a trial that enters namespaces. The thread of a test may run further tests, so it stays where it is.
-pub(crate) fn on_own_thread(trial: fn()) {
+pub fn on_own_thread(trial: fn()) {
     let name = std::thread::current().name().unwrap_or_default().to_owned();
     if let Err(panic) = std::thread::Builder::new().name(name).spawn(trial).unwrap().join() {
         std::panic::resume_unwind(panic);
     }
 }
 
-pub(crate) fn run(command: &mut Command) -> Result<(), String> {
+pub fn run(command: &mut Command) -> Result<(), String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     if output.status.success() { Ok(()) } else { Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr))) }
 }
 
 impl Namespaces {
     /// Moves this thread, and all that it starts from now on, into a new network. Fails if the machine does not allow that.
-    pub(crate) fn enter(nodes: usize) -> Result<Namespaces, String> {
+    pub fn enter(nodes: usize) -> Result<Namespaces, String> {
         unshare(CloneFlags::CLONE_NEWNET).map_err(|error| format!("unshare: {error}"))?;
         let ip = |line: &str| run(Command::new("ip").args(line.split(' ')));
         ["link add name bridge0 type bridge", "address add 10.77.0.254/24 dev bridge0", "link set bridge0 up"]
@@ -55,19 +55,19 @@ impl Namespaces {
     }
 
     /// A command that runs in a node's namespace.
-    pub(crate) fn command(&self, node: usize, program: &str) -> Command {
+    pub fn command(&self, node: usize, program: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/proc/{}/ns/net", self.0[node].id())).arg(program);
         command
     }
 
     /// Drops all packets from one node to another.
-    pub(crate) fn cut(&self, from: usize, to: usize) {
+    pub fn cut(&self, from: usize, to: usize) {
         run(self.command(to, "nft").arg(format!("add rule ip trial cuts ip saddr {} drop", host(from)))).unwrap();
     }
 
     /// Ends all cuts.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         (0..self.0.len()).for_each(|node| run(self.command(node, "nft").arg("flush chain ip trial cuts")).unwrap());
     }
 }

@@ -5,52 +5,37 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::net::TcpListener;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant, SystemTime};
 
 use coreline_storage::io::sim::Rng;
 use futures_lite::future::block_on;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use crate::client::{Client, Network};
-use crate::kafka;
+use crate::log::ExpectedErrors;
 use crate::namespaces::{Namespaces, host};
+use crate::probe::free_port;
+use crate::process::Ended;
 use crate::sockets::{Sockets, sleep};
+use crate::turn::{self, Turn};
+use crate::{PATIENCE, broker, cli, kafka};
 
-/// Longest wait for anything that must happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// Lines of each node's log that a failure prints.
 const LOG_LINES: usize = 150;
 /// Settings of every node: less disk space, and groups that form at once.
 const SETTINGS: [&str; 3] = ["journal.file.bytes=4194304", "offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0"];
 
 /// A number from the environment.
-pub(crate) fn number(name: &str) -> Option<u64> {
+pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
-/// The program of the nodes.
-fn program() -> String {
-    std::env::var("CORELINE_INTEROP_BINARY").unwrap_or_else(|_| env!("CARGO_BIN_EXE_coreline").to_owned())
-}
-
 /// Prints a result, also if the test harness captures the output.
-pub(crate) fn report(line: &str) {
+pub fn report(line: &str) {
     let _ = writeln!(std::io::stderr(), "cluster: {line}");
-}
-
-/// Says that a trial is skipped; with `CI=true` that is a failure.
-pub(crate) fn missing(what: &str) {
-    assert!(std::env::var("CI").as_deref() != Ok("true"), "CI=true, but {what} is missing");
-    report(&format!("SKIPPED a trial: {what} is missing"));
 }
 
 struct Node {
@@ -59,36 +44,35 @@ struct Node {
     admin_listen: String,
     /// The arguments of `--join`; none for a node that runs alone.
     join: Vec<String>,
-    process: Option<Child>,
+    process: Option<Ended>,
 }
 
-/// The nodes of one trial. Dropping it kills them.
-pub(crate) struct Cluster {
-    pub(crate) sockets: Sockets,
+/// The nodes of one trial. Dropping it kills them, and fails the trial if one has logged an unexpected error.
+pub struct Cluster {
+    pub sockets: Sockets,
     /// `CORELINE_SEED`, or a new one.
-    pub(crate) seed: u64,
-    pub(crate) rng: Rng,
+    pub seed: u64,
+    pub rng: Rng,
     /// Further arguments of the nodes that start from now on.
-    pub(crate) arguments: Vec<String>,
+    pub arguments: Vec<String>,
     /// Another program for the nodes that start from now on.
-    pub(crate) program: Option<String>,
+    pub program: Option<String>,
     /// If set, each node runs in a network namespace of its own and uses the default ports.
-    pub(crate) namespaces: Option<Namespaces>,
+    pub namespaces: Option<Namespaces>,
     nodes: Vec<Node>,
     dir: TempDir,
-    /// Keeps other test processes from taking a port while its node is down.
-    reserved: Vec<UnixListener>,
-    /// One trial runs at a time, because each keeps two cores busy.
-    _turn: MutexGuard<'static, ()>,
+    /// This build's `coreline`.
+    own_program: String,
+    expected: ExpectedErrors,
+    _turn: Turn,
 }
 
 impl Cluster {
     /// A cluster without nodes.
-    pub(crate) fn empty() -> Cluster {
-        static TURN: Mutex<()> = Mutex::new(());
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn empty(program: &str) -> Cluster {
+        let _turn = turn::shared();
         let seed = number("CORELINE_SEED").unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_micros().into());
-        let (nodes, reserved, arguments, namespaces) = Default::default();
+        let (nodes, expected, arguments, namespaces) = Default::default();
         Cluster {
             sockets: Sockets::new(),
             seed,
@@ -98,20 +82,21 @@ impl Cluster {
             namespaces,
             nodes,
             dir: tempfile::tempdir().unwrap(),
-            reserved,
+            own_program: program.to_owned(),
+            expected,
             _turn,
         }
     }
 
     /// Founds a cluster of `count` nodes and waits until it is whole.
-    pub(crate) fn start(count: usize) -> Cluster {
-        let mut cluster = Cluster::empty();
+    pub fn start(program: &str, count: usize) -> Cluster {
+        let mut cluster = Cluster::empty(program);
         cluster.found(count);
         cluster
     }
 
     /// Adds `count` nodes, each with all nodes in `--join`, starts them in any order, and waits until the cluster is whole.
-    pub(crate) fn found(&mut self, count: usize) {
+    pub fn found(&mut self, count: usize) {
         let mut all: Vec<usize> = (0..count).map(|_| self.add()).collect();
         all.iter().for_each(|node| self.set_join(*node, &all));
         while !all.is_empty() {
@@ -121,10 +106,15 @@ impl Cluster {
         self.wait_until_whole();
     }
 
+    /// Allows the error lines that contain one of these texts.
+    pub fn expect_errors(&mut self, parts: &[&str]) {
+        self.expected.add(parts);
+    }
+
     /// Gives a new node its ports, without starting it.
-    pub(crate) fn add(&mut self) -> usize {
+    pub fn add(&mut self) -> usize {
         let [listen, cluster_listen, admin_listen] = match self.namespaces {
-            None => [(); 3].map(|()| format!("127.0.0.1:{}", self.free_port())),
+            None => [(); 3].map(|()| format!("127.0.0.1:{}", free_port())),
             Some(_) => [":9092", "", ":9644"].map(|port| host(self.nodes.len()) + port),
         };
         self.nodes.push(Node { listen, cluster_listen, admin_listen, join: Vec::new(), process: None });
@@ -132,30 +122,21 @@ impl Cluster {
     }
 
     /// Sets the nodes that a node's `--join` lists from its next start on.
-    pub(crate) fn set_join(&mut self, node: usize, others: &[usize]) {
+    pub fn set_join(&mut self, node: usize, others: &[usize]) {
         self.nodes[node].join = others.iter().map(|other| self.nodes[*other].cluster_listen.clone()).collect();
     }
 
-    /// A port below the ephemeral range, so that no outgoing connection takes it.
-    pub(crate) fn free_port(&mut self) -> u16 {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        loop {
-            let port = 10_000 + (std::process::id().wrapping_mul(7919).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000) as u16;
-            let name = SocketAddr::from_abstract_name(format!("coreline-test-port-{port}")).unwrap();
-            if let (Ok(reserved), Ok(_)) = (UnixListener::bind_addr(&name), TcpListener::bind(("127.0.0.1", port))) {
-                self.reserved.push(reserved);
-                return port;
-            }
-        }
-    }
-
     /// Starts a node's process and does not wait for it. Nodes have different numbers of shards.
-    pub(crate) fn spawn(&mut self, node: usize) {
+    pub fn spawn(&mut self, node: usize) {
         let Node { listen, cluster_listen, admin_listen, join, process } = &self.nodes[node];
         assert!(process.is_none(), "node {node} is running");
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let run = |program: &str| self.namespaces.as_ref().map_or_else(|| Command::new(program), |spaces| spaces.command(node, program));
-        let mut command = run(&if kafka::is_target() { "java".to_owned() } else { self.program.clone().unwrap_or_else(program) });
+        let mut command = run(&if kafka::is_target() {
+            "java".to_owned()
+        } else {
+            self.program.clone().unwrap_or_else(|| broker::chosen(&self.own_program))
+        });
         if kafka::is_target() {
             command.args(kafka::prepare(node, &self.data_dir(node), listen, join));
         } else {
@@ -173,32 +154,31 @@ impl Cluster {
         }
         drop(addresses);
         let log = self.note(node, "start");
-        self.nodes[node].process =
-            Some(command.env("NO_COLOR", "1").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        self.nodes[node].process = Some(Ended::logging_to(&mut command, log).unwrap());
     }
 
     /// Writes a step of the trial into a node's log.
-    pub(crate) fn note(&self, node: usize, step: &str) -> File {
+    pub fn note(&self, node: usize, step: &str) -> File {
         let mut log = File::options().create(true).append(true).open(self.dir.path().join(format!("{node}.log"))).unwrap();
         writeln!(log, "---- {:.3} s: {step}", self.sockets.now().as_secs_f64()).unwrap();
         log
     }
 
-    pub(crate) fn signal(&self, node: usize, signal: Signal) {
+    pub fn signal(&self, node: usize, signal: Signal) {
         self.note(node, signal.as_str());
-        kill(Pid::from_raw(self.nodes[node].process.as_ref().expect("the node is running").id() as i32), signal).unwrap();
+        self.nodes[node].process.as_ref().expect("the node is running").signal(signal);
     }
 
     /// `kill -9` of these nodes at once.
-    pub(crate) fn kill(&mut self, nodes: &[usize]) {
+    pub fn kill(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|node| self.signal(*node, Signal::SIGKILL));
         for node in nodes {
-            self.nodes[*node].process.take().unwrap().wait().unwrap();
+            self.ended(*node);
         }
     }
 
     /// SIGTERM; the node must end well. Returns how long that took.
-    pub(crate) fn stop(&mut self, node: usize) -> Duration {
+    pub fn stop(&mut self, node: usize) -> Duration {
         let began = Instant::now();
         self.signal(node, Signal::SIGTERM);
         self.wait_for_exit(node);
@@ -206,70 +186,62 @@ impl Cluster {
     }
 
     /// Waits until a node has ended well.
-    pub(crate) fn wait_for_exit(&mut self, node: usize) {
-        let began = Instant::now();
-        loop {
-            if let Some(status) = self.nodes[node].process.as_mut().unwrap().try_wait().unwrap() {
-                // A JVM ends with 128 and the signal.
-                assert!(status.success() || (kafka::is_target() && status.code() == Some(143)), "node {node} stops with {status}");
-                self.nodes[node].process = None;
-                return;
-            }
-            assert!(began.elapsed() < PATIENCE, "node {node} does not stop");
-            sleep(Duration::from_millis(5));
-        }
+    pub fn wait_for_exit(&mut self, node: usize) {
+        let status = self.ended(node);
+        // A JVM ends with 128 and the signal.
+        assert!(status.success() || (kafka::is_target() && status.code() == Some(143)), "node {node} stops with {status}");
+    }
+
+    fn ended(&mut self, node: usize) -> ExitStatus {
+        self.nodes[node].process.take().unwrap().wait(PATIENCE).unwrap().unwrap_or_else(|| panic!("node {node} does not end"))
     }
 
     /// Waits until a node ends by itself with an error that has this text.
-    pub(crate) fn wait_for_failure(&mut self, node: usize, part: &str) {
-        let began = Instant::now();
-        while self.nodes[node].process.as_mut().unwrap().try_wait().unwrap().is_none() {
-            assert!(began.elapsed() < PATIENCE, "node {node} does not end");
-            sleep(Duration::from_millis(5));
-        }
-        let status = self.nodes[node].process.take().unwrap().wait().unwrap();
+    pub fn wait_for_failure(&mut self, node: usize, part: &str) {
+        self.expect_errors(&[part]);
+        let status = self.ended(node);
         assert!(status.code() == Some(1) && self.log(node).contains(part), "node {node} ends with {status}, expected: {part}");
     }
 
     /// Empties the disk of a node that is down.
-    pub(crate) fn wipe(&self, node: usize) {
+    pub fn wipe(&self, node: usize) {
         self.note(node, "wipe");
         fs::remove_dir_all(self.data_dir(node)).unwrap();
     }
 
-    pub(crate) fn data_dir(&self, node: usize) -> PathBuf {
+    pub fn data_dir(&self, node: usize) -> PathBuf {
         self.dir.path().join(format!("data-{node}"))
     }
 
     /// A node's address for clients.
-    pub(crate) fn address(&self, node: usize) -> String {
+    pub fn address(&self, node: usize) -> String {
         self.nodes[node].listen.clone()
     }
 
-    pub(crate) fn address_for_nodes(&self, node: usize) -> &str {
+    pub fn address_for_nodes(&self, node: usize) -> &str {
         &self.nodes[node].cluster_listen
     }
 
-    pub(crate) fn admin_address(&self, node: usize) -> &str {
+    pub fn admin_address(&self, node: usize) -> &str {
         &self.nodes[node].admin_listen
     }
 
     /// Everything that a node has logged.
-    pub(crate) fn log(&self, node: usize) -> String {
+    pub fn log(&self, node: usize) -> String {
         fs::read_to_string(self.dir.path().join(format!("{node}.log"))).unwrap_or_default()
     }
 
-    pub(crate) fn running(&self) -> Vec<usize> {
+    pub fn running(&self) -> Vec<usize> {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].process.is_some()).collect()
     }
 
     /// Repeats `attempt` until it succeeds. Fails after [`PATIENCE`], or when a node ends by itself.
     #[track_caller]
-    pub(crate) fn wait_for<T>(&mut self, what: &str, mut attempt: impl FnMut(&Cluster) -> Result<T, String>) -> T {
+    pub fn wait_for<T>(&mut self, what: &str, mut attempt: impl FnMut(&Cluster) -> Result<T, String>) -> T {
         let deadline = Instant::now() + PATIENCE;
         loop {
             for (i, node) in self.nodes.iter_mut().enumerate() {
-                let status = node.process.as_mut().and_then(|process| process.try_wait().unwrap());
+                let status = node.process.as_mut().and_then(|process| process.0.try_wait().unwrap());
                 assert_eq!(status, None, "node {i} has ended while the trial waits for {what}");
             }
             match attempt(self) {
@@ -282,14 +254,14 @@ impl Cluster {
 
     /// Waits until the running nodes are the live brokers, every replica is in sync and the quorum has its voters.
     #[track_caller]
-    pub(crate) fn wait_until_whole(&mut self) {
+    pub fn wait_until_whole(&mut self) {
         let addresses: Vec<String> = self.running().into_iter().map(|node| self.address(node)).collect();
         let mut client = Client::new(&self.sockets);
         self.wait_for("a whole cluster", |_| block_on(client.whole(&addresses)));
     }
 
     /// The `node.id` of a live node.
-    pub(crate) fn id(&mut self, node: usize) -> i32 {
+    pub fn id(&mut self, node: usize) -> i32 {
         let (address, mut client) = (self.address(node), Client::new(&self.sockets));
         self.wait_for("the id of a node", |_| {
             let metadata = block_on(client.metadata(&address)).map_err(|failed| format!("{failed:?}"))?;
@@ -299,7 +271,7 @@ impl Cluster {
     }
 
     /// The node that leads the metadata quorum.
-    pub(crate) fn controller(&mut self) -> usize {
+    pub fn controller(&mut self) -> usize {
         let ids: Vec<(usize, i32)> = self.running().into_iter().map(|node| (node, self.id(node))).collect();
         let (address, mut client) = (self.address(ids[0].0), Client::new(&self.sockets));
         self.wait_for("a controller", |_| {
@@ -309,7 +281,7 @@ impl Cluster {
     }
 
     /// The node that leads a partition.
-    pub(crate) fn leader(&mut self, topic: &str, partition: i32) -> usize {
+    pub fn leader(&mut self, topic: &str, partition: i32) -> usize {
         let mut client = Client::new(&self.sockets);
         self.wait_for("a leader", |cluster| {
             cluster.running().into_iter().for_each(|node| drop(block_on(client.metadata(&cluster.address(node)))));
@@ -319,31 +291,23 @@ impl Cluster {
     }
 
     /// Runs a command of `coreline` through one node. Returns its standard output, or all its output if it fails.
-    pub(crate) fn try_coreline(&self, through: usize, arguments: &[&str], input: &str) -> Result<String, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
-        command.args(arguments).env("CORELINE_BROKERS", self.address(through)).env("XDG_CONFIG_HOME", self.dir.path());
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        // A command that fails may not read its input.
-        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-        let output = child.wait_with_output().unwrap();
-        let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        if output.status.success() { Ok(out.into_owned()) } else { Err(format!("coreline {arguments:?}: {}\n{out}{err}", output.status)) }
+    pub fn try_coreline(&self, through: usize, arguments: &[&str], input: &str) -> Result<String, String> {
+        let mut command = cli::command(&self.own_program, self.address(through), arguments);
+        cli::feed(command.env("XDG_CONFIG_HOME", self.dir.path()), input.as_bytes()).result()
     }
 
     /// Runs a command that must succeed, through the first running node.
     #[track_caller]
-    pub(crate) fn coreline(&self, arguments: &[&str]) -> String {
+    pub fn coreline(&self, arguments: &[&str]) -> String {
         self.try_coreline(self.running()[0], arguments, "").unwrap_or_else(|output| panic!("{output}"))
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for mut process in self.nodes.iter_mut().filter_map(|node| node.process.take()) {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-        if !std::thread::panicking() {
+        let complaint = self.expected.complaint((0..self.nodes.len()).map(|node| self.log(node))).filter(|_| !kafka::is_target());
+        self.nodes.iter_mut().for_each(|node| node.process = None);
+        if complaint.is_none() && !std::thread::panicking() {
             return;
         }
         for node in 0..self.nodes.len() {
@@ -358,5 +322,10 @@ impl Drop for Cluster {
         let rounds = number("CORELINE_ROUNDS").map_or(String::new(), |rounds| format!("CORELINE_ROUNDS={rounds} "));
         let trial = std::thread::current().name().unwrap_or_default().to_owned();
         eprintln!("repeat it with CORELINE_SEED={} {rounds}cargo test -p coreline-broker --test cluster {trial}", self.seed);
+        match complaint {
+            Some(complaint) if !std::thread::panicking() => panic!("{complaint}"),
+            Some(complaint) => eprintln!("{complaint}"),
+            None => {}
+        }
     }
 }

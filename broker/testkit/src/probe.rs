@@ -1,14 +1,19 @@
 //! Small questions to the machine and to a broker: is a tool here, is a port free, does the broker serve.
 
 use crate::process;
+use socket2::{Domain, Socket, Type};
+use std::collections::VecDeque;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::process::Command;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 /// Whether the command runs at all.
-pub(crate) fn available(command: &[&str]) -> Result<(), String> {
+pub fn available(command: &[&str]) -> Result<(), String> {
     match process::run(Command::new(command[0]).args(&command[1..]), Duration::from_secs(60)) {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => Err(format!("`{}` ended with {}", command.join(" "), output.status)),
@@ -16,15 +21,8 @@ pub(crate) fn available(command: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Says that a client is left out; with `CI=true` that is a failure.
-pub(crate) fn missing(client: &str, reason: &str) {
-    assert!(std::env::var("CI").as_deref() != Ok("true"), "CI=true and the client {client} cannot run: {reason}");
-    // Past the test harness's capture: a skip is to be seen.
-    let _ = writeln!(std::io::stderr(), "interop: SKIPPED {client}: {reason}");
-}
-
 /// Whether the admin listener says that the broker serves.
-pub(crate) fn admin_ready(port: u16) -> bool {
+pub fn admin_ready(port: u16) -> bool {
     let mut answer = String::new();
     connect(port)
         .and_then(|mut stream| {
@@ -35,7 +33,7 @@ pub(crate) fn admin_ready(port: u16) -> bool {
 }
 
 /// ApiVersions version 0, the one request that every broker understands before anything else.
-pub(crate) fn answers_api_versions(port: u16) -> bool {
+pub fn answers_api_versions(port: u16) -> bool {
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
     let mut answer = [0; 10];
     connect(port)
@@ -54,13 +52,31 @@ fn connect(port: u16) -> Option<TcpStream> {
 }
 
 /// A port below the ephemeral range, so that no outgoing connection takes it while the broker is down between two starts.
-pub(crate) fn free_port() -> u16 {
+///
+/// The latest ports are reserved against other test processes, each by the name of a Unix socket.
+pub fn free_port() -> u16 {
+    const RESERVED_MAX: usize = 128;
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(7919);
+    static RESERVED: Mutex<VecDeque<UnixListener>> = Mutex::new(VecDeque::new());
     loop {
-        let port = 10_000 + (start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000) as u16;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        let port = 10_000 + (std::process::id().wrapping_mul(7919).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 19_000) as u16;
+        let name = SocketAddr::from_abstract_name(format!("coreline-test-port-{port}")).unwrap();
+        // The tours use ports like 19092 as their pages write them.
+        if port / 1000 != 19
+            && let Ok(reservation) = UnixListener::bind_addr(&name)
+            && is_free(port)
+        {
+            let mut reserved = RESERVED.lock().unwrap();
+            reserved.push_front(reservation);
+            reserved.truncate(RESERVED_MAX);
             return port;
         }
     }
+}
+
+/// Binds without listening: a child that another test is starting holds a copy of the socket for a moment, and must not keep the port.
+pub fn is_free(port: u16) -> bool {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.set_reuse_address(true).unwrap();
+    socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], port)).into()).is_ok()
 }

@@ -1,8 +1,8 @@
-//! How the client programs that several test binaries use are built and run.
+//! How the client programs that several tests use are built and run.
 
 use crate::toolchain::Recipe;
 
-pub(crate) static JAVA: Recipe = Recipe {
+pub static JAVA: Recipe = Recipe {
     folder: "java",
     needs: &[&["java", "-version"], &["mvn", "-v"]],
     build: &[&["mvn", "-q", "-B", "package"]],
@@ -18,14 +18,14 @@ pub(crate) static JAVA: Recipe = Recipe {
     ],
 };
 
-pub(crate) static FRANZ: Recipe = Recipe {
+pub static FRANZ: Recipe = Recipe {
     folder: "go-franz",
     needs: &[&["go", "version"]],
     build: &[&["go", "build", "-mod=readonly", "-o", "interop-go-franz", "."]],
     run: &["./interop-go-franz"],
 };
 
-pub(crate) static PYTHON: Recipe = Recipe {
+pub static PYTHON: Recipe = Recipe {
     folder: "python",
     needs: &[&["python3", "-c", "import venv, ensurepip"]],
     build: &[
@@ -45,16 +45,39 @@ pub(crate) static PYTHON: Recipe = Recipe {
     run: &["./venv/bin/python", "./main.py"],
 };
 
-pub(crate) static NODE: Recipe = Recipe {
+pub static NODE: Recipe = Recipe {
     folder: "node",
     needs: &[&["node", "--version"], &["npm", "--version"]],
     build: &[&["npm", "ci", "--no-audit", "--no-fund"]],
     run: &["node", "./main.js"],
 };
 
-pub(crate) static LIBRDKAFKA: Recipe = Recipe {
+pub static LIBRDKAFKA: Recipe = Recipe {
     folder: "rust-rdkafka",
     needs: &[&["cc", "--version"], &["c++", "--version"], &["make", "--version"]],
     build: &[&["cargo", "build", "--locked"]],
     run: &["./target/debug/interop-rust-rdkafka"],
+};
+
+pub static TOOLS: Recipe = Recipe {
+    folder: "java-tools",
+    needs: &[&["java", "-version"], &["mvn", "-v"]],
+    build: &[&["mvn", "-q", "-B", "package"]],
+    run: &[
+        "java",
+        "-Xmx512m",
+        "-XX:TieredStopAtLevel=1",
+        "-XX:+UseSerialGC",
+        "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+        "-cp",
+        "./target/interop-tools-1.jar:./target/libs/*",
+        "tools.Runner",
+    ],
+};
+
+pub static PLATFORMATIC: Recipe = Recipe {
+    folder: "node-platformatic",
+    needs: &[&["node", "--version"], &["npm", "--version"]],
+    build: &[&["npm", "ci", "--no-audit", "--no-fund"]],
+    run: &["node", "./main.js"],
 };

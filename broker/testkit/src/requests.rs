@@ -17,31 +17,25 @@ use kafka_protocol::messages::{
 use super::client::{Client, Failed, Network, TIMEOUT, checked, text};
 
 /// Timestamps of ListOffsets.
-pub(crate) const EARLIEST: i64 = -2;
-pub(crate) const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
 
 /// A producer's id, epoch and next sequence.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Producer {
+pub struct Producer {
     id: i64,
     epoch: i16,
-    pub(crate) sequence: i32,
+    pub sequence: i32,
 }
 
 /// The result of a fetch, with the offset and value of each record.
-pub(crate) struct Fetched {
-    pub(crate) high_watermark: i64,
-    pub(crate) records: Vec<(i64, Bytes)>,
+pub struct Fetched {
+    pub high_watermark: i64,
+    pub records: Vec<(i64, Bytes)>,
 }
 
 impl<N: Network> Client<N> {
-    pub(crate) async fn create_topic(
-        &mut self,
-        name: &str,
-        partitions: i32,
-        replicas: i16,
-        configs: &[(&str, &str)],
-    ) -> Result<(), Failed> {
+    pub async fn create_topic(&mut self, name: &str, partitions: i32, replicas: i16, configs: &[(&str, &str)]) -> Result<(), Failed> {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let topic = CreatableTopic::default()
             .with_name(text(name).into())
@@ -52,24 +46,17 @@ impl<N: Network> Client<N> {
         checked(self.call_any(5, &request, Duration::from_secs(15)).await?.topics[0].error_code)
     }
 
-    pub(crate) async fn producer(&mut self) -> Result<Producer, Failed> {
+    pub async fn producer(&mut self) -> Result<Producer, Failed> {
         let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(1000);
         let response = self.call_any(1, &request, TIMEOUT).await?;
         checked(response.error_code).map(|()| Producer { id: *response.producer_id, epoch: response.producer_epoch, sequence: 0 })
     }
 
     /// Produces a batch and returns its base offset.
-    pub(crate) async fn produce(
-        &mut self,
-        topic: &str,
-        partition: i32,
-        acks: i16,
-        producer: Producer,
-        values: &[Vec<u8>],
-    ) -> Result<i64, Failed> {
+    pub async fn produce(&mut self, topic: &str, partition: i32, acks: i16, producer: Producer, values: &[Vec<u8>]) -> Result<i64, Failed> {
         let (leader, _) = self.leader(topic, partition)?;
         let mut batch = BatchBuilder::new().producer(producer.id, producer.epoch, producer.sequence);
-        values.iter().for_each(|value| batch.push(coreline_broker::time::now_ms(), None, Some(value), &[]));
+        values.iter().for_each(|value| batch.push(self.network.timestamp(), None, Some(value), &[]));
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.build().unwrap()));
         let topic = TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(TIMEOUT.as_millis() as i32).with_topic_data(vec![topic]);
@@ -79,7 +66,7 @@ impl<N: Network> Client<N> {
     }
 
     /// Fetches from the leader without waiting for records.
-    pub(crate) async fn fetch(&mut self, topic: &str, partition: i32, offset: i64) -> Result<Fetched, Failed> {
+    pub async fn fetch(&mut self, topic: &str, partition: i32, offset: i64) -> Result<Fetched, Failed> {
         let (leader, epoch) = self.leader(topic, partition)?;
         let part = FetchPartition::default().with_partition(partition).with_current_leader_epoch(epoch).with_fetch_offset(offset);
         let topic = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![part.with_partition_max_bytes(1 << 18)]);
@@ -108,7 +95,7 @@ impl<N: Network> Client<N> {
     }
 
     /// Looks up [`EARLIEST`] or [`LATEST`].
-    pub(crate) async fn offset_of(&mut self, topic: &str, partition: i32, timestamp: i64) -> Result<i64, Failed> {
+    pub async fn offset_of(&mut self, topic: &str, partition: i32, timestamp: i64) -> Result<i64, Failed> {
         let (leader, epoch) = self.leader(topic, partition)?;
         let part = ListOffsetsPartition::default().with_partition_index(partition).with_current_leader_epoch(epoch);
         let topic = ListOffsetsTopic::default().with_name(text(topic).into()).with_partitions(vec![part.with_timestamp(timestamp)]);
@@ -119,7 +106,7 @@ impl<N: Network> Client<N> {
     }
 
     /// The metadata quorum as the node at this address describes it.
-    pub(crate) async fn quorum(&mut self, address: &str) -> Result<describe_quorum_response::PartitionData, Failed> {
+    pub async fn quorum(&mut self, address: &str) -> Result<describe_quorum_response::PartitionData, Failed> {
         let topic = describe_quorum_request::TopicData::default()
             .with_topic_name(text("__cluster_metadata").into())
             .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
@@ -130,7 +117,7 @@ impl<N: Network> Client<N> {
     }
 
     /// Checks that each of these nodes knows all of them as live, every replica as in sync, and the voters that a cluster of this size has.
-    pub(crate) async fn whole(&mut self, addresses: &[String]) -> Result<(), String> {
+    pub async fn whole(&mut self, addresses: &[String]) -> Result<(), String> {
         for address in addresses {
             let metadata = self.metadata(address).await.map_err(|failed| format!("{address}: Metadata: {failed:?}"))?;
             let live: Vec<i32> = metadata.brokers.iter().map(|broker| *broker.node_id).collect();

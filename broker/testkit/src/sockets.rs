@@ -3,27 +3,26 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 
 use crate::client::{Failed, Network, TIMEOUT};
 
 #[derive(Clone)]
-pub(crate) struct Sockets {
-    pub(crate) addresses: Arc<Mutex<Vec<String>>>,
+pub struct Sockets {
+    pub addresses: Arc<Mutex<Vec<String>>>,
     began: Instant,
 }
 
 impl Sockets {
-    pub(crate) fn new() -> Sockets {
+    pub fn new() -> Sockets {
         Sockets { addresses: Arc::default(), began: Instant::now() }
     }
 }
 
 /// Waits on a thread of the test.
-#[allow(clippy::disallowed_methods)] // Not a shard.
-pub(crate) fn sleep(duration: Duration) {
+pub fn sleep(duration: Duration) {
     std::thread::sleep(duration);
 }
 
@@ -54,6 +53,10 @@ impl Network for Sockets {
 
     async fn sleep(&self, duration: Duration) {
         sleep(duration);
+    }
+
+    fn timestamp(&self) -> i64 {
+        SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64
     }
 
     fn now(&self) -> Duration {

@@ -1,7 +1,6 @@
 //! What scripts and configurations rely on, as sorted lines: commands, their flags, arguments and named values, from the definition of a
 //! command line. Shared by the tests of the three programs, each of which compares its own with what releases had
 //! (`broker/testdata/releases/`).
-#![allow(dead_code, unreachable_pub, clippy::unwrap_used)] // Each test file uses its part.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -37,7 +36,7 @@ fn walk(path: &str, command: &clap::Command, lines: &mut BTreeSet<String>) {
 
 /// Folders of the releases, each with what that release had.
 pub fn releases() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker/testdata/releases");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/releases");
     let mut found: Vec<PathBuf> =
         std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect();
     found.sort();
@@ -49,7 +48,7 @@ pub fn releases() -> Vec<PathBuf> {
 pub fn check(file: &str, today: &BTreeSet<String>) {
     let text: String = today.iter().map(|line| format!("{line}\n")).collect();
     if let Ok(release) = std::env::var("CORELINE_WRITE_RELEASE") {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker/testdata/releases").join(release);
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/releases").join(release);
         std::fs::create_dir_all(&folder).unwrap();
         return std::fs::write(folder.join(file), text).unwrap();
     }

@@ -3,11 +3,11 @@
 //! A missing toolchain is a printed skip, and a failure where `CI=true`. Everything is fetched by the toolchain's own client from
 //! the registry it is configured for, at the versions of the committed lock files.
 
-use crate::harness::locked;
-use crate::probe::{available, missing};
+use crate::machine::missing;
+use crate::probe::available;
 use crate::process;
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,38 +17,32 @@ use std::time::{Duration, Instant};
 const BUILD_WITHIN: Duration = Duration::from_secs(15 * 60);
 
 /// How to build and run one client program. Commands run in a copy of its folder below `target/`.
-pub(crate) struct Recipe {
+pub struct Recipe {
     /// Folder below `broker/tests/clients/`.
-    pub(crate) folder: &'static str,
+    pub folder: &'static str,
     /// Commands that must exist for the client to be possible at all; each answers to the arguments given.
-    pub(crate) needs: &'static [&'static [&'static str]],
-    pub(crate) build: &'static [&'static [&'static str]],
+    pub needs: &'static [&'static [&'static str]],
+    pub build: &'static [&'static [&'static str]],
     /// The program and its first arguments; `./` is the build folder.
-    pub(crate) run: &'static [&'static str],
+    pub run: &'static [&'static str],
 }
 
 /// The command that runs the program, or None (printed) when its toolchain is missing and that is allowed.
-pub(crate) fn prepare(recipe: &'static Recipe) -> Option<Vec<String>> {
-    type Built = BTreeMap<&'static str, &'static OnceLock<Option<Vec<String>>>>;
+pub fn prepare(recipe: &'static Recipe) -> Option<Vec<String>> {
+    // Several recipes may run one build in different ways.
+    type Built = BTreeMap<&'static str, &'static OnceLock<Result<PathBuf, String>>>;
     static BUILT: Mutex<Built> = Mutex::new(BTreeMap::new());
     let once = *BUILT.lock().expect("no builder panics with the lock").entry(recipe.folder).or_insert_with(|| Box::leak(Box::default()));
-    once.get_or_init(|| {
-        for need in recipe.needs {
-            if let Err(reason) = available(need) {
-                missing(recipe.folder, &reason);
-                return None;
-            }
-        }
-        match build(recipe) {
-            Ok(command) => Some(command),
-            Err(reason) => panic!("building the client program {}: {reason}", recipe.folder),
-        }
-    })
-    .clone()
+    let built = once.get_or_init(|| {
+        recipe.needs.iter().try_for_each(|need| available(need))?;
+        Ok(build(recipe).unwrap_or_else(|reason| panic!("building the client program {}: {reason}", recipe.folder)))
+    });
+    let folder = built.as_ref().inspect_err(|why| missing(&format!("the client {}", recipe.folder), why)).ok()?;
+    Some(recipe.run.iter().map(|word| word.replace("./", &format!("{}/", folder.display()))).collect())
 }
 
-fn build(recipe: &Recipe) -> Result<Vec<String>, String> {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(recipe.folder);
+fn build(recipe: &Recipe) -> Result<PathBuf, String> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/clients").join(recipe.folder);
     let folder = clients_folder().join(recipe.folder);
     fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     // Several checkouts may share the folder through a link.
@@ -71,7 +65,7 @@ fn build(recipe: &Recipe) -> Result<Vec<String>, String> {
         fs::write(&stamp, wanted).map_err(|error| format!("{}: {error}", stamp.display()))?;
         let _ = writeln!(std::io::stderr(), "interop: built {} in {:.0} s", recipe.folder, start.elapsed().as_secs_f32());
     }
-    Ok(recipe.run.iter().map(|word| word.replace("./", &format!("{}/", folder.display()))).collect())
+    Ok(folder)
 }
 
 fn run_step(step: &[&str], folder: &Path) -> Result<(), String> {
@@ -102,7 +96,20 @@ fn run_step(step: &[&str], folder: &Path) -> Result<(), String> {
 }
 
 fn clients_folder() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("cargo keeps it inside the target folder").join("interop-clients")
+    target_folder().join("interop-clients")
+}
+
+/// Cargo's build directory, in which the test program is `PROFILE/deps/NAME`.
+pub fn target_folder() -> PathBuf {
+    std::env::current_exe().unwrap().ancestors().nth(3).expect("the test program is where Cargo has put it").to_owned()
+}
+
+/// Held while its file is locked against other test processes; the lock goes with the file.
+fn locked(path: &Path) -> Result<File, String> {
+    let file =
+        OpenOptions::new().create(true).truncate(false).write(true).open(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    file.lock().map_err(|error| format!("locking {}: {error}", path.display()))?;
+    Ok(file)
 }
 
 fn inputs(source: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>, String> {

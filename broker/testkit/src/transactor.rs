@@ -30,9 +30,9 @@ enum To<'a> {
     Leader(&'a str, i32),
 }
 
-pub(crate) struct Transactor {
-    pub(crate) id: String,
-    pub(crate) producer_id: i64,
+pub struct Transactor {
+    pub id: String,
+    pub producer_id: i64,
     epoch: i16,
     /// It speaks the protocol of KIP-890, in which partitions join without a request and every end has a new epoch.
     is_tv2: bool,
@@ -44,7 +44,7 @@ pub(crate) struct Transactor {
 
 impl Transactor {
     /// Starts an instance, which fences the one before.
-    pub(crate) fn start(sockets: &Sockets, id: &str, is_tv2: bool, timeout_ms: i32) -> Result<Transactor, Failed> {
+    pub fn start(sockets: &Sockets, id: &str, is_tv2: bool, timeout_ms: i32) -> Result<Transactor, Failed> {
         let (client, sequences) = (Client::new(sockets), BTreeMap::new());
         let mut this = Transactor { id: id.to_owned(), producer_id: -1, epoch: -1, is_tv2, client, coordinator: None, sequences };
         block_on(this.client.refresh());
@@ -65,14 +65,14 @@ impl Transactor {
     }
 
     /// Writes one record in the open transaction, or in a new one.
-    pub(crate) fn write(&mut self, topic: &str, partition: i32, value: &str) -> Result<(), Failed> {
+    pub fn write(&mut self, topic: &str, partition: i32, value: &str) -> Result<(), Failed> {
         if !self.is_tv2 {
             self.add(topic, partition)?;
         }
         let sequence = self.sequences.entry((topic.to_owned(), partition)).or_default();
         let mut batch = BatchBuilder::new().producer(self.producer_id, self.epoch, *sequence).transactional();
         *sequence += 1;
-        batch.push(coreline_broker::time::now_ms(), None, Some(value.as_bytes()), &[]);
+        batch.push(self.client.network.timestamp(), None, Some(value.as_bytes()), &[]);
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.build().unwrap()));
         let topics = vec![TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data])];
         let request = ProduceRequest::default().with_transactional_id(Some(self.name())).with_acks(-1).with_topic_data(topics);
@@ -82,7 +82,7 @@ impl Transactor {
     }
 
     /// Commits an offset of partition 0 in the transaction.
-    pub(crate) fn write_offset(&mut self, topic: &str, offset: i64) -> Result<(), Failed> {
+    pub fn write_offset(&mut self, topic: &str, offset: i64) -> Result<(), Failed> {
         let (group, id) = (GroupId(text(&self.id)), ProducerId(self.producer_id));
         if !self.is_tv2 {
             let request = AddOffsetsToTxnRequest::default().with_transactional_id(self.name()).with_group_id(group.clone());
@@ -95,7 +95,7 @@ impl Transactor {
         self.ask(To::Group, 4 + i16::from(self.is_tv2), &request, |response| response.topics[0].partitions[0].error_code).map(drop)
     }
 
-    pub(crate) fn end(&mut self, commit: bool) -> Result<(), Failed> {
+    pub fn end(&mut self, commit: bool) -> Result<(), Failed> {
         let request = EndTxnRequest::default().with_transactional_id(self.name()).with_producer_id(self.producer_id.into());
         let request = request.with_producer_epoch(self.epoch).with_committed(commit);
         let response = self.ask(To::Coordinator, 4 + i16::from(self.is_tv2), &request, |response| response.error_code)?;
@@ -107,8 +107,7 @@ impl Transactor {
     }
 
     /// Adds a partition that will refuse the marker, because it is shown one of a much later coordinator first.
-    #[allow(dead_code, reason = "only for tools.rs")]
-    pub(crate) fn add_refusing(&mut self, topic: &str, partition: i32) -> Result<(), Failed> {
+    pub fn add_refusing(&mut self, topic: &str, partition: i32) -> Result<(), Failed> {
         let topics = vec![WritableTxnMarkerTopic::default().with_name(text(topic).into()).with_partition_indexes(vec![partition])];
         let marker = WritableTxnMarker::default().with_producer_id(self.producer_id.into()).with_producer_epoch(self.epoch);
         let request = WriteTxnMarkersRequest::default().with_markers(vec![marker.with_coordinator_epoch(1000).with_topics(topics)]);
@@ -117,14 +116,14 @@ impl Transactor {
     }
 
     /// The state of the transactional id at its coordinator.
-    pub(crate) fn state(&mut self) -> Result<String, Failed> {
+    pub fn state(&mut self) -> Result<String, Failed> {
         let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![self.name()]);
         let response = self.ask(To::Coordinator, 0, &request, |response| response.transaction_states[0].error_code)?;
         Ok(response.transaction_states[0].transaction_state.to_string())
     }
 
     /// Whether a partition has records of this producer that no marker has followed.
-    pub(crate) fn is_open(&mut self, topic: &str, partition: i32) -> Result<bool, Failed> {
+    pub fn is_open(&mut self, topic: &str, partition: i32) -> Result<bool, Failed> {
         let asked =
             describe_producers_request::TopicRequest::default().with_name(text(topic).into()).with_partition_indexes(vec![partition]);
         let request = DescribeProducersRequest::default().with_topics(vec![asked]);
@@ -134,7 +133,7 @@ impl Transactor {
     }
 
     /// The group's offset of partition 0, as soon as none is pending.
-    pub(crate) fn offset(&mut self, topic: &str) -> Result<i64, Failed> {
+    pub fn offset(&mut self, topic: &str) -> Result<i64, Failed> {
         let topics = vec![OffsetFetchRequestTopic::default().with_name(text(topic).into()).with_partition_indexes(vec![0])];
         let request =
             OffsetFetchRequest::default().with_group_id(text(&self.id).into()).with_topics(Some(topics)).with_require_stable(true);

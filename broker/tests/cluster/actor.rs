@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use coreline_storage::io::sim::Rng;
+use coreline_testkit::PATIENCE;
+use coreline_testkit::client::Failed;
+use coreline_testkit::sockets::{Sockets, sleep};
+use coreline_testkit::transactor::Transactor;
 
-use crate::client::Failed;
 use crate::committed::Partition;
-use crate::nodes::PATIENCE;
-use crate::sockets::{Sockets, sleep};
-use crate::transactor::Transactor;
 
 pub(crate) const TOPIC: &str = "ledger";
 pub(crate) const PARTITIONS: i32 = 6;

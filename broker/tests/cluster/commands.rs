@@ -1,8 +1,9 @@
 //! The commands for topics, records and groups on a cluster: through any node, and right after a node has died.
 
+use coreline_testkit::nodes::Cluster;
 use serde_json::Value;
 
-use crate::nodes::Cluster;
+use crate::CORELINE;
 
 fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -16,7 +17,7 @@ fn sorted(text: &str) -> Vec<u32> {
 
 #[test]
 fn topics_records_and_groups_work_through_every_node() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(CORELINE, 3);
     let run = |cluster: &Cluster, node, line: &str, input: &str| {
         cluster.try_coreline(node, &line.split(' ').collect::<Vec<_>>(), input).unwrap_or_else(|output| panic!("{output}"))
     };

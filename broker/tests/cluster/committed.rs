@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use coreline_testkit::client::{Client, Failed, TIMEOUT, checked, text};
+use coreline_testkit::sockets::Sockets;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{Batches, Records};
 use futures_lite::future::block_on;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-
-use crate::client::{Client, Failed, TIMEOUT, checked, text};
-use crate::sockets::Sockets;
 
 /// A topic and a partition of it.
 pub(crate) type Partition = (&'static str, i32);

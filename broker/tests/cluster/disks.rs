@@ -6,13 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use coreline_testkit::client::{Client, Network};
+use coreline_testkit::machine::skipped;
+use coreline_testkit::namespaces::{on_own_thread, run};
+use coreline_testkit::needs;
+use coreline_testkit::nodes::Cluster;
 use futures_lite::future::block_on;
 use nix::sched::{CloneFlags, unshare};
 
-use crate::client::{Client, Network};
+use crate::CORELINE;
 use crate::failover::plain_leader;
-use crate::namespaces::{on_own_thread, run};
-use crate::nodes::{Cluster, report};
 use crate::signs::{fails_with, get, wait_for_problem};
 use crate::times::{judge, rounds};
 use crate::traffic::{TOPIC, Traffic};
@@ -63,10 +66,11 @@ fn leads(cluster: &Cluster, id: i32) -> Result<bool, String> {
 /// Each node leads some partitions and follows in the others.
 #[test]
 fn a_node_whose_disk_is_full_or_fails_leaves_and_returns() {
+    needs!("mount", "umount", "mkfs.ext4");
     on_own_thread(|| {
-        let mut cluster = Cluster::empty();
+        let mut cluster = Cluster::empty(CORELINE);
         if let Err(why) = make_disks(&cluster) {
-            return report(&format!("SKIPPED a trial: this machine allows no file systems on loop devices: {why}"));
+            return skipped(&format!("this machine allows no file systems on loop devices: {why}"));
         }
         cluster.arguments = ["--set", "journal.max.bytes=16777216"].map(String::from).into();
         cluster.found(3);
@@ -122,10 +126,11 @@ impl Drop for Frozen {
 
 #[test]
 fn a_node_whose_disk_hangs_leaves_and_returns() {
+    needs!("mount", "umount", "mkfs.ext4", "fsfreeze");
     on_own_thread(|| {
-        let mut cluster = Cluster::empty();
+        let mut cluster = Cluster::empty(CORELINE);
         if let Err(why) = make_disks(&cluster).and_then(|()| run(Command::new("fsfreeze").arg("-V"))) {
-            return report(&format!("SKIPPED a trial: this machine cannot freeze file systems on loop devices: {why}"));
+            return skipped(&format!("this machine cannot freeze file systems on loop devices: {why}"));
         }
         cluster.arguments = ["--set", "journal.max.bytes=16777216"].map(String::from).into();
         cluster.found(3);
@@ -165,7 +170,7 @@ pub(crate) fn largest_segment(dir: &Path) -> Option<(u64, PathBuf)> {
 
 #[test]
 fn records_that_a_leader_cannot_read_come_from_another_replica() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(CORELINE, 3);
     cluster.coreline(&["topic", "create", "old"]);
     let records: String = (0..2_000).map(|number| format!("{number:01000}\n")).collect();
     cluster.try_coreline(0, &["produce", "old"], &records).unwrap();

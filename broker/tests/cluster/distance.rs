@@ -6,8 +6,11 @@ use std::sync::mpsc;
 use std::thread::spawn;
 use std::time::{Duration, Instant};
 
-use crate::nodes::Cluster;
-use crate::sockets::sleep;
+use coreline_testkit::nodes::Cluster;
+use coreline_testkit::probe::free_port;
+use coreline_testkit::sockets::sleep;
+
+use crate::CORELINE;
 
 #[test]
 fn a_controller_is_elected_although_connecting_takes_longer_than_an_election() {
@@ -20,8 +23,8 @@ fn a_longer_election_timeout_allows_a_longer_round_trip() {
 }
 
 fn fail_over(connecting: Duration, round_trip: Duration, election_timeout_ms: u32) {
-    let mut cluster = Cluster::empty();
-    let inner = [(); 3].map(|()| format!("127.0.0.1:{}", cluster.free_port()));
+    let mut cluster = Cluster::empty(CORELINE);
+    let inner = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
     let outer = inner.clone().map(|to| relay(to, connecting, round_trip / 2));
     for (inner, advertised) in inner.iter().zip(&outer) {
         let settings = [

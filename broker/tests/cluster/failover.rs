@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use coreline_testkit::client::Network;
+use coreline_testkit::nodes::Cluster;
+use coreline_testkit::turn;
 use nix::sys::signal::Signal;
 
-use crate::client::Network;
-use crate::nodes::Cluster;
+use crate::CORELINE;
 use crate::times::{judge, rounds};
 use crate::traffic::{PARTITIONS, TOPIC, Traffic};
 
@@ -34,7 +36,8 @@ pub(crate) fn plain_leader(cluster: &mut Cluster) -> usize {
 
 #[test]
 fn killed_leaders_and_controllers_lose_nothing() {
-    let mut cluster = Cluster::start(3);
+    let _turn = turn::alone();
+    let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);
     let mut times = |rounds, choose: fn(&mut Cluster) -> Vec<usize>| -> Vec<Duration> {
         let round = |_| {
@@ -51,7 +54,7 @@ fn killed_leaders_and_controllers_lose_nothing() {
 
 #[test]
 fn a_paused_node_is_replaced_and_returns() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);
     let (mut writes, mut whole) = (Vec::new(), Vec::new());
     for round in 0..rounds(2) {
@@ -73,7 +76,8 @@ fn a_paused_node_is_replaced_and_returns() {
 
 #[test]
 fn a_rolling_restart_causes_no_error_and_no_rebalance() {
-    let mut cluster = Cluster::start(3);
+    let _turn = turn::alone();
+    let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);
     cluster.wait_for("two stable members in each group", |cluster| {
         let groups: serde_json::Value =

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use coreline_testkit::client::{Client, OFFSETS_TOPIC};
+use coreline_testkit::nodes::Cluster;
 use futures_lite::future::block_on;
 
-use crate::client::{Client, OFFSETS_TOPIC};
-use crate::nodes::Cluster;
+use crate::CORELINE;
 use crate::traffic::{PARTITIONS, TOPIC, Traffic};
 
 /// The replicas of each partition of a topic.
@@ -40,7 +41,7 @@ fn lead_all(cluster: &mut Cluster, node: usize) {
 
 #[test]
 fn three_nodes_found_a_cluster_a_fourth_joins_and_a_wiped_one_is_refilled() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);
     wait_for_three_replicas(&mut cluster, TOPIC);
     wait_for_three_replicas(&mut cluster, OFFSETS_TOPIC);
@@ -72,7 +73,7 @@ fn three_nodes_found_a_cluster_a_fourth_joins_and_a_wiped_one_is_refilled() {
 
 #[test]
 fn a_single_node_grows_with_its_data() {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::empty(CORELINE);
     let first = cluster.add();
     cluster.spawn(first);
     cluster.wait_until_whole();

@@ -3,9 +3,10 @@
 use std::fs;
 use std::process::Command;
 
+use coreline_testkit::nodes::Cluster;
 use nix::sys::signal::Signal;
 
-use crate::nodes::Cluster;
+use crate::CORELINE;
 
 fn wait_for_line(cluster: &mut Cluster, node: usize, part: &str) {
     cluster.wait_for(part, |cluster| if cluster.log(node).contains(part) { Ok(()) } else { Err("it is not in the log".into()) });
@@ -28,7 +29,7 @@ fn wait_for_records(cluster: &mut Cluster, count: u32) {
 }
 
 fn with_records() -> Cluster {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(CORELINE, 3);
     cluster.coreline(&["topic", "create", "t"]);
     produce(&cluster, 0..10);
     cluster.wait_until_whole();

@@ -1,28 +1,29 @@
 //! A trial in which a node is deaf, mute or cut off from the others, while clients still reach it.
 
-use std::process::Command;
 use std::time::Duration;
 
-use crate::client::Network;
+use coreline_testkit::client::Network;
+use coreline_testkit::machine::skipped;
+use coreline_testkit::namespaces::{Namespaces, on_own_thread};
+use coreline_testkit::needs;
+use coreline_testkit::nodes::Cluster;
+
+use crate::CORELINE;
 use crate::failover::plain_leader;
-use crate::namespaces::{Namespaces, on_own_thread};
-use crate::nodes::{Cluster, missing, report};
 use crate::times::{judge, rounds};
 use crate::traffic::Traffic;
 
 #[test]
 fn a_leader_that_is_deaf_mute_or_cut_off_loses_nothing() {
-    if let Some(tool) = ["ip", "nft", "nsenter", "unshare"].into_iter().find(|tool| Command::new(tool).arg("-V").output().is_err()) {
-        return missing(tool);
-    }
+    needs!("ip", "nft", "nsenter", "unshare");
     on_own_thread(trial);
 }
 
 fn trial() {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::empty(CORELINE);
     match Namespaces::enter(3) {
         Ok(namespaces) => cluster.namespaces = Some(namespaces),
-        Err(why) => return report(&format!("SKIPPED a trial: this machine allows no network namespaces with nft: {why}")),
+        Err(why) => return skipped(&format!("this machine allows no network namespaces with nft: {why}")),
     }
     cluster.found(3);
     let mut traffic = Traffic::start(&mut cluster);

@@ -2,12 +2,14 @@
 
 use std::fs;
 
-use crate::nodes::Cluster;
+use coreline_testkit::nodes::Cluster;
+
+use crate::CORELINE;
 use crate::signs::{run, wait_for_problem};
 
 /// Three nodes that have each run alone; the first `used` have a record. They are stopped, and have the same `--join`.
 fn after_running_alone(used: usize) -> Cluster {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::empty(CORELINE);
     let all = [(); 3].map(|()| cluster.add());
     all.into_iter().for_each(|node| cluster.spawn(node));
     for node in all {
@@ -58,7 +60,7 @@ fn of_two_nodes_with_records_the_second_is_refused_and_keeps_them() {
 
 #[test]
 fn the_files_of_a_kafka_cluster_give_one_cluster_also_when_printed() {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::empty(CORELINE);
     let mut voters = [(); 3].map(|()| cluster.add()).map(|node| format!("{node}@{}", cluster.address_for_nodes(node)));
     for node in 0..3 {
         let [kafkas, printed] = ["properties", "toml"].map(|kind| cluster.data_dir(node).with_extension(kind).display().to_string());

@@ -1,9 +1,10 @@
 //! Trials of the commands that operate a cluster: the examples of their help under load, and what they say and refuse when nodes fail.
 
 use coreline_cli::examples::CLUSTER_EXAMPLES;
+use coreline_testkit::nodes::Cluster;
 use serde_json::Value;
 
-use crate::nodes::Cluster;
+use crate::CORELINE;
 use crate::traffic::Traffic;
 
 /// Runs a line through the first running node. Waits get a limit, so that a trial fails instead of hanging.
@@ -40,7 +41,7 @@ fn wait_for_problem(cluster: &mut Cluster, part: &str) {
 
 /// A cluster in which the node with index `n` has the id `n + 1`.
 fn numbered(count: usize) -> Cluster {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::empty(CORELINE);
     let all: Vec<usize> = (0..count).map(|_| cluster.add()).collect();
     for node in &all {
         cluster.set_join(*node, &all);

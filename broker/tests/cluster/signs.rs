@@ -3,13 +3,15 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use coreline_testkit::PATIENCE;
+use coreline_testkit::client::{Client, text};
+use coreline_testkit::nodes::Cluster;
 use futures_lite::future::block_on;
 use kafka_protocol::messages::OffsetFetchRequest;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::client::{Client, text};
-use crate::nodes::{Cluster, PATIENCE};
+use crate::CORELINE;
 
 pub(crate) fn run(cluster: &Cluster, node: usize, line: &str) -> Result<String, String> {
     cluster.try_coreline(node, &line.split(' ').collect::<Vec<_>>(), "")
@@ -45,7 +47,7 @@ pub(crate) fn wait_for_problem(cluster: &mut Cluster, node: usize, part: &str) {
 
 #[test]
 fn machines_that_are_replaced_in_turn_by_the_probe_lose_nothing() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(CORELINE, 3);
     let records: String = (0..2_000).map(|number| format!("{number:01000}\n")).collect();
     cluster.try_coreline(0, &["produce", "t", "--create"], &records).unwrap();
     for node in 0..3 {
@@ -70,7 +72,7 @@ fn machines_that_are_replaced_in_turn_by_the_probe_lose_nothing() {
 
 #[test]
 fn a_single_node_with_a_fenced_partition_is_not_healthy() {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::empty(CORELINE);
     // This one has two shards.
     let [_, node] = [cluster.add(), cluster.add()];
     cluster.spawn(node);
@@ -85,7 +87,7 @@ fn a_single_node_with_a_fenced_partition_is_not_healthy() {
 
 #[test]
 fn a_user_gets_the_whole_verdict_or_none_and_does_not_wait_for_rights() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(CORELINE, 3);
     let local = format!("--local {}", cluster.data_dir(0).display());
     run(&cluster, 0, "topic create secret -p 3 -r 1").unwrap();
     cluster.kill(&[2]);
@@ -106,7 +108,7 @@ fn a_user_gets_the_whole_verdict_or_none_and_does_not_wait_for_rights() {
 
 #[test]
 fn a_coordinator_knows_the_whole_lag_and_tells_offsets_only_while_it_is_sure() {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::empty(CORELINE);
     cluster.arguments = ["--set", "offsets.topic.replication.factor=2"].map(String::from).into();
     cluster.found(4);
     run(&cluster, 0, "topic create t -p 4 -r 1").unwrap();

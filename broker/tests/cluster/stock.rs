@@ -8,13 +8,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_testkit::client::Network;
+use coreline_testkit::history::value;
+use coreline_testkit::load::Load;
+use coreline_testkit::needs;
+use coreline_testkit::nodes::{Cluster, report};
+use coreline_testkit::sockets::sleep;
 use futures_lite::future::block_on;
 
-use crate::client::Network;
-use crate::history::value;
-use crate::load::Load;
-use crate::nodes::{Cluster, missing, report};
-use crate::sockets::sleep;
+use crate::CORELINE;
 
 const TOPIC: &str = "stock";
 
@@ -30,10 +32,8 @@ impl Drop for Kcat {
 
 #[test]
 fn kcat_loses_and_repeats_nothing_in_restarts_and_kills() {
-    if Command::new("kcat").arg("-V").output().is_err() {
-        return missing("kcat");
-    }
-    let mut cluster = Cluster::start(3);
+    needs!("kcat");
+    let mut cluster = Cluster::start(CORELINE, 3);
     cluster.coreline(&["topic", "create", TOPIC]);
     let errors = tempfile::NamedTempFile::new().unwrap();
     let brokers = cluster.sockets.addresses().join(",");

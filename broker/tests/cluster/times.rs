@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::nodes::{number, report};
+use coreline_testkit::nodes::{number, report};
 
 /// How often a trial repeats its fault: `CORELINE_ROUNDS`, or `default`.
 pub(crate) fn rounds(default: u64) -> u64 {
@@ -16,5 +16,5 @@ pub(crate) fn judge(what: &str, mut times: Vec<Duration>, limit: Duration) {
     let (median, worst) = ((times[(times.len() - 1) / 2] + times[times.len() / 2]) / 2, times[times.len() - 1]);
     report(&format!("{what}: median {} ms, worst {} ms of {}", median.as_millis(), worst.as_millis(), times.len()));
     let limit = limit * number("CORELINE_TIME_FACTOR").unwrap_or(5) as u32;
-    assert!(worst <= limit || crate::kafka::is_target(), "{what}: {worst:?}, but the limit is {limit:?}");
+    assert!(worst <= limit || coreline_testkit::kafka::is_target(), "{what}: {worst:?}, but the limit is {limit:?}");
 }

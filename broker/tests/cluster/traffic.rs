@@ -6,13 +6,12 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use coreline_testkit::client::{Client, Network};
+use coreline_testkit::history::Verdict;
+use coreline_testkit::load::Load;
+use coreline_testkit::member::{GROUPS, consume};
+use coreline_testkit::nodes::{Cluster, report};
 use futures_lite::future::block_on;
-
-use crate::client::{Client, Network};
-use crate::history::Verdict;
-use crate::load::Load;
-use crate::member::{GROUPS, consume};
-use crate::nodes::{Cluster, report};
 
 pub(crate) const TOPIC: &str = "trial";
 pub(crate) const PARTITIONS: i32 = 4;
@@ -33,7 +32,7 @@ impl Traffic {
         block_on(Client::new(&cluster.sockets).create_topic(TOPIC, PARTITIONS, -1, &[])).unwrap();
         let (load, seed) = (Load::new(TOPIC, PARTITIONS), cluster.seed);
         // After all nodes were killed, Kafka's coordinator can answer from an old high watermark.
-        load.history().old_offsets = crate::kafka::is_target().then_some(0);
+        load.history().old_offsets = coreline_testkit::kafka::is_target().then_some(0);
         let shared = || (Arc::clone(&load), cluster.sockets.clone());
         let producer = |partition: i32| {
             let (load, sockets) = shared();

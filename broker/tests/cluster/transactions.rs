@@ -11,17 +11,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use coreline_broker::coordinator::partition::partition_of;
+use coreline_testkit::PATIENCE;
+use coreline_testkit::client::{Client, Failed, checked, text};
+use coreline_testkit::nodes::{Cluster, report};
+use coreline_testkit::sockets::{Sockets, sleep};
+use coreline_testkit::transactor::Transactor;
 use futures_lite::future::block_on;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 
+use crate::CORELINE;
 use crate::actor::{Actor, PARTITIONS, TOPIC, side_by_side, until};
-use crate::client::{Client, Failed, checked, text};
 use crate::committed::{Partition, Reader};
-use crate::nodes::{Cluster, PATIENCE, report};
-use crate::sockets::{Sockets, sleep};
 use crate::times::rounds;
-use crate::transactor::Transactor;
 
 const HELD: &str = "held";
 const STATE_TOPIC: &str = "__transaction_state";
@@ -129,7 +131,7 @@ struct Trial {
 
 impl Trial {
     fn start() -> Trial {
-        let mut cluster = Cluster::empty();
+        let mut cluster = Cluster::empty(CORELINE);
         cluster.arguments = vec!["--set".to_owned(), format!("transaction.state.log.num.partitions={STATE_PARTITIONS}")];
         cluster.found(3);
         let mut ids: Vec<i32> = (0..3).map(|node| cluster.id(node)).collect();

@@ -4,9 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::nodes::{Cluster, report};
+use coreline_testkit::nodes::{Cluster, report};
+use coreline_testkit::transactor::Transactor;
+
+use crate::CORELINE;
 use crate::traffic::Traffic;
-use crate::transactor::Transactor;
 
 const LEDGER: &str = "ledger";
 /// After a kill the odds are even, so a version that wins none of these cannot win.
@@ -55,7 +57,7 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
 
 impl Upgrade {
     fn start(old: String) -> Upgrade {
-        let mut cluster = Cluster::empty();
+        let mut cluster = Cluster::empty(CORELINE);
         cluster.program = Some(old.clone());
         cluster.arguments = ["--set", "transaction.state.log.num.partitions=3"].map(String::from).into();
         cluster.found(3);

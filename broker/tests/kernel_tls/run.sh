@@ -5,7 +5,7 @@
 #
 # The packages are those of one Debian kernel for amd64; by default this release's linux-image-cloud-amd64 is downloaded.
 # It needs the packages qemu-system-x86, busybox-static, kmod, cpio, xz-utils and e2fsprogs, and takes about a minute.
-# FILTER (kernel_tls) chooses other tests of broker/tests/security.rs that need no program but openssl,
+# FILTER (kernel_tls) chooses other tests of broker/tests/node/security/ that need no program but openssl,
 # and SECONDS_MAX (300) is their time.
 # Those of a cluster need CORELINE_INTEROP_BINARY, the absolute path of an optimized broker.
 set -euo pipefail
@@ -19,9 +19,9 @@ fi
 for package in "$@"; do dpkg-deb -x "$package" "$work/kernel"; done
 cd "$(dirname "$0")/../../.."
 
-cargo test --workspace --no-run --lib --test security --message-format json-render-diagnostics >"$work/built"
+cargo test --workspace --no-run --lib --test node --message-format json-render-diagnostics >"$work/built"
 built() { grep "\"name\":\"$1\"" "$work/built" | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' | grep "$2"; }
-unit=$(built coreline_broker /deps/) security=$(built security /deps/) coreline=$(built coreline '/coreline$')
+unit=$(built coreline_broker /deps/) security=$(built node /deps/) coreline=$(built coreline '/coreline$')
 
 # Programs keep their paths, which the tests know.
 root=$work/root modules=$(dirname "$(find "$work/kernel" -name modules.order)")
@@ -53,4 +53,4 @@ truncate -s 4G "$work/disk" && mkfs.ext4 -q "$work/disk"
 timeout "${SECONDS_MAX:-300}" qemu-system-x86_64 -accel tcg,thread=single -cpu Westmere -smp 2 -m 3G -display none -serial stdio -no-reboot -nic none \
   -kernel "$(find "$work/kernel" -name 'vmlinuz*' -type f)" -initrd "$work/initrd" -append 'console=ttyS0 quiet panic=-1 mitigations=off' \
   -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tr -d '\r' | tee "$work/console"
-grep -q '^ALL PASSED' "$work/console" && ! grep -q 'skipped: no TLS' "$work/console"
+grep -q '^ALL PASSED' "$work/console" && ! grep -q 'SKIPPED' "$work/console"

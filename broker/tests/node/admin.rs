@@ -1,40 +1,29 @@
 //! The admin APIs of a real process: sizes on the disk, the quorum, settings of groups and subscriptions and features over a restart, log
 //! levels.
 //!
-//! What each request answers to bad input is held by `differential.rs`.
-#![allow(clippy::unwrap_used)]
-
-#[path = "common/mod.rs"]
-mod common;
+//! What each request answers to bad input is held by `differential/mod.rs`.
 
 use std::io::Write;
 
-use bytes::{Bytes, BytesMut};
-use common::{Broker, dir, read_frame};
+use bytes::Bytes;
+use coreline_testkit::frames::ask;
+use coreline_testkit::{Broker, dir};
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeQuorumRequest, DescribeQuorumResponse,
-    IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ProduceRequest, RequestHeader, ResponseHeader, TopicName,
-    create_topics_request as ct, describe_configs_request as dc, describe_quorum_request as dq, incremental_alter_configs_request as ia,
-    produce_request as pr,
+    IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ProduceRequest, TopicName, create_topics_request as ct,
+    describe_configs_request as dc, describe_quorum_request as dq, incremental_alter_configs_request as ia, produce_request as pr,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+
+use crate::CORELINE;
 
 fn s(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_string())
 }
 
 fn call<R: Request>(broker: &Broker, version: i16, request: &R) -> R::Response {
-    let mut inner = BytesMut::new();
-    let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version).with_client_id(Some(s("test")));
-    header.encode(&mut inner, R::header_version(version)).unwrap();
-    request.encode(&mut inner, version).unwrap();
-    let mut stream = broker.connect();
-    stream.write_all(&(inner.len() as i32).to_be_bytes()).unwrap();
-    stream.write_all(&inner).unwrap();
-    let mut answer = Bytes::from(read_frame(&mut stream).expect("an answer"));
-    ResponseHeader::decode(&mut answer, R::Response::header_version(version)).unwrap();
-    R::Response::decode(&mut answer, version).unwrap()
+    ask(&mut broker.connect(), version, request)
 }
 
 fn create(broker: &Broker, topic: &str, partitions: i32) {
@@ -77,7 +66,7 @@ fn quorum(broker: &Broker) -> DescribeQuorumResponse {
 #[test]
 fn sizes_are_those_of_the_records() {
     let dir = dir();
-    let broker = Broker::start(dir.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, dir.path(), &["--shards", "2"]);
     create(&broker, "a", 3);
     let mut builder = BatchBuilder::new();
     builder.push(1_700_000_000_000, Some(b"key"), Some(&[7; 5_000]), &[]);
@@ -97,7 +86,7 @@ fn sizes_are_those_of_the_records() {
 #[test]
 fn settings_and_the_quorum_outlive_a_restart_and_log_levels_do_not() {
     let dir = dir();
-    let broker = Broker::start(dir.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, dir.path(), &["--shards", "2"]);
     set(&broker, 16, "m", "metrics", "a.,b.");
     set(&broker, 32, "g", "consumer.session.timeout.ms", "50000");
     set(&broker, 8, "1", "root", "DEBUG");
@@ -105,7 +94,7 @@ fn settings_and_the_quorum_outlive_a_restart_and_log_levels_do_not() {
     let before = quorum(&broker);
     broker.stop();
 
-    let broker = Broker::start(dir.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, dir.path(), &["--shards", "1"]);
     assert_eq!(get(&broker, 16, "m", "metrics"), (Some("a.,b.".to_string()), 7));
     assert_eq!(get(&broker, 32, "g", "consumer.session.timeout.ms"), (Some("50000".to_string()), 8));
     assert_eq!(get(&broker, 8, "1", "root").0, Some("INFO".to_string()));

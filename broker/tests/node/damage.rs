@@ -1,29 +1,19 @@
 //! A broker over a damaged data directory: what it refuses it names, what it can repair it repairs, and the other partitions go on. And
-//! `coreline log`, which tells the same of a stopped one. Needs kcat; without it one printed line says that nothing was tried.
-#![allow(clippy::unwrap_used, clippy::print_stderr)]
-
-mod common;
+//! `coreline log`, which tells the same of a stopped one. Needs kcat.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use common::{Broker, command, dir, refused, spawn};
+use coreline_testkit::{self as testkit, Broker, command, dir, needs, refused, spawn};
 use coreline_wire::record::{BatchBuilder, BatchHeader};
 use serde_json::{Value, json};
 
+use crate::CORELINE;
+
 const SETTINGS: [&str; 8] =
     ["--shards", "1", "--set", "journal.file.bytes=1048576", "--set", "journal.max.bytes=4194304", "--set", "log.segment.bytes=1048576"];
-
-fn has_kcat() -> bool {
-    let found = Command::new("kcat").arg("-V").output().is_ok();
-    if !found {
-        assert!(std::env::var_os("CI").is_none(), "kcat is missing");
-        eprintln!("skipped: kcat is missing");
-    }
-    found
-}
 
 fn kcat(broker: &Broker, args: &[&str], input: &str) -> Output {
     let mut child = Command::new("kcat")
@@ -48,7 +38,7 @@ fn lines(topic: &str) -> String {
 
 /// A directory that a broker has left cleanly, with two topics of one partition.
 fn filled(path: &Path) {
-    let broker = Broker::start(path, &SETTINGS);
+    let broker = Broker::start(CORELINE, path, &SETTINGS);
     for topic in ["one", "two"] {
         let output = kcat(&broker, &["-P", "-t", topic, "-X", "acks=all", "-X", "batch.size=8000"], &lines(topic));
         assert!(output.status.success(), "{output:?}");
@@ -87,7 +77,7 @@ fn flip(path: &Path, position: usize) {
 }
 
 fn log_tool(args: &[&str], path: &Path) -> (Option<i32>, String) {
-    let mut command = command();
+    let mut command = command(CORELINE);
     let output = command.arg("log").args(args).arg(path).stdout(Stdio::piped()).stderr(Stdio::piped()).output().unwrap();
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr))
 }
@@ -99,7 +89,7 @@ fn objects(text: &str) -> Vec<Value> {
 
 /// Runs a command for people against a broker; it must do what it is asked.
 fn ask(broker: &Broker, args: &[&str]) {
-    let output = command().args(args).args(["-b", &broker.addr.to_string()]).output().unwrap();
+    let output = command(CORELINE).args(args).args(["-b", &broker.addr.to_string()]).output().unwrap();
     assert!(output.status.success(), "{args:?}: {output:?}");
 }
 
@@ -112,9 +102,7 @@ fn log_of(path: &Path, topic: &str) -> PathBuf {
 
 #[test]
 fn what_is_damaged_is_named_and_refused_and_the_rest_goes_on() {
-    if !has_kcat() {
-        return;
-    }
+    needs!("kcat");
     let (good, work) = (dir(), dir());
     filled(good.path());
     assert_eq!(log_tool(&["verify"], good.path()).0, Some(0), "{}", log_tool(&["verify"], good.path()).1);
@@ -134,6 +122,7 @@ fn what_is_damaged_is_named_and_refused_and_the_rest_goes_on() {
         damaged.iter().for_each(|file| flip(file, position));
         let names_one = |text: &str| damaged.iter().any(|file| text.contains(file.to_str().unwrap()));
         let (code, said) = refused(
+            CORELINE,
             &[&["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir", path.to_str().unwrap()], &SETTINGS[..]].concat(),
             |_| {},
         );
@@ -150,7 +139,7 @@ fn what_is_damaged_is_named_and_refused_and_the_rest_goes_on() {
             continue;
         };
         flip(&file, 1);
-        let broker = Broker::start(&path, &SETTINGS);
+        let broker = Broker::start(CORELINE, &path, &SETTINGS);
         for topic in ["one", "two"] {
             assert_eq!(String::from_utf8_lossy(&consume(&broker, topic).stdout), lines(topic), "{part}");
         }
@@ -161,7 +150,7 @@ fn what_is_damaged_is_named_and_refused_and_the_rest_goes_on() {
     let path = again();
     let file = log_of(&path, "one");
     flip(&file, 12);
-    let broker = Broker::start(&path, &SETTINGS);
+    let broker = Broker::start(CORELINE, &path, &SETTINGS);
     let output = consume(&broker, "one");
     assert!(output.stdout.is_empty(), "nothing of a damaged block is served");
     assert_eq!(String::from_utf8_lossy(&consume(&broker, "two").stdout), lines("two"));
@@ -175,7 +164,7 @@ fn what_is_damaged_is_named_and_refused_and_the_rest_goes_on() {
     // A file that is gone fences its partition; deleting the topic ends it.
     let path = again();
     fs::remove_file(log_of(&path, "one")).unwrap();
-    let broker = Broker::start(&path, &SETTINGS);
+    let broker = Broker::start(CORELINE, &path, &SETTINGS);
     assert_eq!(broker.metric("coreline_fenced_partitions"), 1.0);
     assert_eq!(String::from_utf8_lossy(&consume(&broker, "two").stdout), lines("two"));
     let output = kcat(&broker, &["-P", "-t", "one", "-X", "message.timeout.ms=1500"], "more\n");
@@ -210,7 +199,7 @@ fn compacted(broker: &Broker, topic: &str, fenced: bool) -> String {
 fn filled_compacted(path: &Path) {
     let settings = ["log.cleanup.policy=compact", "log.cleaner.min.cleanable.ratio=0.01", "log.cleaner.backoff.ms=50"];
     let settings: Vec<&str> = SETTINGS.into_iter().chain(settings.into_iter().flat_map(|set| ["--set", set])).collect();
-    let broker = Broker::start(path, &settings);
+    let broker = Broker::start(CORELINE, path, &settings);
     let produce = |topic: &str, count: usize| {
         let keyed: String = (0..count).map(|n| format!("k{}:{topic} {n} {}\n", n * 7 % 90, "x".repeat(3000))).collect();
         let output = kcat(&broker, &["-P", "-t", topic, "-K", ":", "-X", "acks=all", "-X", "batch.size=12000"], &keyed);
@@ -218,7 +207,7 @@ fn filled_compacted(path: &Path) {
     };
     produce("other", 30);
     for copy in ["compaction.b", "compaction.a"] {
-        let deadline = Instant::now() + common::PATIENCE;
+        let deadline = Instant::now() + testkit::PATIENCE;
         produce("table", 800);
         while !files(&path.join("topics")).iter().any(|file| file.ends_with(copy)) {
             assert!(Instant::now() < deadline, "nothing is compacted:\n{}", broker.log.text());
@@ -232,9 +221,7 @@ fn filled_compacted(path: &Path) {
 /// Compacted segments, their sidecars, and the files that say which segments count.
 #[test]
 fn damage_to_a_compacted_partition_is_repaired_or_named_and_the_rest_goes_on() {
-    if !has_kcat() {
-        return;
-    }
+    needs!("kcat");
     let (good, work) = (dir(), dir());
     filled_compacted(good.path());
     let quiet = [&SETTINGS[..], &["--set", "log.cleaner.enable=false"]].concat();
@@ -245,7 +232,7 @@ fn damage_to_a_compacted_partition_is_repaired_or_named_and_the_rest_goes_on() {
         copy(good.path(), &path);
         damage(&partitions(&path)[0]);
         let verified = log_tool(&["verify"], &path);
-        let broker = Broker::start(&path, &quiet);
+        let broker = Broker::start(CORELINE, &path, &quiet);
         let fenced = broker.metric("coreline_fenced_partitions") > 0.0;
         let read = (compacted(&broker, "table", fenced), compacted(&broker, "other", false));
         let log = broker.log.text();
@@ -321,9 +308,7 @@ fn damage_to_a_compacted_partition_is_repaired_or_named_and_the_rest_goes_on() {
 /// could not go on with.
 #[test]
 fn a_start_without_the_metadata_log_is_refused() {
-    if !has_kcat() {
-        return;
-    }
+    needs!("kcat");
     let (good, work) = (dir(), dir());
     filled(good.path());
     let name = "quorum/0000000000000000.log";
@@ -346,7 +331,7 @@ fn a_start_without_the_metadata_log_is_refused() {
         assert!(code == Some(1) && text.contains("DAMAGE") && text.contains("quorum"), "{what}: {code:?} {text}");
         let start = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir", path.to_str().unwrap()];
         for _ in 0..2 {
-            let (code, said) = refused(&[&start, &SETTINGS[..]].concat(), |_| {});
+            let (code, said) = refused(CORELINE, &[&start, &SETTINGS[..]].concat(), |_| {});
             assert!(
                 code == Some(1) && said.len() == 1 && said[0].contains("quorum") && said[0].contains("estore"),
                 "{what}: {code:?} {said:?}"
@@ -354,7 +339,7 @@ fn a_start_without_the_metadata_log_is_refused() {
         }
         // With the log from a copy everything is there again.
         fs::write(path.join(name), &whole).unwrap();
-        let broker = Broker::start(&path, &SETTINGS);
+        let broker = Broker::start(CORELINE, &path, &SETTINGS);
         for topic in ["one", "two"] {
             assert_eq!(String::from_utf8_lossy(&consume(&broker, topic).stdout), lines(topic), "{what}");
         }
@@ -366,11 +351,9 @@ fn a_start_without_the_metadata_log_is_refused() {
 /// is refused.
 #[test]
 fn a_start_without_a_journal_file_is_refused_after_a_kill() {
-    if !has_kcat() {
-        return;
-    }
+    needs!("kcat");
     let (good, work) = (dir(), dir());
-    let broker = Broker::start(good.path(), &SETTINGS);
+    let broker = Broker::start(CORELINE, good.path(), &SETTINGS);
     for topic in ["one", "two"] {
         let output = kcat(&broker, &["-P", "-t", topic, "-X", "acks=all", "-X", "batch.size=8000"], &lines(topic));
         assert!(output.status.success(), "{output:?}");
@@ -378,7 +361,7 @@ fn a_start_without_a_journal_file_is_refused_after_a_kill() {
     // The mark follows the first frame of a file by the time of a small write.
     let marked =
         |file: &PathBuf| file.to_str().unwrap().contains("/journal.") && fs::read(file).is_ok_and(|b| b.len() == 96 && b[56..64] != [0; 8]);
-    let deadline = Instant::now() + common::PATIENCE;
+    let deadline = Instant::now() + testkit::PATIENCE;
     while !files(&good.path().join("journal")).iter().any(marked) {
         assert!(Instant::now() < deadline, "no mark in the journal's state:\n{}", broker.log.text());
         #[allow(clippy::disallowed_methods)] // The test's own thread: between two looks at the directory.
@@ -393,7 +376,7 @@ fn a_start_without_a_journal_file_is_refused_after_a_kill() {
         fs::remove_file(path.join(file.strip_prefix(good.path()).unwrap())).unwrap();
         let (code, text) = log_tool(&["verify"], &path);
         if code == Some(0) {
-            let broker = Broker::start(&path, &SETTINGS);
+            let broker = Broker::start(CORELINE, &path, &SETTINGS);
             for topic in ["one", "two"] {
                 assert_eq!(String::from_utf8_lossy(&consume(&broker, topic).stdout), lines(topic), "without {}", file.display());
             }
@@ -402,7 +385,7 @@ fn a_start_without_a_journal_file_is_refused_after_a_kill() {
         }
         missed += 1;
         let start = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir", path.to_str().unwrap()];
-        let (code, said) = refused(&[&start, &SETTINGS[..]].concat(), |_| {});
+        let (code, said) = refused(CORELINE, &[&start, &SETTINGS[..]].concat(), |_| {});
         let names = |text: &str| text.contains(path.join("journal").to_str().unwrap());
         assert!(code == Some(1) && said.len() == 1 && names(&said[0]) && names(&text), "{code:?} {said:?} {text}");
     }
@@ -412,9 +395,7 @@ fn a_start_without_a_journal_file_is_refused_after_a_kill() {
 /// What is no file is refused at once, by a sentence that says what it is.
 #[test]
 fn a_pipe_or_a_folder_in_the_place_of_a_file_is_named() {
-    if !has_kcat() {
-        return;
-    }
+    needs!("kcat");
     let (good, work) = (dir(), dir());
     filled(good.path());
     let mut number = 0;
@@ -431,13 +412,13 @@ fn a_pipe_or_a_folder_in_the_place_of_a_file_is_named() {
             make(&file);
             // It ends its partition.
             if part == ".log" {
-                let broker = Broker::start(&path, &SETTINGS);
+                let broker = Broker::start(CORELINE, &path, &SETTINGS);
                 assert_eq!(broker.metric("coreline_fenced_partitions"), 1.0, "{part}");
                 broker.stop();
                 continue;
             }
             let start = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir", path.to_str().unwrap()];
-            let (code, said) = refused(&[&start, &SETTINGS[..]].concat(), |_| {});
+            let (code, said) = refused(CORELINE, &[&start, &SETTINGS[..]].concat(), |_| {});
             // A folder in the place of the metadata log is passed over, and the log missed.
             let (name, what) = if part == "quorum/0" && what == "directory" {
                 ("quorum", "was lost")
@@ -456,9 +437,7 @@ fn a_pipe_or_a_folder_in_the_place_of_a_file_is_named() {
 
 #[test]
 fn the_tool_reads_what_a_broker_has_left_and_refuses_a_running_one() {
-    if !has_kcat() {
-        return;
-    }
+    needs!("kcat");
     let data = dir();
     filled(data.path());
     let (code, text) = log_tool(&["dump", "--json", "--records", "--topic", "one"], data.path());
@@ -490,7 +469,7 @@ fn the_tool_reads_what_a_broker_has_left_and_refuses_a_running_one() {
         let (code, text) = log_tool(&["verify"], &path);
         assert!(code == Some(2) && !text.contains("DAMAGE"), "{}: {code:?} {text}", path.display());
     }
-    let mut serve = command();
+    let mut serve = command(CORELINE);
     serve.args(["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(data.path()).args(SETTINGS);
     let (mut child, log) = spawn(&mut serve);
     assert!(log.wait_for(" ready").is_some());
@@ -506,17 +485,17 @@ fn the_tool_reads_what_a_broker_has_left_and_refuses_a_running_one() {
 #[test]
 fn a_deleted_topic_is_no_damage() {
     let (data, killed) = (dir(), dir());
-    let broker = Broker::start(data.path(), &SETTINGS);
+    let broker = Broker::start(CORELINE, data.path(), &SETTINGS);
     for topic in ["stays", "goes"] {
         ask(&broker, &["topic", "create", topic, "-p", "1"]);
         ask(&broker, &["produce", topic, "-v", "a record"]);
     }
     broker.stop();
-    let broker = Broker::start(data.path(), &SETTINGS);
+    let broker = Broker::start(CORELINE, data.path(), &SETTINGS);
     ask(&broker, &["topic", "delete", "goes"]);
     broker.kill();
     copy(data.path(), killed.path());
-    Broker::start(data.path(), &SETTINGS).stop();
+    Broker::start(CORELINE, data.path(), &SETTINGS).stop();
     for path in [data.path(), killed.path()] {
         let (code, text) = log_tool(&["verify"], path);
         assert!(code == Some(0) && text.ends_with("sound\n"), "{code:?} {text}");
@@ -532,7 +511,7 @@ fn a_damaged_copy_that_the_start_does_without_is_named() {
     let (good, work) = (dir(), dir());
     // Each start and each stop writes one of the two.
     for topic in ["one", "two"] {
-        let broker = Broker::start(good.path(), &SETTINGS);
+        let broker = Broker::start(CORELINE, good.path(), &SETTINGS);
         ask(&broker, &["topic", "create", topic, "-p", "1"]);
         broker.stop();
     }
@@ -544,7 +523,7 @@ fn a_damaged_copy_that_the_start_does_without_is_named() {
         let (code, text) = log_tool(&["verify"], &path);
         let named = text.lines().any(|line| line.starts_with(&format!("repairable {}", file.display())));
         assert!(code == Some(1) && named && !text.contains("DAMAGE"), "{part}: {code:?} {text}");
-        Broker::start(&path, &SETTINGS).stop();
+        Broker::start(CORELINE, &path, &SETTINGS).stop();
         assert_eq!(log_tool(&["verify"], &path).0, Some(0), "{part} is written again");
     }
 }
@@ -555,11 +534,11 @@ fn what_the_journal_puts_back_is_no_damage() {
     // A checkpoint that comes between the last record and the kill leaves nothing in the journal.
     for round in 0..10 {
         let data = dir();
-        let broker = Broker::start(data.path(), &SETTINGS);
+        let broker = Broker::start(CORELINE, data.path(), &SETTINGS);
         ask(&broker, &["topic", "create", "one", "-p", "1"]);
         ask(&broker, &["produce", "one", "-v", "one record 0"]);
         broker.stop();
-        let broker = Broker::start(data.path(), &SETTINGS);
+        let broker = Broker::start(CORELINE, data.path(), &SETTINGS);
         ask(&broker, &["produce", "one", "-v", "one record 1"]);
         broker.kill();
         let in_journal = log_tool(&["dump", "--topic", "one"], data.path()).1.contains("in the journal");
@@ -571,8 +550,9 @@ fn what_the_journal_puts_back_is_no_damage() {
         let (code, text) = log_tool(&["verify"], data.path());
         let expected = format!("repairable {}", file.display());
         assert!(code == Some(1) && text.starts_with(&expected) && !text.contains("DAMAGE"), "round {round}: {code:?} {text}");
-        let broker = Broker::start(data.path(), &SETTINGS);
-        let output = command().args(["consume", "one", "-e", "-b", &broker.addr.to_string()]).stdout(Stdio::piped()).output().unwrap();
+        let broker = Broker::start(CORELINE, data.path(), &SETTINGS);
+        let output =
+            command(CORELINE).args(["consume", "one", "-e", "-b", &broker.addr.to_string()]).stdout(Stdio::piped()).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout), "one record 0\none record 1\n");
         broker.stop();
         assert_eq!(log_tool(&["verify"], data.path()).0, Some(0));
@@ -588,7 +568,7 @@ fn records_that_only_a_journal_has_are_shown() {
     let mut expected = Vec::new();
     // A checkpoint may come between the last record and the kill.
     for round in 0..10 {
-        let broker = Broker::start(data.path(), &SETTINGS);
+        let broker = Broker::start(CORELINE, data.path(), &SETTINGS);
         if round == 0 {
             ask(&broker, &["topic", "create", "one", "-p", "1"]);
         }
@@ -666,7 +646,7 @@ fn the_tool_says_when_nobody_gets_what_it_prints() {
     fs::write(&file, (0..2000).map(batch).collect::<Vec<_>>().concat()).unwrap();
     for args in [&["dump"][..], &["dump", "--json"], &["verify"], &["verify", "--json"]] {
         let full = fs::File::options().write(true).open("/dev/full").unwrap();
-        let output = command().arg("log").args(args).arg(&file).stdout(full).output().unwrap();
+        let output = command(CORELINE).arg("log").args(args).arg(&file).stdout(full).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
         assert!(
             output.status.code() == Some(1) && said.starts_with("coreline: cannot write the output: "),
@@ -675,7 +655,7 @@ fn the_tool_says_when_nobody_gets_what_it_prints() {
         );
     }
     let unread = |what: &str| {
-        let mut child = command().args(["log", what]).arg(&file).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = command(CORELINE).args(["log", what]).arg(&file).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         drop(child.stdout.take());
         let output = child.wait_with_output().unwrap();
         assert!(output.stderr.is_empty(), "{output:?}");

@@ -1,26 +1,18 @@
 //! What an operator sees of clients: figures by topic and lags of groups in `/metrics`, and lines of the log, with a group whose id is made
 //! to forge them.
-#![allow(clippy::unwrap_used)]
-
-#[path = "common/mod.rs"]
-mod common;
 
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use common::{Broker, dir};
+use coreline_testkit::{Broker, cli, dir};
+
+use crate::CORELINE;
 
 /// Writes lines of its own where it is written as it is.
 const FORGED: &str = "g\u{1b}[31m\n2026-12-22T22:00:00.000000Z ERROR disk is gone\u{2028}\u{202e}";
 
 fn tool(broker: &Broker, args: &[&str], input: &str) -> String {
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_coreline"));
-    command.args(args).args(["-b", &broker.addr.to_string()]).env("NO_COLOR", "1");
-    let mut child = command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped()).spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let out = child.wait_with_output().unwrap();
-    assert!(out.status.success(), "{args:?}: {}", out.status);
-    String::from_utf8(out.stdout).unwrap()
+    cli::run(CORELINE, broker.addr, args, input).ok()
 }
 
 /// The samples of a family of `/metrics`, by their labels.
@@ -41,7 +33,8 @@ fn of(topic: &str) -> String {
 #[test]
 fn topics_and_groups_are_told_apart_and_no_client_writes_lines_of_its_own() {
     let dir = dir();
-    let broker = Broker::start(dir.path(), &["--shards", "2", "--set", "metrics.topics.max=2", "--set", "metrics.group.lags.max=1"]);
+    let broker =
+        Broker::start(CORELINE, dir.path(), &["--shards", "2", "--set", "metrics.topics.max=2", "--set", "metrics.group.lags.max=1"]);
     for (topic, partitions) in [("busy", "3"), ("calm", "1"), ("idle", "1")] {
         tool(&broker, &["topic", "create", topic, "-p", partitions], "");
     }

@@ -1,42 +1,23 @@
 //! A broker with two listeners: a client is told the address of the one that it came in by.
-#![allow(clippy::unwrap_used)]
-
-#[path = "common/mod.rs"]
-mod common;
 
 use std::io::Write;
 use std::net::SocketAddr;
 
-use bytes::{Bytes, BytesMut};
-use common::{command, connect, dir, frame, read_frame, spawn, wait};
+use coreline_testkit::frames::ask;
+use coreline_testkit::{self as testkit, command, connect, dir, spawn, wait};
 use kafka_protocol::messages::{
     DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest, TopicName, metadata_request::MetadataRequestTopic,
 };
-use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Asks over a connection of its own. The versions used here have headers without tags.
-fn ask<Q: Request>(address: SocketAddr, version: i16, request: &Q) -> Q::Response
-where
-    Q::Response: Decodable + HeaderVersion,
-{
-    let mut body = BytesMut::new();
-    if Q::header_version(version) == 2 {
-        body.extend_from_slice(&[0]);
-    }
-    request.encode(&mut body, version).unwrap();
-    let mut stream = connect(address);
-    stream.write_all(&frame(Q::KEY, version, 1, &body)).unwrap();
-    let header_bytes = if Q::Response::header_version(version) == 1 { 5 } else { 4 };
-    let mut answer = Bytes::from(read_frame(&mut stream).expect("an answer")).split_off(header_bytes);
-    Q::Response::decode(&mut answer, version).unwrap()
-}
+use crate::CORELINE;
 
 #[test]
 fn each_listener_tells_its_own_address() {
     let data = dir();
-    let mut broker = command();
+    let mut broker = command(CORELINE);
     broker.args(["serve", "--admin-listen", "127.0.0.1:0", "--shards", "2", "--data-dir"]).arg(data.path());
     for setting in [
         "listeners=INTERNAL://127.0.0.1:0,EXTERNAL://127.0.0.1:0",
@@ -58,14 +39,14 @@ fn each_listener_tells_its_own_address() {
     for (listener, host, port) in [(internal, "127.0.0.1", i32::from(internal.port())), (external, "outside.example", 19094)] {
         // Connections are spread over the shards.
         for _ in 0..8 {
-            let answer = ask(listener, 9, &metadata);
+            let answer = ask(&mut connect(listener), 9, &metadata);
             let told: Vec<_> = answer.brokers.iter().map(|broker| (broker.host.as_str(), broker.port)).collect();
             assert_eq!(told, [(host, port)]);
             assert_eq!((answer.topics[0].error_code, answer.topics[0].partitions[0].leader_id.0), (0, 1));
         }
-        let answer = ask(listener, 2, &coordinator);
+        let answer = ask(&mut connect(listener), 2, &coordinator);
         assert_eq!((answer.error_code, answer.host.as_str(), answer.port), (0, host, port));
-        let answer = ask(listener, 1, &cluster);
+        let answer = ask(&mut connect(listener), 1, &cluster);
         assert_eq!((answer.brokers[0].host.as_str(), answer.brokers[0].port), (host, port));
     }
 
@@ -75,11 +56,11 @@ fn each_listener_tells_its_own_address() {
 
 #[test]
 fn a_listener_without_a_host_serves_both_families() {
-    let (data, mut command) = (common::dir(), common::command());
+    let (data, mut command) = (testkit::dir(), testkit::command(CORELINE));
     command.args(["serve", "--listen", "PLAINTEXT://:0", "--admin-listen", "127.0.0.1:0", "--shards", "1", "--data-dir"]).arg(data.path());
-    let broker = common::Broker::run(command);
+    let broker = testkit::Broker::run(command);
     for host in ["127.0.0.1", "[::1]"].into_iter().filter(|host| std::net::TcpListener::bind(format!("{host}:0")).is_ok()) {
-        let asked = common::command().args(["cluster", "info", "-b", &format!("{host}:{}", broker.addr.port())]).output().unwrap();
+        let asked = testkit::command(CORELINE).args(["cluster", "info", "-b", &format!("{host}:{}", broker.addr.port())]).output().unwrap();
         assert!(asked.status.success(), "{host}: {asked:?}");
     }
 }

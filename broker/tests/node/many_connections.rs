@@ -1,13 +1,11 @@
 //! Connections that are active in the same turn share the receive buffers and the system call of their shard, and never each other's bytes.
-#![allow(clippy::unwrap_used)]
-
-#[path = "common/mod.rs"]
-mod common;
 
 use std::io::Write;
 
-use common::{Broker, correlation_id, dir, frame, read_frame};
+use coreline_testkit::{Broker, correlation_id, dir, frame, read_frame};
 use nix::sys::signal::Signal;
+
+use crate::CORELINE;
 
 /// More than a shard has receive buffers.
 const CONNECTIONS: usize = 300;
@@ -15,7 +13,7 @@ const CONNECTIONS: usize = 300;
 #[test]
 fn each_connection_gets_its_own_answers_while_others_close_and_open() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let mut streams: Vec<_> = (0..CONNECTIONS).map(|_| broker.connect()).collect();
     for round in 0..6 {
         let ids = |connection: usize| (0..=connection % 5).map(move |n| ((round * CONNECTIONS + connection) * 10 + n) as i32);

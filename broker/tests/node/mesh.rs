@@ -1,5 +1,4 @@
 //! The mesh between real executors: order, bounds, cancellation, panics, a peer that goes away.
-#![allow(clippy::unwrap_used)]
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;

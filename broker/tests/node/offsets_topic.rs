@@ -1,9 +1,6 @@
 //! `__consumer_offsets` of a real process: it is compacted while groups commit, a killed broker knows the same groups and offsets from what
 //! is left, the offsets of a deleted topic are gone, on a full disk who commits is answered in time, and groups go on whatever is done to
 //! the topic.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods)] // A client may sleep between two questions.
-
-mod common;
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -11,17 +8,19 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
-use common::{Broker, PATIENCE};
+use bytes::Bytes;
+use coreline_testkit::frames::{ask, ask_as};
+use coreline_testkit::{self as testkit, Broker, PATIENCE, needs};
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
     GroupId, IncrementalAlterConfigsRequest, JoinGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest,
-    RequestHeader, ResponseHeader, SyncGroupRequest, TopicName, create_partitions_request as cp, create_topics_request as ct,
-    incremental_alter_configs_request as ia, join_group_request as jg, offset_commit_request as oc, offset_fetch_request as of,
-    produce_request as pr, sync_group_request as sg,
+    SyncGroupRequest, TopicName, create_partitions_request as cp, create_topics_request as ct, incremental_alter_configs_request as ia,
+    join_group_request as jg, offset_commit_request as oc, offset_fetch_request as of, produce_request as pr, sync_group_request as sg,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+
+use crate::CORELINE;
 
 const PARTITIONS: i32 = 50;
 const ROUNDS: i64 = 30;
@@ -44,21 +43,6 @@ fn s(text: &str) -> StrBytes {
 
 fn group(name: &str) -> GroupId {
     GroupId(s(name))
-}
-
-fn ask<R: Request>(stream: &mut TcpStream, version: i16, request: &R) -> R::Response {
-    ask_as(stream, "test", version, request)
-}
-
-fn ask_as<R: Request>(stream: &mut TcpStream, client_id: &str, version: i16, request: &R) -> R::Response {
-    let mut inner = BytesMut::new();
-    let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version).with_client_id(Some(s(client_id)));
-    header.encode(&mut inner, R::header_version(version)).unwrap();
-    request.encode(&mut inner, version).unwrap();
-    stream.write_all(&[&(inner.len() as i32).to_be_bytes()[..], &inner].concat()).unwrap();
-    let mut answer = Bytes::from(common::read_frame(stream).expect("an answer"));
-    ResponseHeader::decode(&mut answer, R::Response::header_version(version)).unwrap();
-    R::Response::decode(&mut answer, version).unwrap()
 }
 
 /// A connection to a broker whose groups are loaded.
@@ -118,8 +102,8 @@ fn seen(stream: &mut TcpStream) -> String {
 
 #[test]
 fn the_offsets_topic_is_compacted_and_a_killed_broker_knows_the_same_groups() {
-    let dir = common::dir();
-    let broker = Broker::start(dir.path(), &SETTINGS);
+    let dir = testkit::dir();
+    let broker = Broker::start(CORELINE, dir.path(), &SETTINGS);
     let mut stream = connect(&broker);
     let topic =
         |name| ct::CreatableTopic::default().with_name(TopicName(s(name))).with_num_partitions(PARTITIONS).with_replication_factor(1);
@@ -166,7 +150,7 @@ fn the_offsets_topic_is_compacted_and_a_killed_broker_knows_the_same_groups() {
         "{before}"
     );
     broker.kill();
-    let broker = Broker::start(dir.path(), &SETTINGS);
+    let broker = Broker::start(CORELINE, dir.path(), &SETTINGS);
     let mut stream = connect(&broker);
     assert_eq!(seen(&mut stream), before, "the groups after kill -9");
 
@@ -190,7 +174,8 @@ fn limit_files(broker: &Broker, bytes: &str) {
 
 #[test]
 fn on_a_full_disk_without_a_reserve_commits_are_refused_in_time_and_taken_when_there_is_room() {
-    let dir = common::dir();
+    needs!("prlimit");
+    let dir = testkit::dir();
     // Files may have as much as one of the journal has, and the segment of the offsets is to be larger.
     let small = [
         "offsets.topic.num.partitions=1",
@@ -201,7 +186,7 @@ fn on_a_full_disk_without_a_reserve_commits_are_refused_in_time_and_taken_when_t
         "offsets.commit.timeout.ms=1000",
     ];
     let settings: Vec<&str> = ["--shards", "1"].into_iter().chain(small.into_iter().flat_map(|setting| ["--set", setting])).collect();
-    let broker = Broker::start(dir.path(), &settings);
+    let broker = Broker::start(CORELINE, dir.path(), &settings);
     let mut stream = connect(&broker);
     let topic = ct::CreatableTopic::default().with_name(TopicName(s("t"))).with_num_partitions(PARTITIONS).with_replication_factor(1);
     let created = ask(&mut stream, 7, &CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000));
@@ -254,8 +239,8 @@ fn produce(broker: &Broker, client_id: &str, records: Bytes) -> i16 {
 
 #[test]
 fn groups_go_on_whatever_is_done_to_their_topic() {
-    let dir = common::dir();
-    let broker = Broker::start(dir.path(), &SETTINGS);
+    let dir = testkit::dir();
+    let broker = Broker::start(CORELINE, dir.path(), &SETTINGS);
     let mut stream = connect(&broker);
     let topic = ct::CreatableTopic::default().with_name(TopicName(s("t"))).with_num_partitions(PARTITIONS).with_replication_factor(1);
     let created = ask(&mut stream, 7, &CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000));
@@ -321,7 +306,7 @@ fn groups_go_on_whatever_is_done_to_their_topic() {
     groups_go_on(&mut stream, "records of a client");
 
     broker.kill();
-    let broker = Broker::start(dir.path(), &SETTINGS);
+    let broker = Broker::start(CORELINE, dir.path(), &SETTINGS);
     groups_go_on(&mut connect(&broker), "all of it and a restart");
     broker.stop();
 }

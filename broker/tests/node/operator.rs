@@ -1,24 +1,19 @@
 //! What operators do to the process in passing: close its terminal, reload it, send it signals of other programs, name the wrong folder.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use common::{Broker, PATIENCE, dir, refused};
+use coreline_testkit::{Broker, PATIENCE, cli, dir, needs, refused};
 use nix::sys::signal::Signal;
+
+use crate::CORELINE;
 
 /// Runs a command of the command line against a broker.
 fn tool(broker: &Broker, args: &[&str], input: &[u8]) -> (bool, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
-    command.args(args).env("CORELINE_BROKERS", broker.addr.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().unwrap();
-    std::io::Write::write_all(&mut child.stdin.take().unwrap(), input).unwrap();
-    let output = child.wait_with_output().unwrap();
-    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    let ran = cli::run(CORELINE, broker.addr, args, input);
+    (ran.code == Some(0), ran.out + &ran.err)
 }
 
 /// Waits for a line of the log, which may be there already.
@@ -28,6 +23,7 @@ fn said(broker: &Broker, part: &str) {
 
 #[test]
 fn a_reload_takes_what_is_dynamic_and_names_the_rest() {
+    needs!("setsid");
     let (data, etc) = (dir(), dir());
     let file = etc.path().join("coreline.toml");
     let write = |text: &str| std::fs::write(&file, text).unwrap();
@@ -42,7 +38,8 @@ fn a_reload_takes_what_is_dynamic_and_names_the_rest() {
     };
     // A session of its own has no terminal, as a service has none.
     let socket = format!("NOTIFY_SOCKET={}", etc.path().join("notify").display());
-    let broker = Broker::start_by(&["env", &socket, "setsid"], data.path(), &["--shards", "2", "--config", file.to_str().unwrap()]);
+    let broker =
+        Broker::start_by(CORELINE, &["env", &socket, "setsid"], data.path(), &["--shards", "2", "--config", file.to_str().unwrap()]);
     heard("READY=1");
     assert!(tool(&broker, &["topic", "create", "t"], b"").0);
     let large = [b'x'; 3000];
@@ -82,17 +79,18 @@ fn a_reload_takes_what_is_dynamic_and_names_the_rest() {
     }
     broker.stop();
     assert!(log.wait_for(" stopped").is_some(), "{}", log.text());
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::start(CORELINE, data.path(), &[]);
     assert!(!broker.log.text().contains("not clean"), "{}", broker.log.text());
 }
 
 #[test]
 fn a_closed_terminal_stops_the_broker_cleanly() {
+    needs!("script");
     let (data, log) = (dir(), dir());
     let log = log.path().join("log");
     let broker = format!(
         "exec {} serve --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --data-dir {} 2>{}",
-        env!("CARGO_BIN_EXE_coreline"),
+        CORELINE,
         data.path().display(),
         log.display()
     );
@@ -104,7 +102,7 @@ fn a_closed_terminal_stops_the_broker_cleanly() {
     terminal.wait().unwrap();
     wait_in(&log, "SIGHUP: stopping");
     wait_in(&log, " stopped");
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::start(CORELINE, data.path(), &[]);
     assert!(!broker.log.text().contains("not clean"), "{}", broker.log.text());
 }
 
@@ -149,7 +147,7 @@ fn a_folder_of_somebody_else_is_refused_and_left_as_it_is() {
     ] {
         let before = (folder != Path::new("/")).then(|| tree(folder));
         let args = ["--data-dir", folder.to_str().unwrap(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
-        let (code, said) = refused(&args, |_| {});
+        let (code, said) = refused(CORELINE, &args, |_| {});
         assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
         assert!(said[0].contains(expected) && said[0].contains("--data-dir"), "{said:?}");
         assert_eq!(before, (folder != Path::new("/")).then(|| tree(folder)), "nothing was written");

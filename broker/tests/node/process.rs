@@ -1,7 +1,4 @@
 //! The real process: start, stop, refusals in one sentence, hostile bytes on its listener; with one shard and with two.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -9,10 +6,12 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use common::{Broker, PATIENCE, command, connect, correlation_id, dir, frame, read_frame, refused};
+use coreline_testkit::{self as testkit, Broker, PATIENCE, command, connect, correlation_id, dir, frame, needs, read_frame, refused};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+
+use crate::CORELINE;
 
 /// ApiVersions, in the version that an old client would use.
 const API_VERSIONS: i16 = 18;
@@ -36,7 +35,7 @@ fn is_alive(broker: &Broker) {
 fn starts_answers_and_stops_cleanly() {
     both(|shards| {
         let data = dir();
-        let broker = Broker::start(data.path(), &["--shards", shards]);
+        let broker = Broker::start(CORELINE, data.path(), &["--shards", shards]);
         is_alive(&broker);
         assert_eq!(broker.http("GET /health HTTP/1.1"), (200, "ok\n".into()));
         assert_eq!(broker.http("GET /ready HTTP/1.1"), (200, "ready\n".into()));
@@ -48,11 +47,11 @@ fn starts_answers_and_stops_cleanly() {
         broker.stop();
         assert!(log.wait_for(" stopped").is_some(), "{}", log.text());
         // Again on the same directory, with another number of shards.
-        let broker = Broker::start(data.path(), &["--shards", "3"]);
+        let broker = Broker::start(CORELINE, data.path(), &["--shards", "3"]);
         assert!(!broker.log.text().contains("not clean"), "{}", broker.log.text());
         is_alive(&broker);
         broker.kill();
-        let broker = Broker::start(data.path(), &["--shards", shards]);
+        let broker = Broker::start(CORELINE, data.path(), &["--shards", shards]);
         assert!(broker.log.text().contains("not clean"), "a killed process leaves no mark:\n{}", broker.log.text());
         broker.stop();
     });
@@ -62,7 +61,7 @@ fn starts_answers_and_stops_cleanly() {
 fn a_stop_closes_quiet_connections_and_does_not_wait_for_half_a_request() {
     both(|shards| {
         let data = dir();
-        let broker = Broker::start(data.path(), &["--shards", shards]);
+        let broker = Broker::start(CORELINE, data.path(), &["--shards", shards]);
         let mut quiet: Vec<_> = (0..20).map(|_| broker.connect()).collect();
         for stream in &mut quiet {
             stream.write_all(&frame(API_VERSIONS, 99, 1, &[0])).unwrap();
@@ -88,17 +87,20 @@ fn a_port_in_use_is_one_sentence() {
             let data = dir();
             let other = if flag == "--listen" { "--admin-listen" } else { "--listen" };
             let path = data.path().to_str().unwrap();
-            let (code, said) = refused(&["--shards", shards, "--data-dir", path, flag, &port, other, "127.0.0.1:0"], |_| {});
+            let (code, said) = refused(CORELINE, &["--shards", shards, "--data-dir", path, flag, &port, other, "127.0.0.1:0"], |_| {});
             assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
             assert!(said[0].contains(&port) && said[0].contains("in use"), "{said:?}");
         }
     });
     // Another broker is no different, although its listeners can be shared.
     let (data, second) = (dir(), dir());
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let path = second.path().to_str().unwrap();
-    let (code, said) =
-        refused(&["--shards", "2", "--data-dir", path, "--listen", &broker.addr.to_string(), "--admin-listen", "127.0.0.1:0"], |_| {});
+    let (code, said) = refused(
+        CORELINE,
+        &["--shards", "2", "--data-dir", path, "--listen", &broker.addr.to_string(), "--admin-listen", "127.0.0.1:0"],
+        |_| {},
+    );
     assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
     assert!(said[0].contains("in use"), "{said:?}");
 }
@@ -106,9 +108,9 @@ fn a_port_in_use_is_one_sentence() {
 #[test]
 fn a_data_directory_in_use_is_one_sentence() {
     let data = dir();
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::start(CORELINE, data.path(), &[]);
     let path = data.path().to_str().unwrap();
-    let (code, said) = refused(&["--data-dir", path, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"], |_| {});
+    let (code, said) = refused(CORELINE, &["--data-dir", path, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"], |_| {});
     assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
     assert!(said[0].contains(path) && said[0].contains("in use") && said[0].contains("--data-dir"), "{said:?}");
     is_alive(&broker);
@@ -117,15 +119,15 @@ fn a_data_directory_in_use_is_one_sentence() {
 #[test]
 fn a_data_directory_of_another_node_or_of_no_use_is_one_sentence() {
     let data = dir();
-    Broker::start(data.path(), &["--node-id", "4"]).stop();
+    Broker::start(CORELINE, data.path(), &["--node-id", "4"]).stop();
     let path = data.path().to_str().unwrap();
     let ports = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
-    let (code, said) = refused(&[&["--data-dir", path, "--node-id", "5"], &ports[..]].concat(), |_| {});
+    let (code, said) = refused(CORELINE, &[&["--data-dir", path, "--node-id", "5"], &ports[..]].concat(), |_| {});
     assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
     assert!(said[0].contains("node 4") && said[0].contains("node 5"), "{said:?}");
     let file = data.path().join("file");
     std::fs::write(&file, "x").unwrap();
-    let (code, said) = refused(&[&["--data-dir", file.to_str().unwrap()], &ports[..]].concat(), |_| {});
+    let (code, said) = refused(CORELINE, &[&["--data-dir", file.to_str().unwrap()], &ports[..]].concat(), |_| {});
     assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
     assert!(said[0].contains("not a directory"), "{said:?}");
 }
@@ -160,7 +162,7 @@ fn a_host_without_io_uring_is_one_sentence() {
     let data = dir();
     let args = ["--data-dir", data.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
     for (errno, expected) in [(libc::EPERM, "seccomp"), (libc::ENOSYS, "seccomp filter")] {
-        let (code, said) = refused(&args, |command| forbid_io_uring(command, errno as u32));
+        let (code, said) = refused(CORELINE, &args, |command| forbid_io_uring(command, errno as u32));
         assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
         // On a host where io_uring is switched off as a whole that is what is said.
         assert!(said[0].contains("io_uring") && (said[0].contains(expected) || said[0].contains("sysctl")), "{said:?}");
@@ -172,9 +174,9 @@ fn little_locked_memory_is_enough_or_one_sentence() {
     let limits = |command: &mut Command, bytes: u64| limit(command, libc::RLIMIT_MEMLOCK, bytes);
     let data = dir();
     // Just what the executor insists on: the rings run with memory that is not registered.
-    Broker::start_with(data.path(), &["--shards", "2"], |command| limits(command, 512 * 1024)).stop();
+    Broker::start_with(CORELINE, data.path(), &["--shards", "2"], |command| limits(command, 512 * 1024)).stop();
     let args = ["--data-dir", data.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
-    let (code, said) = refused(&args, |command| limits(command, 0));
+    let (code, said) = refused(CORELINE, &args, |command| limits(command, 0));
     assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
     assert!(said[0].contains("ulimit -l"), "{said:?}");
 }
@@ -183,7 +185,7 @@ fn little_locked_memory_is_enough_or_one_sentence() {
 fn few_open_files_are_one_sentence() {
     let data = dir();
     let args = ["--data-dir", data.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
-    let (code, said) = refused(&args, |command| limit(command, libc::RLIMIT_NOFILE, 1023));
+    let (code, said) = refused(CORELINE, &args, |command| limit(command, libc::RLIMIT_NOFILE, 1023));
     assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
     assert!(said[0].contains("1023") && said[0].contains("ulimit -n"), "{said:?}");
 }
@@ -243,7 +245,7 @@ const DMA_LATENCY: &str = "/dev/cpu_dma_latency";
 #[test]
 fn nothing_is_held_unasked() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     assert!(!holds(&broker, DMA_LATENCY));
     assert_eq!(status(&broker, "VmLck:"), 0);
     assert!(!kernel_has_huge_pages() || status(&broker, "THP_enabled:") == 0);
@@ -255,7 +257,7 @@ fn what_the_settings_ask_for_is_held_as_far_as_the_rights_go() {
     let data = dir();
     let asked =
         ["--shards", "2", "--set", "runtime.cpu.latency.us=50", "--set", "runtime.memory.lock=true", "--set", "runtime.huge.pages=true"];
-    let broker = Broker::start(data.path(), &asked);
+    let broker = Broker::start(CORELINE, data.path(), &asked);
     let log = broker.log.text();
     // Whoever runs the test: what this process may do, its child may.
     let may_bound = std::fs::OpenOptions::new().write(true).open(DMA_LATENCY).is_ok();
@@ -278,8 +280,9 @@ fn what_the_settings_ask_for_is_held_as_far_as_the_rights_go() {
 #[test]
 fn memory_beyond_the_limit_is_not_locked_and_that_is_said() {
     let data = dir();
-    let broker =
-        Broker::start_with(data.path(), &["--set", "runtime.memory.lock=true"], |command| limit(command, libc::RLIMIT_MEMLOCK, 1 << 20));
+    let broker = Broker::start_with(CORELINE, data.path(), &["--set", "runtime.memory.lock=true"], |command| {
+        limit(command, libc::RLIMIT_MEMLOCK, 1 << 20)
+    });
     let log = broker.log.text();
     let line = log.lines().find(|line| line.contains("runtime.memory.lock")).unwrap_or_else(|| panic!("{log}"));
     assert!(line.contains("WARN") && line.contains("RLIMIT_MEMLOCK is 1048576") && line.contains("LimitMEMLOCK=infinity"), "{line}");
@@ -301,7 +304,7 @@ fn closes(broker: &Broker, what: &[u8], reason: &str) {
 fn hostile_bytes_close_their_connection_and_nothing_else() {
     both(|shards| {
         let data = dir();
-        let broker = Broker::start(data.path(), &["--shards", shards, "--set", "socket.request.max.bytes=2000000"]);
+        let broker = Broker::start(CORELINE, data.path(), &["--shards", shards, "--set", "socket.request.max.bytes=2000000"]);
         let mut bystander = broker.connect();
         closes(&broker, &[0xff, 0xff, 0xff, 0xff], "a frame of -1 bytes");
         closes(&broker, &0i32.to_be_bytes(), "a frame of 0 bytes");
@@ -341,7 +344,7 @@ fn hostile_bytes_close_their_connection_and_nothing_else() {
 fn a_log_that_nobody_reads_stops_nobody() {
     both(|shards| {
         let data = dir();
-        let mut command = common::command();
+        let mut command = testkit::command(CORELINE);
         command
             .args(["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--shards", shards, "--data-dir"])
             .arg(data.path());
@@ -375,7 +378,7 @@ fn a_log_that_nobody_reads_stops_nobody() {
 #[test]
 fn a_log_that_is_never_read_does_not_hold_up_the_end() {
     let data = dir();
-    let mut command = common::command();
+    let mut command = testkit::command(CORELINE);
     command
         .args(["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--set", "log.level=trace", "--data-dir"])
         .arg(data.path());
@@ -397,7 +400,7 @@ fn twenty_thousand_requests_at_once_are_answered_in_order() {
     const REQUESTS: i32 = 20_000;
     both(|shards| {
         let data = dir();
-        let broker = Broker::start(data.path(), &["--shards", shards]);
+        let broker = Broker::start(CORELINE, data.path(), &["--shards", shards]);
         let mut stream = broker.connect();
         let mut reader = stream.try_clone().unwrap();
         let writer = std::thread::spawn(move || {
@@ -423,7 +426,7 @@ fn twenty_thousand_requests_at_once_are_answered_in_order() {
 #[test]
 fn a_client_that_does_not_read_is_not_read_either() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let mut stream = broker.connect();
     stream.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
     // Far more answers than the socket and the broker's bound hold.
@@ -445,7 +448,7 @@ fn a_client_that_does_not_read_is_not_read_either() {
 #[test]
 fn requests_byte_by_byte_and_cut_in_the_middle() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let request = frame(API_VERSIONS, 99, 5, &[0]);
     let mut slow = broker.connect();
     for byte in &request {
@@ -467,7 +470,7 @@ fn requests_byte_by_byte_and_cut_in_the_middle() {
 #[test]
 fn idle_connections_are_closed() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2", "--set", "connections.max.idle.ms=1000"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2", "--set", "connections.max.idle.ms=1000"]);
     let mut stream = broker.connect();
     let before = Instant::now();
     stream.write_all(&frame(API_VERSIONS, 99, 5, &[0])).unwrap();
@@ -480,7 +483,7 @@ fn idle_connections_are_closed() {
 #[test]
 fn too_many_connections_are_refused_and_places_come_back() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2", "--set", "max.connections.per.ip=5"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2", "--set", "max.connections.per.ip=5"]);
     let mut kept = Vec::new();
     for _ in 0..5 {
         let mut stream = broker.connect();
@@ -508,13 +511,13 @@ fn too_many_connections_are_refused_and_places_come_back() {
 #[test]
 fn half_a_request_that_stalls_is_closed_and_silence_is_not() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut stalled = broker.connect();
     stalled.write_all(&frame(API_VERSIONS, 99, 5, &[0])[..10]).unwrap();
     let mut silent = broker.connect();
     // Behind a long poll waits a request that is large, and one of a client that has gone.
     let create = ["topic", "create", "t", "-p", "1", "-b", &broker.addr.to_string()];
-    assert!(command().args(create).output().unwrap().status.success());
+    assert!(command(CORELINE).args(create).output().unwrap().status.success());
     let [none, long, one] = [-1, i32::MAX, 1].map(i32::to_be_bytes);
     let poll = frame(1, 4, 1, &[&none[..], &long, &one, &long, &[0], &one, &[0, 1, b't'], &one, &[0; 12], &long].concat());
     let mut large = broker.connect();
@@ -542,9 +545,9 @@ fn half_a_request_that_stalls_is_closed_and_silence_is_not() {
 #[test]
 fn large_requests_do_not_wait_for_long_and_large_headers_end_the_connection() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let create = ["topic", "create", "t", "-p", "1", "-b", &broker.addr.to_string()];
-    assert!(command().args(create).output().unwrap().status.success());
+    assert!(command(CORELINE).args(create).output().unwrap().status.success());
     // An unknown tagged field of so many bytes.
     let padding = |bytes: usize| {
         let mut size = bytes;
@@ -577,9 +580,10 @@ fn large_requests_do_not_wait_for_long_and_large_headers_end_the_connection() {
 /// A thread without an I/O class gets one from its CPU policy, and the disk's scheduler then lets one class hold back the other.
 #[test]
 fn all_threads_have_the_same_io_class() {
+    needs!("ionice");
     for (started_by, class) in [(["ionice", "-c0"], "best-effort"), (["ionice", "-c3"], "idle")] {
         let dir = tempfile::tempdir_in("/dev/shm").unwrap();
-        let broker = Broker::start_by(&started_by, dir.path(), &["--shards", "1", "--set", "journal.file.bytes=262144"]);
+        let broker = Broker::start_by(CORELINE, &started_by, dir.path(), &["--shards", "1", "--set", "journal.file.bytes=262144"]);
         let mut names = String::new();
         for thread in std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap().flatten() {
             let found = Command::new("ionice").arg("-p").arg(thread.file_name()).output().unwrap();
@@ -597,7 +601,7 @@ fn all_threads_have_the_same_io_class() {
 #[test]
 fn reading_the_settings_takes_no_huge_pages() {
     let dir = dir();
-    let broker = Broker::start(dir.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, dir.path(), &["--shards", "1"]);
     let memory = std::fs::read_to_string(format!("/proc/{}/smaps_rollup", broker.pid())).unwrap();
     let huge_kb = memory.lines().find_map(|line| line.strip_prefix("AnonHugePages:")?.trim_end_matches("kB").trim().parse::<u64>().ok());
     // The allocator may touch its first pages before `main`.

@@ -3,10 +3,6 @@
 //! -9.
 //!
 //! The figures on a quiet machine with a release build come from `bench-harness/clients/storage.py`.
-#![allow(clippy::unwrap_used)]
-
-#[path = "common/mod.rs"]
-mod common;
 
 use std::fs::File;
 use std::io::Write;
@@ -15,19 +11,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use common::{Broker, PATIENCE, dir, frame, read_frame};
+use coreline_testkit::frames::{ask_bytes, string};
+use coreline_testkit::machine;
+use coreline_testkit::{Broker, PATIENCE, dir, needs};
 use coreline_wire::record::{BatchBuilder, Compression};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-fn ask(stream: &mut TcpStream, api_key: i16, version: i16, body: &[u8]) -> Vec<u8> {
-    stream.write_all(&frame(api_key, version, 1, body)).unwrap();
-    read_frame(stream).unwrap().split_off(4)
-}
-
-fn string(text: &str) -> Vec<u8> {
-    [&(text.len() as i16).to_be_bytes()[..], text.as_bytes()].concat()
-}
+use crate::CORELINE;
 
 /// CreateTopics v2 of one topic.
 fn create(stream: &mut TcpStream, topic: &str, partitions: i32) {
@@ -48,7 +38,7 @@ fn create_with(stream: &mut TcpStream, topic: &str, partitions: i32, configs: &[
     }
     body.extend(60_000i32.to_be_bytes());
     body.push(0);
-    let answer = ask(stream, 19, 2, &body);
+    let answer = ask_bytes(stream, 19, 2, &body);
     assert_eq!(answer[10 + topic.len()..12 + topic.len()], [0, 0], "{topic} is not created: {answer:?}");
 }
 
@@ -66,7 +56,7 @@ fn produce(stream: &mut TcpStream, topic: &str, partitions: impl ExactSizeIterat
         body.extend((batch.len() as i32).to_be_bytes());
         body.extend(batch);
     }
-    let answer = ask(stream, 0, 7, &body);
+    let answer = ask_bytes(stream, 0, 7, &body);
     for part in answer[10 + topic.len()..].chunks(30).take(count) {
         assert_eq!(part[4..6], [0, 0], "a partition refuses: {part:?}");
     }
@@ -85,7 +75,7 @@ fn fetch(stream: &mut TcpStream, topic: &str, partition: i32, offset: i64, max_b
     body.extend(partition.to_be_bytes());
     body.extend(offset.to_be_bytes());
     body.extend(max_bytes.to_be_bytes());
-    let answer = ask(stream, 1, 4, &body);
+    let answer = ask_bytes(stream, 1, 4, &body);
     let part = &answer[14 + topic.len()..];
     assert_eq!(part[4..6], [0, 0], "fetch at {offset} fails");
     // No aborted transactions: their count is 0 or -1.
@@ -133,7 +123,7 @@ fn delete_records(stream: &mut TcpStream, topic: &str, partitions: impl ExactSiz
         body.extend((-1i64).to_be_bytes());
     }
     body.extend(60_000i32.to_be_bytes());
-    let answer = ask(stream, 21, 0, &body);
+    let answer = ask_bytes(stream, 21, 0, &body);
     for part in answer[14 + topic.len()..].chunks(14).take(count) {
         assert_eq!(part[12..14], [0, 0], "a partition refuses: {part:?}");
     }
@@ -144,7 +134,7 @@ fn delete_records(stream: &mut TcpStream, topic: &str, partitions: impl ExactSiz
 #[test]
 fn requests_over_two_shards_do_not_lock_each_other_out() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut stream = broker.connect();
     create_with(&mut stream, "t", 8, &[("cleanup.policy", "compact,delete")]);
     let mut builder = BatchBuilder::new().compression(Compression::Gzip, None);
@@ -180,11 +170,13 @@ fn requests_over_two_shards_do_not_lock_each_other_out() {
 /// Idle connections take all descriptors that they get: the last ones are for what is written.
 #[test]
 fn clients_cannot_take_the_descriptors_that_checkpoints_need() {
-    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-    setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
+    needs!("prlimit");
+    if !machine::allows_open_files(2048) {
+        return;
+    }
     let data = dir();
     let args = ["--shards", "1", "--set", "journal.file.bytes=1048576", "--set", "log.segment.bytes=1048576"];
-    let broker = Broker::start_with(data.path(), &args, |command| {
+    let broker = Broker::start_with(CORELINE, data.path(), &args, |command| {
         let mut limited = Command::new("prlimit");
         limited.arg("--nofile=1024").arg(command.get_program()).args(command.get_args()).env("NO_COLOR", "1");
         limited.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -223,7 +215,7 @@ fn cold_records_come_whole_and_in_order_with_and_without_sendfile() {
     let folder = dir();
     // Little memory, so that hardly anything can be answered from the tail.
     let common = ["--shards", "2", "--set", "tail.memory.bytes=2097152", "--set", "log.segment.bytes=4194304"];
-    let broker = Broker::start(folder.path(), &common);
+    let broker = Broker::start(CORELINE, folder.path(), &common);
     let mut stream = broker.connect();
     create(&mut stream, "cold", 2);
     for i in 0..90u8 {
@@ -233,7 +225,8 @@ fn cold_records_come_whole_and_in_order_with_and_without_sendfile() {
     broker.stop();
 
     for sendfile in ["true", "false"] {
-        let broker = Broker::start(folder.path(), &[&common[..], &["--set", &format!("segment.sendfile.enable={sendfile}")]].concat());
+        let broker =
+            Broker::start(CORELINE, folder.path(), &[&common[..], &["--set", &format!("segment.sendfile.enable={sendfile}")]].concat());
         assert!(drop_from_cache(folder.path()) > 20_000_000);
         // Two at the same place, each on a connection of its own.
         let readers: Vec<_> = (0..2)
@@ -287,7 +280,7 @@ fn requests_over_many_partitions_give_way(broker: &Broker, stream: &mut TcpStrea
         [&head[..], &[0], &parts].concat()
     };
     let end = {
-        let answer = ask(stream, 2, 1, &[&p4(-1)[..], &of_all(topic, 1, |p| p_and(p, &(-1i64).to_be_bytes()))].concat());
+        let answer = ask_bytes(stream, 2, 1, &[&p4(-1)[..], &of_all(topic, 1, |p| p_and(p, &(-1i64).to_be_bytes()))].concat());
         i64::from_be_bytes(answer[answer.len() - 8..].try_into().unwrap())
     };
     let produce = |acks: i16| {
@@ -321,7 +314,7 @@ fn requests_over_many_partitions_give_way(broker: &Broker, stream: &mut TcpStrea
     ];
     for (name, key, version, body, loops) in kinds {
         let before = broker.metric("coreline_gave_way_total");
-        ask(stream, key, version, &body);
+        ask_bytes(stream, key, version, &body);
         let gave_way = broker.metric("coreline_gave_way_total") - before;
         let least = (loops * (partitions / STEPS_PER_TURN)).max(1);
         assert!(gave_way >= f64::from(least), "{name} over {partitions} partitions gave way {gave_way} times, not {least}");
@@ -334,7 +327,7 @@ fn many_partitions_take_little_memory_and_few_descriptors_and_survive_a_kill() {
     const FILES: f64 = 64.0;
     let folder = dir();
     let args = ["--shards", "1", "--set", "segment.files.max=64"];
-    let broker = Broker::start(folder.path(), &args);
+    let broker = Broker::start(CORELINE, folder.path(), &args);
     let mut stream = broker.connect();
     // What the first topic and the first requests cost is not the partitions'.
     create(&mut stream, "first", 1);
@@ -353,7 +346,7 @@ fn many_partitions_take_little_memory_and_few_descriptors_and_survive_a_kill() {
     produce(&mut stream, "many", 0..PARTITIONS, &batch(8, 200));
     broker.kill();
 
-    let broker = Broker::start(folder.path(), &args);
+    let broker = Broker::start(CORELINE, folder.path(), &args);
     let mut stream = broker.connect();
     produce(&mut stream, "many", 0..PARTITIONS, &batch(9, 200));
     for partition in (0..PARTITIONS).step_by(37) {
@@ -402,7 +395,7 @@ fn each_durability_class_keeps_over_a_kill_what_it_promises() {
         "--set",
         "log.segment.bytes=1048576",
     ];
-    let mut broker = Broker::start(data.path(), &args);
+    let mut broker = Broker::start(CORELINE, data.path(), &args);
     let mut stream = broker.connect();
     CLASSES.iter().for_each(|class| create_with(&mut stream, class, 1, &[("durability.class", class)]));
     let mut sent: Vec<Vec<Vec<u8>>> = vec![Vec::new(); CLASSES.len()];
@@ -422,7 +415,7 @@ fn each_durability_class_keeps_over_a_kill_what_it_promises() {
             }
         }
         broker.kill();
-        broker = Broker::start(data.path(), &args);
+        broker = Broker::start(CORELINE, data.path(), &args);
         stream = broker.connect();
         for (index, class) in CLASSES.iter().enumerate() {
             let found = batches(&mut stream, class);

@@ -1,10 +1,6 @@
 //! What clients rely on when they send requests, with a real process of several shards: no answer is older than the answers before it,
 //! batches keep their order, what follows a request is ignored, text in any encoding is read, old versions get codes that they know, and a
 //! session tells what became of its topics.
-#![allow(clippy::unwrap_used)]
-
-#[path = "common/mod.rs"]
-mod common;
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -12,7 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use common::{Broker, dir, frame, read_frame};
+use coreline_testkit::frames::{ask, receive, send};
+use coreline_testkit::{self as testkit, Broker, dir, frame, read_frame};
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::record::attributes::Compression;
@@ -26,38 +23,13 @@ use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FindCoordinatorRequest, GroupId, ListOffsetsRequest, MetadataRequest,
     OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, TopicName,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use uuid::Uuid;
+
+use crate::CORELINE;
 
 /// Longer than any test: who waits for its end fails.
 const LONG: Duration = Duration::from_secs(600);
-
-fn send<Q: Request>(stream: &mut TcpStream, version: i16, request: &Q) {
-    let mut body = BytesMut::new();
-    if Q::header_version(version) == 2 {
-        // The header's tags.
-        body.extend_from_slice(&[0]);
-    }
-    request.encode(&mut body, version).unwrap();
-    stream.write_all(&frame(Q::KEY, version, 1, &body)).unwrap();
-}
-
-fn receive<Q: Request>(stream: &mut TcpStream, version: i16) -> Q::Response
-where
-    Q::Response: Decodable + HeaderVersion,
-{
-    let header_bytes = if Q::Response::header_version(version) == 1 { 5 } else { 4 };
-    let mut body = Bytes::from(read_frame(stream).expect("an answer")).split_off(header_bytes);
-    Q::Response::decode(&mut body, version).unwrap()
-}
-
-fn ask<Q: Request>(stream: &mut TcpStream, version: i16, request: &Q) -> Q::Response
-where
-    Q::Response: Decodable + HeaderVersion,
-{
-    send(stream, version, request);
-    receive::<Q>(stream, version)
-}
 
 fn name(text: &str) -> TopicName {
     TopicName(StrBytes::from_string(text.to_string()))
@@ -122,7 +94,7 @@ fn offset_of(topic: &str, partition: i32) -> (OffsetFetchRequest, impl Fn(i64) -
 fn an_answer_behind_a_long_poll_is_not_older_than_it() {
     const PARTITIONS: i32 = 6;
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "3"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "3"]);
     let mut other = broker.connect();
     create(&mut other, "t", PARTITIONS);
     while ask(&mut other, 2, &FindCoordinatorRequest::default().with_key("g".into())).error_code != 0 {}
@@ -232,12 +204,12 @@ fn odd_frame(api: ApiKey, version: i16, client_id: &[u8], body: &[u8]) -> Vec<u8
 #[test]
 fn what_follows_a_request_is_ignored_and_text_that_is_no_utf_8_is_read() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut stream = broker.connect();
     let mut answered = |what: &str, frame: &[u8]| {
         stream.write_all(frame).unwrap();
         let answer = read_frame(&mut stream).unwrap_or_else(|| panic!("{what} closes the connection:\n{}", broker.log.text()));
-        assert_eq!(common::correlation_id(&answer), 7, "{what}");
+        assert_eq!(testkit::correlation_id(&answer), 7, "{what}");
         answer
     };
     for spec in api::ALL {
@@ -264,7 +236,7 @@ fn what_follows_a_request_is_ignored_and_text_that_is_no_utf_8_is_read() {
 #[test]
 fn a_session_tells_what_became_of_its_topics() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut stream = broker.connect();
     let ids = ["gone", "again"].map(|topic| create(&mut stream, topic, 1));
     let topics: Vec<_> =
@@ -303,13 +275,13 @@ fn remove_logs(folder: &Path) -> usize {
 #[test]
 fn a_partition_without_its_files_is_told_in_codes_that_the_client_knows() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let mut stream = broker.connect();
     create(&mut stream, "t", 1);
     produce(&mut stream, "t", 0);
     broker.stop();
     assert!(remove_logs(&data.path().join("topics")) > 0);
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let mut stream = broker.connect();
     for (version, code) in [(4, 6), (5, 6), (6, 56), (12, 56)] {
         let request = long_poll(FetchTopic::default().with_topic(name("t")), 0, 0).with_max_wait_ms(0);
@@ -329,7 +301,7 @@ fn there_are_no_access_rules_and_clients_are_told_so() {
     use kafka_protocol::protocol::Decodable;
 
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let mut stream = broker.connect();
     let mut ask = |api: ApiKey, version: i16, body: BytesMut| {
         stream.write_all(&odd_frame(api, version, b"test", &body)).unwrap();
@@ -368,7 +340,7 @@ fn there_are_no_access_rules_and_clients_are_told_so() {
 fn batches_keep_their_order_whatever_it_takes_to_look_at_them() {
     const BATCHES: i32 = 120;
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut stream = broker.connect();
     create(&mut stream, "ordered", 1);
     let noise: Vec<u8> =
@@ -398,7 +370,7 @@ fn batches_keep_their_order_whatever_it_takes_to_look_at_them() {
 fn a_session_at_the_end_of_its_logs_misses_nothing() {
     const PARTITIONS: i32 = 6;
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "3"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "3"]);
     let (mut consumer, mut producer) = (broker.connect(), broker.connect());
     create(&mut producer, "t", PARTITIONS + 1);
     let from = |partition, offset| long_poll(FetchTopic::default().with_topic(name("t")), partition, offset);

@@ -1,9 +1,5 @@
 //! What goes and what stays, of a real process: deleted topics (also when it is killed in the middle), old segments, superseded records;
 //! settings altered meanwhile.
-#![allow(clippy::unwrap_used)]
-
-#[path = "common/mod.rs"]
-mod common;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -12,18 +8,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use common::{Broker, PATIENCE, dir, frame, read_frame};
+use coreline_testkit::frames::{ask_bytes, string};
+use coreline_testkit::{Broker, PATIENCE, dir};
 use coreline_wire::record::validate::records;
 use coreline_wire::record::{BatchBuilder, Batches, Origin};
 
-fn ask(stream: &mut TcpStream, api_key: i16, version: i16, body: &[u8]) -> Vec<u8> {
-    stream.write_all(&frame(api_key, version, 1, body)).unwrap();
-    read_frame(stream).unwrap().split_off(4)
-}
-
-fn string(text: &str) -> Vec<u8> {
-    [&(text.len() as i16).to_be_bytes()[..], text.as_bytes()].concat()
-}
+use crate::CORELINE;
 
 /// CreateTopics v2 of one topic with one partition.
 fn create(stream: &mut TcpStream, topic: &str, configs: &[(&str, &str)]) {
@@ -39,21 +29,21 @@ fn create(stream: &mut TcpStream, topic: &str, configs: &[(&str, &str)]) {
     }
     body.extend(60_000i32.to_be_bytes());
     body.push(0);
-    let answer = ask(stream, 19, 2, &body);
+    let answer = ask_bytes(stream, 19, 2, &body);
     assert_eq!(answer[10 + topic.len()..12 + topic.len()], [0, 0], "{topic} is not created: {answer:?}");
 }
 
 /// DeleteTopics v1.
 fn delete(stream: &mut TcpStream, topic: &str) {
     let body = [&1i32.to_be_bytes()[..], &string(topic), &60_000i32.to_be_bytes()].concat();
-    let answer = ask(stream, 20, 1, &body);
+    let answer = ask_bytes(stream, 20, 1, &body);
     assert_eq!(answer[answer.len() - 2..], [0, 0], "{topic} is not deleted: {answer:?}");
 }
 
 /// IncrementalAlterConfigs v0: sets one setting of a topic.
 fn alter(stream: &mut TcpStream, topic: &str, key: &str, value: &str) {
     let body = [&1i32.to_be_bytes()[..], &[2], &string(topic), &1i32.to_be_bytes(), &string(key), &[0], &string(value), &[0]].concat();
-    let answer = ask(stream, 44, 0, &body);
+    let answer = ask_bytes(stream, 44, 0, &body);
     assert_eq!(answer[8..10], [0, 0], "{key} is not set: {answer:?}");
 }
 
@@ -62,7 +52,7 @@ fn produce(stream: &mut TcpStream, topic: &str, batch: &[u8]) -> i64 {
     let mut body = [&(-1i16).to_be_bytes()[..], &(-1i16).to_be_bytes(), &60_000i32.to_be_bytes(), &1i32.to_be_bytes()].concat();
     body.extend(string(topic));
     body.extend([&1i32.to_be_bytes()[..], &0i32.to_be_bytes(), &(batch.len() as i32).to_be_bytes(), batch].concat());
-    let answer = ask(stream, 0, 7, &body);
+    let answer = ask_bytes(stream, 0, 7, &body);
     let part = &answer[10 + topic.len()..];
     assert_eq!(part[4..6], [0, 0], "refused: {answer:?}");
     i64::from_be_bytes(part[6..14].try_into().unwrap())
@@ -78,7 +68,7 @@ fn list_offset(stream: &mut TcpStream, topic: &str, timestamp: i64) -> i64 {
         &0i32.to_be_bytes(),
         &timestamp.to_be_bytes(),
     ];
-    let answer = ask(stream, 2, 1, &body.concat());
+    let answer = ask_bytes(stream, 2, 1, &body.concat());
     let part = &answer[10 + topic.len()..];
     assert_eq!(part[4..6], [0, 0], "no offset: {answer:?}");
     i64::from_be_bytes(part[14..22].try_into().unwrap())
@@ -92,7 +82,7 @@ fn consume(stream: &mut TcpStream, topic: &str, mut offset: i64) -> Vec<(i64, Ve
         let mut body = [&(-1i32).to_be_bytes()[..], &1i32.to_be_bytes(), &1i32.to_be_bytes(), &(1i32 << 20).to_be_bytes(), &[0]].concat();
         body.extend([&1i32.to_be_bytes()[..], &string(topic), &1i32.to_be_bytes(), &0i32.to_be_bytes()].concat());
         body.extend([&offset.to_be_bytes()[..], &(1i32 << 20).to_be_bytes()].concat());
-        let answer = ask(stream, 1, 4, &body);
+        let answer = ask_bytes(stream, 1, 4, &body);
         let part = &answer[14 + topic.len()..];
         assert_eq!(part[4..6], [0, 0], "fetch at {offset} fails");
         let high_watermark = i64::from_be_bytes(part[6..14].try_into().unwrap());
@@ -146,7 +136,7 @@ const SMALL: (&str, &str) = ("segment.bytes", "1048576");
 #[test]
 fn a_deleted_topic_goes_also_when_the_process_is_killed_and_its_name_is_free_at_once() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut stream = broker.connect();
     for round in 0..4 {
         create(&mut stream, "again", &[SMALL]);
@@ -163,7 +153,7 @@ fn a_deleted_topic_goes_also_when_the_process_is_killed_and_its_name_is_free_at_
     let foreign = data.path().join("topics").join("AAAAAAAAAAAAAAAAAAAAAQ-0");
     std::fs::create_dir(&foreign).unwrap();
     std::fs::write(foreign.join("00000000000000000000.log"), b"somebody's data").unwrap();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     until("the files of the deleted topics go", || partitions(data.path()).len() == 2);
     assert!(broker.log.text().contains("kept the files"), "{}", broker.log.text());
     assert_eq!(std::fs::read(foreign.join("00000000000000000000.log")).unwrap(), b"somebody's data");
@@ -172,7 +162,7 @@ fn a_deleted_topic_goes_also_when_the_process_is_killed_and_its_name_is_free_at_
     assert_eq!(found.iter().map(|(at, key, _)| (*at, key.as_slice())).collect::<Vec<_>>(), [(0, &b"new"[..])]);
     broker.stop();
     // And once more: nothing of it is named again.
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::start(CORELINE, data.path(), &[]);
     assert_eq!(partitions(data.path()).len(), 2);
     broker.stop();
 }
@@ -180,7 +170,7 @@ fn a_deleted_topic_goes_also_when_the_process_is_killed_and_its_name_is_free_at_
 #[test]
 fn retention_follows_its_settings_at_once_and_frees_files() {
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1", "--set", "log.retention.check.interval.ms=50"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1", "--set", "log.retention.check.interval.ms=50"]);
     let mut stream = broker.connect();
     create(&mut stream, "old", &[SMALL, ("retention.ms", "-1"), ("message.timestamp.type", "CreateTime")]);
     for i in 0..12 {
@@ -200,7 +190,7 @@ fn retention_follows_its_settings_at_once_and_frees_files() {
     until("the last file goes", || segments(&folder) <= 1);
     assert_eq!(produce(&mut stream, "old", &batch(T0, "next", 10)), 12);
     broker.kill();
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::start(CORELINE, data.path(), &[]);
     let mut stream = broker.connect();
     assert!([12, 13].contains(&list_offset(&mut stream, "old", -2)));
     broker.stop();
@@ -210,7 +200,7 @@ fn retention_follows_its_settings_at_once_and_frees_files() {
 fn compaction_keeps_the_newest_record_of_each_key() {
     let data = dir();
     let cleaner = ["--shards", "1", "--set", "log.cleaner.backoff.ms=50"];
-    let broker = Broker::start(data.path(), &cleaner);
+    let broker = Broker::start(CORELINE, data.path(), &cleaner);
     let mut stream = broker.connect();
     create(&mut stream, "keys", &[SMALL, ("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")]);
     let mut newest = BTreeMap::new();
@@ -230,7 +220,7 @@ fn compaction_keeps_the_newest_record_of_each_key() {
     until("few are left", || check(&mut stream) < 20);
     assert!(broker.metric("coreline_compacted_records_total") >= 20.0);
     broker.kill();
-    let broker = Broker::start(data.path(), &cleaner);
+    let broker = Broker::start(CORELINE, data.path(), &cleaner);
     let mut stream = broker.connect();
     assert!(check(&mut stream) < 20, "also after a kill");
     // The loop that compacts looks at their age too, long before the one for all others.

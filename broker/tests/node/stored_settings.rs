@@ -1,18 +1,17 @@
 //! Settings that a broker has stored, on the command line: refused at Kafka's bounds, named when they go before a given one, and taken away
 //! while the broker is stopped, so that none of them can keep its operator out.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use common::{Broker, dir, frame, read_frame};
+use coreline_testkit::{Broker, dir, frame, read_frame};
+
+use crate::CORELINE;
 
 /// Runs `coreline`; exit code, output and errors.
 fn coreline(args: &[&str]) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+    let mut command = Command::new(CORELINE);
     command.args(args).env("XDG_CONFIG_HOME", "/nowhere").env_remove("CORELINE_BROKERS").env_remove("CORELINE_PROFILE");
     let out = command.stdin(Stdio::null()).output().unwrap();
     (out.status.code(), String::from_utf8(out.stdout).unwrap(), String::from_utf8(out.stderr).unwrap())
@@ -36,7 +35,7 @@ fn answers(broker: &Broker) -> bool {
 fn a_stored_setting_that_keeps_everybody_out_is_taken_away_while_the_broker_is_stopped() {
     const CLOSED: &str = "max.connections.per.ip.overrides";
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let address = broker.addr.to_string();
     let set = |change: &str| coreline(&["config", "set", "broker", "1", change, "-b", &address]);
     let (code, _, why) = set("max.connections=0");
@@ -58,7 +57,7 @@ fn a_stored_setting_that_keeps_everybody_out_is_taken_away_while_the_broker_is_s
     assert!(code == Some(2) && why.contains("omit --data-dir"), "{why}");
     broker.stop();
 
-    let broker = Broker::start(data.path(), &["--shards", "1", "--set", "max.connections.per.ip.overrides=127.0.0.1:9"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1", "--set", "max.connections.per.ip.overrides=127.0.0.1:9"]);
     assert!(!answers(&broker), "what is stored goes before what is given, as in Kafka");
     let said = broker.log.text();
     assert!(
@@ -82,7 +81,7 @@ fn a_stored_setting_that_keeps_everybody_out_is_taken_away_while_the_broker_is_s
     let (code, found, _) = coreline(&["log", "verify", data.path().to_str().unwrap()]);
     assert_eq!(code, Some(0), "{found}");
 
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     assert!(answers(&broker));
     broker.stop();
 }
@@ -91,7 +90,7 @@ fn a_stored_setting_that_keeps_everybody_out_is_taken_away_while_the_broker_is_s
 fn settings_of_a_stopped_broker_are_checked_like_those_of_a_running_one() {
     let data = dir();
     assert!(stored(data.path(), &["list", "broker", "1"]).2.contains("is not a Coreline data directory"));
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let address = broker.addr.to_string();
     assert_eq!(coreline(&["topic", "create", "t", "-b", &address]).0, Some(0));
     broker.stop();
@@ -107,7 +106,7 @@ fn settings_of_a_stopped_broker_are_checked_like_those_of_a_running_one() {
     }
     assert_eq!(stored(data.path(), &["set", "topic", "t", "retention.ms=5000"]).0, Some(0));
     assert_eq!(stored(data.path(), &["set", "broker", "all", "num.io.threads=16"]).0, Some(0));
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let address = broker.addr.to_string();
     assert_eq!(coreline(&["config", "get", "topic", "t", "retention.ms", "-b", &address]).1, "5000\n");
     assert_eq!(coreline(&["config", "get", "broker", "1", "num.io.threads", "-b", &address]).1, "16\n");
@@ -121,7 +120,7 @@ fn a_broker_starts_with_kafkas_server_properties() {
     let text = "process.roles=broker,controller\r\nnode.id=1\r\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\r\ncontroller.listener.names=CONTROLLER\r\n\
                 log.retention.hours=24\r\nnum.io.threads=8\r\n";
     std::fs::write(&file, text).unwrap();
-    let broker = Broker::start(&data.path().join("data"), &["--shards", "1", "--config", file.to_str().unwrap()]);
+    let broker = Broker::start(CORELINE, &data.path().join("data"), &["--shards", "1", "--config", file.to_str().unwrap()]);
     let said = broker.log.text();
     let notes: Vec<&str> = said.lines().filter(|line| line.contains("have no effect here")).collect();
     assert!(notes.len() == 1 && notes[0].contains("num.io.threads") && notes[0].contains("process.roles"), "{said}");

@@ -1,59 +1,41 @@
 //! The command line for people, run as a user runs it: output, JSON, exit codes and the sentences that say what to do.
 //!
-//! `cargo test -p coreline-broker --test tool` starts a broker for each test. `CORELINE_TEST_BROKERS=HOST:PORT cargo test -p
-//! coreline-broker --test tool` runs the same against any Kafka-protocol cluster; what a cluster has no API for is left out with a printed
-//! line.
-
-mod common;
+//! `cargo test -p coreline-broker --test node tool::` starts a broker for each test. `CORELINE_TEST_BROKERS=HOST:PORT cargo test -p
+//! coreline-broker --test node tool::` runs the same against any Kafka-protocol cluster; what a cluster has no API for is left out with a
+//! printed line.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use coreline_testkit as testkit;
+use coreline_testkit::cli::{self, Ran};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::CORELINE;
 
 /// A user with a home and a cluster.
 struct User {
     brokers: String,
     home: TempDir,
     /// Ends with the test.
-    _broker: Option<(common::Broker, TempDir)>,
-}
-
-/// What a command did.
-struct Ran {
-    code: Option<i32>,
-    out: String,
-    err: String,
-    command: String,
-}
-
-impl Ran {
-    fn ok(self) -> String {
-        assert_eq!(self.code, Some(0), "`{}`\n{}\n{}", self.command, self.out, self.err);
-        self.out
-    }
-
-    fn fails(self, code: i32, part: &str) -> String {
-        assert_eq!(self.code, Some(code), "`{}`\n{}\n{}", self.command, self.out, self.err);
-        assert!(self.err.contains(part), "`{}` should say {part:?}:\n{}", self.command, self.err);
-        self.out
-    }
+    _broker: Option<(testkit::Broker, TempDir)>,
 }
 
 impl User {
     /// With a broker of its own, or the cluster of `CORELINE_TEST_BROKERS`.
     fn with_cluster() -> User {
-        let home = common::dir();
+        let home = testkit::dir();
         if let Some(brokers) = std::env::var("CORELINE_TEST_BROKERS").ok().filter(|b| !b.is_empty()) {
             return User { brokers, home, _broker: None };
         }
-        let data = common::dir();
-        let broker = common::Broker::start(
+        let data = testkit::dir();
+        let broker = testkit::Broker::start(
+            CORELINE,
             data.path(),
             &["--shards", "1", "--set", "offsets.topic.num.partitions=4", "--set", "group.initial.rebalance.delay.ms=0"],
         );
@@ -62,13 +44,12 @@ impl User {
 
     /// With nothing to speak to.
     fn alone() -> User {
-        User { brokers: "127.0.0.1:1".into(), home: common::dir(), _broker: None }
+        User { brokers: "127.0.0.1:1".into(), home: testkit::dir(), _broker: None }
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
-        command.args(args).env("XDG_CONFIG_HOME", self.home.path()).env("CORELINE_BROKERS", &self.brokers);
-        command.env_remove("CORELINE_PROFILE").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut command = cli::command(CORELINE, &self.brokers, args);
+        command.env("XDG_CONFIG_HOME", self.home.path());
         command
     }
 
@@ -77,15 +58,7 @@ impl User {
     }
 
     fn run_with(&self, args: &[&str], input: &[u8]) -> Ran {
-        let mut child = self.command(args).spawn().expect("the binary starts");
-        let mut stdin = child.stdin.take().expect("piped");
-        let input = input.to_vec();
-        // A command that does not read its input closes it.
-        let writer = std::thread::spawn(move || drop(stdin.write_all(&input)));
-        let output = child.wait_with_output().expect("the command ends");
-        writer.join().expect("the input is written");
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ran { code: output.status.code(), out: text(&output.stdout), err: text(&output.stderr), command: args.join(" ") }
+        cli::feed(&mut self.command(args), input)
     }
 
     fn json(&self, args: &[&str]) -> Value {

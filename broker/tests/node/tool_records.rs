@@ -1,64 +1,22 @@
 //! `coreline produce` and `consume` as people use them: input of every make, records copied without loss, signals, a broker that restarts,
 //! and the options of other tools.
 
-mod common;
-
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 use std::sync::Arc;
 
+use coreline_testkit as testkit;
+use coreline_testkit::cli::{self, Ran, ended};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-/// What a command did.
-struct Ran {
-    code: Option<i32>,
-    out: String,
-    err: String,
-    command: String,
-}
-
-impl Ran {
-    fn ok(self) -> String {
-        assert_eq!(self.code, Some(0), "`{}`\n{}\n{}", self.command, self.out, self.err);
-        self.out
-    }
-
-    /// Its standard error.
-    fn fails(self, code: i32, parts: &[&str]) -> String {
-        assert_eq!(self.code, Some(code), "`{}`\n{}\n{}", self.command, self.out, self.err);
-        for part in parts {
-            assert!(self.err.contains(part), "`{}` should say {part:?}:\n{}", self.command, self.err);
-        }
-        self.err
-    }
-}
-
-fn command(addr: SocketAddr, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
-    command.args(args).env("XDG_CONFIG_HOME", "/nonexistent").env("CORELINE_BROKERS", addr.to_string()).env_remove("CORELINE_PROFILE");
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command
-}
+use crate::CORELINE;
 
 fn run(addr: SocketAddr, args: &[&str], input: &[u8]) -> Ran {
-    let mut child = command(addr, args).spawn().expect("the binary starts");
-    let mut stdin = child.stdin.take().expect("piped");
-    let input = input.to_vec();
-    // A command that does not read its input closes it.
-    let writer = std::thread::spawn(move || drop(stdin.write_all(&input)));
-    let ran = ended(child, args);
-    writer.join().expect("the input is written");
-    ran
-}
-
-fn ended(child: Child, args: &[&str]) -> Ran {
-    let output = child.wait_with_output().expect("the command ends");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Ran { code: output.status.code(), out: text(&output.stdout), err: text(&output.stderr), command: args.join(" ") }
+    cli::run(CORELINE, addr, args, input)
 }
 
 fn signal(child: &Child, signal: Signal) {
@@ -76,8 +34,8 @@ fn lines(child: &mut Child) -> impl FnMut() -> String + use<> {
 
 #[test]
 fn input_of_every_make() {
-    let data = common::dir();
-    let broker = common::Broker::start(data.path(), &["--shards", "1"]);
+    let data = testkit::dir();
+    let broker = testkit::Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let at = broker.addr;
     let fresh = |topic: &str, partitions: &str| run(at, &["topic", "create", topic, "-p", partitions], b"").ok();
     let read = |topic: &str| run(at, &["consume", topic, "-e", "-f", "%k{json}=%v{json}\\n"], b"").ok();
@@ -88,9 +46,9 @@ fn input_of_every_make() {
     let ran = run(at, &["produce", "keyed", "-K", ":", "--json"], bad);
     let sent: Value = serde_json::from_str(&ran.out).expect("JSON");
     assert_eq!((&sent["records"], &sent["read_to"]), (&1.into(), &1.into()));
-    ran.fails(1, &["line 2 of the input: it does not contain \":\"; --keyless", "1 record was sent, up to line 1 of the input"]);
+    ran.fails_with(1, &["line 2 of the input: it does not contain \":\"; --keyless", "1 record was sent, up to line 1 of the input"]);
     assert_eq!(read("keyed"), "\"alice\"=\"1\"\n");
-    run(at, &["produce", "keyed", "-f", "%k:%v\\n"], b"alone").fails(1, &["line 1 of the input", "nothing was sent"]);
+    run(at, &["produce", "keyed", "-f", "%k:%v\\n"], b"alone").fails_with(1, &["line 1 of the input", "nothing was sent"]);
 
     // The same file however it was saved.
     let text = "k:ä\r\n\r\nl:\r\n";
@@ -125,8 +83,8 @@ fn input_of_every_make() {
 
 #[test]
 fn records_are_copied_without_loss() {
-    let data = common::dir();
-    let broker = common::Broker::start(data.path(), &["--shards", "1"]);
+    let data = testkit::dir();
+    let broker = testkit::Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let at = broker.addr;
     for topic in ["from", "to", "fields"] {
         run(at, &["topic", "create", topic, "-p", "3"], b"").ok();
@@ -158,24 +116,24 @@ fn records_are_copied_without_loss() {
     run(at, &["produce", "fields", "-f", format], fields.as_bytes()).ok();
     assert_eq!(dump("fields").1, rows);
     run(at, &["produce", "to", "-f", "json"], br#"{"key":"k"}"#)
-        .fails(1, &["line 1 of the input: \"value\" is missing", "nothing was sent"]);
+        .fails_with(1, &["line 1 of the input: \"value\" is missing", "nothing was sent"]);
 }
 
 #[test]
 fn a_signal_says_how_far_it_got() {
-    let data = common::dir();
-    let broker = common::Broker::start(data.path(), &["--shards", "1"]);
+    let data = testkit::dir();
+    let broker = testkit::Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let at = broker.addr;
     run(at, &["topic", "create", "many", "-p", "1"], b"").ok();
     for (stop, code) in [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)] {
         let before = run(at, &["consume", "many", "-e"], b"").ok().lines().count();
         // An input that never ends: the signal comes in its middle.
-        let mut child = command(at, &["produce", "many", "--verbose"]).spawn().expect("starts");
+        let mut child = cli::command(CORELINE, at, &["produce", "many", "--verbose"]).spawn().expect("starts");
         let mut stdin = child.stdin.take().expect("piped");
         let writer = std::thread::spawn(move || while stdin.write_all(b"a line\n").is_ok() {});
         lines(&mut child)();
         signal(&child, stop);
-        let said = ended(child, &["produce"]).fails(code, &["interrupted", "up to line"]);
+        let said = ended(child, &["produce"]).fails_with(code, &["interrupted", "up to line"]);
         writer.join().expect("ends with its reader");
         let number =
             |behind: &str| said.split_once(behind).and_then(|(_, rest)| rest.trim_start().split(' ').next()?.parse::<usize>().ok());
@@ -191,7 +149,7 @@ fn a_signal_says_how_far_it_got() {
         (&["consume", "few", "-n", "9"], Signal::SIGINT, 130),
         (&["consume", "few", "-g", "g", "-n", "9"], Signal::SIGTERM, 143),
     ] {
-        let mut child = command(at, args).spawn().expect("starts");
+        let mut child = cli::command(CORELINE, at, args).spawn().expect("starts");
         lines(&mut child)();
         signal(&child, stop);
         assert_eq!(ended(child, args).code, Some(code), "{args:?} {stop}");
@@ -200,8 +158,8 @@ fn a_signal_says_how_far_it_got() {
 }
 
 /// A broker at a given address; port 0 for a free one.
-fn serve(at: &str, data: &Path) -> (SocketAddr, Child, Arc<common::Log>) {
-    let mut command = common::command();
+fn serve(at: &str, data: &Path) -> (SocketAddr, Child, Arc<testkit::Log>) {
+    let mut command = testkit::command(CORELINE);
     command.args([
         "serve",
         "--shards",
@@ -213,21 +171,21 @@ fn serve(at: &str, data: &Path) -> (SocketAddr, Child, Arc<common::Log>) {
         "--set",
         "group.initial.rebalance.delay.ms=0",
     ]);
-    let (child, log) = common::spawn(command.arg("--data-dir").arg(data));
+    let (child, log) = testkit::spawn(command.arg("--data-dir").arg(data));
     assert!(log.wait_for(" ready").is_some(), "{}", log.text());
     (log.wait_for("listening on ").and_then(|at| at.trim().parse().ok()).expect("an address"), child, log)
 }
 
 #[test]
 fn a_broker_that_comes_back_is_waited_for() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (at, mut broker, log) = serve("127.0.0.1:0", data.path());
     run(at, &["topic", "create", "live", "-p", "1"], b"").ok();
     let mut readers: Vec<Child> = [&["consume", "live"][..], &["consume", "live", "-g", "readers"]]
         .into_iter()
-        .map(|args| command(at, args).spawn().expect("starts"))
+        .map(|args| cli::command(CORELINE, at, args).spawn().expect("starts"))
         .collect();
-    let mut producer = command(at, &["produce", "live"]).spawn().expect("starts");
+    let mut producer = cli::command(CORELINE, at, &["produce", "live"]).spawn().expect("starts");
     let mut stdin = producer.stdin.take().expect("piped");
     let mut outs: Vec<_> = readers.iter_mut().map(lines).collect();
     // Stopped once, killed once; records are written before, while it is away and behind that.
@@ -243,7 +201,7 @@ fn a_broker_that_comes_back_is_waited_for() {
             outs.iter_mut().for_each(|line| assert_eq!(line(), format!("{i}\n")));
         }
         signal(&broker, stop);
-        common::wait(&mut broker, &log);
+        testkit::wait(&mut broker, &log);
         let away = write(2);
         #[allow(clippy::disallowed_methods)] // Both ends are to notice that it is away.
         std::thread::sleep(std::time::Duration::from_millis(700));
@@ -263,13 +221,13 @@ fn a_broker_that_comes_back_is_waited_for() {
     assert_eq!(run(at, &["consume", "live", "-e", "-g", "readers"], b"").ok(), "", "all is committed");
     broker.kill().expect("it runs");
     broker.wait().expect("ends");
-    run(at, &["produce", "live", "-v", "x"], b"").fails(1, &["cannot reach any broker"]);
+    run(at, &["produce", "live", "-v", "x"], b"").fails_with(1, &["cannot reach any broker"]);
 }
 
 #[test]
 fn options_of_other_tools() {
-    let data = common::dir();
-    let broker = common::Broker::start(data.path(), &["--shards", "1", "--set", "group.initial.rebalance.delay.ms=0"]);
+    let data = testkit::dir();
+    let broker = testkit::Broker::start(CORELINE, data.path(), &["--shards", "1", "--set", "group.initial.rebalance.delay.ms=0"]);
     let at = broker.addr;
     let addr = at.to_string();
     run(at, &["topic", "create", "t-1", "-p", "1"], b"").ok();
@@ -280,7 +238,7 @@ fn options_of_other_tools() {
     run(nowhere, &producer, b"a:1\nb:2\n").ok();
     let consumer = ["consume", "--bootstrap-server", &addr, "--topic", "t-1", "--from-beginning", "--max-messages", "1"];
     assert_eq!(run(nowhere, &[&consumer[..], &["--property", "print.key=true"]].concat(), b"").ok(), "a\t1\n");
-    run(at, &["consume", "t-1", "--property", "print.timestamp=true"], b"").fails(2, &["-f '%T "]);
+    run(at, &["consume", "t-1", "--property", "print.timestamp=true"], b"").fails_with(2, &["-f '%T "]);
     // kcat's and rpk's.
     assert_eq!(run(nowhere, &["consume", "-b", &addr, "-t", "t-1", "-o", "beginning", "-c", "1", "-K", ":"], b"").ok(), "a:1\n");
     assert_eq!(run(at, &["consume", "t-*", "-e"], b"").ok(), "1\n2\n");
@@ -294,10 +252,10 @@ fn options_of_other_tools() {
     assert_eq!(run(nowhere, &["consume", "t-1", "-e", "--command-config", &path], b"").ok(), "1\n2\n");
     assert_eq!(run(nowhere, &["consume", "t-1", "-e", "-F", &path], b"").ok(), "", "the group was there");
     run(nowhere, &["topic", "list", "-F", &path], b"").ok();
-    run(at, &["topic", "list", "-F", &path, "-X", "bootstrap.servers=127.0.0.1:2"], b"").fails(1, &["127.0.0.1:2"]);
+    run(at, &["topic", "list", "-F", &path, "-X", "bootstrap.servers=127.0.0.1:2"], b"").fails_with(1, &["127.0.0.1:2"]);
     run(at, &["topic", "list", "-X", "bootstrap.servers=127.0.0.1:2", "-b", &addr], b"").ok();
     let sent = run(at, &["produce", "t-1", "-v", "x", "--json", "-X", "acks=0"], b"").ok();
     assert!(sent.contains("\"offset\": -1"), "{sent}");
-    run(at, &["topic", "list", "-X", "security.protocol=TLS"], b"").fails(2, &["is not one of PLAINTEXT, SSL"]);
-    run(at, &["topic", "list", "-X", "bootstrap.server=x"], b"").fails(2, &["did you mean bootstrap.servers?"]);
+    run(at, &["topic", "list", "-X", "security.protocol=TLS"], b"").fails_with(2, &["is not one of PLAINTEXT, SSL"]);
+    run(at, &["topic", "list", "-X", "bootstrap.server=x"], b"").fails_with(2, &["did you mean bootstrap.servers?"]);
 }

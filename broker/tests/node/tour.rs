@@ -12,25 +12,19 @@
 //!
 //! `coreline` is on the path, as the page asks for. Ports are replaced only if they are taken on this machine, or if outgoing connections
 //! may take them. Processes named in `*.pid` files are killed at the end.
-//! Only these: `cargo test -p coreline-broker --test tour`. Without kcat it is a printed skip, with `CI=true` a failure.
+//! Only these: `cargo test -p coreline-broker --test node tour::`. Without kcat it is a printed skip, with `CI=true` a failure.
 
-#![allow(clippy::disallowed_methods, reason = "a test process has no shards: it polls child processes and sleeps between")]
-
-#[path = "interop/probe.rs"]
-#[allow(dead_code, reason = "shared with interop.rs")]
-mod probe;
-#[path = "interop/process.rs"]
-#[allow(dead_code, reason = "shared with interop.rs")]
-mod process;
-
+use coreline_testkit::process::Ended;
+use coreline_testkit::{probe, process};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use process::Ended;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+
+use crate::CORELINE;
 
 const KAFKA_PORT: u16 = 9092;
 const ADMIN_PORT: u16 = 9644;
@@ -43,7 +37,7 @@ const SERVES_WITHIN: Duration = Duration::from_secs(30);
 #[test]
 fn the_tours_work_as_written() {
     if let Err(reason) = probe::available(&["kcat", "-V"]) {
-        return probe::missing("the tour", &reason);
+        return coreline_testkit::machine::missing("kcat", &reason);
     }
     // One after the other: both use the default ports.
     for page in ["README.md", "broker/CLI.md"] {
@@ -113,7 +107,7 @@ impl Tour {
         let log =
             File::options().create(true).append(true).open(self.folder.path().join("broker.log")).map_err(|error| error.to_string())?;
         let also = log.try_clone().map_err(|error| error.to_string())?;
-        let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+        let mut command = Command::new(CORELINE);
         command.args(words).current_dir(self.folder.path().join("broker")).stdin(Stdio::null()).stdout(log).stderr(also);
         let broker = self.broker.insert(Ended(command.spawn().map_err(|error| error.to_string())?));
         let deadline = Instant::now() + SERVES_WITHIN;
@@ -142,7 +136,7 @@ impl Tour {
     fn run_shell(&mut self, text: &str) -> Result<(), String> {
         let mut command = Command::new("bash");
         command.args(["-euo", "pipefail", "-c", &self.with_ports(text)]).current_dir(self.folder.path().join("shell"));
-        let binaries = Path::new(env!("CARGO_BIN_EXE_coreline")).parent().unwrap_or(Path::new("."));
+        let binaries = Path::new(CORELINE).parent().unwrap_or(Path::new("."));
         command.env("PATH", format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap_or_default()));
         // Only the address in the page, not the user's profile.
         command.env("XDG_CONFIG_HOME", self.folder.path()).env_remove("CORELINE_BROKERS").env_remove("CORELINE_PROFILE");

@@ -1,19 +1,20 @@
 //! What people type into a shell: every example of the help, Kafka's own options, patterns, files of offsets as they come, names that want
 //! to be output.
 
-mod common;
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use coreline_cli::examples::EXAMPLES;
+use coreline_testkit as testkit;
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::CORELINE;
 
 /// Somebody at a shell, with a broker whose files are in `coreline-data`.
 struct Typist {
     home: TempDir,
-    broker: Option<common::Broker>,
+    broker: Option<testkit::Broker>,
 }
 
 /// What came of a line.
@@ -43,14 +44,14 @@ impl Said {
 
 impl Typist {
     fn new() -> Typist {
-        let home = common::dir();
+        let home = testkit::dir();
         let settings = ["--shards", "1", "--set", "offsets.topic.num.partitions=4", "--set", "group.initial.rebalance.delay.ms=0"];
-        let broker = common::Broker::start(&home.path().join("coreline-data"), &settings);
+        let broker = testkit::Broker::start(CORELINE, &home.path().join("coreline-data"), &settings);
         Typist { home, broker: Some(broker) }
     }
 
     fn types(&self, line: &str) -> Said {
-        let programs = Path::new(env!("CARGO_BIN_EXE_coreline")).parent().expect("a folder");
+        let programs = Path::new(CORELINE).parent().expect("a folder");
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new("bash");
         command.args(["-o", "pipefail", "-c", line]).current_dir(self.home.path()).env("HOME", self.home.path()).env("PATH", path);

@@ -5,19 +5,12 @@
 //! and what to think about before the rule is changed. Generated documents are rewritten with `CORELINE_UPDATE_DOCS=1 cargo test --test
 //! tidy`.
 
-#[path = "tidy/docs.rs"]
 mod docs;
-#[path = "tidy/layers.rs"]
 mod layers;
-#[path = "tidy/origin.rs"]
 mod origin;
-#[path = "tidy/paths.rs"]
 mod paths;
-#[path = "tidy/source.rs"]
 mod source;
-#[path = "tidy/style.rs"]
 mod style;
-#[path = "tidy/unread.rs"]
 mod unread;
 
 use source::{Source, workspace};

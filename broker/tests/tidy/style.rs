@@ -97,7 +97,7 @@ const UNSAFE_HOMES: &[&str] = &[
     "storage/src/io/",
     "broker/src/net/sendfile.rs",
     "broker/src/sys.rs",
-    "broker/tests/process.rs",
+    "broker/tests/node/process.rs",
     "broker/tests/clients/rust-rdkafka/src/member.rs",
 ];
 

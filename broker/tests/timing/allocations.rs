@@ -1,18 +1,16 @@
 //! A warm shard serves Produce and Fetch without allocating: counted by the allocator of a real process.
-#![allow(clippy::unwrap_used)]
-
-#[path = "common/mod.rs"]
-mod common;
 
 use std::io::Write;
 use std::net::TcpStream;
 
 use bytes::{Bytes, BytesMut};
-use common::{Broker, command, dir, frame, read_frame};
+use coreline_testkit::{Broker, command, dir, frame, read_frame, turn};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use coreline_wire::message::produce::{ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic};
 use coreline_wire::record::BatchBuilder;
+
+use crate::CORELINE;
 
 const ALLOCATIONS: &str = "coreline_foreground_allocations_total";
 /// Each round is one produce and at least one fetch.
@@ -87,13 +85,16 @@ fn check(shards: &str, partitions: usize, setting: &str) {
     let data = dir();
     let partitions_setting = format!("num.partitions={partitions}");
     // The records have an old timestamp, and retention would take one from the consumer in a slow run.
-    let broker =
-        Broker::start(data.path(), &["--shards", shards, "--set", setting, "--set", "log.retention.ms=-1", "--set", &partitions_setting]);
+    let broker = Broker::start(
+        CORELINE,
+        data.path(),
+        &["--shards", shards, "--set", setting, "--set", "log.retention.ms=-1", "--set", &partitions_setting],
+    );
     let at_start = broker.metric(ALLOCATIONS);
-    assert!(command().args(["topic", "create", "t", "-b", &broker.addr.to_string()]).status().unwrap().success());
+    assert!(command(CORELINE).args(["topic", "create", "t", "-b", &broker.addr.to_string()]).status().unwrap().success());
     if setting.starts_with("authorization.mode") {
         for line in ["acl add ANONYMOUS --admin", "acl add ANONYMOUS --deny all --topic u* --host 10.0.0.1", "acl mode on"] {
-            assert!(command().args(line.split(' ')).args(["-b", &broker.addr.to_string()]).status().unwrap().success());
+            assert!(command(CORELINE).args(line.split(' ')).args(["-b", &broker.addr.to_string()]).status().unwrap().success());
         }
     }
     let (producer, consumer) = (broker.connect(), broker.connect());
@@ -120,6 +121,7 @@ fn check(shards: &str, partitions: usize, setting: &str) {
 
 #[test]
 fn one_partition_is_served_without_allocations() {
+    let _turn = turn::alone();
     for setting in ["log.durability.class=replicated", "journal.sync.mode=flush", "journal.sync.mode=fua"] {
         check("1", 1, setting);
     }
@@ -127,6 +129,7 @@ fn one_partition_is_served_without_allocations() {
 
 #[test]
 fn partitions_of_two_shards_are_served_without_allocations() {
+    let _turn = turn::alone();
     for setting in ["log.durability.class=replicated", "log.durability.class=durable"] {
         check("2", 6, setting);
     }
@@ -134,5 +137,6 @@ fn partitions_of_two_shards_are_served_without_allocations() {
 
 #[test]
 fn authorization_adds_no_allocation() {
+    let _turn = turn::alone();
     check("2", 6, "authorization.mode=report");
 }

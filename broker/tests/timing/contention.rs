@@ -3,7 +3,6 @@
 //! A shard that is ready to run but waits for its CPU is not stuck: the kernel shares the CPU. Stuck is a time in which both shards sleep
 //! although a message is under way between them: then somebody parked with runnable tasks. The longest such time is measured from outside,
 //! as the state of the two threads, and must stay below the bound although the executors are the real ones and nobody polls.
-#![allow(clippy::unwrap_used)]
 
 use std::cell::Cell;
 use std::path::Path;
@@ -18,6 +17,7 @@ use coreline_broker::runtime::task_queue::{self, Queue};
 use coreline_broker::runtime::watchdog::{self, Pulse, Watchdog};
 use coreline_reactor::Executor;
 use coreline_storage::io::{Disk, DiskBuffer, DiskFile, HostDisk, OpenMode};
+use coreline_testkit::turn;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 
@@ -180,11 +180,13 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
 
 #[test]
 fn messages_and_appends_go_on_while_others_keep_the_cpus_busy() {
+    let _turn = turn::alone();
     hold("an hour", Duration::from_secs(3600));
 }
 
 #[test]
 fn the_shortest_preempt_timer_loses_no_wake_up() {
+    let _turn = turn::alone();
     hold("1 ms", Duration::from_millis(1));
 }
 

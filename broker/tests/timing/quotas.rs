@@ -1,33 +1,15 @@
 //! Quotas and limits on connections of a real process: throttled clients are answered at once and then not read, a fetch above its quota is
 //! empty, mutations and connections above theirs are refused, limits change while the broker runs, a parked request is not idle.
 //!
-//! The arithmetic is tested in virtual time beside the code (`src/quota/`). What real clients make of it: `bench-harness/clients/quotas.sh`.
-#![allow(clippy::unwrap_used)]
-#![allow(clippy::disallowed_methods, reason = "a test process has no shards: it waits for child processes")]
-
-#[path = "common/mod.rs"]
-mod common;
-#[path = "interop/harness.rs"]
-#[allow(dead_code, reason = "only its lock is used here")]
-mod harness;
-#[path = "interop/probe.rs"]
-#[allow(dead_code, reason = "the toolchain's part is used")]
-mod probe;
-#[path = "interop/process.rs"]
-#[allow(dead_code, reason = "one way to run a program is used")]
-mod process;
-#[path = "interop/recipes.rs"]
-#[allow(dead_code, reason = "one client is used")]
-mod recipes;
-#[path = "interop/toolchain.rs"]
-mod toolchain;
+//! The arithmetic is tested in virtual time beside the code (`src/quota/`). With real clients: `bench-harness/clients/quotas.sh`.
 
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
-use common::{Broker, PATIENCE, connect, dir, frame, read_frame};
+use bytes::Bytes;
+use coreline_testkit::frames::{ask, try_ask};
+use coreline_testkit::{Broker, PATIENCE, connect, dir, frame, process, read_frame, recipes, toolchain, turn};
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -39,32 +21,9 @@ use kafka_protocol::messages::{
     DeleteTopicsResponse, FetchRequest, FetchResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, MetadataRequest,
     MetadataResponse, ProduceRequest, ProduceResponse, TopicName,
 };
-use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 
-/// Asks and reads the answer; `None` if the broker closes the connection instead.
-fn try_ask<Q: Request>(stream: &mut TcpStream, version: i16, request: &Q) -> Option<Q::Response>
-where
-    Q::Response: Decodable + HeaderVersion,
-{
-    let mut body = BytesMut::new();
-    if Q::header_version(version) == 2 {
-        // The header's tags.
-        body.extend_from_slice(&[0]);
-    }
-    request.encode(&mut body, version).unwrap();
-    let _ = stream.write_all(&frame(Q::KEY, version, 1, &body));
-    let answer = read_frame(stream)?;
-    let header_bytes = if Q::Response::header_version(version) == 1 { 5 } else { 4 };
-    let mut body = Bytes::from(answer).split_off(header_bytes);
-    Some(Q::Response::decode(&mut body, version).unwrap())
-}
-
-fn ask<Q: Request>(stream: &mut TcpStream, version: i16, request: &Q) -> Q::Response
-where
-    Q::Response: Decodable + HeaderVersion,
-{
-    try_ask(stream, version, request).expect("an answer")
-}
+use crate::CORELINE;
 
 fn set_quota(stream: &mut TcpStream, kind: &'static str, name: &'static str, key: &'static str, value: Option<f64>) {
     let entity = EntityData::default().with_entity_type(kind.into()).with_entity_name(Some(name.into()));
@@ -109,8 +68,9 @@ fn metadata(stream: &mut TcpStream) -> Option<MetadataResponse> {
 
 #[test]
 fn who_is_above_a_rate_is_answered_at_once_and_then_not_read() {
+    let _turn = turn::alone();
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let (mut admin, mut client) = (broker.connect(), broker.connect());
     assert_eq!(create(&mut admin, &[("t", 1)]).topics[0].error_code, 0);
     for _ in 0..3 {
@@ -144,8 +104,9 @@ fn who_is_above_a_rate_is_answered_at_once_and_then_not_read() {
 
 #[test]
 fn a_stop_does_not_wait_for_who_is_muted() {
+    let _turn = turn::alone();
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let (mut admin, mut client) = (broker.connect(), broker.connect());
     assert_eq!(create(&mut admin, &[("t", 1)]).topics[0].error_code, 0);
     set_quota(&mut admin, "client-id", "test", "producer_byte_rate", Some(100.0));
@@ -158,8 +119,9 @@ fn a_stop_does_not_wait_for_who_is_muted() {
 
 #[test]
 fn mutations_above_the_rate_are_refused_and_older_clients_are_told_to_wait() {
+    let _turn = turn::alone();
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let (mut admin, mut client) = (broker.connect(), broker.connect());
     // 11 partitions at once.
     set_quota(&mut admin, "user", "ANONYMOUS", "controller_mutation_rate", Some(1.0));
@@ -179,8 +141,9 @@ fn mutations_above_the_rate_are_refused_and_older_clients_are_told_to_wait() {
 
 #[test]
 fn an_address_above_its_rate_of_new_connections_is_turned_away() {
+    let _turn = turn::alone();
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut admin = broker.connect();
     set_quota(&mut admin, "ip", "127.0.0.1", "connection_creation_rate", Some(1.0));
     let before = Instant::now();
@@ -197,8 +160,9 @@ fn an_address_above_its_rate_of_new_connections_is_turned_away() {
 
 #[test]
 fn limits_change_while_the_broker_runs() {
+    let _turn = turn::alone();
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2", "--set", "max.connections.per.ip.overrides=127.0.0.1:3"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2", "--set", "max.connections.per.ip.overrides=127.0.0.1:3"]);
     let mut admin = broker.connect();
     let set = |admin: &mut TcpStream, key: &'static str, value: &'static str| {
         let config = AlterableConfig::default().with_name(key.into()).with_value(Some(StrBytes::from_static_str(value)));
@@ -246,9 +210,10 @@ fn limits_change_while_the_broker_runs() {
 /// The same rate of a real client: what it asks costs little, so it is above the quota by the number of its requests.
 #[test]
 fn a_client_that_asks_too_much_is_told_so_and_slowed_down() {
+    let _turn = turn::alone();
     let Some(program) = toolchain::prepare(&recipes::LIBRDKAFKA) else { return };
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut admin = broker.connect();
     assert_eq!(create(&mut admin, &[("t", 1)]).topics[0].error_code, 0);
     // One percent of a thread: 0.11 s in the window of 11 s.
@@ -269,8 +234,9 @@ fn a_client_that_asks_too_much_is_told_so_and_slowed_down() {
 
 #[test]
 fn who_is_muted_is_not_idle() {
+    let _turn = turn::alone();
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2", "--set", "connections.max.idle.ms=1000"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2", "--set", "connections.max.idle.ms=1000"]);
     let mut client = broker.connect();
     assert_eq!(create(&mut client, &[("t", 1)]).topics[0].error_code, 0);
     let mut admin = broker.connect();
@@ -288,8 +254,9 @@ fn who_is_muted_is_not_idle() {
 
 #[test]
 fn who_was_muted_and_says_nothing_more_is_idle() {
+    let _turn = turn::alone();
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "1", "--set", "connections.max.idle.ms=1000"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1", "--set", "connections.max.idle.ms=1000"]);
     let mut client = broker.connect();
     assert_eq!(create(&mut client, &[("t", 1)]).topics[0].error_code, 0);
     let mut admin = broker.connect();
@@ -302,8 +269,9 @@ fn who_was_muted_and_says_nothing_more_is_idle() {
 
 #[test]
 fn a_parked_request_is_not_idle() {
+    let _turn = turn::alone();
     let data = dir();
-    let broker = Broker::start(data.path(), &["--shards", "2", "--set", "connections.max.idle.ms=1000"]);
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2", "--set", "connections.max.idle.ms=1000"]);
     let mut client = broker.connect();
     assert_eq!(create(&mut client, &[("t", 1)]).topics[0].error_code, 0);
     let mut idle = broker.connect();

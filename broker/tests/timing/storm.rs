@@ -1,28 +1,28 @@
 //! A join storm: many groups with many members come at once; how long until all are stable, and what it costs the broker.
 //!
 //! A small one runs with the other tests. The large one, on an otherwise quiet machine (open files: `ulimit -n 20000`): `cargo test
-//! --release -p coreline-broker --test storm -- --ignored --nocapture`. `STORM_GROUPS` (1,000), `STORM_MEMBERS` (10) and `STORM_HOLD_S`
-//! (10: heartbeats of all members every 3 s for so long) change it; `STORM_TARGET=HOST:PORT` and `STORM_PID` let another broker take the
-//! storm, Apache Kafka for one; `STORM_PROTOCOL=consumer` is the storm in the consumer protocol (KIP-848), whose members beat at once when
-//! their assignment changed and else when the broker told them to. One connection per member; a thread per group sends for all its members,
-//! then reads for all.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout)] // A client may sleep between two heartbeats; figures are printed.
-
-mod common;
+//! --release -p coreline-broker --test timing storm:: -- --ignored --nocapture`. `STORM_GROUPS` (1,000), `STORM_MEMBERS` (10) and
+//! `STORM_HOLD_S` (10: heartbeats of all members every 3 s for so long) change it; `STORM_TARGET=HOST:PORT` and `STORM_PID` let another
+//! broker take the storm, Apache Kafka for one; `STORM_PROTOCOL=consumer` is the storm in the consumer protocol (KIP-848), whose members
+//! beat at once when their assignment changed and else when the broker told them to. One connection per member; a thread per group sends
+//! for all its members, then reads for all.
+#![allow(clippy::print_stdout)]
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use coreline_testkit::{self as testkit, frames, turn};
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, CreateTopicsRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
-    JoinGroupResponse, ListGroupsRequest, RequestHeader, ResponseHeader, SyncGroupRequest, TopicName,
-    consumer_group_heartbeat_request as hb, create_topics_request as ct, join_group_request as jg, join_group_response as jr,
-    sync_group_request as sg,
+    JoinGroupResponse, ListGroupsRequest, SyncGroupRequest, TopicName, consumer_group_heartbeat_request as hb, create_topics_request as ct,
+    join_group_request as jg, join_group_response as jr, sync_group_request as sg,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+
+use crate::CORELINE;
 
 /// Versions that are spoken, those of today's clients.
 const JOIN: i16 = 9;
@@ -56,21 +56,11 @@ struct Member {
 
 impl Member {
     fn send<R: Request>(&mut self, version: i16, request: &R) {
-        let mut inner = BytesMut::new();
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_client_id(Some(StrBytes::from_static_str("storm")));
-        header.encode(&mut inner, R::header_version(version)).unwrap();
-        request.encode(&mut inner, version).unwrap();
-        let frame = [&(inner.len() as i32).to_be_bytes()[..], &inner].concat();
-        self.stream.write_all(&frame).unwrap();
+        frames::send(&mut self.stream, version, request);
     }
 
     fn receive<R: Request>(&mut self, version: i16) -> R::Response {
-        let mut answer = Bytes::from(common::read_frame(&mut self.stream).expect("an answer"));
-        ResponseHeader::decode(&mut answer, R::Response::header_version(version)).unwrap();
-        R::Response::decode(&mut answer, version).unwrap()
+        frames::receive::<R>(&mut self.stream, version)
     }
 
     fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
@@ -80,7 +70,7 @@ impl Member {
 }
 
 fn connect(addr: SocketAddr) -> Member {
-    Member { stream: common::connect(addr), id: StrBytes::default(), epoch: 0, owned: Vec::new(), due: Instant::now() }
+    Member { stream: testkit::connect(addr), id: StrBytes::default(), epoch: 0, owned: Vec::new(), due: Instant::now() }
 }
 
 /// A group and its connections.
@@ -146,7 +136,7 @@ impl Group {
             member.id = s(&format!("{}-{n}", self.id.as_str()));
             member.due = Instant::now();
         }
-        let deadline = Instant::now() + common::PATIENCE;
+        let deadline = Instant::now() + testkit::PATIENCE;
         while !self.is_shared() {
             assert!(
                 Instant::now() < deadline,
@@ -226,7 +216,7 @@ fn cost(pid: i32) -> (f64, u64) {
 
 /// Forms the groups; what it took, in words.
 fn storm(addr: SocketAddr, pid: Option<i32>, (groups, members): (usize, usize), consumers: bool, hold: Duration) -> Duration {
-    let deadline = Instant::now() + common::PATIENCE;
+    let deadline = Instant::now() + testkit::PATIENCE;
     let mut asker = connect(addr);
     // The topic of the groups is made by the first question and loaded.
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![s("storm")]);
@@ -298,17 +288,19 @@ fn storm(addr: SocketAddr, pid: Option<i32>, (groups, members): (usize, usize), 
 
 #[test]
 fn a_small_storm_settles() {
-    let dir = common::dir();
-    let broker = common::Broker::start(dir.path(), &["--shards", "2", "--set", "group.initial.rebalance.delay.ms=1000"]);
+    let _turn = turn::alone();
+    let dir = testkit::dir();
+    let broker = testkit::Broker::start(CORELINE, dir.path(), &["--shards", "2", "--set", "group.initial.rebalance.delay.ms=1000"]);
     storm(broker.addr, Some(broker.pid()), (20, 5), false, Duration::ZERO);
     broker.stop();
 }
 
 #[test]
 fn a_small_storm_of_the_consumer_protocol_settles() {
-    let dir = common::dir();
+    let _turn = turn::alone();
+    let dir = testkit::dir();
     let often = ["--set", "group.consumer.min.heartbeat.interval.ms=500", "--set", "group.consumer.heartbeat.interval.ms=500"];
-    let broker = common::Broker::start(dir.path(), &[&["--shards", "2"][..], &often].concat());
+    let broker = testkit::Broker::start(CORELINE, dir.path(), &[&["--shards", "2"][..], &often].concat());
     storm(broker.addr, Some(broker.pid()), (20, 5), true, Duration::ZERO);
     broker.stop();
 }
@@ -316,6 +308,7 @@ fn a_small_storm_of_the_consumer_protocol_settles() {
 #[test]
 #[ignore = "a measurement: see the head of this file"]
 fn a_large_storm_settles_within_ten_seconds() {
+    let _turn = turn::alone();
     let (groups, members) = (setting("STORM_GROUPS", 1_000), setting("STORM_MEMBERS", 10));
     let hold = Duration::from_secs(setting("STORM_HOLD_S", 10) as u64);
     let consumers = std::env::var("STORM_PROTOCOL").is_ok_and(|name| name == "consumer");
@@ -324,8 +317,8 @@ fn a_large_storm_settles_within_ten_seconds() {
         storm(target.parse().expect("HOST:PORT"), pid, (groups, members), consumers, hold);
         return;
     }
-    let dir = common::dir();
-    let broker = common::Broker::start(dir.path(), &["--set", "max.connections.per.ip=20000"]);
+    let dir = testkit::dir();
+    let broker = testkit::Broker::start(CORELINE, dir.path(), &["--set", "max.connections.per.ip=20000"]);
     let took = storm(broker.addr, Some(broker.pid()), (groups, members), consumers, hold);
     broker.stop();
     // In the consumer protocol whoever came first gives up with its second heartbeat what the others have with their third at the latest.

@@ -1,11 +1,8 @@
 //! The crash explorer on the code as it is: a quick run, its determinism, and a disk that lies as its control.
 //!
-//! One seed: `EXPLORE_SEED=n cargo test -p coreline-storage --test crash_explorer quick`. The long run (`TESTING.md`):
-//! `EXPLORE_IMAGES=100000 cargo test --release -p coreline-storage --test crash_explorer -- --ignored --nocapture long`.
+//! `CORELINE_SEED` is the first seed, and `EXPLORE_IMAGES` the number of images. `.ci/long explorer` makes the long runs.
 
-mod explorer;
-
-use explorer::{Effort, Explored, FOLLOWER_SEEDS, explore, run};
+use crate::explorer::{Effort, Explored, FOLLOWER_SEEDS, explore, run};
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|n| n.parse().ok())
@@ -16,7 +13,7 @@ fn go(first: u64, images: u64, effort: Effort, test: &str) -> Explored {
     eprintln!("{total:?} in {took:.1?}");
     if let Some(failure) = failure {
         panic!(
-            "seed {} after {} images: {}\nrepeat: EXPLORE_SEED={} cargo test -p coreline-storage --test crash_explorer -- --include-ignored {test}",
+            "seed {} after {} images: {}\nrepeat: EXPLORE_SEED={} cargo test -p coreline-storage --test storage crash_explorer::{test} -- --include-ignored",
             failure.seed, failure.images, failure.text, failure.seed
         );
     }
@@ -53,10 +50,7 @@ fn followers() {
 #[test]
 #[ignore = "a hundred thousand images take minutes"]
 fn long() {
-    match number("EXPLORE_SEED") {
-        Some(seed) => drop(go(seed, 100_000, Effort::LONG, "long")),
-        None => drop(go(number("EXPLORE_FIRST").unwrap_or(1000), number("EXPLORE_IMAGES").unwrap_or(100_000), Effort::LONG, "long")),
-    }
+    go(number("EXPLORE_SEED").unwrap_or(1000), number("EXPLORE_IMAGES").unwrap_or(100_000), Effort::LONG, "long");
 }
 
 #[test]

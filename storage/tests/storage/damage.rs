@@ -1,6 +1,6 @@
 //! Damage: a changed bit, a cut and a missing file, in each kind of file of a data directory. Wrong bytes are never read, the other
 //! partition continues, what is refused names a file, what can be repaired is, and the offline walk (`coreline log verify`) names it too.
-//! Repeat with `cargo test -p coreline-storage --test damage`.
+//! Repeat with `cargo test -p coreline-storage --test storage damage::`.
 #![allow(clippy::unwrap_used)] // what a test takes for granted may panic
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Durability classes: when an append counts as acknowledged, what it costs the device, and what a power cut and the end of the process
 //! leave.
 //!
-//! Repeat one seed of the crash test: `DURABILITY_SEED=n cargo test -p coreline-storage --test durability crash`.
+//! Repeat one seed of the crash test: `DURABILITY_SEED=n cargo test -p coreline-storage --test storage durability::`.
 #![allow(clippy::unwrap_used)] // what a test takes for granted may panic
 
 use std::cell::RefCell;
@@ -434,7 +434,7 @@ fn crashes_leave_what_each_class_promises() {
     };
     for seed in seeds {
         if let Err(panic) = std::panic::catch_unwind(|| crash(seed, false)) {
-            eprintln!("seed {seed} failed: DURABILITY_SEED={seed} cargo test -p coreline-storage --test durability crash");
+            eprintln!("seed {seed} failed: DURABILITY_SEED={seed} cargo test -p coreline-storage --test storage durability::");
             std::panic::resume_unwind(panic);
         }
     }

@@ -1,17 +1,15 @@
 //! The explorer held to finding bugs: each one planted in turn. `cargo test -p coreline-storage --features planted-bugs --test
-//! planted_bugs`.
+//! storage planted_bugs::`.
 //!
-//! `PLANTED=Name,Name` tries some, `PLANTED_IMAGES=n` bounds the images for each.
-
-#[allow(dead_code)]
-mod explorer;
+//! `CORELINE_PLANTED=Name,Name` tries some, `PLANTED_IMAGES=n` bounds the images for each.
 
 use coreline_storage::planted::{Bug, plant};
-use explorer::{Effort, FOLLOWER_SEEDS, run};
+
+use crate::explorer::{Effort, FOLLOWER_SEEDS, run};
 
 #[test]
 fn each_planted_bug_is_found() {
-    let only = std::env::var("PLANTED").ok();
+    let only = std::env::var("CORELINE_PLANTED").ok();
     let images: u64 = std::env::var("PLANTED_IMAGES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000);
     let mut missed = Vec::new();
     println!("| bug | seed | images until found | what was seen |\n|---|---|---|---|");

@@ -15,7 +15,7 @@ use crate::encode::Sink;
 use crate::message::{OffsetCommitRequest, OffsetFetchRequest, WriteTxnMarkersRequest, offset_commit, offset_fetch, write_txn_markers};
 use crate::primitive::{put_array, put_null_array, put_nullable_bytes, put_nullable_string};
 use crate::tagged_field;
-use crate::test_random::Random;
+use coreline_testkit::random::Random;
 
 fn check_request(api_key: i16, version: i16, body: &[u8]) -> Result<(), DecodeError> {
     admit(api_key, version, &Bytes::copy_from_slice(body)).map(drop)

@@ -196,7 +196,7 @@ impl OffsetFetchResponse {
 mod tests {
     use super::*;
     use crate::fence::admit;
-    use crate::test_random::Random;
+    use coreline_testkit::random::Random;
 
     #[test]
     fn a_request_and_an_answer_come_back_as_they_were_written() {

@@ -280,7 +280,7 @@ fn unzstd_without_window(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_random::Random;
+    use coreline_testkit::random::Random;
 
     const CODECS: [Compression; 4] = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 

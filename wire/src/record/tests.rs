@@ -12,7 +12,7 @@ use super::compression::compress;
 use super::validate::{RecordRules, RecordsError, TimestampBounds, records, timestamp_of, validate};
 use super::{Attributes, Compression, TimestampType, Unpacker};
 use crate::error_code::ErrorCode;
-use crate::test_random::Random;
+use coreline_testkit::random::Random;
 
 const CLIENT: Origin = Origin::Client { zstd_allowed: true };
 const RULES: RecordRules = RecordRules { unpacked_bytes_max: 1 << 20, offsets_in_order: true, keys_required: false, timestamps: None };

@@ -2,9 +2,7 @@
 //!
 //! The files under `tests/golden/` hold whole frames, size prefix included, and are compared byte by byte with what the code makes today. A
 //! difference means that the wire format changed, which it must not. To write them anew after adding an API or a version:
-//! `CORELINE_WRITE_GOLDEN=1 cargo test -p coreline-wire --test golden`, then read the diff.
-
-mod support;
+//! `CORELINE_WRITE_GOLDEN=1 cargo test -p coreline-wire --test wire golden::`, then read the diff.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -19,7 +17,8 @@ use coreline_wire::message::produce::{ProducePartition, ProducePartitionResponse
 use coreline_wire::message::{FetchRequest, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, ProduceRequest, ProduceResponse};
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::{ErrorCode, TopicId, WireString, fence, header};
-use support::samples;
+
+use crate::support::samples;
 
 const CORRELATION_ID: i32 = 0x0123_4567;
 const TOPIC_ID: TopicId = TopicId([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);

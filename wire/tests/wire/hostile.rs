@@ -4,8 +4,6 @@
 //! Compression bombs and lying records are tested beside the code (`record/compression.rs`, `record/tests.rs`), inflated counts of each
 //! fenced request in `fence/tests.rs`.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -13,7 +11,8 @@ use coreline_wire::api::{self, ApiKey};
 use coreline_wire::message::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
 use coreline_wire::record::{Batches, Origin, RawBatch};
 use coreline_wire::{DecodeErrorKind, Decoder, fence, header};
-use support::{Random, samples};
+
+use crate::support::{Random, samples};
 
 #[test]
 fn random_bodies_are_refused_or_read_by_kafka_protocol_but_never_panic() {

@@ -2,8 +2,6 @@
 //!
 //! Every property runs over every version; a failure names the seed, which proptest keeps and shows.
 
-mod support;
-
 use bytes::{Bytes, BytesMut};
 use coreline_wire::api::ApiKey;
 use coreline_wire::message::chunk::{Chunk, SpanLen, total_len};
@@ -12,7 +10,9 @@ use coreline_wire::{DecodeError, DecodeErrorKind};
 use kafka_protocol::messages as kp;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use proptest::prelude::*;
-use support::{Random, theirs};
+
+use crate::support;
+use crate::support::{Random, theirs};
 
 fn versions(api: ApiKey) -> std::ops::RangeInclusive<i16> {
     api.spec().min..=api.spec().max

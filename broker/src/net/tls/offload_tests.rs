@@ -24,7 +24,7 @@ struct Ends {
 }
 
 fn kernel() -> Option<KernelTls> {
-    KernelTls::probe().inspect_err(|why| println!("skipped: no TLS in this kernel: {why}")).ok()
+    KernelTls::probe().inspect_err(|why| coreline_testkit::machine::skipped(&format!("no TLS in this kernel: {why}"))).ok()
 }
 
 impl Ends {

@@ -1,4 +1,4 @@
-// The copier of broker/tests/interop/exactly_once.rs with Kafka's Java client.
+// The copier of broker/tests/clients/interop/exactly_once.rs with Kafka's Java client.
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;

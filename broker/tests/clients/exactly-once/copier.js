@@ -1,4 +1,4 @@
-// The copier of broker/tests/interop/exactly_once.rs with KafkaJS. The first argument is the program beside which that is installed.
+// The copier of broker/tests/clients/interop/exactly_once.rs with KafkaJS. The first argument is the program beside which that is installed.
 const { once } = require('node:events');
 const { writeSync } = require('node:fs');
 const [beside, bootstrap, name, hold] = process.argv.slice(2);

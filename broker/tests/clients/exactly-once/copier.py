@@ -1,4 +1,4 @@
-"""The copier of broker/tests/interop/exactly_once.rs with confluent-kafka or aiokafka, which the first argument chooses."""
+"""The copier of broker/tests/clients/interop/exactly_once.rs with confluent-kafka or aiokafka, which the first argument chooses."""
 
 import asyncio
 import itertools

@@ -1,4 +1,4 @@
-// The copier of broker/tests/interop/exactly_once.rs with franz-go.
+// The copier of broker/tests/clients/interop/exactly_once.rs with franz-go.
 package main
 
 import (

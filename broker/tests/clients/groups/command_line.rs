@@ -1,11 +1,12 @@
 //! `coreline consume` as a member beside a real client: it gets its share, reads and commits it, and Ctrl-C hands it back at once.
 
-use crate::groups::group::{Feed, Group, Kind, LIMIT, PARTITIONS, Programs};
-use crate::groups::history::{Event, Place};
-use crate::groups::member::now_ms;
-use crate::groups::scenario::{Steps, broker, finish, removals};
-use crate::harness::Broker;
-use crate::process;
+use super::group::{Feed, Group, Kind, LIMIT, PARTITIONS, Programs};
+use super::history::{Event, Place};
+use super::member::now_ms;
+use super::scenario::{Steps, broker, finish, removals};
+use crate::CORELINE;
+use coreline_testkit::harness::Broker;
+use coreline_testkit::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,7 +86,7 @@ struct Line {
 
 impl Line {
     fn start(bootstrap: &str, topic: &str, group: &str) -> Result<Line, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+        let mut command = Command::new(CORELINE);
         command.args(["consume", topic, "--brokers", bootstrap, "-g", group, "-f", "%p %o\\n"]);
         let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut child = child.map_err(|error| format!("cannot start coreline consume: {error}"))?;

@@ -1,9 +1,10 @@
 //! One group: its programs, its history, and the waits and checks that scenarios are made of.
 
-use crate::groups::history::{Event, History, Place};
-use crate::groups::member::{Program, now_ms};
-use crate::harness::Broker;
-use crate::process;
+use coreline_testkit::harness::Broker;
+use coreline_testkit::process;
+
+use super::history::{Event, History, Place};
+use super::member::{Program, now_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::Command;
@@ -326,7 +327,7 @@ impl Group {
     }
 
     fn state(&self) -> String {
-        let one = |member: &crate::groups::history::Member| {
+        let one = |member: &super::history::Member| {
             let owned: Vec<String> = member.owned.iter().map(|((_, partition), held)| format!("{partition}@{:?}", held.next)).collect();
             let state = if member.alive { "" } else { " (gone)" };
             format!("  {}{state}: generation {}, owns [{}], {:?}", member.name, member.generation, owned.join(" "), member.commit_failures)

@@ -1,7 +1,7 @@
 //! The programs of a group: members and the observer of committed offsets, driven by lines on their stdin, heard line by line.
 
-use crate::groups::history::Event;
-use crate::process;
+use super::history::Event;
+use coreline_testkit::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{BufRead, BufReader, Read, Write};

@@ -1,8 +1,10 @@
 //! A group goes from the classic protocol to the consumer protocol and back while it works (KIP-848): members of both kinds share it.
 
-use crate::groups::group::{Feed, Group, Kind, Programs};
-use crate::groups::scenario::{Steps, broker, finish};
-use crate::harness::Broker;
+use coreline_testkit::harness::Broker;
+
+use super::group::{Feed, Group, Kind, Programs};
+use super::scenario::{Steps, broker, finish};
+use crate::CORELINE;
 use std::process::Command;
 
 /// Two classic members, then one of the other protocol beside them and without them; the steps' times.
@@ -66,7 +68,7 @@ fn migrate(
 
 /// The type of the group, as the broker lists it.
 fn kind_of(broker: &Broker, group: &str) -> Result<String, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+    let mut command = Command::new(CORELINE);
     command.args(["group", "list", "--json", "--brokers", &broker.bootstrap()]);
     let output = command.output().map_err(|error| format!("coreline group list: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout);

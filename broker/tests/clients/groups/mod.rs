@@ -2,41 +2,29 @@
 //! under them, offsets are reset; from what the members tell it is checked that every partition has one owner at a time and per generation,
 //! that committed offsets never go back by themselves, and that no record is lost or read by two owners in one generation.
 //!
-//! The members are the client programs of `broker/tests/clients/`, driven by lines (`member`, in its README). The variables of `interop.rs`
-//! hold here too: `CORELINE_INTEROP_VERBOSE=1` prints the steps, `CORELINE_INTEROP_TARGET=kafka KAFKA_LIBS=DIR` is the control,
-//! `CORELINE_GROUP_ROUNDS=20` repeats every life so often, `CORELINE_GROUP_ONLY=python` leaves out the kinds without that in their name.
+//! The members are the client programs of `broker/tests/clients/`, driven by lines (`member`, in its README). The variables of
+//! `interop/mod.rs` hold here too: `CORELINE_INTEROP_VERBOSE=1` prints the steps, `CORELINE_INTEROP_TARGET=kafka KAFKA_LIBS=DIR` is the
+//! control, `CORELINE_GROUP_ROUNDS=20` repeats every life so often, `CORELINE_GROUP_ONLY=python` leaves out the kinds without that in their
+//! name.
 
-#![allow(clippy::disallowed_methods, reason = "a test process has no shards: it waits for child processes")]
+mod command_line;
+mod group;
+mod history;
+mod member;
+mod migration;
+mod pattern;
+mod scenario;
 
-mod groups {
-    pub(crate) mod command_line;
-    pub(crate) mod group;
-    pub(crate) mod history;
-    pub(crate) mod member;
-    pub(crate) mod migration;
-    pub(crate) mod pattern;
-    pub(crate) mod scenario;
-}
-#[path = "interop/harness.rs"]
-mod harness;
-#[path = "interop/probe.rs"]
-mod probe;
-#[path = "interop/process.rs"]
-mod process;
-#[path = "interop/recipes.rs"]
-mod recipes;
-#[path = "interop/toolchain.rs"]
-mod toolchain;
-
-use groups::command_line::command_line;
-use groups::group::{HELPER, Kind, Programs};
-use groups::migration::migration;
-use groups::pattern::pattern;
-use groups::scenario::{life, storm};
+use command_line::command_line;
+use coreline_testkit::toolchain::Recipe;
+use coreline_testkit::{harness, recipes, toolchain};
+use group::{HELPER, Kind, Programs};
+use migration::migration;
+use pattern::pattern;
+use scenario::{life, storm};
 use std::io::Write;
 use std::thread;
 use std::time::Instant;
-use toolchain::Recipe;
 
 const CLIENTS: [(&str, &Recipe); 5] = [
     ("java", &recipes::JAVA),
@@ -205,7 +193,7 @@ fn report(test: &str, start: Instant, results: Vec<Result<String, String>>) {
     };
     assert!(
         failures.is_empty(),
-        "{}\n\nrepeat with: {control}cargo test -p coreline-broker --test groups {test} -- --exact --nocapture",
+        "{}\n\nrepeat with: {control}cargo test -p coreline-broker --test clients groups::{test} -- --exact --nocapture",
         failures.join("\n\n")
     );
 }

@@ -2,9 +2,10 @@
 //! that comes later begins anew (not for Java, which goes on asking for the deleted topic by its id and stays without metadata, with Apache
 //! Kafka too).
 
-use crate::groups::group::{Feed, Group, HELPER, Kind, Programs, run};
-use crate::groups::scenario::{Steps, broker, finish};
-use crate::harness::Broker;
+use coreline_testkit::harness::Broker;
+
+use super::group::{Feed, Group, HELPER, Kind, Programs, run};
+use super::scenario::{Steps, broker, finish};
 
 /// Members of the consumer protocol; the steps' times.
 pub(crate) fn pattern(programs: &Programs, kinds: [Kind; 2]) -> Result<String, String> {

@@ -1,8 +1,10 @@
 //! The life of a group, client by client: members are added, killed and leave, the broker is stopped and killed under them, offsets are
 //! reset.
 
-use crate::groups::group::{Feed, Group, Kind, Programs, run};
-use crate::harness::{Broker, Target};
+use coreline_testkit::harness::{Broker, Target};
+
+use super::group::{Feed, Group, Kind, Programs, run};
+use crate::CORELINE;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -19,7 +21,7 @@ const SETTINGS: [&str; 4] = [
 
 pub(crate) fn broker(kinds: &[Kind]) -> Result<Broker, String> {
     let settings: &[&str] = if kinds.iter().any(|kind| kind.protocol == "consumer") { &SETTINGS } else { &[] };
-    Broker::start_with(Target::from_env(), 2, settings)
+    Broker::start_with(CORELINE, Target::from_env(), 2, settings)
 }
 
 /// One kind of member through everything; the times of its steps.
@@ -202,7 +204,7 @@ fn lag(programs: &Programs, kind: Kind, broker: &Broker, group: &Group, feed: &F
     let right = |line: &&serde_json::Value| {
         (number(line, "committed"), number(line, "end"), number(line, "lag")) == (committed, feed.end, feed.end - committed)
     };
-    if lines.len() == crate::groups::group::PARTITIONS as usize && lines.iter().all(|line| right(&line)) {
+    if lines.len() == super::group::PARTITIONS as usize && lines.iter().all(|line| right(&line)) {
         return Ok(());
     }
     Err(format!("{}: expected committed {committed} of {}, got {lines:?}", kind.client, feed.end))

@@ -1,11 +1,11 @@
 //! The clients under test behind one interface: the programs of `broker/tests/clients/`, and kcat.
 
-use crate::harness::Broker;
-use crate::kcat;
-use crate::probe;
-use crate::process::{self, Ended};
-use crate::records::{Got, Record};
-use crate::toolchain::{self, Recipe};
+use super::kcat;
+use super::records::{Got, Record};
+use coreline_testkit::harness::Broker;
+use coreline_testkit::process::Ended;
+use coreline_testkit::toolchain::Recipe;
+use coreline_testkit::{probe, process, toolchain};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -95,7 +95,7 @@ impl Client {
             None => match probe::available(&["kcat", "-V"]) {
                 Ok(()) => vec!["kcat".to_owned()],
                 Err(reason) => {
-                    probe::missing(family.name, &reason);
+                    coreline_testkit::machine::missing(family.name, &reason);
                     return None;
                 }
             },
@@ -116,7 +116,7 @@ impl Client {
         if self.is_kcat() {
             return kcat::create(bootstrap, topics);
         }
-        let partitions = crate::harness::PARTITIONS.to_string();
+        let partitions = coreline_testkit::harness::PARTITIONS.to_string();
         self.run(Some(bootstrap), &["create", &topics.join(","), &partitions]).map(drop)
     }
 

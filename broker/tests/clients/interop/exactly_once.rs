@@ -11,10 +11,12 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Broker, Target, coreline};
-use crate::process::{self, Ended};
-use crate::recipes;
-use crate::toolchain::{self, Recipe};
+use coreline_testkit::harness::{Broker, Target};
+use coreline_testkit::process::Ended;
+use coreline_testkit::toolchain::Recipe;
+use coreline_testkit::{process, recipes, toolchain};
+
+use crate::{CORELINE, coreline};
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// Records before the broker is killed; as many follow.
@@ -27,7 +29,7 @@ static GO: Recipe = Recipe {
     run: &["./copier"],
 };
 
-/// The newest releases are those of `broker/tests/start.rs`.
+/// The newest releases are those of `broker/tests/clients/start/mod.rs`.
 static PYTHON: Recipe = Recipe { folder: "start-python", run: &["./venv/bin/python", "-B"], ..recipes::PYTHON };
 static JAVA: Recipe = Recipe {
     folder: "start-java",
@@ -173,7 +175,7 @@ pub(crate) fn copy(nodes: usize) -> Result<Vec<String>, String> {
     let names = names.into_iter().filter(|name| nodes == 1 || *name != "kafkajs");
     let commands: Vec<_> = names.filter_map(|name| Some((name, command(name)?))).collect();
     let settings = ["group.min.session.timeout.ms=3000", "transaction.state.log.num.partitions=4", "offsets.topic.num.partitions=4"];
-    let mut broker = Broker::start_nodes(Target::from_env(), nodes, 2, &settings)?;
+    let mut broker = Broker::start_nodes(CORELINE, Target::from_env(), nodes, 2, &settings)?;
     let bootstrap = &broker.all_addresses();
     let copiers: Vec<_> = commands.into_iter().map(|(name, command)| Copier { name, command, bootstrap }).collect();
     let mut run = || {

@@ -3,10 +3,10 @@
 //! kcat sets headers per invocation and reads one message per file, so a record is one invocation. It sends neither empty keys nor
 //! explicit timestamps, and it creates topics only by asking for them (automatic creation).
 
-use crate::client::{Ack, Bounds, COMMAND_SECONDS, Paced};
-use crate::harness::PARTITIONS;
-use crate::process::{self, Ended};
-use crate::records::{Got, GotHeaders, Record};
+use super::client::{Ack, Bounds, COMMAND_SECONDS, Paced};
+use super::records::{Got, GotHeaders, Record};
+use coreline_testkit::harness::PARTITIONS;
+use coreline_testkit::process::{self, Ended};
 use serde_json::{Value, json};
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};

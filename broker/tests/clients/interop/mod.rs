@@ -3,7 +3,7 @@
 //! contents are compared byte by byte.
 //!
 //! One test per client and number of shards, and one where every client reads what every other wrote. The client programs live in
-//! `broker/tests/clients/` and are built by the test (`interop/toolchain.rs`).
+//! `broker/tests/clients/` and are built by the test (`testkit/src/toolchain.rs`).
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -15,34 +15,15 @@
 //! | `CORELINE_INTEROP_KEEP=1` | keeps data folder and log of the broker |
 //! | `CI=true` | a missing toolchain is a failure instead of a printed skip |
 
-#![allow(clippy::disallowed_methods, reason = "a test process has no shards: it polls child processes and sleeps between")]
-
-#[path = "interop/base64.rs"]
 mod base64;
-#[path = "interop/client.rs"]
 mod client;
-#[path = "interop/exactly_once.rs"]
 mod exactly_once;
-#[path = "interop/harness.rs"]
-mod harness;
-#[path = "interop/kcat.rs"]
 mod kcat;
-#[path = "interop/probe.rs"]
-mod probe;
-#[path = "interop/process.rs"]
-mod process;
-#[path = "interop/recipe_platformatic.rs"]
-mod recipe_platformatic;
-#[path = "interop/recipes.rs"]
-mod recipes;
-#[path = "interop/records.rs"]
 mod records;
-#[path = "interop/scenario.rs"]
 mod scenario;
-#[path = "interop/toolchain.rs"]
-mod toolchain;
 
 use client::{Abilities, Client, Family};
+use coreline_testkit::{harness, recipes};
 use records::Seed;
 use scenario::{ONE_SHARD, Plan, Scenario, TWO_SHARDS};
 use std::io::Write;
@@ -68,7 +49,7 @@ static NODE: Family = Family {
 
 static PLATFORMATIC: Family = Family {
     name: "platformatic",
-    recipe: Some(&recipe_platformatic::PLATFORMATIC),
+    recipe: Some(&recipes::PLATFORMATIC),
     // zstd only where Node itself has it (22.15+).
     able: Abilities { codecs: &["none", "gzip", "snappy", "lz4"], reads_all: false, ..Abilities::ALL },
 };
@@ -259,7 +240,7 @@ fn fail(test: &str, seed: Seed, reason: &str) -> ! {
         harness::Target::Kafka { libs } => format!("CORELINE_INTEROP_TARGET=kafka KAFKA_LIBS={} ", libs.display()),
     };
     panic!(
-        "{test}: {reason}\n\nrepeat with: {control}CORELINE_INTEROP_SEED={}:{} cargo test -p coreline-broker --test interop {test} -- --exact --nocapture",
+        "{test}: {reason}\n\nrepeat with: {control}CORELINE_INTEROP_SEED={}:{} cargo test -p coreline-broker --test clients interop::{test} -- --exact --nocapture",
         seed.seed, seed.base_ms
     );
 }

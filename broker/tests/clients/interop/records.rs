@@ -1,8 +1,8 @@
 //! Record sets: what is produced, generated from a seed, and the byte-by-byte comparison with what came back.
 
-use crate::base64;
-use crate::client::Abilities;
-use crate::harness::PARTITIONS;
+use super::base64;
+use super::client::Abilities;
+use coreline_testkit::harness::PARTITIONS;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};

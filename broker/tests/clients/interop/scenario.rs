@@ -1,8 +1,10 @@
 //! What one client does against one broker: every operation it has, with restarts and kills between, contents compared byte by byte.
 
-use crate::client::{Ack, Client};
-use crate::harness::{Broker, PARTITIONS, Target};
-use crate::records::{self, Contents, Expected, Got, Record, Seed};
+use coreline_testkit::harness::{Broker, PARTITIONS, Target};
+
+use super::client::{Ack, Client};
+use super::records::{self, Contents, Expected, Got, Record, Seed};
+use crate::CORELINE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Instant;
@@ -35,7 +37,7 @@ pub(crate) struct Scenario<'a> {
 
 impl<'a> Scenario<'a> {
     pub(crate) fn start(client: &'a Client, nodes: usize, shards: u16, seed: Seed) -> Result<Scenario<'a>, String> {
-        let broker = Broker::start_nodes(Target::from_env(), nodes, shards, &[])?;
+        let broker = Broker::start_nodes(CORELINE, Target::from_env(), nodes, shards, &[])?;
         Ok(Scenario { client, broker, seed, contents: Contents::new(), log: Vec::new(), start: Instant::now() })
     }
 
@@ -394,7 +396,7 @@ fn last(all: &[Expected], records: &[Record]) -> Vec<Expected> {
 
 /// Every client produces with every codec it has; every client reads all of it.
 pub(crate) fn cross(clients: &[Client], seed: Seed) -> Result<Vec<String>, String> {
-    let mut broker = Broker::start_with(Target::from_env(), 2, &[])?;
+    let mut broker = Broker::start_with(CORELINE, Target::from_env(), 2, &[])?;
     let done = cross_steps(clients, seed, &mut broker);
     done.map_err(|reason| format!("{reason}\n\nthe broker's last lines:\n{}", broker.log_tail()))
 }

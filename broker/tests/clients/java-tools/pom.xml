@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka's own tools, Streams and Connect, with a program that runs many tools in one virtual machine; built by broker/tests/tools.rs and platform.rs. -->
+<!-- Kafka's own tools, Streams and Connect, with a program that runs many tools in one virtual machine; built by broker/tests/clients/tools/mod.rs and platform.rs. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
   <modelVersion>4.0.0</modelVersion>

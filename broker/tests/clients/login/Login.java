@@ -1,4 +1,4 @@
-// Kafka's Java client with TLS and SASL. The argument and the output are described in broker/tests/security/clients.rs.
+// Kafka's Java client with TLS and SASL. The argument and the output are described in broker/tests/node/security/clients.rs.
 
 import com.fasterxml.jackson.databind.*;
 import java.nio.file.*;

@@ -1,5 +1,5 @@
 // KafkaJS with TLS and SASL. The first argument is the program beside which it is installed; the second one and the output are described in
-// broker/tests/security/clients.rs.
+// broker/tests/node/security/clients.rs.
 const { readFileSync } = require('node:fs');
 const { Kafka, Partitioners, logLevel } = require('node:module').createRequire(process.argv[2])('kafkajs');
 const { setTimeout: sleep } = require('node:timers/promises');

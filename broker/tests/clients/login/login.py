@@ -1,4 +1,4 @@
-"""librdkafka (confluent-kafka) or kafka-python with TLS and SASL. The last argument and the output are described in broker/tests/security/clients.rs."""
+"""librdkafka (confluent-kafka) or kafka-python with TLS and SASL. The last argument and the output are described in broker/tests/node/security/clients.rs."""
 
 import gc
 import json

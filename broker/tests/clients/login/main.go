@@ -1,4 +1,4 @@
-// franz-go with TLS and SASL. The argument and the output are described in broker/tests/security/clients.rs.
+// franz-go with TLS and SASL. The argument and the output are described in broker/tests/node/security/clients.rs.
 package main
 
 import (

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Calls at start with several releases of kafka-clients; built by broker/tests/start.rs. Compiled once, run with each jar of target/clients. -->
+<!-- Calls at start with several releases of kafka-clients; built by broker/tests/clients/start/mod.rs. Compiled once, run with each jar of target/clients. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
   <modelVersion>4.0.0</modelVersion>

@@ -1,10 +1,12 @@
 //! MirrorMaker 2 as its manual starts it, between two brokers: topics with their settings, records and the offsets of groups arrive.
 //! With `CORELINE_INTEROP_TARGET=kafka` the first one is Apache Kafka.
 
-use crate::harness::{Broker, Target};
-use crate::process::Ended;
-use crate::start::calls::{COMMITTED, RECORDS};
-use crate::{coreline, furnish};
+use coreline_testkit::harness::{Broker, Target};
+use coreline_testkit::process::Ended;
+
+use super::calls::{COMMITTED, RECORDS};
+use super::{coreline, furnish};
+use crate::CORELINE;
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
 use std::thread;
@@ -15,7 +17,8 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// `command` is the recipe's of Kafka's tools; its main class is replaced.
 pub(crate) fn copies(command: &[String]) -> Result<String, String> {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).map_err(|error| error.to_string())?;
-    let (mut here, mut there) = (Broker::start_with(Target::from_env(), 1, &[])?, Broker::start_with(Target::Coreline, 2, &[])?);
+    let (mut here, mut there) =
+        (Broker::start_with(CORELINE, Target::from_env(), 1, &[])?, Broker::start_with(CORELINE, Target::Coreline, 2, &[])?);
     furnish(&here.bootstrap())?;
     let (properties, log) = (folder.path().join("mm2.properties"), folder.path().join("mm2.log"));
     let text = format!(

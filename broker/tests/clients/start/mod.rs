@@ -3,42 +3,25 @@
 //! from one broker to another.
 //!
 //! The matrix of clients and calls is printed, and `broker/tests/clients/README.md` has it: `CORELINE_UPDATE_DOCS=1 cargo test -p
-//! coreline-broker --test start` writes it. The variables of `interop.rs` hold here too: `CORELINE_INTEROP_TARGET=kafka KAFKA_LIBS=DIR` is
-//! the control.
+//! coreline-broker --test clients start::` writes it. The variables of `interop/mod.rs` hold here too: `CORELINE_INTEROP_TARGET=kafka
+//! KAFKA_LIBS=DIR` is the control.
 
-#![allow(clippy::disallowed_methods, reason = "a test process has no shards: it waits for child processes")]
+mod calls;
+mod mirror;
+mod programs;
 
-mod start {
-    pub(crate) mod calls;
-    pub(crate) mod mirror;
-    pub(crate) mod programs;
-}
-#[path = "interop/harness.rs"]
-#[allow(dead_code, reason = "nothing is killed here")]
-mod harness;
-#[path = "interop/probe.rs"]
-mod probe;
-#[path = "interop/process.rs"]
-mod process;
-#[path = "interop/recipe_platformatic.rs"]
-mod recipe_platformatic;
-#[path = "interop/recipe_tools.rs"]
-mod recipe_tools;
-#[path = "interop/recipes.rs"]
-#[allow(dead_code, reason = "shared with interop.rs")]
-mod recipes;
-#[path = "interop/toolchain.rs"]
-mod toolchain;
-
-use harness::{Broker, Target};
-use start::calls::{AT_TIME, COMMITTED, RECORDS, Row, matrix};
-use start::programs::{PROGRAMS, Program};
+use calls::{AT_TIME, COMMITTED, RECORDS, Row, matrix};
+use coreline_testkit::harness::{Broker, Target};
+use coreline_testkit::{process, recipes, toolchain};
+use programs::{PROGRAMS, Program};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use crate::CORELINE;
 
 const PROGRAM_WITHIN: Duration = Duration::from_secs(240);
 const TABLE: [&str; 2] = ["<!-- calls-at-start -->\n", "<!-- /calls-at-start -->"];
@@ -48,7 +31,7 @@ fn installed_clients_get_at_start_what_kafka_gives_them() {
     let start = Instant::now();
     let commands = prepared();
     let built = start.elapsed();
-    let mut broker = Broker::start_with(Target::from_env(), 2, &[]).expect("the broker starts");
+    let mut broker = Broker::start_with(CORELINE, Target::from_env(), 2, &[]).expect("the broker starts");
     let first = furnish(&broker.bootstrap()).expect("the topics and the group that the clients look for");
     let results = run(&commands, &broker.bootstrap(), first + AT_TIME * 1000 - 500);
     let log = broker.log_tail();
@@ -71,7 +54,7 @@ fn installed_clients_get_at_start_what_kafka_gives_them() {
         seconds[1],
         seconds[0]
     );
-    let repeat = "cargo test -p coreline-broker --test start installed_clients -- --nocapture";
+    let repeat = "cargo test -p coreline-broker --test clients start::installed_clients -- --nocapture";
     assert!(failures.is_empty(), "{}\n\nthe broker's last lines:\n{log}\n\nrepeat with: {repeat}", failures.join("\n"));
     broker.stop().expect("the broker stops");
     documented(&table, commands.len() == PROGRAMS.len());
@@ -79,10 +62,10 @@ fn installed_clients_get_at_start_what_kafka_gives_them() {
 
 #[test]
 fn mirror_maker_copies_from_one_broker_to_another() {
-    let Some(command) = toolchain::prepare(&recipe_tools::TOOLS) else { return };
-    match start::mirror::copies(&command) {
+    let Some(command) = toolchain::prepare(&recipes::TOOLS) else { return };
+    match mirror::copies(&command) {
         Ok(line) => drop(writeln!(std::io::stderr(), "start: MirrorMaker 2: {line}")),
-        Err(reason) => panic!("{reason}\n\nrepeat with: cargo test -p coreline-broker --test start mirror_maker -- --nocapture"),
+        Err(reason) => panic!("{reason}\n\nrepeat with: cargo test -p coreline-broker --test clients start::mirror_maker -- --nocapture"),
     }
 }
 
@@ -114,7 +97,7 @@ pub(crate) fn furnish(bootstrap: &str) -> Result<i64, String> {
 
 /// The command line of this build.
 pub(crate) fn coreline(bootstrap: &str, args: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+    let mut command = Command::new(CORELINE);
     let output = process::run(command.args(args).args(["--brokers", bootstrap]), Duration::from_secs(60))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());

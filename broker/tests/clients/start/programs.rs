@@ -1,8 +1,7 @@
 //! The releases of clients that people have installed, and the programs that make their calls.
 
-use crate::recipe_platformatic;
-use crate::recipes;
-use crate::toolchain::Recipe;
+use coreline_testkit::recipes;
+use coreline_testkit::toolchain::Recipe;
 
 /// One release of one library.
 pub(crate) struct Program {
@@ -88,7 +87,7 @@ pub(crate) static PROGRAMS: [Program; 21] = [
     program(&PYTHON_OLD, "plain", AIOKAFKA),
     program(&PYTHON, "", AIOKAFKA),
     program(&recipes::NODE, "", NODE_ARGS),
-    program(&recipe_platformatic::PLATFORMATIC, "", NODE_ARGS),
+    program(&recipes::PLATFORMATIC, "", NODE_ARGS),
     program(&GO, "old", FRANZ),
     program(&GO, "new", FRANZ),
     program(&GO, "old", SARAMA),

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Instant;
 
+use coreline_testkit::harness::{Broker, Target};
+use coreline_testkit::probe::free_port;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use crate::harness::{Broker, Target, coreline};
-use crate::probe::free_port;
-use crate::tools::platform::{CONVERTERS, Platform, append, http, java, known, tail, until, write};
+use super::platform::{CONVERTERS, Platform, append, http, java, known, tail, until, write};
+use crate::{CORELINE, coreline};
 
 const SETTINGS: [&str; 2] = ["transaction.state.log.num.partitions=4", "offsets.topic.num.partitions=4"];
 const WORDS: [&str; 7] = ["every", "word", "is", "counted", "once", "and", "only"];
@@ -17,7 +18,7 @@ const WORDS: [&str; 7] = ["every", "word", "is", "counted", "once", "and", "only
 /// Runs `work` with a broker, a folder and the path of a log, which a failure shows.
 fn with_broker(work: impl FnOnce(&mut Broker, &Path, &Path) -> Result<String, String>) -> Result<String, String> {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).map_err(|error| error.to_string())?;
-    let (mut broker, log) = (Broker::start_with(Target::from_env(), 2, &SETTINGS)?, folder.path().join("java.log"));
+    let (mut broker, log) = (Broker::start_with(CORELINE, Target::from_env(), 2, &SETTINGS)?, folder.path().join("java.log"));
     let done = work(&mut broker, folder.path(), &log);
     done.map_err(|reason| format!("{reason}\n\nJava:\n{}\n\nthe broker's last lines:\n{}", tail(&log), broker.log_tail()))
 }

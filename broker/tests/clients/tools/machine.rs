@@ -1,7 +1,7 @@
 //! One Java virtual machine that runs Kafka's tools, one command after the other.
 
-use crate::process;
-use crate::tools::script::Line;
+use super::script::Line;
+use coreline_testkit::process;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{ChildStdin, Command, Stdio};

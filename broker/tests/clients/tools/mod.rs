@@ -4,47 +4,27 @@
 //!
 //! Prints a matrix of tools and verbs. To record again after the script changed (the suite's own build has the jars of a whole broker):
 //! `CORELINE_INTEROP_TARGET=kafka KAFKA_LIBS=$PWD/target/interop-clients/java-tools/target/libs CORELINE_TOOLS_RECORD=1 cargo test -p
-//! coreline-broker --test tools kafkas_tools`
+//! coreline-broker --test clients tools::kafkas_tools`
 
-#![allow(clippy::disallowed_methods, reason = "a test process has no shards: it waits for child processes")]
+mod exactly_once;
+mod machine;
+mod platform;
+mod script;
+mod transactions;
 
-mod tools {
-    pub(crate) mod exactly_once;
-    pub(crate) mod machine;
-    pub(crate) mod platform;
-    pub(crate) mod script;
-    pub(crate) mod transactions;
-}
-#[path = "cluster/client.rs"]
-#[allow(dead_code, clippy::unwrap_used, reason = "shared with cluster.rs")]
-mod client;
-#[path = "interop/harness.rs"]
-mod harness;
-#[path = "interop/probe.rs"]
-mod probe;
-#[path = "interop/process.rs"]
-mod process;
-#[path = "interop/recipe_tools.rs"]
-mod recipe_tools;
-#[path = "cluster/sockets.rs"]
-#[allow(clippy::unwrap_used, reason = "shared with cluster.rs")]
-mod sockets;
-#[path = "interop/toolchain.rs"]
-mod toolchain;
-#[path = "cluster/transactor.rs"]
-#[allow(dead_code, clippy::unwrap_used, reason = "shared with cluster.rs")]
-mod transactor;
-
-use harness::{Broker, Target};
+use coreline_testkit::harness::{Broker, Target};
+use coreline_testkit::{recipes, toolchain};
+use machine::{Answer, Machine};
+use script::{Line, normal, parse};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tools::machine::{Answer, Machine};
-use tools::script::{Line, normal, parse};
 
-const SCRIPT: &str = include_str!("tools/script.txt");
-const RECORDED: &str = include_str!("tools/recorded.txt");
+use crate::CORELINE;
+
+const SCRIPT: &str = include_str!("script.txt");
+const RECORDED: &str = include_str!("recorded.txt");
 const UNTIL_WITHIN: Duration = Duration::from_secs(60);
 
 /// What may differ: how a line of the script begins, and why.
@@ -60,16 +40,16 @@ const MIN_ISR: &str = "Kafka sets min.insync.replicas for the cluster when it fo
 
 #[test]
 fn kafkas_tools_print_what_they_print_with_kafka() {
-    let Some(command) = toolchain::prepare(&recipe_tools::TOOLS) else { return };
+    let Some(command) = toolchain::prepare(&recipes::TOOLS) else { return };
     let start = Instant::now();
-    let mut broker = Broker::start_with(Target::from_env(), 2, &[]).expect("the broker starts");
+    let mut broker = Broker::start_with(CORELINE, Target::from_env(), 2, &[]).expect("the broker starts");
     let done = run_script(&command, &broker);
     let log = broker.log_tail();
     let results = done.unwrap_or_else(|reason| panic!("{reason}\n\nthe broker's last lines:\n{log}"));
     broker.stop().expect("the broker stops");
     if std::env::var_os("CORELINE_TOOLS_RECORD").is_some() {
         let text: String = results.iter().map(|(line, text)| format!("$ {}\n{text}\n", line.text)).collect();
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tools/recorded.txt");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/tools/recorded.txt");
         std::fs::write(&path, text).expect("the record is written");
         return;
     }
@@ -84,7 +64,7 @@ fn kafkas_tools_print_what_they_print_with_kafka() {
     let bad: Vec<&String> = differences.iter().filter(|(_, (allowed, _))| allowed.is_none()).map(|(_, (_, text))| text).collect();
     assert!(
         bad.is_empty(),
-        "{} commands print something else than with Kafka:\n\n{}\n\nthe broker's last lines:\n{log}\n\nrepeat with: cargo test -p coreline-broker --test tools kafkas_tools -- --nocapture",
+        "{} commands print something else than with Kafka:\n\n{}\n\nthe broker's last lines:\n{log}\n\nrepeat with: cargo test -p coreline-broker --test clients tools::kafkas_tools -- --nocapture",
         bad.len(),
         bad.iter().map(|text| text.as_str()).collect::<Vec<_>>().join("\n")
     );
@@ -92,40 +72,42 @@ fn kafkas_tools_print_what_they_print_with_kafka() {
 
 #[test]
 fn streams_counts_words() {
-    platform("streams_counts_words", tools::platform::word_count);
+    platform("streams_counts_words", platform::word_count);
 }
 
 #[test]
 fn connect_moves_lines_with_one_worker() {
-    platform("connect_moves_lines_with_one_worker", tools::platform::connect_standalone);
+    platform("connect_moves_lines_with_one_worker", platform::connect_standalone);
 }
 
 #[test]
 fn connect_moves_lines_with_two_workers() {
-    platform("connect_moves_lines_with_two_workers", tools::platform::connect_distributed);
+    platform("connect_moves_lines_with_two_workers", platform::connect_distributed);
 }
 
 #[test]
 fn streams_counts_words_exactly_once() {
-    platform("streams_counts_words_exactly_once", tools::exactly_once::word_count);
+    platform("streams_counts_words_exactly_once", exactly_once::word_count);
 }
 
 #[test]
 #[ignore = "takes half a minute of CPU time"]
 fn connect_reads_lines_exactly_once() {
-    platform("connect_reads_lines_exactly_once", tools::exactly_once::connect_source);
+    platform("connect_reads_lines_exactly_once", exactly_once::connect_source);
 }
 
 #[test]
 fn both_tools_show_and_abort_transactions() {
-    platform("both_tools_show_and_abort_transactions", tools::transactions::operate);
+    platform("both_tools_show_and_abort_transactions", transactions::operate);
 }
 
 fn platform(test: &str, work: fn(&[String]) -> Result<String, String>) {
-    let Some(command) = toolchain::prepare(&recipe_tools::TOOLS) else { return };
+    let Some(command) = toolchain::prepare(&recipes::TOOLS) else { return };
     match work(&command) {
         Ok(line) => drop(writeln!(std::io::stderr(), "tools: {test}: {line}")),
-        Err(reason) => panic!("{test}: {reason}\n\nrepeat with: cargo test -p coreline-broker --test tools {test} -- --exact --nocapture"),
+        Err(reason) => {
+            panic!("{test}: {reason}\n\nrepeat with: cargo test -p coreline-broker --test clients tools::{test} -- --exact --nocapture")
+        }
     }
 }
 

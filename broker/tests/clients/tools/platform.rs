@@ -1,10 +1,11 @@
 //! Kafka Streams' word count and Kafka Connect's file source and sink, unchanged, with restarts and kills of themselves and of the broker.
 
-use crate::harness::{Broker, Target};
-use crate::probe::free_port;
-use crate::process::Ended;
-use crate::tools::machine::Machine;
-use crate::tools::script::parse;
+use super::machine::Machine;
+use super::script::parse;
+use crate::CORELINE;
+use coreline_testkit::harness::{Broker, Target};
+use coreline_testkit::probe::free_port;
+use coreline_testkit::process::Ended;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -100,7 +101,7 @@ const INPUT: [&str; 4] =
 /// the broker.
 pub(crate) fn word_count(command: &[String]) -> Result<String, String> {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).map_err(|error| error.to_string())?;
-    let mut broker = Broker::start_with(Target::from_env(), 2, &[])?;
+    let mut broker = Broker::start_with(CORELINE, Target::from_env(), 2, &[])?;
     let log = folder.path().join("streams.log");
     let done = count_words(command, &mut broker, folder.path(), &log);
     done.map_err(|reason| format!("{reason}\n\nStreams:\n{}\n\nthe broker's last lines:\n{}", tail(&log), broker.log_tail()))
@@ -211,7 +212,7 @@ pub(crate) const CONVERTERS: &str = "key.converter=org.apache.kafka.connect.stor
 /// A standalone worker with the file source and the file sink, over a restart of the broker and a kill -9 of the worker.
 pub(crate) fn connect_standalone(command: &[String]) -> Result<String, String> {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).map_err(|error| error.to_string())?;
-    let mut broker = Broker::start_with(Target::from_env(), 2, &[])?;
+    let mut broker = Broker::start_with(CORELINE, Target::from_env(), 2, &[])?;
     let done = standalone(command, &mut broker, folder.path());
     let log = folder.path().join("connect.log");
     done.map_err(|reason| format!("{reason}\n\nConnect:\n{}\n\nthe broker's last lines:\n{}", tail(&log), broker.log_tail()))
@@ -267,7 +268,7 @@ fn standalone(command: &[String], broker: &mut Broker, folder: &Path) -> Result<
 /// Two distributed workers share connectors by Connect's own group protocol; one is killed and the other takes over.
 pub(crate) fn connect_distributed(command: &[String]) -> Result<String, String> {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).map_err(|error| error.to_string())?;
-    let mut broker = Broker::start_with(Target::from_env(), 2, &[])?;
+    let mut broker = Broker::start_with(CORELINE, Target::from_env(), 2, &[])?;
     let done = distributed(command, &mut broker, folder.path());
     let logs = [0, 1].map(|number| tail(&folder.path().join(format!("connect-{number}.log"))));
     done.map_err(|reason| format!("{reason}\n\nConnect:\n{}\n\nthe broker's last lines:\n{}", logs.join("\n--\n"), broker.log_tail()))

@@ -4,14 +4,15 @@ use std::sync::{Arc, Mutex};
 
 use coreline_broker::coordinator::partition::partition_of;
 use coreline_cli::examples::EXAMPLES;
+use coreline_testkit::harness::{Broker, Target};
+use coreline_testkit::sockets::Sockets;
+use coreline_testkit::transactor::Transactor;
 use serde_json::{Value, json};
 
-use crate::harness::{Broker, Target, coreline};
-use crate::sockets::Sockets;
-use crate::tools::machine::Machine;
-use crate::tools::platform::until;
-use crate::tools::script::parse;
-use crate::transactor::Transactor;
+use super::machine::Machine;
+use super::platform::until;
+use super::script::parse;
+use crate::{CORELINE, coreline};
 
 const LONG_MS: i32 = 900_000;
 
@@ -81,7 +82,7 @@ impl Operator {
 /// One story, since a virtual machine for Kafka's tool takes seconds to start.
 pub(crate) fn operate(command: &[String]) -> Result<String, String> {
     let settings = ["transaction.state.log.num.partitions=3", "transaction.state.log.replication.factor=1", "journal.file.bytes=4194304"];
-    let broker = Broker::start_nodes(Target::Coreline, 3, 1, &settings)?;
+    let broker = Broker::start_nodes(CORELINE, Target::Coreline, 3, 1, &settings)?;
     let kafka = Machine::start(command, broker.bootstrap(), broker.data())?;
     let mut operator = Operator { broker, kafka };
     operator.ok("topic create orders other");

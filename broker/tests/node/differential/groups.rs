@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coreline_testkit as testkit;
 use kafka_protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, GroupId, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest,
     OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, join_group_request as jg, leave_group_request as lg,
@@ -10,11 +11,10 @@ use kafka_protocol::messages::{
 };
 
 use super::session::{Session, s, versions};
-use crate::common;
 
 /// Waits until groups are served: the topic of their offsets is made by the first question.
 pub fn ready(session: &mut Session) {
-    let deadline = Instant::now() + common::PATIENCE;
+    let deadline = Instant::now() + testkit::PATIENCE;
     let request = find(&[&session.name("first")], 0);
     loop {
         let found = session.call(4, &request).unwrap();

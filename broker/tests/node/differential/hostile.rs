@@ -4,10 +4,10 @@
 use std::io::Write;
 use std::time::Duration;
 
+use coreline_testkit::{Broker, connect};
 use kafka_protocol::messages::ApiKey;
 
 use super::session::Session;
-use crate::common::{Broker, connect};
 
 /// Connections that are held open, with requests that may be waiting on them.
 const OPEN: usize = 48;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use coreline_testkit as testkit;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeTopicPartitionsRequest, MetadataRequest,
     MetadataResponse, TopicName, api_versions_response::ApiVersion, describe_topic_partitions_request as dp, metadata_request as md,
@@ -10,7 +11,6 @@ use uuid::Uuid;
 
 use super::golden::RANGE;
 use super::session::{Session, api_name, s, versions as versions_of};
-use crate::common;
 
 /// What brokers and controllers say to each other.
 const AMONG_BROKERS: [i16; 16] = [4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
@@ -96,10 +96,10 @@ fn malformed(session: &mut Session) {
 
 /// Sends a body as it is and records the bytes of a short answer. The topics of Metadata are not compared here.
 fn raw(session: &mut Session, case: &str, key: i16, version: i16, body: &[u8]) {
-    let mut frame = common::frame(key, version, 7, body);
+    let mut frame = testkit::frame(key, version, 7, body);
     if key == 18 || version == 99 {
         // A flexible header ends with tagged fields.
-        frame = common::frame(key, version, 7, &[&[0], body].concat());
+        frame = testkit::frame(key, version, 7, &[&[0], body].concat());
     }
     let answer = session.exchange(&frame);
     let text = match &answer {

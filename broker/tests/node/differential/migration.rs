@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use coreline_testkit as testkit;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatResponse, JoinGroupRequest, JoinGroupResponse};
 
 use super::consumer_groups::{beat, enter, owned, shown, tell};
 use super::group_admin::{assignment, join, subscription};
 use super::groups::{commit, heartbeat, leave, named_sync, sync};
 use super::session::{Session, s};
-use crate::common;
 
 /// All of this file.
 pub fn cases(session: &mut Session) {
@@ -26,7 +26,7 @@ pub fn cases(session: &mut Session) {
 
 /// Beats until the member has been assigned something, or nothing, whichever is awaited.
 fn until(session: &mut Session, name: &str, member: &str, epoch: &mut i32, some: bool) -> ConsumerGroupHeartbeatResponse {
-    let deadline = Instant::now() + common::PATIENCE;
+    let deadline = Instant::now() + testkit::PATIENCE;
     loop {
         let request = beat(session, name, member, *epoch);
         let answer = session.call(1, &request).unwrap();

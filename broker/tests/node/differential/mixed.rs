@@ -1,5 +1,6 @@
 //! Requests that are half right, found by walking through the APIs at random beside a Kafka.
 
+use coreline_testkit as testkit;
 use kafka_protocol::messages::{
     AlterConfigsRequest, BrokerId, DeleteTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
     InitProducerIdResponse, ListGroupsRequest, MetadataRequest, OffsetCommitRequest, ProducerId, TopicName, alter_configs_request as ac,
@@ -11,7 +12,6 @@ use super::fetch::one;
 use super::groups::commit;
 use super::produce::{batch, put, request};
 use super::session::{Session, all, s};
-use crate::common;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -209,7 +209,7 @@ fn group_without_topic(session: &mut Session) {
 
 /// What was asked before a connection ends is answered, however it ends.
 fn endings(session: &mut Session) {
-    let ask = |version: i16, body: &[u8]| common::frame(3, version, 7, body);
+    let ask = |version: i16, body: &[u8]| testkit::frame(3, version, 7, body);
     let good = || ask(1, &[0, 0, 0, 0]);
     for (case, last) in [
         ("the client closes its side", vec![]),
@@ -217,7 +217,7 @@ fn endings(session: &mut Session) {
         ("a frame of negative length", vec![0xff; 8]),
         ("a frame without a header", vec![0, 0, 0, 2, 0, 3]),
         ("a version that is not served", ask(99, &[0])),
-        ("an API that is none", common::frame(999, 0, 7, &[])),
+        ("an API that is none", testkit::frame(999, 0, 7, &[])),
         ("a body that is cut off", ask(1, &[0, 0])),
     ] {
         let half_close = case.ends_with("closes its side");

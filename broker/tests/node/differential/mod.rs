@@ -5,51 +5,46 @@
 //! `CORELINE_DIFFERENTIAL_TARGET=HOST:PORT`; `CORELINE_DIFFERENTIAL_OUTPUT=DIRECTORY` has the files elsewhere. Answers are masked: ids,
 //! ports, times. What the broker does not advertise is skipped, and must stand in `allowed::NOT_SERVED`; what differs must stand in
 //! the part's list there. `-- --nocapture` prints what was skipped, `CORELINE_DIFFERENTIAL_WORDS=1` the errors told in other words.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, unreachable_pub)] // A client may sleep between two questions.
+#![allow(clippy::print_stdout, unreachable_pub)]
 
-mod common;
-mod differential {
-    pub mod allowed;
-    pub mod configs;
-    pub mod consumer_groups;
-    pub mod fetch;
-    pub mod golden;
-    pub mod group_admin;
-    pub mod group_odd;
-    pub mod groups;
-    pub mod hostile;
-    pub mod later;
-    pub mod log_reads;
-    pub mod metadata;
-    pub mod migration;
-    pub mod mixed;
-    pub mod odd;
-    pub mod produce;
-    pub mod quotas;
-    pub mod records;
-    pub mod resources;
-    pub mod session;
-    pub mod surface;
-    pub mod telemetry;
-    pub mod topics;
-    pub mod two_clients;
-    pub mod txn_admin;
-    pub mod txn_client;
-    pub mod txn_history;
-    pub mod txn_offsets;
-    pub mod txn_partitions;
-    pub mod txn_reads;
-    pub mod txn_states;
-    pub mod users;
-}
+mod allowed;
+mod configs;
+mod consumer_groups;
+mod fetch;
+mod golden;
+mod group_admin;
+mod group_odd;
+mod groups;
+mod hostile;
+mod later;
+mod log_reads;
+mod metadata;
+mod migration;
+mod mixed;
+mod odd;
+mod produce;
+mod quotas;
+mod records;
+mod resources;
+mod session;
+mod surface;
+mod telemetry;
+mod topics;
+mod two_clients;
+mod txn_admin;
+mod txn_client;
+mod txn_history;
+mod txn_offsets;
+mod txn_partitions;
+mod txn_reads;
+mod txn_states;
+mod users;
 
-use differential::golden::{Part, Words};
-use differential::session::Session;
-use differential::{
-    allowed, configs, consumer_groups, fetch, golden, group_admin, group_odd, groups, hostile, later, log_reads, metadata, migration,
-    mixed, odd, produce, quotas, records, resources, surface, telemetry, topics, two_clients, txn_admin, txn_history, txn_offsets,
-    txn_partitions, txn_reads, txn_states, users,
-};
+use coreline_testkit as testkit;
+use golden::{Part, Words};
+use session::Session;
+
+use crate::CORELINE;
 
 /// Settings that both brokers run with, as `--set` takes them.
 const SETTINGS: &[&str] = &["offsets.topic.num.partitions=8", "group.initial.rebalance.delay.ms=0"];
@@ -73,12 +68,12 @@ fn check_on(shard_counts: &[&str], part: &Part, cases: impl Fn(&mut Session)) {
         return;
     }
     for &shards in shard_counts {
-        let dir = common::dir();
+        let dir = testkit::dir();
         let mut args = vec!["--shards", shards];
         for setting in SETTINGS {
             args.extend(["--set", setting]);
         }
-        let broker = common::Broker::start(dir.path(), &args);
+        let broker = testkit::Broker::start(CORELINE, dir.path(), &args);
         let mut session = Session::new(broker.addr, false);
         cases(&mut session);
         golden::compare(part, &session, allowed::NOT_SERVED);

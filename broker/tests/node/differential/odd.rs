@@ -1,5 +1,6 @@
 //! Bad input that no file of one API has: bodies that end at once, counts beyond reason, internal topics.
 
+use coreline_testkit as testkit;
 use kafka_protocol::messages::{
     ApiKey, BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DescribeTopicPartitionsRequest, FetchRequest,
     ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest, ProduceRequest, TopicName, create_partitions_request as cp,
@@ -10,7 +11,6 @@ use kafka_protocol::protocol::Message;
 
 use super::produce::batch;
 use super::session::{Session, api_name, s};
-use crate::common;
 
 /// All of this file.
 pub fn cases(session: &mut Session) {
@@ -81,7 +81,7 @@ fn bodies(session: &mut Session) {
                     continue;
                 }
                 // A body of nothing is well-formed where all that a request has are tags, or nothing at all.
-                let frame = common::frame(key, version, 7, &[if flexible { &[0][..] } else { &[] }, body].concat());
+                let frame = testkit::frame(key, version, 7, &[if flexible { &[0][..] } else { &[] }, body].concat());
                 let told = if session.exchange(&frame).is_some() { "answered" } else { "closed" };
                 session.record(&case, told);
                 session.reconnect();
@@ -89,7 +89,7 @@ fn bodies(session: &mut Session) {
         }
         for version in [min - 1, max + 20, i16::MAX, i16::MIN] {
             // Above the highest and below the lowest version, whatever those of each broker are.
-            let frame = common::frame(key, version, 7, &[0; 40]);
+            let frame = testkit::frame(key, version, 7, &[0; 40]);
             let told = if session.exchange(&frame).is_some() { "answered" } else { "closed" };
             session.record(&format!("{name}, version {version}"), told);
             session.reconnect();

@@ -1,6 +1,7 @@
 //! Produce: what is accepted, with which offsets, and how each kind of bad batch is refused. InitProducerId.
 
 use bytes::Bytes;
+use coreline_testkit as testkit;
 use coreline_wire::record::attributes::{Compression, TimestampType};
 use coreline_wire::record::batch::patch_crc;
 use coreline_wire::record::builder::BatchBuilder;
@@ -10,7 +11,6 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::session::{Session, s};
-use crate::common;
 
 /// A batch of `count` small records from `base` on.
 pub fn batch(count: i32) -> BatchBuilder {
@@ -381,7 +381,7 @@ fn unanswered(session: &mut Session) {
     let large = request(session, "small", 0, Some(batch(20).build().unwrap()));
     send(session, "Produce acks 0 too large", large);
     send(session, "Produce acks 0 without topics", ProduceRequest::default().with_timeout_ms(1000));
-    let _ = common::PATIENCE;
+    let _ = testkit::PATIENCE;
 }
 
 fn producer_ids(session: &mut Session) {

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use coreline_testkit as testkit;
 use coreline_wire::{api, header};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, CreateTopicsRequest, MetadataRequest, RequestHeader, ResponseHeader, TopicName,
@@ -13,8 +14,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes};
 use uuid::Uuid;
-
-use crate::common;
 
 /// Every name that a run makes starts with this and the run's own letters, which are masked.
 const PREFIX: &str = "zq";
@@ -154,7 +153,7 @@ impl Session {
 
     /// Sends these frames and no more on a connection of its own; how many were answered before it was closed.
     pub fn answered_before_the_end(&self, frames: &[u8], half_close: bool) -> usize {
-        let mut stream = common::connect(self.addr);
+        let mut stream = testkit::connect(self.addr);
         stream.write_all(frames).unwrap();
         if half_close {
             stream.shutdown(std::net::Shutdown::Write).unwrap();
@@ -170,7 +169,7 @@ impl Session {
     fn stream(&mut self) -> &mut TcpStream {
         let addr = self.addr;
         self.stream.get_or_insert_with(|| {
-            let stream = common::connect(addr);
+            let stream = testkit::connect(addr);
             stream.set_read_timeout(Some(SILENCE)).unwrap();
             stream
         })
@@ -362,7 +361,7 @@ impl Session {
     pub fn wait_for_leader(&mut self, name: &str) {
         let topic = md::MetadataRequestTopic::default().with_name(Some(self.topic(name)));
         let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-        let deadline = Instant::now() + common::PATIENCE;
+        let deadline = Instant::now() + testkit::PATIENCE;
         loop {
             let found = self.call(12, &request).unwrap();
             if found.topics[0].error_code == 0 && found.topics[0].partitions.iter().all(|p| p.error_code == 0) {

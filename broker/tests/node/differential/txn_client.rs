@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use coreline_testkit::{PATIENCE, frame};
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchBuilder, Batches, Records};
@@ -16,7 +17,6 @@ use kafka_protocol::protocol::{Decodable, Encodable, Request};
 
 use super::session::{Session, api_name, s};
 use super::{fetch, groups, produce};
-use crate::common::{PATIENCE, frame};
 
 /// No transaction of a test ends by this timeout.
 pub const LONG_MS: i32 = 900_000;

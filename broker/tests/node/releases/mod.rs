@@ -1,26 +1,18 @@
 //! What a release promised: all that it offered is still there, and data directories that it wrote are read whole.
 //!
 //! Each folder of `testdata/releases/` is a release: `*.surface` lists what it offered, `NAME.tar.zst` is a data directory that it left
-//! behind, and `NAME.state.zst` everything in it. `CORELINE_WRITE_RELEASE=NAME cargo test --workspace --test surface --test releases` adds
-//! the lists of the present one; its README says how to add data.
-#![allow(clippy::unwrap_used)]
+//! behind, and `NAME.state.zst` everything in it. `docs/internals/testing.md` says how to add a release.
 
-mod common;
-#[path = "releases/nodes.rs"]
 mod nodes;
-#[path = "releases/package.rs"]
 mod package;
-#[path = "releases/state.rs"]
 mod state;
-#[path = "common/surface.rs"]
-mod surface;
 
 use std::collections::BTreeSet;
 
-use common::{Broker, dir};
 use coreline_broker::config::node_keys::NODE_KEYS;
 use coreline_broker::config::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS};
 use coreline_broker::metrics::registry;
+use coreline_testkit::{Broker, dir, surface};
 use coreline_wire::api;
 
 /// Everything that scripts, configurations, clients and dashboards may rely on.

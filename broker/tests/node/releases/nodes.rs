@@ -1,14 +1,17 @@
 //! Starts brokers on an unpacked archive: one on a data directory, or a cluster on the folders `node-1`, `node-2` and so on.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::common::Broker;
+use coreline_testkit::Broker;
+use coreline_testkit::broker::chosen;
+use coreline_testkit::probe::free_port;
+
+use crate::CORELINE;
 
 /// Today's program, or the release's own when its state is written.
 pub(crate) fn program() -> Command {
-    Command::new(std::env::var_os("CORELINE_INTEROP_BINARY").unwrap_or(env!("CARGO_BIN_EXE_coreline").into()))
+    Command::new(chosen(CORELINE))
 }
 
 /// Starts all brokers, and returns them with the address of a listener that asks for a login.
@@ -17,9 +20,7 @@ pub(crate) fn start(data: &Path, args: &[&str]) -> (Vec<Broker>, String) {
     if folders.is_empty() {
         folders.push(data.to_owned());
     }
-    // Below the ephemeral range, so that no outgoing connection takes one.
-    let ports = (30_000 + std::process::id() % 100 * 20..32_768).map(|port| format!("127.0.0.1:{port}"));
-    let mut free = ports.filter(|address| TcpListener::bind(address).is_ok());
+    let mut free = std::iter::repeat_with(|| format!("127.0.0.1:{}", free_port()));
     let [plain, login, between]: [Vec<String>; 3] = std::array::from_fn(|_| free.by_ref().take(folders.len()).collect());
     let serve = |node: usize| {
         let mut command = program();

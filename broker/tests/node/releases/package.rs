@@ -38,7 +38,7 @@ fn a_library_without_a_text_stops_the_build() {
 
 #[test]
 fn the_unit_outlasts_outages_and_unknown_system_calls() {
-    let (unit, service) = include_str!("../../package/coreline.service").split_once("\n[Service]\n").unwrap();
+    let (unit, service) = include_str!("../../../package/coreline.service").split_once("\n[Service]\n").unwrap();
     for (section, setting) in
         [(unit, "StartLimitIntervalSec=0"), (service, "SystemCallErrorNumber=ENOSYS"), (service, "LogsDirectory=coreline")]
     {

@@ -5,9 +5,9 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
+use coreline_testkit::Broker;
 use serde_json::Value;
 
-use super::common::Broker;
 use super::nodes::program;
 
 /// The topic that an archive has left with an open transaction, and with a committed record after it.

@@ -1,14 +1,15 @@
 //! `coreline acl`, above all what it refuses to do.
 
+use coreline_testkit as testkit;
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest};
 
-use crate::asking::{coreline, ok, produce, protect, protected, s, until};
-use crate::{common, server};
+use super::asking::{coreline, ok, produce, protect, protected, s, until};
+use super::server;
 
 #[test]
 fn rules_are_added_explained_and_removed_without_surprises() {
-    let data = common::dir();
+    let data = testkit::dir();
     let broker = server::start(data.path(), &[], &[]);
     let says = |line: &str, code: i32, part: &str| {
         let said = coreline(broker.addr, line);
@@ -51,7 +52,7 @@ fn rules_are_added_explained_and_removed_without_surprises() {
 
 #[test]
 fn a_transaction_that_a_rule_hides_is_not_taken_for_hanging() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &["transaction.state.log.num.partitions=1"]);
     let topic = admin.topic("orders");
     let producer = until("a producer", || {

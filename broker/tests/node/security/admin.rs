@@ -4,15 +4,16 @@ use std::io::{Read, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use coreline_testkit::{connect, dir, needs};
 
-use crate::certificates::Authority;
-use crate::common::{connect, dir};
-use crate::{server, stream, talker};
+use super::certificates::Authority;
+use super::{server, stream, talker};
 
 const TOKEN: &str = "a-token-for-this-test";
 
 #[test]
 fn metrics_need_the_token_or_a_user_and_probes_need_nothing() {
+    needs!("openssl");
     let (data, authority) = (dir(), Authority::new("ca"));
     std::fs::write(authority.path("token"), format!("{TOKEN}\n")).unwrap();
     let token = format!("admin.token.file={}", authority.path("token").display());

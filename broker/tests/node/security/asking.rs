@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coreline_testkit::{self as testkit, Broker};
 use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, admin_acls};
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::{api, header};
@@ -15,7 +16,7 @@ use kafka_protocol::protocol::{Decodable, Request, StrBytes};
 use socket2::{Domain, Socket, Type};
 use uuid::Uuid;
 
-use crate::common::{self, Broker};
+use crate::CORELINE;
 
 pub(crate) const ANONYMOUS: &str = "User:ANONYMOUS";
 
@@ -44,7 +45,7 @@ impl Client {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from((from, 0)).into()).unwrap();
         socket.connect(&to.into()).unwrap();
-        socket.set_read_timeout(Some(common::PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(testkit::PATIENCE)).unwrap();
         socket.set_tcp_nodelay(true).unwrap();
         Client { stream: socket.into(), client_id: "test" }
     }
@@ -64,7 +65,7 @@ impl Client {
     }
 
     pub(crate) fn receive_body(&mut self, key: i16, version: i16) -> Bytes {
-        let frame = common::read_frame(&mut self.stream).unwrap_or_else(|| panic!("API {key} v{version}: the connection was closed"));
+        let frame = testkit::read_frame(&mut self.stream).unwrap_or_else(|| panic!("API {key} v{version}: the connection was closed"));
         header::decode_response(&frame.into(), api::ApiKey::from_code(key).unwrap(), version).unwrap().1
     }
 
@@ -113,7 +114,7 @@ impl Client {
 
 /// Repeats a question until it has an answer.
 pub(crate) fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + common::PATIENCE;
+    let deadline = Instant::now() + testkit::PATIENCE;
     loop {
         if let Some(answer) = ask() {
             return answer;
@@ -138,7 +139,7 @@ pub(crate) fn everything(host: Ipv4Addr) -> Vec<Acl> {
 
 /// Runs a command against a broker: exit code, and standard output followed by standard error.
 pub(crate) fn coreline(to: SocketAddr, line: &str) -> (i32, String) {
-    let mut command = common::command();
+    let mut command = testkit::command(CORELINE);
     let output = command.args(line.split(' ')).args(["-b", &to.to_string()]).stdout(std::process::Stdio::piped()).output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
@@ -160,7 +161,7 @@ pub(crate) fn protect(to: SocketAddr) -> Client {
 
 /// A broker with one listener and authorization on, and its administrator.
 pub(crate) fn protected(data_dir: &std::path::Path, settings: &[&str]) -> (Broker, Client) {
-    let broker = crate::server::start(data_dir, &[], &[&["offsets.topic.num.partitions=2"], settings].concat());
+    let broker = super::server::start(data_dir, &[], &[&["offsets.topic.num.partitions=2"], settings].concat());
     let admin = protect(broker.addr);
     (broker, admin)
 }

@@ -3,11 +3,11 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use coreline_testkit as testkit;
 use coreline_wire::acl::{Acl, Operation, Permission, ResourceType};
 use serde_json::Value;
 
-use crate::asking::{Client, create_topics, ok, protected, rule, until};
-use crate::common;
+use super::asking::{Client, create_topics, ok, protected, rule, until};
 
 const APP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
@@ -21,7 +21,7 @@ pub(crate) fn events(path: &Path, event: &str, fields: &[&str]) -> Vec<String> {
 
 #[test]
 fn changes_are_listed_and_refusals_summed_up() {
-    let (data, logs) = (common::dir(), common::dir());
+    let (data, logs) = (testkit::dir(), testkit::dir());
     let (path, rotated) = (logs.path().join("audit.log"), logs.path().join("audit.log.1"));
     let (broker, mut admin) = protected(data.path(), &[&format!("audit.log.path={}", path.display())]);
     until("the first changes", || (events(&path, "change", &[]).len() == 8).then_some(()));
@@ -52,7 +52,7 @@ fn changes_are_listed_and_refusals_summed_up() {
 
 #[test]
 fn without_room_in_the_audit_log_nothing_changes_and_no_line_is_lost() {
-    let (data, logs) = (common::dir(), common::dir());
+    let (data, logs) = (testkit::dir(), testkit::dir());
     let (folder, away) = (logs.path().join("logs"), logs.path().join("away"));
     std::fs::create_dir(&folder).unwrap();
     let path = folder.join("audit.log");

@@ -5,21 +5,22 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use coreline_testkit::{self as testkit, Broker, process, recipes, toolchain};
 use coreline_wire::acl::{Acl, Operation, ResourceType};
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::*;
 use serde_json::{Value, json};
 
-use crate::asking::*;
-use crate::audit::events;
-use crate::common::{self, Broker};
-use crate::{process, recipe_tools, server, toolchain};
+use super::asking::*;
+use super::audit::events;
+use super::server;
+use crate::CORELINE;
 
 /// A new cluster with the users alice and bob, and root as its administrator. Each password is the name.
 fn start(data: &Path, settings: &[&str]) -> (Broker, SocketAddr) {
     let broker = server::start(data, &[("SASL", "SASL_PLAINTEXT")], &[&["sasl.enabled.mechanisms=PLAIN"], settings].concat());
     for arguments in [&["root", "--admin"][..], &["alice"], &["bob"]] {
-        let mut command = common::command();
+        let mut command = testkit::command(CORELINE);
         let mut child = command.args(["user", "create"]).args(arguments).arg("--local").arg(data).stdin(Stdio::piped()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(arguments[0].as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
@@ -42,7 +43,7 @@ fn users(to: SocketAddr) -> [Client; 3] {
 
 #[test]
 fn rights_sessions_and_quotas_belong_to_the_user_who_has_logged_in() {
-    let (data, logs) = (common::dir(), common::dir());
+    let (data, logs) = (testkit::dir(), testkit::dir());
     let path = logs.path().join("audit.log");
     let (broker, to) = start(data.path(), &[&format!("audit.log.path={}", path.display())]);
     let [mut root, mut alice, mut bob] = users(to);
@@ -78,7 +79,7 @@ fn rights_sessions_and_quotas_belong_to_the_user_who_has_logged_in() {
 
 #[test]
 fn the_tokens_of_others_need_rights() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (_broker, to) = start(data.path(), &[]);
     let [mut root, mut alice, mut bob] = users(to);
     let for_alice = with!(CreateDelegationTokenRequest { owner_principal_type: Some(s("User")), owner_principal_name: Some(s("alice")) });
@@ -93,8 +94,8 @@ fn the_tokens_of_others_need_rights() {
 
 #[test]
 fn kafkas_tools_manage_rules_and_quotas_of_users() {
-    let Some(java) = toolchain::prepare(&recipe_tools::TOOLS) else { return };
-    let (data, home) = (common::dir(), common::dir());
+    let Some(java) = toolchain::prepare(&recipes::TOOLS) else { return };
+    let (data, home) = (testkit::dir(), testkit::dir());
     let (_broker, to) = start(data.path(), &["offsets.topic.num.partitions=2"]);
     for user in ["root", "alice"] {
         let module = format!("org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" password=\"{user}\";");

@@ -5,11 +5,12 @@ use std::path::Path;
 use coreline_cli::tls::explain;
 use coreline_cli::tls::pem::Pem;
 use coreline_cli::tls::trust::Trust;
+use coreline_testkit::{self as testkit, needs};
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
 
-use crate::talker::shell;
-use crate::{common, server};
+use super::server;
+use super::talker::shell;
 
 /// `issue NAME ISSUER EXTENSIONS [OPTION...]` writes NAME.crt with its chain; `key`, `subject` and `serial` may be set for it.
 const ISSUE: &str = r#"set -e; CA=basicConstraints=CA:TRUE
@@ -28,7 +29,8 @@ fn make(home: &Path, commands: &str) {
 
 #[test]
 fn chains_are_judged_as_by_java_and_refused_with_their_reason() {
-    let home = common::dir();
+    needs!("openssl");
+    let home = testkit::dir();
     let read = |name: &str| Pem::read(home.path().join(name).to_str().unwrap()).unwrap();
     for (commands, refusal) in [
         ("issue a ca $CA,pathlen:1; issue b a $CA,pathlen:0; issue own b ''", None),
@@ -64,7 +66,8 @@ fn chains_are_judged_as_by_java_and_refused_with_their_reason() {
 
 #[test]
 fn a_client_with_a_pss_key_only_p521_and_no_subject_gets_in_by_its_uri() {
-    let home = common::dir();
+    needs!("openssl");
+    let home = testkit::dir();
     make(
         home.path(),
         "key=ca issue server ca subjectAltName=DNS:a.test; cat server.key >>server.crt; openssl genpkey -algorithm RSA-PSS -out pss.key",
@@ -72,7 +75,7 @@ fn a_client_with_a_pss_key_only_p521_and_no_subject_gets_in_by_its_uri() {
     let settings = ["ssl.keystore.location=server.crt", "ssl.truststore.location=ca.crt", "ssl.client.auth=required", "log.level=debug"];
     let mut command = server::command(Path::new("d"), &[("TLS", "SSL")], &settings);
     command.current_dir(home.path());
-    let broker = common::Broker::run(command);
+    let broker = testkit::Broker::run(command);
     assert!(broker.log.text().contains("the certificate of listener TLS is not for 127.0.0.1"));
     for (version, key) in [("tls1_2", "ca"), ("tls1_3", "pss")] {
         make(home.path(), &format!("key={key} subject=/ issue own ca subjectAltName=critical,URI:spiffe://shop/{version}"));

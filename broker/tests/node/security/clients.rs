@@ -6,10 +6,9 @@
 use std::process::Command;
 use std::time::Duration;
 
+use coreline_testkit::toolchain::Recipe;
+use coreline_testkit::{process, recipes, toolchain};
 use serde::Serialize;
-
-use crate::toolchain::{self, Recipe};
-use crate::{process, recipes};
 
 static LOGIN: Recipe = Recipe {
     folder: "login",

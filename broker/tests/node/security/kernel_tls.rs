@@ -3,10 +3,11 @@
 use std::io::{Read, Write};
 use std::path::Path;
 
-use crate::certificates::Authority;
-use crate::common::{Broker, connect, dir, frame, read_frame};
-use crate::server;
-use crate::stream::{self, TlsStream, coreline, eventually, produce};
+use coreline_testkit::{Broker, connect, dir, frame, needs, read_frame};
+
+use super::certificates::Authority;
+use super::server;
+use super::stream::{self, TlsStream, coreline, eventually, produce};
 
 const KERNEL_CONNECTIONS: &str = "coreline_tls_kernel_connections_total";
 const SUITES: [(&str, &str); 6] = [
@@ -43,6 +44,7 @@ fn has_said_goodbye(stream: &mut TlsStream) -> bool {
 
 #[test]
 fn old_records_arrive_whole_whoever_encrypts_them() {
+    needs!("openssl");
     let (data, authority) = (dir(), Authority::new("ca"));
     let (keystore, config) = (authority.issue("server", "/CN=server").keystore, stream::config(&authority.truststore(), None));
     let open = |broker: &Broker, listener| stream::over(connect(server::address(broker, listener)), &config);
@@ -64,7 +66,7 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
     let verdict = broker.log.wait_for("kernel TLS ").unwrap();
     let (has_tls, renews_keys) = (verdict.starts_with("sends old records"), verdict.contains("and followers"));
     if !has_tls {
-        println!("skipped: no TLS in this kernel, so only the fallback is tested: {verdict}");
+        coreline_testkit::machine::skipped(&format!("no TLS in this kernel, so only the fallback is tested: {verdict}"));
     }
     let expect_with_kernel = |count: u8| assert_eq!(broker.metric(KERNEL_CONNECTIONS), if has_tls { count.into() } else { 0.0 });
     // Its socket is full from now on, which holds up nobody.

@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 
 use coreline_cli::scram::Hash::{Sha256, Sha512};
 use coreline_storage::io::sim::Rng;
+use coreline_testkit::{self as testkit, Broker};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::*;
 use tempfile::TempDir;
 
-use crate::common::{self, Broker};
-use crate::server;
-use crate::talker::{Talker, create_users, framed, handshake, message, scram_proof, shell, sized};
+use super::server;
+use super::talker::{Talker, create_users, framed, handshake, message, scram_proof, shell, sized};
 
 /// A broker with the users alice and bob, the topic t, and the listeners SASL and BRIEF, whose sessions last two seconds.
 fn start(more: &[&str]) -> (TempDir, Broker, SocketAddr) {
-    let home = common::dir();
+    let home = testkit::dir();
     let settings = [
         "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN",
         "listener.name.brief.connections.max.reauth.ms=2000",
@@ -100,7 +100,7 @@ fn requests_out_of_order_end_the_connection() {
         let mut last = format!("\0alice\0{password}");
         if mechanism != "PLAIN" {
             talker.write(&sized(b"n,,n=alice,r=x"));
-            last = scram_proof(Sha512, password, "n=alice,r=x", &common::read_frame(&mut talker.0).unwrap());
+            last = scram_proof(Sha512, password, "n=alice,r=x", &testkit::read_frame(&mut talker.0).unwrap());
         }
         talker.write(&sized(last.as_bytes()));
         !talker.is_closed() && talker.is_served()

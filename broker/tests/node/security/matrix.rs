@@ -14,16 +14,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
+use coreline_testkit as testkit;
 use coreline_wire::acl::{Acl, CLUSTER_NAME, Operation, Permission, ResourceType};
 use coreline_wire::api::{self, ApiKey};
 use kafka_protocol::messages::{DescribeClientQuotasRequest, InitProducerIdRequest, ListConfigResourcesRequest};
 use uuid::Uuid;
 
-use crate::asking::{Client, coreline, everything, protected, rule, until};
-use crate::common;
-use crate::matrix_cases::{self, Case, GROUP, Names, TOPIC, TRANSACTIONAL_ID};
+use super::asking::{Client, coreline, everything, protected, rule, until};
+use super::matrix_cases::{self, Case, GROUP, Names, TOPIC, TRANSACTIONAL_ID};
 
-const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/security/kafka-4.3-matrix.txt");
+const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/security/kafka-4.3-matrix.txt");
 const NOBODY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const REFUSALS: [&str; 5] = ["29", "30", "31", "53", "65"];
 
@@ -158,7 +158,7 @@ fn cve_2023_50976_every_api_and_version_is_authorized_as_by_kafka() {
     if let Ok(target) = std::env::var("CORELINE_MATRIX_TARGET") {
         return std::fs::write(RECORDED, write(&run(target.parse().unwrap()))).unwrap();
     }
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, _) = protected(data.path(), &["log.durability.class=replicated", "transaction.state.log.num.partitions=2"]);
     let (ours, kafka) = (run(broker.addr), read(&std::fs::read_to_string(RECORDED).unwrap()));
     assert!(ours.keys().eq(kafka.keys()), "the cases have changed: record them again");
@@ -195,7 +195,7 @@ fn the_matrix_has_every_api_and_version() {
 fn state(admin: &mut Client, to: SocketAddr) -> Vec<String> {
     let commands =
         ["topic describe m-*", "group lag", "transaction list --json", "user list", "config list", "config list broker-logger 1"];
-    let mut state: Vec<String> = commands.map(|line| crate::asking::ok(to, line)).into();
+    let mut state: Vec<String> = commands.map(|line| super::asking::ok(to, line)).into();
     state.push(format!("{:?}", admin.call(3, &matrix_cases::describe_acls(None))));
     state.push(format!("{:?}", admin.call(1, &DescribeClientQuotasRequest::default())));
     state.push(format!("{:?}", admin.call(1, &ListConfigResourcesRequest::default())));
@@ -204,7 +204,7 @@ fn state(admin: &mut Client, to: SocketAddr) -> Vec<String> {
 
 #[test]
 fn a_user_without_rights_learns_nothing_and_changes_nothing() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &[]);
     let names = Names { for_real: true, ..prepare(&mut admin) };
     let missing = Names { topic: "m-missing", id: Uuid::from_u128(77), group: "m-absent", ..names };

@@ -12,7 +12,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, Request};
 use uuid::Uuid;
 
-use crate::asking::{Client, commit, create_acls, create_topics, fetch, join, produce, s, until, with};
+use super::asking::{Client, commit, create_acls, create_topics, fetch, join, produce, s, until, with};
 
 pub(crate) const TOPIC: &str = "m-topic";
 pub(crate) const GROUP: &str = "m-group";

@@ -5,16 +5,17 @@ use std::path::Path;
 use std::process::Command;
 
 use coreline_broker::peer::{Hello, frame_head};
+use coreline_testkit::{self as testkit, Broker, connect, dir, needs, probe};
 use coreline_wire::cluster::frame::PREFACE;
 use coreline_wire::ids::BrokerId;
 
-use crate::certificates::Authority;
-use crate::common::{self, Broker, connect, dir};
-use crate::stream::{self, coreline, eventually};
-use crate::{probe, server};
+use super::certificates::Authority;
+use super::server;
+use super::stream::{self, coreline, eventually};
 
 #[test]
 fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
+    needs!("openssl");
     let (data, nodes, clients) = (dir(), Authority::new("nodes"), Authority::new("clients"));
     let ports = [(); 3].map(|()| format!("127.0.0.1:{}", probe::free_port()));
     let keystores = [1, 2, 3].map(|id| nodes.issue(&format!("node-{id}"), &format!("/CN=node-{id}")).keystore);
@@ -30,8 +31,8 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
     for (keystore, part) in
         [(&keystores[1], "must have CN=node-1"), (&clients.issue("own", "/CN=node-1").keystore, "not from an authority")]
     {
-        let (mut child, log) = common::spawn(&mut command(1, keystore));
-        assert!(!common::wait(&mut child, &log).success() && log.text().contains(part), "{}", log.text());
+        let (mut child, log) = testkit::spawn(&mut command(1, keystore));
+        assert!(!testkit::wait(&mut child, &log).success() && log.text().contains(part), "{}", log.text());
     }
     let starting = [1, 2, 3].map(|id| command(id, &keystores[id - 1])).map(|command| std::thread::spawn(|| Broker::run(command)));
     let [first, second, third] = starting.map(|thread| thread.join().unwrap());

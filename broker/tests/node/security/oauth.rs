@@ -1,13 +1,14 @@
 //! OAUTHBEARER with keys from a file and from an https address: starts that are refused, new keys, and tokens that end.
 
+use coreline_testkit::{self as testkit, needs};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{CreateDelegationTokenRequest, IncrementalAlterConfigsRequest};
 
-use crate::certificates::Authority;
-use crate::provider::{EXPECTED, KeyServer, Signer};
-use crate::stream::eventually;
-use crate::talker::{Talker, shell};
-use crate::{common, server};
+use super::certificates::Authority;
+use super::provider::{EXPECTED, KeyServer, Signer};
+use super::server;
+use super::stream::eventually;
+use super::talker::{Talker, shell};
 
 const OAUTH: &[(&str, &str)] = &[("OAUTH", "SASL_PLAINTEXT")];
 const ENABLED: &str = "sasl.enabled.mechanisms=OAUTHBEARER";
@@ -15,12 +16,13 @@ const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
 #[test]
 fn cve_2026_110985_no_start_without_keys_issuer_and_audience() {
-    let (data, authority) = (common::dir(), Authority::new("ca"));
+    needs!("openssl");
+    let (data, authority) = (testkit::dir(), Authority::new("ca"));
     let provider = KeyServer::start(&authority);
     let refused = |settings: &[&str], part: &str| {
         let own = [ENABLED, "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=0"];
-        let (mut child, log) = common::spawn(&mut server::command(data.path(), OAUTH, &[&own, settings].concat()));
-        assert!(!common::wait(&mut child, &log).success() && log.text().contains(part), "{part}:\n{}", log.text());
+        let (mut child, log) = testkit::spawn(&mut server::command(data.path(), OAUTH, &[&own, settings].concat()));
+        assert!(!testkit::wait(&mut child, &log).success() && log.text().contains(part), "{part}:\n{}", log.text());
     };
     let (url, trust) = (format!("{URL}={}", provider.url), format!("sasl.oauthbearer.jwks.truststore.location={}", authority.truststore()));
     refused(&EXPECTED, "jwks.endpoint.url: must be set");
@@ -46,7 +48,8 @@ fn cve_2026_110985_no_start_without_keys_issuer_and_audience() {
 
 #[test]
 fn cve_2025_27817_new_keys_come_from_the_configured_address_alone_and_seldom() {
-    let (data, authority) = (common::dir(), Authority::new("ca"));
+    needs!("openssl");
+    let (data, authority) = (testkit::dir(), Authority::new("ca"));
     let (provider, old, new) = (KeyServer::start(&authority), Signer::rsa("old", &authority), Signer::ec("new"));
     provider.answer("200 OK", &old.published());
     let own = [
@@ -71,7 +74,7 @@ fn cve_2025_27817_new_keys_come_from_the_configured_address_alone_and_seldom() {
 
 #[test]
 fn a_session_ends_with_its_token_and_a_broken_file_leaves_the_old_keys() {
-    let (home, signer) = (common::dir(), Signer::ec("one"));
+    let (home, signer) = (testkit::dir(), Signer::ec("one"));
     let file = home.path().join("keys.json");
     std::fs::write(&file, signer.published()).unwrap();
     let own = [&*format!("{URL}=file://{}", file.display()), "sasl.oauthbearer.jwks.endpoint.refresh.ms=100", "super.users=User:alice"];
@@ -91,7 +94,7 @@ fn a_session_ends_with_its_token_and_a_broken_file_leaves_the_old_keys() {
     assert!(create("bob").is_err_and(|why| why.contains("AUTHORIZATION_FAILED")) && create("alice").is_ok());
     let began = std::time::Instant::now();
     while ending.is_served() {
-        assert!(began.elapsed() < common::PATIENCE);
+        assert!(began.elapsed() < testkit::PATIENCE);
         std::thread::park_timeout(std::time::Duration::from_millis(100));
     }
     assert!(renewed.is_served());
@@ -103,7 +106,8 @@ fn a_session_ends_with_its_token_and_a_broken_file_leaves_the_old_keys() {
 
 #[test]
 fn every_whole_answer_is_read_and_an_outage_locks_nobody_out() {
-    let (home, authority) = (common::dir(), Authority::new("ca"));
+    needs!("openssl");
+    let (home, authority) = (testkit::dir(), Authority::new("ca"));
     let (provider, old, new) = (KeyServer::start(&authority), Signer::ec("old"), Signer::ec("new"));
     let (url, trust) = (format!("{URL}={}", provider.url), format!("sasl.oauthbearer.jwks.truststore.location={}", authority.truststore()));
     let reauth = ["oauthbearer.connections.max.reauth.ms=70000", "plain.connections.max.reauth.ms=5"]
@@ -134,8 +138,9 @@ fn every_whole_answer_is_read_and_an_outage_locks_nobody_out() {
         assert_eq!(check("").is_ok(), is_whole, "{answer}: {:?}", check(""));
     }
     let start = || server::start(&home.path().join("d"), OAUTH, &settings);
-    let logs_in =
-        |broker: &common::Broker, signer: &Signer| Talker::to(server::address(broker, "OAUTH")).bearer(&signer.token("alice", 600)).is_ok();
+    let logs_in = |broker: &testkit::Broker, signer: &Signer| {
+        Talker::to(server::address(broker, "OAUTH")).bearer(&signer.token("alice", 600)).is_ok()
+    };
     start().stop();
     provider.answer("200 OK", r#"{"keys":[]}"#);
     let (before, broker) = (provider.requests(), start());

@@ -1,15 +1,15 @@
 //! Big requests that arrive in pieces, with TLS and without. The broker asks to be woken only for their rest.
-#![allow(clippy::disallowed_methods)] // The pauses are what is tested.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::certificates::Authority;
-use crate::common::{Broker, connect, dir};
-use crate::server;
-use crate::stream::{self, coreline, produce};
+use coreline_testkit::{Broker, connect, dir, needs};
+
+use super::certificates::Authority;
+use super::server;
+use super::stream::{self, coreline, produce};
 
 /// Sends what is written before the next read, and pauses at these distances from its end.
 struct Halting {
@@ -63,6 +63,7 @@ fn both(settings: &[&str], stops: &[usize], pause: Duration, test: impl Fn(&mut 
 
 #[test]
 fn the_last_byte_of_a_big_request_wakes_the_broker() {
+    needs!("openssl");
     // The first pause is inside a record of TLS. A broker that waited for too much would go on at its next sweep, once a second.
     both(&["log.durability.class=memory"], &[40_000, 1], Duration::from_millis(5), |produce| {
         let took = (0..20).map(|round| {
@@ -79,6 +80,7 @@ fn the_last_byte_of_a_big_request_wakes_the_broker() {
 
 #[test]
 fn a_slow_client_is_not_idle_although_it_wakes_nobody() {
+    needs!("openssl");
     let stops: Vec<usize> = (1..=40).rev().map(|step| 100_000 + 100 * step).collect();
     both(&["connections.max.idle.ms=2000"], &stops, Duration::from_millis(100), |produce| produce(200_000));
 }

@@ -13,7 +13,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::certificates::Authority;
+use super::certificates::Authority;
 
 /// What a broker expects of this provider's tokens.
 pub(crate) const EXPECTED: [&str; 2] =

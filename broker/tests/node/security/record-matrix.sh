@@ -37,4 +37,4 @@ trap 'kill -9 $kafka; wait $kafka 2>/dev/null || true; rm -r "$work"' EXIT
 until (: </dev/tcp/127.0.0.1/$((port + 2))) 2>/dev/null; do kill -0 $kafka && sleep 1; done
 "${java[@]}" org.apache.kafka.tools.AclCommand --bootstrap-server "127.0.0.1:$((port + 2))" --command-config "$work/client.properties" \
     --add --allow-principal User:ANONYMOUS --allow-host 127.0.0.1 --operation All --cluster --topic '*' --group '*' --transactional-id '*' >/dev/null
-CORELINE_MATRIX_TARGET=127.0.0.1:$port cargo test --workspace --test security as_by_kafka
+CORELINE_MATRIX_TARGET=127.0.0.1:$port cargo test --workspace --test node authorized_as_by_kafka

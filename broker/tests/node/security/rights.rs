@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
+use coreline_testkit::{self as testkit, Broker};
 use coreline_wire::acl::Operation::{All, AlterConfigs, ClusterAction, Describe, Read, Write};
 use coreline_wire::acl::Permission::{Allow, Deny};
 use coreline_wire::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
@@ -10,9 +11,8 @@ use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::*;
 use uuid::Uuid;
 
-use crate::asking::*;
-use crate::common::{self, Broker};
-use crate::server;
+use super::asking::*;
+use super::server;
 
 const APP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
@@ -23,7 +23,7 @@ fn fetched(response: &FetchResponse) -> (i16, usize) {
 
 #[test]
 fn cve_2018_1288_a_consumer_cannot_fetch_as_a_replica() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &[]);
     let (id, mut app) = (admin.topic("t"), Client::new(broker.addr, APP));
     assert_eq!(admin.produce("t"), 0);
@@ -38,7 +38,7 @@ fn cve_2018_1288_a_consumer_cannot_fetch_as_a_replica() {
 
 #[test]
 fn cve_2018_17196_a_transactional_batch_needs_its_right_whatever_the_request_says() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &[]);
     let (id, mut app) = (admin.topic("t"), Client::new(broker.addr, APP));
     admin.add_acls(&[rule(APP, Allow, Write, Topic, "t"), rule(APP, Allow, Write, TransactionalId, "own")]);
@@ -52,7 +52,7 @@ fn cve_2018_17196_a_transactional_batch_needs_its_right_whatever_the_request_say
 
 #[test]
 fn cve_2024_27309_removing_one_rule_leaves_the_others_also_after_a_restart() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &[]);
     ["pay-eu", "orders"].into_iter().for_each(|topic| _ = admin.topic(topic));
     let denied = rule(APP, Deny, Write, Topic, "pay*");
@@ -66,7 +66,7 @@ fn cve_2024_27309_removing_one_rule_leaves_the_others_also_after_a_restart() {
 
 #[test]
 fn cve_2026_41115_a_group_names_only_topics_that_the_client_may_describe() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &[]);
     let ([open, secret], mut app) = (["t-open", "t-secret"].map(|topic| admin.topic(topic)), Client::new(broker.addr, APP));
     admin.add_acls(&[rule(APP, Allow, Read, Group, "g"), rule(APP, Allow, Describe, Topic, "t-open")]);
@@ -89,7 +89,7 @@ fn cve_2026_41115_a_group_names_only_topics_that_the_client_may_describe() {
 
 #[test]
 fn a_long_poll_and_a_session_end_with_the_right() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &[]);
     let (id, mut app) = (admin.topic("t"), Client::new(broker.addr, APP));
     admin.add_acls(&[rule(APP, Allow, Read, Topic, "t")]);
@@ -110,7 +110,7 @@ fn a_long_poll_and_a_session_end_with_the_right() {
 
 #[test]
 fn the_client_id_of_kafkas_admin_client_alone_opens_no_internal_topic() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &[]);
     admin.call(3, &with!(FindCoordinatorRequest { key: s("g") }));
     ["__consumer_offsets", "__transaction_state"].into_iter().for_each(|topic| _ = admin.topic(topic));
@@ -124,7 +124,7 @@ fn the_client_id_of_kafkas_admin_client_alone_opens_no_internal_topic() {
 
 #[test]
 fn authorization_ends_only_when_an_administrator_says_so() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &[]);
     admin.add_acls(&[rule(APP, Allow, AlterConfigs, Cluster, CLUSTER_NAME)]);
     let mut app = Client::new(broker.addr, APP);
@@ -152,7 +152,7 @@ fn authorization_ends_only_when_an_administrator_says_so() {
 #[test]
 fn only_a_new_cluster_with_logins_starts_protected() {
     let (logins, settings) = ([("SCRAM", "SASL_PLAINTEXT")], ["sasl.enabled.mechanisms=SCRAM-SHA-256"]);
-    let [new, was_open] = [common::dir(), common::dir()];
+    let [new, was_open] = [testkit::dir(), testkit::dir()];
     let broker = server::start(new.path(), &logins, &settings);
     broker.log.wait_for("authorization is on and there are no ACLs").unwrap();
     assert_eq!(Client::admin(broker.addr).produce("t"), 29);
@@ -174,7 +174,7 @@ fn rules_reach_every_node_and_the_controller_asks_again() {
     let [_, a, b, c] = (std::process::id() | 0xc0_0000).to_be_bytes();
     let host = Ipv4Addr::new(127, a, b, c);
     let first = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
-    let [one, two] = [common::dir(), common::dir()];
+    let [one, two] = [testkit::dir(), testkit::dir()];
     let join = format!("cluster.join={first}");
     protected(one.path(), &[]).0.stop();
     let leader = server::start(one.path(), &[], &[&join, &format!("cluster.listen={first}")]);
@@ -187,12 +187,12 @@ fn rules_reach_every_node_and_the_controller_asks_again() {
     assert_eq!(admin.topic_id("t"), None);
     Client::admin(careless.addr).add_acls(&own);
     assert_eq!(app.call(7, &create_topics("t", false)).topics[0].error_code, 0);
-    assert_eq!(app.call(3, &crate::matrix_cases::describe_acls(None)), admin.call(3, &crate::matrix_cases::describe_acls(None)));
+    assert_eq!(app.call(3, &super::matrix_cases::describe_acls(None)), admin.call(3, &super::matrix_cases::describe_acls(None)));
 }
 
 #[test]
 fn a_transaction_that_may_not_be_described_is_not_taken_for_hanging() {
-    let data = common::dir();
+    let data = testkit::dir();
     let (broker, mut admin) = protected(data.path(), &["transaction.state.log.num.partitions=2"]);
     let id = admin.topic("t");
     admin.call(3, &with!(FindCoordinatorRequest { key: s("hidden"), key_type: 1 }));

@@ -4,13 +4,14 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use coreline_cli::scram::Hash::{Sha256, Sha512};
+use coreline_testkit::{self as testkit, needs, process, recipes, toolchain};
 use serde_json::{Value, json};
 
-use crate::certificates::Authority;
-use crate::clients::{self, Case};
-use crate::provider::{EXPECTED, Signer};
-use crate::talker::{Talker, create_users, shell};
-use crate::{common, process, recipe_tools, server, toolchain};
+use super::certificates::Authority;
+use super::clients::{self, Case};
+use super::provider::{EXPECTED, Signer};
+use super::server;
+use super::talker::{Talker, create_users, shell};
 
 const LISTENERS: [(&str, &str); 2] = [("OPEN", "SASL_PLAINTEXT"), ("SAFE", "SASL_SSL")];
 const MECHANISMS: [&str; 4] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"];
@@ -18,6 +19,7 @@ const MECHANISMS: [&str; 4] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTH
 /// Each client has a broker of its own, whose metrics say what it has done.
 #[test]
 fn five_clients_log_in_in_every_way_and_authenticate_again_under_traffic() {
+    needs!("openssl");
     let authority = Authority::new("ca");
     let (signer, keys) = (Signer::rsa("one", &authority), authority.path("keys.json"));
     std::fs::write(&keys, signer.published()).unwrap();
@@ -32,7 +34,7 @@ fn five_clients_log_in_in_every_way_and_authenticate_again_under_traffic() {
         "offsets.topic.num.partitions=1",
     ];
     clients::each(|client| {
-        let home = common::dir();
+        let home = testkit::dir();
         let broker = server::start(&home.path().join("d"), &LISTENERS, &settings);
         create_users(home.path(), server::address(&broker, "OPEN"), &["alice --admin"]);
         let token: Value = serde_json::from_str(&shell(home.path(), "coreline token create --json -F alice.properties").unwrap()).unwrap();
@@ -79,8 +81,8 @@ fn five_clients_log_in_in_every_way_and_authenticate_again_under_traffic() {
 
 #[test]
 fn kafkas_tools_manage_users_and_tokens() {
-    let Some(command) = toolchain::prepare(&recipe_tools::TOOLS) else { return };
-    let home = common::dir();
+    let Some(command) = toolchain::prepare(&recipes::TOOLS) else { return };
+    let home = testkit::dir();
     let broker = server::start(&home.path().join("d"), &LISTENERS[..1], &[]);
     let address = server::address(&broker, "OPEN");
     create_users(home.path(), address, &["root --admin"]);

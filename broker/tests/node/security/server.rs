@@ -4,15 +4,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::common::{self, Broker};
+use coreline_testkit::{self as testkit, Broker};
+
+use crate::CORELINE;
 
 /// The command for a broker with a PLAINTEXT listener, which becomes `Broker::addr`, and with these, each a name and a protocol.
 pub(crate) fn command(data_dir: &Path, listeners: &[(&str, &str)], settings: &[&str]) -> Command {
     let addresses: String = listeners.iter().map(|(name, _)| format!(",{name}://127.0.0.1:0")).collect();
     let protocols: String = listeners.iter().map(|(name, protocol)| format!(",{name}:{protocol}")).collect();
     // Measurements name an optimized build, or a script that starts one under a limit.
-    let mut command = std::env::var("CORELINE_INTEROP_BINARY").map_or_else(|_| common::command(), Command::new);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).env("NO_COLOR", "1");
+    let mut command = testkit::command(&testkit::broker::chosen(CORELINE));
     command.args(["serve", "--shards", "2", "--set", "admin.listen=127.0.0.1:0", "--data-dir"]).arg(data_dir);
     command.args(["--set", &format!("listeners=PLAINTEXT://127.0.0.1:0{addresses}")]);
     command.args(["--set", &format!("listener.security.protocol.map=PLAINTEXT:PLAINTEXT{protocols}")]);

@@ -5,10 +5,11 @@ use std::path::Path;
 
 use coreline_cli::tls::pem::Pem;
 use coreline_cli::tls::trust::Trust;
+use coreline_testkit::{self as testkit, needs};
 
-use crate::certificates::Authority;
-use crate::talker::shell;
-use crate::{common, server};
+use super::certificates::Authority;
+use super::server;
+use super::talker::shell;
 
 fn read(authority: &Authority, file: &str, passwords: [Option<&str>; 2]) -> Pem {
     Pem::read(authority.path(file).to_str().unwrap()).unwrap().with_passwords(passwords[0], passwords[1])
@@ -35,6 +36,7 @@ fn damage(authority: &Authority, file: &str, passwords: [Option<&str>; 2]) {
 
 #[test]
 fn what_openssl_writes_opens_with_its_password_alone() {
+    needs!("openssl");
     let (authority, password) = (Authority::new("ca"), Some("sésame"));
     let sh = |line: &str| shell(&authority.path(""), line).unwrap();
     authority.issue("own", "/CN=own");
@@ -69,11 +71,9 @@ fn what_openssl_writes_opens_with_its_password_alone() {
 
 #[test]
 fn broker_and_command_line_use_the_stores_of_keytool() {
+    needs!("openssl", "keytool");
     let authority = Authority::new("ca");
     let sh = |line: &str| shell(&authority.path(""), line);
-    if sh("command -v keytool").is_err() {
-        return println!("skipped: keytool is not installed");
-    }
     authority.issue("own", "/CN=own");
     let commands = "set -e; openssl pkcs12 -export -in own.pem -name own -passout pass:of-p12 -out own.p12
         keytool -importkeystore -srckeystore own.p12 -srcstorepass of-p12 -srcalias own -destkeystore own.jks -deststoretype JKS \
@@ -87,7 +87,7 @@ fn broker_and_command_line_use_the_stores_of_keytool() {
     damage(&authority, "own.jks", [Some("of-jks"), Some("of-key")]);
     let mut command = server::command(Path::new("d"), &[("TLS", "SSL")], &["ssl.client.auth=required", "super.users=User:CN=own"]);
     command.args(["--config", "a.properties"]).current_dir(authority.path(""));
-    let broker = common::Broker::run(command);
+    let broker = testkit::Broker::run(command);
     for file in ["a", "b"] {
         let shown =
             sh(&format!("coreline config list broker 1 --all -b SSL://{} -F {file}.properties", server::address(&broker, "TLS"))).unwrap();

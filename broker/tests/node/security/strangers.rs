@@ -4,13 +4,12 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use coreline_testkit::{PATIENCE, connect, dir, frame, needs, read_frame};
 use socket2::{Domain, Socket, Type};
 
-use crate::certificates::Authority;
-use crate::common::{PATIENCE, connect, dir, frame, read_frame};
-use crate::server;
-use crate::stream::{self, coreline, produce};
+use super::certificates::Authority;
+use super::server;
+use super::stream::{self, coreline, produce};
 
 /// Connects from the loopback address 127.0.0.`host`.
 fn connect_from(host: u8, to: SocketAddr) -> TcpStream {
@@ -32,6 +31,7 @@ fn is_closed(mut stream: &TcpStream) -> bool {
 
 #[test]
 fn strangers_have_few_places_little_time_and_small_frames() {
+    needs!("openssl");
     let (data, authority) = (dir(), Authority::new("ca"));
     let keystore = format!("ssl.keystore.location={}", authority.issue("server", "/CN=server").keystore);
     // 64 places, 32 for one address.
@@ -67,13 +67,15 @@ fn strangers_have_few_places_little_time_and_small_frames() {
 
 /// The size of a crowd in a measurement. It needs as many descriptors.
 fn measured_crowd() -> Option<usize> {
-    let most = getrlimit(Resource::RLIMIT_NOFILE).unwrap().1;
-    setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
     std::env::var("CORELINE_HANDSHAKES").ok().map(|count| count.parse().unwrap())
 }
 
 #[test]
 fn strangers_that_send_all_they_may_hold_a_bounded_memory_beside_a_producer() {
+    needs!("openssl");
+    if !machine::allows_open_files(2048) {
+        return;
+    }
     let count = measured_crowd().unwrap_or(500);
     let (data, authority) = (dir(), Authority::new("ca"));
     let keystore = format!("ssl.keystore.location={}", authority.issue("server", "/CN=server").keystore);
@@ -106,6 +108,10 @@ fn strangers_that_send_all_they_may_hold_a_bounded_memory_beside_a_producer() {
 
 #[test]
 fn a_crowd_of_handshakes_is_served_beside_a_producer() {
+    needs!("openssl");
+    if !machine::allows_open_files(2048) {
+        return;
+    }
     let measured = measured_crowd();
     let count = measured.unwrap_or(300);
     let (data, authority) = (dir(), Authority::new("ca"));

@@ -9,12 +9,12 @@ use bytes::{Bytes, BytesMut};
 use coreline_cli::tls::certificate::Certificate;
 use coreline_cli::tls::pem::Pem;
 use coreline_cli::tls::trust::Trust;
+use coreline_testkit::{self as testkit, PATIENCE, frame, process, read_frame};
 use coreline_wire::message::produce::{ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic};
 use coreline_wire::record::BatchBuilder;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use crate::common::{self, PATIENCE, frame, read_frame};
-use crate::process;
+use crate::CORELINE;
 
 pub(crate) type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
@@ -31,7 +31,7 @@ pub(crate) fn over(socket: TcpStream, config: &Arc<ClientConfig>) -> TlsStream {
 
 /// The subject of the certificate that a new connection is shown.
 pub(crate) fn subject_at(address: SocketAddr, config: &Arc<ClientConfig>) -> String {
-    let mut stream = over(common::connect(address), config);
+    let mut stream = over(testkit::connect(address), config);
     stream.conn.complete_io(&mut stream.sock).unwrap();
     Certificate::parse(&stream.conn.peer_certificates().unwrap()[0]).unwrap().subject_name().unwrap()
 }
@@ -53,7 +53,7 @@ pub(crate) fn produce(stream: &mut (impl Read + Write), topic: &str, value: &[u8
 
 /// Runs `coreline` with the words of a line, and with profiles in `home`: its output, or its error.
 pub(crate) fn coreline(home: &std::path::Path, line: &str) -> Result<String, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_coreline"));
+    let mut command = Command::new(CORELINE);
     command.args(line.split(' ')).env("XDG_CONFIG_HOME", home).env_remove("CORELINE_BROKERS").env_remove("CORELINE_PROFILE");
     let output = process::run(&mut command, 2 * PATIENCE).unwrap();
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();

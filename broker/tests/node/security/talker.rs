@@ -9,11 +9,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use coreline_cli::scram::Hash;
-use coreline_wire::{ApiKey, header};
+use coreline_testkit::{self as testkit, frames};
 use kafka_protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Decodable, Request};
 
-use crate::common;
+use crate::CORELINE;
 
 /// The lifetime of a session in milliseconds, or the error code.
 pub(crate) type LoggedIn = Result<i64, i16>;
@@ -28,10 +28,7 @@ pub(crate) fn sized(bytes: &[u8]) -> Vec<u8> {
 
 /// The frame of a request.
 pub(crate) fn framed<R: Request>(version: i16, request: &R) -> Vec<u8> {
-    let mut frame = Vec::new();
-    header::encode_request(&mut frame, ApiKey::from_code(R::KEY).unwrap(), version, 1, Some("test"));
-    request.encode(&mut frame, version).unwrap();
-    sized(&frame)
+    frames::framed("test", 1, version, request)
 }
 
 pub(crate) fn handshake(mechanism: &'static str) -> SaslHandshakeRequest {
@@ -53,7 +50,7 @@ pub(crate) fn scram_proof(hash: Hash, password: &str, first: &str, challenge: &[
 
 impl Talker {
     pub(crate) fn to(address: SocketAddr) -> Talker {
-        Talker(common::connect(address))
+        Talker(testkit::connect(address))
     }
 
     /// A closed connection shows at the next read.
@@ -63,9 +60,7 @@ impl Talker {
 
     /// `None` if the connection is closed.
     pub(crate) fn receive<R: Request>(&mut self, version: i16) -> Option<R::Response> {
-        let frame = common::read_frame(&mut self.0)?.into();
-        let (_, mut body) = header::decode_response(&frame, ApiKey::from_code(R::KEY).unwrap(), version).unwrap();
-        Some(R::Response::decode(&mut body, version).unwrap())
+        Some(frames::decoded::<R>(testkit::read_frame(&mut self.0)?.into(), version))
     }
 
     pub(crate) fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
@@ -81,7 +76,7 @@ impl Talker {
 
     /// Waits for the broker to close the connection; false if an answer comes instead.
     pub(crate) fn is_closed(&mut self) -> bool {
-        common::read_frame(&mut self.0).is_none()
+        testkit::read_frame(&mut self.0).is_none()
     }
 
     pub(crate) fn say(&mut self, bytes: impl AsRef<[u8]>) -> Result<SaslAuthenticateResponse, i16> {
@@ -121,7 +116,7 @@ impl Talker {
 
 /// Runs a line of a shell in `home`, where `coreline` is the program under test: its output, or what it says when it fails.
 pub(crate) fn shell(home: &Path, line: &str) -> Result<String, String> {
-    let programs = Path::new(env!("CARGO_BIN_EXE_coreline")).parent().unwrap();
+    let programs = Path::new(CORELINE).parent().unwrap();
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     let mut command = Command::new("bash");
     command.args(["-o", "pipefail", "-c", line]).current_dir(home).env("PATH", path).env("XDG_CONFIG_HOME", home).stdin(Stdio::null());

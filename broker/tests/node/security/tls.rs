@@ -7,12 +7,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use coreline_storage::io::page_cache;
+use coreline_testkit::{self as testkit, Broker, PATIENCE, connect, dir, frame, needs, process, read_frame};
 use nix::sys::signal::Signal;
 
-use crate::certificates::Authority;
-use crate::common::{self, Broker, PATIENCE, connect, dir, frame, read_frame};
-use crate::stream::{self, coreline, produce, subject_at};
-use crate::{process, server};
+use super::certificates::Authority;
+use super::server;
+use super::stream::{self, coreline, produce, subject_at};
+use crate::CORELINE;
 
 #[track_caller]
 fn fails(result: Result<String, String>, part: &str) {
@@ -21,6 +22,7 @@ fn fails(result: Result<String, String>, part: &str) {
 
 #[test]
 fn records_from_memory_and_from_files_arrive_whole() {
+    needs!("openssl");
     let (data, home, authority) = (dir(), dir(), Authority::new("ca"));
     let (own, ca) = (authority.issue("server", "/CN=server"), authority.truststore());
     // As Kafka's documentation writes it: in a properties file, on one line.
@@ -64,6 +66,7 @@ fn records_from_memory_and_from_files_arrive_whole() {
 
 #[test]
 fn a_certificate_says_who_a_client_is() {
+    needs!("openssl");
     let (data, home, authority, other) = (dir(), dir(), Authority::new("ca"), Authority::new("ca"));
     let (own, ca) = (authority.issue("server", "/CN=server"), authority.truststore());
     // One certificate is trusted by itself. Its holder is no authority.
@@ -134,6 +137,7 @@ fn a_certificate_says_who_a_client_is() {
 
 #[test]
 fn a_certificate_is_no_use_without_its_key() {
+    needs!("openssl");
     let (data, authority) = (dir(), Authority::new("ca"));
     let [own, alice] = ["server", "alice"].map(|name| authority.issue(name, &format!("/CN={name}")));
     let (keystore, truststore) =
@@ -157,6 +161,7 @@ fn a_certificate_is_no_use_without_its_key() {
 
 #[test]
 fn certificates_are_exchanged_without_a_closed_connection() {
+    needs!("openssl", "setsid");
     let (data, home, authority) = (dir(), dir(), Authority::new("ca"));
     let path = authority.issue("server", "/CN=first").keystore;
     let broker = server::start_service(data.path(), &[("TLS", "SSL")], &[&format!("listener.name.tls.ssl.keystore.location={path}")]);
@@ -195,6 +200,7 @@ fn certificates_are_exchanged_without_a_closed_connection() {
 
 #[test]
 fn both_ends_say_when_only_one_speaks_tls() {
+    needs!("openssl");
     let (data, home, authority) = (dir(), dir(), Authority::new("ca"));
     let keystore = format!("ssl.keystore.location={}", authority.issue("server", "/CN=server").keystore);
     let broker =
@@ -217,6 +223,7 @@ fn both_ends_say_when_only_one_speaks_tls() {
 
 #[test]
 fn stores_that_cannot_be_used_stop_the_start_and_say_why() {
+    needs!("openssl");
     let (data, authority) = (dir(), Authority::new("ca"));
     let own = authority.issue("server", "/CN=server");
     authority.openssl("pkcs12 -export -in server.pem -passout pass:secret -out server.p12", &[]);
@@ -235,7 +242,7 @@ fn stores_that_cannot_be_used_stop_the_start_and_say_why() {
     ] {
         let first = format!("ssl.keystore.location={}", own.keystore);
         let args = ["--listen", "SSL://127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--set", &first, "--set", &setting];
-        let (code, said) = common::refused(&args, |command| _ = command.arg("--data-dir").arg(data.path()));
+        let (code, said) = testkit::refused(CORELINE, &args, |command| _ = command.arg("--data-dir").arg(data.path()));
         assert!(code == Some(2) && said.concat().contains(part), "{setting}: {said:?}");
     }
 }

@@ -3,15 +3,16 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use coreline_testkit::{dir, needs};
 use nix::sys::signal::Signal;
 
-use crate::certificates::{Authority, Issued};
-use crate::clients::{self, Case};
-use crate::common::dir;
-use crate::server;
+use super::certificates::{Authority, Issued};
+use super::clients::{self, Case};
+use super::server;
 
 #[test]
 fn five_clients_work_over_tls_and_are_refused_with_an_expired_certificate() {
+    needs!("openssl", "setsid");
     let (data, authority) = (dir(), Authority::new("ca"));
     let [own, spare, alice] = ["server", "spare", "alice"].map(|name| authority.issue(name, &format!("/CN={name}")));
     let expired = authority.issue_for("old", "/CN=old", -1);

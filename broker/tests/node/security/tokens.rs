@@ -2,15 +2,16 @@
 
 use coreline_cli::examples::EXAMPLES;
 use coreline_cli::scram::Hash::Sha512;
+use coreline_testkit as testkit;
 use kafka_protocol::messages::*;
 use serde_json::Value;
 
-use crate::talker::{Talker, create_users, shell};
-use crate::{common, server};
+use super::server;
+use super::talker::{Talker, create_users, shell};
 
 #[test]
 fn a_token_gives_the_rights_of_its_owner_until_it_ends() {
-    let home = common::dir();
+    let home = testkit::dir();
     let broker = server::start(&home.path().join("d"), &[("SASL", "SASL_PLAINTEXT")], &[]);
     let (address, sh) = (server::address(&broker, "SASL"), |line: &str| shell(home.path(), line));
     let fails = |line: &str, part: &str| assert!(sh(line).is_err_and(|why| why.contains(part)), "`{line}`: {:?}", sh(line));
@@ -89,7 +90,7 @@ fn a_token_gives_the_rights_of_its_owner_until_it_ends() {
 
 #[test]
 fn no_default_and_no_mode_gives_away_the_tokens_of_others_and_a_setting_ends_all() {
-    let home = common::dir();
+    let home = testkit::dir();
     let start = |setting| server::start(&home.path().join("d"), &[("SASL", "SASL_PLAINTEXT")], &[setting, "super.users=User:root"]);
     let (broker, sh) = (start("allow.everyone.if.no.acl.found=true"), |line: &str| shell(home.path(), line));
     let address = server::address(&broker, "SASL");

@@ -2,14 +2,17 @@
 
 use std::path::Path;
 
-use crate::audit::events;
-use crate::certificates::Authority;
-use crate::provider::EXPECTED;
-use crate::talker::{Talker, shell};
-use crate::{common, server};
+use coreline_testkit::{self as testkit, needs};
+
+use super::audit::events;
+use super::certificates::Authority;
+use super::provider::EXPECTED;
+use super::server;
+use super::talker::{Talker, shell};
 
 #[test]
 fn config_refuses_what_a_start_refuses_and_writes_nothing() {
+    needs!("openssl");
     let authority = Authority::new("ca");
     authority.issue("own", "/CN=own");
     let sh = |line: &str| shell(&authority.path(""), line).unwrap();
@@ -41,13 +44,13 @@ fn config_refuses_what_a_start_refuses_and_writes_nothing() {
 
 #[test]
 fn an_audit_log_in_a_new_data_directory_has_each_failed_user() {
-    let home = common::dir();
+    let home = testkit::dir();
     shell(home.path(), "mkdir d && ln -s d link && echo root:root-secret >d/first").unwrap();
     let settings = ["audit.log.path=link/logs/audit", "bootstrap.user.file=./d/first", "sasl.enabled.mechanisms=PLAIN"];
     shell(home.path(), &format!("coreline config --data-dir d --set {}", settings.join(" --set "))).unwrap();
     let mut command = server::command(Path::new("d"), &[("SASL", "SASL_PLAINTEXT")], &settings);
     command.current_dir(home.path()).env("KAFKA_NUM_PARTITIONS", "6");
-    let broker = common::Broker::run(command);
+    let broker = testkit::Broker::run(command);
     assert!(broker.log.text().contains("KAFKA_NUM_PARTITIONS"));
     for user in ["app", "root", "root", "root"] {
         assert!(Talker::to(server::address(&broker, "SASL")).plain(user, "guess").is_err());

@@ -4,12 +4,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use coreline_cli::scram::Hash::{Sha256, Sha512};
+use coreline_testkit::{self as testkit, Broker};
 use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 
-use crate::common::{self, Broker};
-use crate::server;
-use crate::talker::{Talker, create_users, shell};
+use super::server;
+use super::talker::{Talker, create_users, shell};
 
 const SASL: &[(&str, &str)] = &[("SASL", "SASL_PLAINTEXT")];
 
@@ -19,7 +19,7 @@ fn mode(path: &Path) -> u32 {
 
 #[test]
 fn the_first_administrator_comes_through_the_operator_socket_and_back_after_a_lock_out() {
-    let home = common::dir();
+    let home = testkit::dir();
     let broker = server::start(&home.path().join("d"), SASL, &[]);
     let (address, sh) = (server::address(&broker, "SASL"), |line: &str| shell(home.path(), line));
     let fails = |line: &str, part: &str| assert!(sh(line).is_err_and(|why| why.contains(part)), "`{line}`: {:?}", sh(line));
@@ -62,7 +62,7 @@ fn the_first_administrator_comes_through_the_operator_socket_and_back_after_a_lo
 
 #[test]
 fn the_operator_socket_works_in_a_deep_directory_after_a_kill_and_at_max_connections() {
-    let (home, name) = (common::dir(), "deep".repeat(40));
+    let (home, name) = (testkit::dir(), "deep".repeat(40));
     let start = || server::start(&home.path().join(&name), SASL, &["max.connections=1", "allow.everyone.if.no.acl.found=true"]);
     start().kill();
     let broker = start();
@@ -80,8 +80,8 @@ fn the_operator_socket_works_in_a_deep_directory_after_a_kill_and_at_max_connect
     std::fs::write(&file, "data").unwrap();
     for taken in [file.clone(), home.path().join(&name).join("operator.sock")] {
         let mut second = server::command(&home.path().join("second"), &[], &[&format!("operator.socket={}", taken.display())]);
-        let (mut child, log) = common::spawn(&mut second);
-        assert!(!common::wait(&mut child, &log).success() && log.text().contains("operator.socket"), "{}", log.text());
+        let (mut child, log) = testkit::spawn(&mut second);
+        assert!(!testkit::wait(&mut child, &log).success() && log.text().contains("operator.socket"), "{}", log.text());
     }
     assert_eq!(std::fs::read_to_string(file).unwrap(), "data");
     shell(home.path(), &format!("coreline user list --local {name}/operator.sock")).unwrap();
@@ -89,7 +89,7 @@ fn the_operator_socket_works_in_a_deep_directory_after_a_kill_and_at_max_connect
 
 #[test]
 fn the_bootstrap_file_counts_once_and_no_secret_is_shown_or_readable() {
-    let home = common::dir();
+    let home = testkit::dir();
     let (data, sh) = (home.path().join("d"), |line: &str| shell(home.path(), line).unwrap());
     sh(r"printf '\xef\xbb\xbfroot:root-secret\r\n' > first; echo delegation.token.secret.key=key-secret > server.properties");
     let start = || {

@@ -1,12 +1,12 @@
 //! Users and tokens in a cluster: made through any node, known to all, and gone from a node that was down when they were deleted.
 
 use coreline_cli::scram::Hash::Sha256;
+use coreline_testkit::{Broker, dir, probe};
 use serde_json::Value;
 
-use crate::common::{Broker, dir};
-use crate::stream::eventually;
-use crate::talker::{Talker, shell};
-use crate::{probe, server};
+use super::server;
+use super::stream::eventually;
+use super::talker::{Talker, shell};
 
 #[test]
 fn all_nodes_know_the_same_users_and_tokens() {

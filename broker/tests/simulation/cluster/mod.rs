@@ -2,20 +2,12 @@
 //!
 //! The clients and their checker are those of the trials on real processes.
 
-#[path = "../../cluster/client.rs"]
-mod client;
 mod disks;
 mod faults;
 mod garbage;
-#[path = "../../cluster/history.rs"]
-mod history;
 mod invariants;
 mod keys;
 mod ledger;
-#[path = "../../cluster/load.rs"]
-mod load;
-#[path = "../../cluster/member.rs"]
-mod member;
 mod moments;
 mod nodes;
 mod operator;
@@ -23,8 +15,6 @@ mod operator;
 mod planted;
 mod replicas;
 mod replication;
-#[path = "../../cluster/requests.rs"]
-mod requests;
 mod returns;
 mod scene;
 mod shape;
@@ -39,6 +29,7 @@ use std::time::Duration;
 use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::{SimulatedTask, Simulation, spawn_on};
 use coreline_storage::io::sim::Rng;
+use coreline_testkit::{client, history, load, member, requests};
 use coreline_wire::ErrorCode;
 
 use crate::world::{Plan, Ran};

@@ -327,6 +327,10 @@ impl Network for Nodes {
     type Connection = Connection;
     const BACK_OFF: Duration = Duration::from_millis(100);
 
+    fn timestamp(&self) -> i64 {
+        coreline_broker::time::now_ms()
+    }
+
     fn addresses(&self) -> Vec<String> {
         self.all().map(|node| format!("{}:9092", host(node))).collect()
     }

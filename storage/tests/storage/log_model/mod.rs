@@ -2,9 +2,8 @@
 //!
 //! After every restart: what was acknowledged is there, what is there is a prefix of what was appended, byte for byte; a crash during
 //! recovery changes nothing; retries of idempotent producers get their first offsets. Repeat one seed: `LOG_SEED=n cargo test -p
-//! coreline-storage --test log_model`. In `follower.rs` the logs get a leader's batches and are cut.
+//! coreline-storage --test storage log_model::`. In `follower.rs` the logs get a leader's batches and are cut.
 
-#[path = "log_model/follower.rs"]
 mod follower;
 
 use std::cell::{Cell, RefCell};
@@ -540,7 +539,7 @@ fn run_seeds(first: u64, count: u64) {
                 total.cuts += reached.cuts;
             }
             Err(panic) => {
-                eprintln!("seed {seed} failed: LOG_SEED={seed} cargo test -p coreline-storage --test log_model");
+                eprintln!("seed {seed} failed: LOG_SEED={seed} cargo test -p coreline-storage --test storage log_model::");
                 std::panic::resume_unwind(panic);
             }
         }

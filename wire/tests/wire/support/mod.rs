@@ -1,13 +1,9 @@
 //! Shared by the integration tests: random Produce and Fetch messages that fit a version, and the same messages as `kafka-protocol` has
 //! them.
 
-#![allow(dead_code, reason = "each test binary uses its part")]
-
 mod admin_samples;
 mod later;
 pub(crate) mod samples;
-#[path = "../../src/test_random.rs"]
-mod test_random;
 pub(crate) mod theirs;
 mod transaction_samples;
 
@@ -22,7 +18,7 @@ use coreline_wire::message::produce::{
 use coreline_wire::message::{LeaderIdAndEpoch, NodeEndpoint};
 use coreline_wire::{ErrorCode, TopicId, WireString};
 
-pub(crate) use test_random::Random;
+pub(crate) use coreline_testkit::random::Random;
 
 fn i16(r: &mut Random) -> i16 {
     r.next() as i16

@@ -1,0 +1,14 @@
+//! The load tester against a fake server and a real broker. Tests that load the CPUs take turns with those that measure time.
+
+mod adapter;
+mod beside;
+mod browser;
+mod command;
+mod engine;
+mod fake;
+mod interrupt;
+mod planted;
+mod schema;
+mod schema_check;
+mod surface;
+mod tls;

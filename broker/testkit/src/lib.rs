@@ -1,0 +1,72 @@
+//! What the test programs share. The kit does not link the broker: a test passes the path of the `coreline` program.
+//!
+//! | a test needs | module |
+//! |---|---|
+//! | one broker process | `broker` |
+//! | a cluster, with faults | `nodes`, `namespaces` |
+//! | brokers for stock clients, or Apache Kafka in their place | `harness`, `kafka` |
+//! | single requests, or the command line | `frames`, `cli` |
+//! | load with a check of every record, on real or simulated sockets | `client`, `load`, `member`, `transactor`, `history` |
+//! | a stock client | `toolchain`, `recipes` |
+//! | a tool or a right that the machine may lack | `machine` |
+//! | the CPUs to itself | `turn` |
+#![allow(missing_docs, async_fn_in_trait, reason = "only this workspace's tests use the crate")]
+#![allow(clippy::new_without_default, clippy::should_implement_trait, reason = "only this workspace's tests use the crate")]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test fails by a panic, and has no shard that a sleep could block")]
+
+pub mod machine;
+pub mod random;
+pub mod surface;
+pub mod turn;
+
+#[cfg(feature = "brokers")]
+pub mod broker;
+#[cfg(feature = "brokers")]
+pub mod cli;
+#[cfg(feature = "brokers")]
+pub mod client;
+#[cfg(feature = "brokers")]
+pub mod frames;
+#[cfg(feature = "brokers")]
+pub mod harness;
+#[cfg(feature = "brokers")]
+pub mod history;
+#[cfg(feature = "brokers")]
+pub mod kafka;
+#[cfg(feature = "brokers")]
+pub mod load;
+#[cfg(feature = "brokers")]
+pub mod log;
+#[cfg(feature = "brokers")]
+pub mod member;
+#[cfg(feature = "brokers")]
+pub mod namespaces;
+#[cfg(feature = "brokers")]
+pub mod nodes;
+#[cfg(feature = "brokers")]
+pub mod probe;
+#[cfg(feature = "brokers")]
+pub mod process;
+#[cfg(feature = "brokers")]
+pub mod recipes;
+#[cfg(feature = "brokers")]
+pub mod requests;
+#[cfg(feature = "brokers")]
+pub mod sockets;
+#[cfg(feature = "brokers")]
+pub mod toolchain;
+#[cfg(feature = "brokers")]
+pub mod transactor;
+
+#[cfg(all(test, feature = "brokers"))]
+mod history_test;
+
+#[cfg(feature = "brokers")]
+pub use {
+    broker::{Broker, command, dir, refused, spawn, wait},
+    frames::{connect, correlation_id, frame, http, read_frame},
+    log::Log,
+};
+
+/// Longest wait for anything that must happen.
+pub const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);

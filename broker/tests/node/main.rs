@@ -1,0 +1,30 @@
+//! Tests of the real `coreline` process, mostly a single node: its protocol, files, security and command line.
+//!
+//! The tests run side by side in one process. Each has its own broker, ports and directory.
+#![allow(clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, reason = "a test process has no shards: it sleeps while it waits for its brokers")]
+
+mod admin;
+mod damage;
+mod differential;
+mod figures;
+mod listeners;
+mod many_connections;
+mod mesh;
+mod offsets_topic;
+mod operator;
+mod process;
+mod reads;
+mod releases;
+mod requests;
+mod retention;
+mod security;
+mod settings;
+mod stored_settings;
+mod tool;
+mod tool_records;
+mod tour;
+mod typed;
+
+/// The program under test.
+const CORELINE: &str = env!("CARGO_BIN_EXE_coreline");

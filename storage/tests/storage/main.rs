@@ -1,0 +1,14 @@
+//! The tests of the whole store, on simulated and real disks. They are one program, so that the store is compiled once.
+
+mod crash_explorer;
+mod damage;
+mod device_rules;
+mod durability;
+mod explorer;
+mod follower;
+mod log_model;
+#[cfg(feature = "planted-bugs")]
+mod planted_bugs;
+mod real_disk;
+mod store;
+mod transactions;
