@@ -2,18 +2,27 @@
 
 use crate::toolchain::Recipe;
 
+pub const MAVEN: &[&str] = &["mvn", "-q", "-B", "package"];
+const JAVA_CLASSES: &str = "./target/interop-java-1.jar:./target/libs/*";
+
+/// It starts some hundred times. An archive of its classes halves the cost of a start; a JVM that cannot use the archive ignores it.
 pub static JAVA: Recipe = Recipe {
     folder: "java",
     needs: &[&["java", "-version"], &["mvn", "-v"]],
-    build: &[&["mvn", "-q", "-B", "package"]],
+    build: &[
+        MAVEN,
+        &["java", "-XX:TieredStopAtLevel=1", "-XX:ArchiveClassesAtExit=classes.jsa", "-cp", JAVA_CLASSES, "interop.LoadClasses"],
+    ],
     run: &[
         "java",
         "-Xmx512m",
         "-XX:TieredStopAtLevel=1",
         "-XX:+UseSerialGC",
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+        "-XX:SharedArchiveFile=./classes.jsa",
+        "-Xlog:disable",
         "-cp",
-        "./target/interop-java-1.jar:./target/libs/*",
+        JAVA_CLASSES,
         "interop.Main",
     ],
 };
@@ -52,22 +61,25 @@ pub static NODE: Recipe = Recipe {
     run: &["node", "./main.js"],
 };
 
+/// Built without optimization and without its C++ library, which takes a third of the time.
 pub static LIBRDKAFKA: Recipe = Recipe {
     folder: "rust-rdkafka",
     needs: &[&["cc", "--version"], &["c++", "--version"], &["make", "--version"]],
-    build: &[&["cargo", "build", "--locked"]],
+    build: &[&["cargo", "build", "--locked", "--config=env.CFLAGS='-O0 -g0'", "--config=env.GNUMAKEFLAGS='LIBSUBDIRS=src'"]],
     run: &["./target/debug/interop-rust-rdkafka"],
 };
 
 pub static TOOLS: Recipe = Recipe {
     folder: "java-tools",
     needs: &[&["java", "-version"], &["mvn", "-v"]],
-    build: &[&["mvn", "-q", "-B", "package"]],
+    build: &[MAVEN],
     run: &[
         "java",
         "-Xmx512m",
         "-XX:TieredStopAtLevel=1",
         "-XX:+UseSerialGC",
+        "-XX:+UnlockDiagnosticVMOptions",
+        "-XX:-BytecodeVerificationRemote",
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
         "-cp",
         "./target/interop-tools-1.jar:./target/libs/*",
@@ -79,5 +91,6 @@ pub static PLATFORMATIC: Recipe = Recipe {
     folder: "node-platformatic",
     needs: &[&["node", "--version"], &["npm", "--version"]],
     build: &[&["npm", "ci", "--no-audit", "--no-fund"]],
-    run: &["node", "./main.js"],
+    // Its runs are too short to gain from the optimizing compiler.
+    run: &["node", "--no-opt", "./main.js"],
 };

@@ -15,6 +15,9 @@ use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 const BUILD_WITHIN: Duration = Duration::from_secs(15 * 60);
+/// Flags that shorten the builds. The programs move too few records to need optimization.
+const QUICK_BUILDS: [(&str, &str); 2] =
+    [("GOFLAGS", "'-gcflags=all=-N -l -dwarf=false' -ldflags=-s -buildvcs=false"), ("MAVEN_OPTS", "-XX:TieredStopAtLevel=1")];
 
 /// How to build and run one client program. Commands run in a copy of its folder below `target/`.
 pub struct Recipe {
@@ -38,7 +41,11 @@ pub fn prepare(recipe: &'static Recipe) -> Option<Vec<String>> {
         Ok(build(recipe).unwrap_or_else(|reason| panic!("building the client program {}: {reason}", recipe.folder)))
     });
     let folder = built.as_ref().inspect_err(|why| missing(&format!("the client {}", recipe.folder), why)).ok()?;
-    Some(recipe.run.iter().map(|word| word.replace("./", &format!("{}/", folder.display()))).collect())
+    Some(resolved(recipe.run, folder))
+}
+
+fn resolved(words: &[&str], folder: &Path) -> Vec<String> {
+    words.iter().map(|word| word.replace("./", &format!("{}/", folder.display()))).collect()
 }
 
 fn build(recipe: &Recipe) -> Result<PathBuf, String> {
@@ -70,7 +77,11 @@ fn build(recipe: &Recipe) -> Result<PathBuf, String> {
 
 fn run_step(step: &[&str], folder: &Path) -> Result<(), String> {
     let mut command = Command::new(if step[0] == "cargo" { env!("CARGO") } else { step[0] });
-    command.args(&step[1..]).current_dir(folder);
+    command.args(resolved(&step[1..], folder)).current_dir(folder);
+    for (name, flags) in QUICK_BUILDS {
+        command.env(name, format!("{flags} {}", std::env::var(name).unwrap_or_default()));
+    }
+    command.env("CGO_ENABLED", "0").env("GOGC", "400");
     // What the outer cargo set for this test would steer an inner cargo.
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();

@@ -27,7 +27,7 @@ struct Upgrade {
 }
 
 #[test]
-#[ignore = "needs the program of an older release: run tests/releases/upgrade.sh"]
+#[ignore = "long: needs the program of an older release: run tests/releases/upgrade.sh"]
 fn a_cluster_is_upgraded_node_by_node_under_load() {
     let mut trial = Upgrade::start(std::env::var("CORELINE_OLD_BINARY").expect("CORELINE_OLD_BINARY names the older program"));
     for node in 0..3 {

@@ -306,7 +306,7 @@ fn a_small_storm_of_the_consumer_protocol_settles() {
 }
 
 #[test]
-#[ignore = "a measurement: see the head of this file"]
+#[ignore = "long: a measurement: see the head of this file"]
 fn a_large_storm_settles_within_ten_seconds() {
     let _turn = turn::alone();
     let (groups, members) = (setting("STORM_GROUPS", 1_000), setting("STORM_MEMBERS", 10));

@@ -48,7 +48,7 @@ fn followers() {
 }
 
 #[test]
-#[ignore = "a hundred thousand images take minutes"]
+#[ignore = "long: a hundred thousand images take minutes"]
 fn long() {
     go(number("EXPLORE_SEED").unwrap_or(1000), number("EXPLORE_IMAGES").unwrap_or(100_000), Effort::LONG, "long");
 }

@@ -33,6 +33,7 @@ static GO: Recipe = Recipe {
 static PYTHON: Recipe = Recipe { folder: "start-python", run: &["./venv/bin/python", "-B"], ..recipes::PYTHON };
 static JAVA: Recipe = Recipe {
     folder: "start-java",
+    build: &[recipes::MAVEN],
     run: &[
         "java",
         "-Xmx256m",

@@ -73,6 +73,7 @@ static KCAT: Family = Family {
 static FAMILIES: [&Family; 7] = [&JAVA, &FRANZ, &PYTHON, &NODE, &PLATFORMATIC, &LIBRDKAFKA, &KCAT];
 
 #[test]
+#[ignore = "long: the run on two shards also restarts on one"]
 fn java_on_one_shard() {
     check("java_on_one_shard", &JAVA, ONE_SHARD);
 }
@@ -88,6 +89,7 @@ fn java_on_two_shards() {
 }
 
 #[test]
+#[ignore = "long: the run on two shards also restarts on one"]
 fn franz_go_on_one_shard() {
     check("franz_go_on_one_shard", &FRANZ, ONE_SHARD);
 }
@@ -103,6 +105,7 @@ fn franz_go_on_two_shards() {
 }
 
 #[test]
+#[ignore = "long: the run on two shards also restarts on one"]
 fn kafka_python_on_one_shard() {
     check("kafka_python_on_one_shard", &PYTHON, ONE_SHARD);
 }
@@ -118,6 +121,7 @@ fn kafka_python_on_two_shards() {
 }
 
 #[test]
+#[ignore = "long: the run on two shards also restarts on one"]
 fn kafkajs_on_one_shard() {
     check("kafkajs_on_one_shard", &NODE, ONE_SHARD);
 }
@@ -133,6 +137,7 @@ fn kafkajs_on_two_shards() {
 }
 
 #[test]
+#[ignore = "long: the run on two shards also restarts on one"]
 fn platformatic_on_one_shard() {
     check("platformatic_on_one_shard", &PLATFORMATIC, ONE_SHARD);
 }
@@ -148,6 +153,7 @@ fn platformatic_on_two_shards() {
 }
 
 #[test]
+#[ignore = "long: the run on two shards also restarts on one"]
 fn librdkafka_on_one_shard() {
     check("librdkafka_on_one_shard", &LIBRDKAFKA, ONE_SHARD);
 }
@@ -163,6 +169,7 @@ fn librdkafka_on_two_shards() {
 }
 
 #[test]
+#[ignore = "long: the run on two shards also restarts on one"]
 fn kcat_on_one_shard() {
     check("kcat_on_one_shard", &KCAT, ONE_SHARD);
 }

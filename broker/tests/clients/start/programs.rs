@@ -30,7 +30,7 @@ static PYTHON: Recipe = Recipe {
 static JAVA: Recipe = Recipe {
     folder: "start-java",
     needs: recipes::JAVA.needs,
-    build: recipes::JAVA.build,
+    build: &[recipes::MAVEN],
     run: &[
         "java",
         "-Xmx256m",

@@ -91,7 +91,7 @@ fn streams_counts_words_exactly_once() {
 }
 
 #[test]
-#[ignore = "takes half a minute of CPU time"]
+#[ignore = "long: takes half a minute of CPU time"]
 fn connect_reads_lines_exactly_once() {
     platform("connect_reads_lines_exactly_once", exactly_once::connect_source);
 }

@@ -185,7 +185,7 @@ fn random_transactions_end_as_in_kafka() {
 }
 
 #[test]
-#[ignore = "takes minutes: four producers use up their 32,766 epochs"]
+#[ignore = "long: four producers use up their 32,766 epochs"]
 fn the_last_epoch_of_a_producer_ends_as_in_kafka() {
     check_on(
         &["1"],
