@@ -6,7 +6,7 @@
 # Needs root, loop devices, mkfs.ext4 and python3; says so and ends with 0 where one is missing. The program: target/debug/coreline, or $CORELINE.
 # Everything runs in its own mount and process namespace: however it ends, processes and mounts go with it, and the loop devices with the mounts.
 set -u
-cd "$(dirname "$0")/../../.."
+cd "$(dirname "$0")/../../.." || exit
 skip() { echo "skipped: $1"; exit 0; }
 [ "$(id -u)" = 0 ] || skip "needs root"
 for tool in losetup mkfs.ext4 e2fsck filefrag mount unshare python3; do command -v $tool >/dev/null || skip "$tool is missing"; done

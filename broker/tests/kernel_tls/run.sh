@@ -27,7 +27,8 @@ unit=$(built coreline_broker /deps/) security=$(built node /deps/) coreline=$(bu
 root=$work/root modules=$(dirname "$(find "$work/kernel" -name modules.order)")
 mkdir -p "$root"/{bin,sbin,dev,proc,sys,tmp,etc/ssl,usr/lib/ssl,lib/modules/"${modules##*/}"}
 programs=("$unit" "$security" "$coreline" "$(command -v openssl)" "$(command -v date)")
-cp -L --parents "${programs[@]}" /usr/lib/ssl/openssl.cnf $(ldd "${programs[@]}" | grep -o '[[:space:]]/[^ ]*' | sort -u) "$root"
+mapfile -t libraries < <(ldd "${programs[@]}" | grep -o '[[:space:]]/[^ ]*' | cut -c2- | sort -u)
+cp -L --parents "${programs[@]}" /usr/lib/ssl/openssl.cnf "${libraries[@]}" "$root"
 [ -z "${CORELINE_INTEROP_BINARY:-}" ] || cp "$CORELINE_INTEROP_BINARY" "$root$coreline"
 strip "$root"{"$unit","$security","$coreline"}
 cp "$(command -v busybox)" "$root/bin"

@@ -7,7 +7,7 @@ mod durability;
 mod explorer;
 mod follower;
 mod log_model;
-#[cfg(feature = "planted-bugs")]
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
 mod planted_bugs;
 mod real_disk;
 mod store;

@@ -1,5 +1,4 @@
-//! The explorer held to finding bugs: each one planted in turn. `cargo test -p coreline-storage --features planted-bugs --test
-//! storage planted_bugs::`.
+//! The explorer held to finding bugs: each one planted in turn. `.ci/long planted` runs it.
 //!
 //! `CORELINE_PLANTED=Name,Name` tries some, `PLANTED_IMAGES=n` bounds the images for each.
 
@@ -8,6 +7,7 @@ use coreline_storage::planted::{Bug, plant};
 use crate::explorer::{Effort, FOLLOWER_SEEDS, run};
 
 #[test]
+#[ignore = "long: up to 20,000 crash images for each bug"]
 fn each_planted_bug_is_found() {
     let only = std::env::var("CORELINE_PLANTED").ok();
     let images: u64 = std::env::var("PLANTED_IMAGES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000);

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use coreline_testkit::{PATIENCE, connect, dir, frame, needs, read_frame};
+use coreline_testkit::{PATIENCE, connect, dir, frame, machine, needs, read_frame};
 use socket2::{Domain, Socket, Type};
 
 use super::certificates::Authority;

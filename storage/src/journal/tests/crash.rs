@@ -314,7 +314,7 @@ fn a_crash_while_a_released_file_is_used_again_is_no_corruption() {
 }
 
 /// The random images of the crash explorer rarely hit this bug; the sweep above does.
-#[cfg(feature = "planted-bugs")]
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
 #[test]
 fn a_released_file_that_is_used_again_before_the_mark_is_found() {
     crate::planted::plant(Some(crate::planted::Bug::RecycledBeforeMark));

@@ -1,0 +1,44 @@
+# shellcheck shell=bash
+# What `run` and `long` share: the environment of a build from nothing, and the installation of tools on Debian.
+
+# A test whose tool is missing fails here instead of being skipped (broker/testkit/src/machine.rs).
+export CI="${CI:-true}"
+# What only helps the next edit or a debugger makes a build from nothing slower.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=false
+PATH=$PATH:/usr/sbin:/sbin
+
+apt_get() {
+  local as_root=()
+  [ "$(id -u)" -eq 0 ] || as_root=(sudo)
+  "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq "$@"
+}
+
+install_packages() {
+  apt_get update
+  apt_get install -y --no-install-recommends "$@"
+}
+
+# Installs the packages of the commands that are missing. An argument is COMMAND:PACKAGE, or one name for both.
+want() {
+  local tool missing=()
+  for tool in "$@"; do
+    command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
+  done
+  [ ${#missing[@]} -eq 0 ] || install_packages "${missing[@]}"
+}
+
+want_compilers() {
+  want cc:gcc cc:libc6-dev c++:g++ make
+}
+
+# All that the tests and the lints use.
+want_test_tools() {
+  want pkg-config kcat openssl curl strace ip:iproute2 nft:nftables mkfs.ext4:e2fsprogs javac:openjdk-17-jdk-headless mvn:maven \
+    go:golang-go node:nodejs npm python3 chromium-headless-shell jq shellcheck
+  python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
+}
+
+# Prints seconds as MINUTES:SECONDS.
+clock() {
+  printf '%3d:%02d' $(($1 / 60)) $(($1 % 60))
+}
