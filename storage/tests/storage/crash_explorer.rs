@@ -13,7 +13,7 @@ fn go(first: u64, images: u64, effort: Effort, test: &str) -> Explored {
     eprintln!("{total:?} in {took:.1?}");
     if let Some(failure) = failure {
         panic!(
-            "seed {} after {} images: {}\nrepeat: EXPLORE_SEED={} cargo test -p coreline-storage --test storage crash_explorer::{test} -- --include-ignored",
+            "seed {} after {} images: {}\nrepeat: CORELINE_SEED={} cargo test -p coreline-storage --test storage crash_explorer::{test} -- --include-ignored",
             failure.seed, failure.images, failure.text, failure.seed
         );
     }
@@ -22,7 +22,7 @@ fn go(first: u64, images: u64, effort: Effort, test: &str) -> Explored {
 
 #[test]
 fn quick() {
-    match number("EXPLORE_SEED") {
+    match number("CORELINE_SEED") {
         Some(seed) => drop(go(seed, 2000, Effort::QUICK, "quick")),
         None => {
             let images = number("EXPLORE_IMAGES").unwrap_or(2000);
@@ -42,7 +42,7 @@ fn quick() {
 #[test]
 fn followers() {
     let images = number("EXPLORE_IMAGES").unwrap_or(1500);
-    let total = go(number("EXPLORE_SEED").unwrap_or(FOLLOWER_SEEDS), images, Effort::QUICK, "followers");
+    let total = go(number("CORELINE_SEED").unwrap_or(FOLLOWER_SEEDS), images, Effort::QUICK, "followers");
     let all = [total.truncations, total.resets, total.during_cuts, total.compactions, total.kills];
     assert!(images < 1500 || all.iter().all(|n| *n > 20), "not everything was reached: {total:?}");
 }
@@ -50,7 +50,7 @@ fn followers() {
 #[test]
 #[ignore = "long: a hundred thousand images take minutes"]
 fn long() {
-    go(number("EXPLORE_SEED").unwrap_or(1000), number("EXPLORE_IMAGES").unwrap_or(100_000), Effort::LONG, "long");
+    go(number("CORELINE_SEED").unwrap_or(1000), number("EXPLORE_IMAGES").unwrap_or(100_000), Effort::LONG, "long");
 }
 
 #[test]

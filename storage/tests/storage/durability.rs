@@ -1,7 +1,7 @@
 //! Durability classes: when an append counts as acknowledged, what it costs the device, and what a power cut and the end of the process
 //! leave.
 //!
-//! Repeat one seed of the crash test: `DURABILITY_SEED=n cargo test -p coreline-storage --test storage durability::`.
+//! Repeat one seed of the crash test: `CORELINE_SEED=n cargo test -p coreline-storage --test storage durability::`.
 #![allow(clippy::unwrap_used)] // what a test takes for granted may panic
 
 use std::cell::RefCell;
@@ -428,13 +428,13 @@ fn crash(seed: u64, lie: bool) {
 
 #[test]
 fn crashes_leave_what_each_class_promises() {
-    let seeds = match std::env::var("DURABILITY_SEED").ok().and_then(|s| s.parse().ok()) {
+    let seeds = match std::env::var("CORELINE_SEED").ok().and_then(|s| s.parse().ok()) {
         Some(seed) => seed..seed + 1,
-        None => 0..300u64,
+        None => 0..std::env::var("CORELINE_SEEDS").map_or(300u64, |count| count.parse().expect("a number of seeds")),
     };
     for seed in seeds {
         if let Err(panic) = std::panic::catch_unwind(|| crash(seed, false)) {
-            eprintln!("seed {seed} failed: DURABILITY_SEED={seed} cargo test -p coreline-storage --test storage durability::");
+            eprintln!("seed {seed} failed: CORELINE_SEED={seed} cargo test -p coreline-storage --test storage durability::");
             std::panic::resume_unwind(panic);
         }
     }

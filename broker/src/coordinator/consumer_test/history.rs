@@ -4,7 +4,7 @@
 //! so no partition is assigned before it is given up or has two owners; committed offsets do not decrease. Checked at the end: all groups
 //! become stable, and exactly one member reads each subscribed partition.
 //!
-//! `CONSUMER_HISTORY_SEED=n` runs one history, `CONSUMER_HISTORIES=n` that many; a failure prints its seed.
+//! `CORELINE_SEED=n` runs one history, `CORELINE_SEEDS=n` that many; a failure prints its seed.
 
 use super::world::{Seen, World};
 
@@ -13,13 +13,13 @@ const HISTORIES: u64 = 60;
 
 #[test]
 fn nobody_reads_what_another_has_in_any_history() {
-    let seeds = match std::env::var("CONSUMER_HISTORY_SEED") {
+    let seeds = match std::env::var("CORELINE_SEED") {
         Ok(seed) => vec![seed.parse().expect("a number")],
-        Err(_) => (0..std::env::var("CONSUMER_HISTORIES").map_or(HISTORIES, |count| count.parse().expect("a number"))).collect(),
+        Err(_) => (0..std::env::var("CORELINE_SEEDS").map_or(HISTORIES, |count| count.parse().expect("a number"))).collect(),
     };
     let mut seen = Seen::default();
     for seed in seeds {
-        eprintln!("CONSUMER_HISTORY_SEED={seed}");
+        eprintln!("CORELINE_SEED={seed}");
         let mut world = World::new(seed);
         for n in 0..STEPS {
             world.step();
@@ -32,7 +32,7 @@ fn nobody_reads_what_another_has_in_any_history() {
     }
     eprintln!("{seen:?}");
     // A test without progress proves nothing.
-    if std::env::var_os("CONSUMER_HISTORY_SEED").is_none() {
+    if std::env::var_os("CORELINE_SEED").is_none() {
         assert!(seen.granted > 500 && seen.revoked > 200 && seen.fenced > 50 && seen.failed > 100 && seen.restarts > 20, "{seen:?}");
         assert!(seen.upgrades > 5 && seen.downgrades > 5 && seen.committed > 50 && seen.late > 50 && seen.settled > 30, "{seen:?}");
     }

@@ -2,7 +2,7 @@
 //! must not decrease or disappear without a reason (deletion, expiry, or deletion of the topic), and an assignment must have one owner per
 //! generation. Reliability rows 12 and 13.
 //!
-//! `GROUP_HISTORY_SEED=n` runs one history, `GROUP_HISTORIES=n` runs n of them; a failure prints its seed.
+//! `CORELINE_SEED=n` runs one history, `CORELINE_SEEDS=n` runs n of them; a failure prints its seed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -34,13 +34,13 @@ pub(super) const OFFSETS_RETENTION_MS: i64 = 150_000;
 
 #[test]
 fn live_state_is_what_the_log_says_in_every_history() {
-    let seeds = match std::env::var("GROUP_HISTORY_SEED") {
+    let seeds = match std::env::var("CORELINE_SEED") {
         Ok(seed) => vec![seed.parse().expect("a number")],
-        Err(_) => (0..std::env::var("GROUP_HISTORIES").map_or(HISTORIES, |count| count.parse().expect("a number"))).collect(),
+        Err(_) => (0..std::env::var("CORELINE_SEEDS").map_or(HISTORIES, |count| count.parse().expect("a number"))).collect(),
     };
     let mut seen = Seen::default();
     for seed in seeds {
-        eprintln!("GROUP_HISTORY_SEED={seed}");
+        eprintln!("CORELINE_SEED={seed}");
         let mut world = World::new(seed);
         for n in 0..STEPS {
             world.step();
@@ -53,7 +53,7 @@ fn live_state_is_what_the_log_says_in_every_history() {
     }
     eprintln!("{seen:?}");
     // A test without progress proves nothing.
-    if std::env::var_os("GROUP_HISTORY_SEED").is_none() {
+    if std::env::var_os("CORELINE_SEED").is_none() {
         assert!(
             seen.assigned > 250 && seen.committed > 500 && seen.static_returns > 20 && seen.failed > 500 && seen.restarts > 50,
             "{seen:?}"

@@ -7,7 +7,7 @@
 //!
 //! | variable | meaning |
 //! |---|---|
-//! | `CORELINE_INTEROP_SEED=SEED:BASE` | repeats the records of a failed run, which prints it; the default seed is 1, `clock` picks one |
+//! | `CORELINE_SEED=SEED:BASE` | repeats the records of a failed run, which prints it; the default seed is 1, `clock` picks one |
 //! | `CORELINE_INTEROP_TARGET=kafka`, `KAFKA_LIBS=DIR` | the control: the same suite against Apache Kafka, DIR holds its jars |
 //! | `CORELINE_INTEROP_BINARY=PATH` | another build of the broker: an optimized one, or an older one |
 //! | `CORELINE_INTEROP_NODES=3` | runs the other tests against a cluster too |
@@ -247,7 +247,7 @@ fn fail(test: &str, seed: Seed, reason: &str) -> ! {
         harness::Target::Kafka { libs } => format!("CORELINE_INTEROP_TARGET=kafka KAFKA_LIBS={} ", libs.display()),
     };
     panic!(
-        "{test}: {reason}\n\nrepeat with: {control}CORELINE_INTEROP_SEED={}:{} cargo test -p coreline-broker --test clients interop::{test} -- --exact --nocapture",
+        "{test}: {reason}\n\nrepeat with: {control}CORELINE_SEED={}:{} cargo test -p coreline-broker --test clients interop::{test} -- --exact --nocapture",
         seed.seed, seed.base_ms
     );
 }

@@ -120,7 +120,7 @@ impl Random {
     }
 }
 
-/// The seed of this run and the time that its timestamps are relative to; `CORELINE_INTEROP_SEED=SEED:BASE` repeats both, `clock` draws a
+/// The seed of this run and the time that its timestamps are relative to; `CORELINE_SEED=SEED:BASE` repeats both, `clock` draws a
 /// new seed. By default every run makes the same records, so that what a change breaks is told from what a new seed finds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seed {
@@ -131,11 +131,11 @@ pub(crate) struct Seed {
 impl Seed {
     pub(crate) fn from_env() -> Seed {
         let now = now_ms();
-        match std::env::var("CORELINE_INTEROP_SEED") {
+        match std::env::var("CORELINE_SEED") {
             Err(_) => Seed { seed: 1, base_ms: now },
             Ok(text) if text == "clock" => Seed { seed: now as u64, base_ms: now },
             Ok(text) => {
-                let mut parts = text.splitn(2, ':').map(|part| part.parse().expect("CORELINE_INTEROP_SEED is SEED[:BASE] or clock"));
+                let mut parts = text.splitn(2, ':').map(|part| part.parse().expect("CORELINE_SEED is SEED[:BASE] or clock"));
                 let seed: i64 = parts.next().expect("splitn yields at least one part");
                 Seed { seed: seed as u64, base_ms: parts.next().unwrap_or(now) }
             }

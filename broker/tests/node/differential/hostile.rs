@@ -64,8 +64,8 @@ fn damaged(frame: &[u8], random: &mut Random) -> Vec<u8> {
 
 /// Sends damaged copies of what the session sent.
 pub fn replay(broker: &Broker, session: &Session) {
-    let seed = std::env::var("CORELINE_DIFFERENTIAL_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(7);
-    println!("damaged requests: CORELINE_DIFFERENTIAL_SEED={seed}");
+    let seed = std::env::var("CORELINE_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(7);
+    println!("damaged requests: CORELINE_SEED={seed}");
     let mut random = Random(seed);
     let frames: Vec<&Vec<u8>> = session.frames.iter().filter(|frame| frame.len() > 8 && is_safe(frame)).collect();
     let mut open = Vec::new();

@@ -1,7 +1,7 @@
 //! Compaction on a simulated disk: against a model, with random keys, tombstones, codecs and producers, and with a crash at every event of
 //! the disk.
 //!
-//! Repeat one seed: `COMPACTION_SEED=n cargo test -p coreline-storage --lib compaction::tests`.
+//! Repeat one seed: `CORELINE_SEED=n cargo test -p coreline-storage --lib compaction::tests`.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -280,16 +280,16 @@ fn run_seed(seed: u64) -> (usize, usize, u64) {
 #[test]
 fn the_newest_record_of_every_key_stays_and_nothing_else() {
     let number = |name| std::env::var(name).ok().and_then(|n| n.parse::<u64>().ok());
-    let seeds = match number("COMPACTION_SEED") {
+    let seeds = match number("CORELINE_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("COMPACTION_SEEDS").unwrap_or(16),
+        None => 0..number("CORELINE_SEEDS").unwrap_or(16),
     };
     let many = seeds.end - seeds.start > 10;
     let (mut passes, mut merged, mut dropped) = (0, 0, 0);
     for seed in seeds {
         let outcome = std::panic::catch_unwind(|| run_seed(seed));
         let (p, m, d) = outcome.unwrap_or_else(|panic| {
-            eprintln!("seed {seed} failed: COMPACTION_SEED={seed} cargo test -p coreline-storage --lib compaction::tests");
+            eprintln!("seed {seed} failed: CORELINE_SEED={seed} cargo test -p coreline-storage --lib compaction::tests");
             std::panic::resume_unwind(panic)
         });
         (passes, merged, dropped) = (passes + p, merged + m, dropped + d);
@@ -376,7 +376,7 @@ fn crash_everywhere(seed: u64, lie: bool) -> Result<usize, String> {
 
 #[test]
 fn a_crash_at_any_event_leaves_each_segment_old_or_new() {
-    let seeds = std::env::var("COMPACTION_CRASH_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(2);
+    let seeds = std::env::var("CORELINE_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(2);
     let crashes: usize = (0..seeds).map(|seed| crash_everywhere(seed, false).unwrap()).sum();
     eprintln!("{crashes} crashes");
     assert!(crashes > 200);

@@ -1,6 +1,6 @@
 //! Random pushes and a crash at any point. Replay must return everything reported as durable, in order, and invent nothing.
 //!
-//! Repeat one seed: `JOURNAL_SEED=n cargo test -p coreline-storage journal::tests::crash`.
+//! Repeat one seed: `CORELINE_SEED=n cargo test -p coreline-storage journal::tests::crash`.
 
 use super::*;
 
@@ -152,13 +152,13 @@ fn lives(seed: u64, lies: bool) -> Result<(), String> {
 
 #[test]
 fn everything_reported_survives_any_crash() {
-    let seeds = match std::env::var("JOURNAL_SEED").ok().and_then(|s| s.parse().ok()) {
+    let seeds = match std::env::var("CORELINE_SEED").ok().and_then(|s| s.parse().ok()) {
         Some(seed) => seed..seed + 1,
-        None => 0..600u64,
+        None => 0..std::env::var("CORELINE_SEEDS").map_or(600u64, |count| count.parse().expect("a number of seeds")),
     };
     for seed in seeds {
         if let Err(why) = lives(seed, false) {
-            panic!("{why}\nrepeat: JOURNAL_SEED={seed} cargo test -p coreline-storage journal::tests::crash");
+            panic!("{why}\nrepeat: CORELINE_SEED={seed} cargo test -p coreline-storage journal::tests::crash");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Random operations on logs against a model in memory, with clean and unclean ends in between.
 //!
 //! After every restart: what was acknowledged is there, what is there is a prefix of what was appended, byte for byte; a crash during
-//! recovery changes nothing; retries of idempotent producers get their first offsets. Repeat one seed: `LOG_SEED=n cargo test -p
+//! recovery changes nothing; retries of idempotent producers get their first offsets. Repeat one seed: `CORELINE_SEED=n cargo test -p
 //! coreline-storage --test storage log_model::`. In `follower.rs` the logs get a leader's batches and are cut.
 
 mod follower;
@@ -520,9 +520,9 @@ fn followers_are_cut_and_crash() {
 
 fn run_seeds(first: u64, count: u64) {
     let number = |name| std::env::var(name).ok().and_then(|n| n.parse::<u64>().ok());
-    let seeds = match number("LOG_SEED") {
+    let seeds = match number("CORELINE_SEED") {
         Some(seed) => seed..seed + 1,
-        None => first..first + number("LOG_SEEDS").unwrap_or(count),
+        None => first..first + number("CORELINE_SEEDS").unwrap_or(count),
     };
     let many = seeds.end - seeds.start > 50;
     let mut total = Reached::default();
@@ -539,7 +539,7 @@ fn run_seeds(first: u64, count: u64) {
                 total.cuts += reached.cuts;
             }
             Err(panic) => {
-                eprintln!("seed {seed} failed: LOG_SEED={seed} cargo test -p coreline-storage --test storage log_model::");
+                eprintln!("seed {seed} failed: CORELINE_SEED={seed} cargo test -p coreline-storage --test storage log_model::");
                 std::panic::resume_unwind(panic);
             }
         }

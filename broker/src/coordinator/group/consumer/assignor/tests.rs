@@ -1,6 +1,6 @@
 //! Properties of the assignors over random groups: complete, exclusive, balanced, sticky; co-partitioned ranges.
 //!
-//! `ASSIGNOR_SEED=n` runs one group; a failure prints its seed.
+//! `CORELINE_SEED=n` runs one group; a failure prints its seed.
 
 use super::*;
 
@@ -73,9 +73,9 @@ impl Group {
 }
 
 fn seeds() -> Vec<u64> {
-    match std::env::var("ASSIGNOR_SEED") {
+    match std::env::var("CORELINE_SEED") {
         Ok(seed) => vec![seed.parse().expect("a number")],
-        Err(_) => (0..400).collect(),
+        Err(_) => (0..std::env::var("CORELINE_SEEDS").map_or(400, |count| count.parse().expect("a number of seeds"))).collect(),
     }
 }
 
@@ -93,7 +93,7 @@ fn moved(before: &BTreeMap<String, Partitions>, after: &BTreeMap<String, Partiti
 #[test]
 fn uniform_is_balanced_and_moves_no_more_than_balance_takes() {
     for seed in seeds() {
-        eprintln!("ASSIGNOR_SEED={seed}");
+        eprintln!("CORELINE_SEED={seed}");
         let mut group = Group::new(seed, true);
         group.targets = group.assign(Assignor::Uniform);
         assert_eq!(group.assign(Assignor::Uniform), group.targets, "nothing changed, nothing moves");
@@ -123,7 +123,7 @@ fn uniform_is_balanced_and_moves_no_more_than_balance_takes() {
 #[test]
 fn uniform_with_different_subscriptions_leaves_no_move_that_would_balance() {
     for seed in seeds() {
-        eprintln!("ASSIGNOR_SEED={seed}");
+        eprintln!("CORELINE_SEED={seed}");
         let mut group = Group::new(seed, false);
         group.targets = group.assign(Assignor::Uniform);
         for _ in 0..3 {
@@ -148,7 +148,7 @@ fn uniform_with_different_subscriptions_leaves_no_move_that_would_balance() {
 #[test]
 fn range_gives_the_same_ranges_of_topics_with_equally_many_partitions() {
     for seed in seeds() {
-        eprintln!("ASSIGNOR_SEED={seed}");
+        eprintln!("CORELINE_SEED={seed}");
         let group = Group::new(seed, true);
         let assigned = group.assign(Assignor::Range);
         for partitions in assigned.values() {
