@@ -1,7 +1,7 @@
 //! Deliberate bugs that the crash explorer must find. Built only with debug assertions or the feature `planted-bugs`.
 //!
 //! `planted!(Name)` marks the place of a bug and is false in a release build. One bug at a time is active, chosen per thread with
-//! [`plant`]. `TESTING.md` says what finds each of them, and how fast.
+//! [`plant`]. `.ci/long planted` prints what finds each of them.
 
 use std::cell::Cell;
 
