@@ -75,6 +75,14 @@ fn a_node_whose_disk_is_full_or_fails_leaves_and_returns() {
         cluster.arguments = ["--set", "journal.max.bytes=16777216"].map(String::from).into();
         cluster.found(3);
         let mut traffic = Traffic::start(&mut cluster);
+        cluster.expect_errors(&[
+            "disk full",
+            "the disk is full",
+            "No space left",
+            "device error",
+            "Read-only file system",
+            "Input/output error",
+        ]);
         let (mut full, mut failed) = (Vec::new(), Vec::new());
         for round in 0..rounds(1) {
             let choose = |cluster: &mut Cluster, turn: u64| {
@@ -134,6 +142,7 @@ fn a_node_whose_disk_hangs_leaves_and_returns() {
         }
         cluster.arguments = ["--set", "journal.max.bytes=16777216"].map(String::from).into();
         cluster.found(3);
+        cluster.expect_errors(&["the disk has not answered"]);
         let (mut traffic, mut writes) = (Traffic::start(&mut cluster), Vec::new());
         for round in 0..rounds(1) {
             let node = if (cluster.seed + round).is_multiple_of(2) { plain_leader(&mut cluster) } else { cluster.controller() };
@@ -171,6 +180,7 @@ pub(crate) fn largest_segment(dir: &Path) -> Option<(u64, PathBuf)> {
 #[test]
 fn records_that_a_leader_cannot_read_come_from_another_replica() {
     let mut cluster = Cluster::start(CORELINE, 3);
+    cluster.expect_errors(&["damaged data", "read failed"]);
     cluster.coreline(&["topic", "create", "old"]);
     let records: String = (0..2_000).map(|number| format!("{number:01000}\n")).collect();
     cluster.try_coreline(0, &["produce", "old"], &records).unwrap();

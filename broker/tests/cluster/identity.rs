@@ -78,6 +78,7 @@ fn restored_damaged_and_replaced_directories_do_not_vote_as_they_did() {
     cluster.stop(1);
     let log = cluster.data_dir(1).join("quorum/0000000000000000.log");
     let mut bytes = fs::read(&log).unwrap();
+    cluster.expect_errors(&["the metadata log cannot be used"]);
     bytes[40] ^= 1;
     fs::write(&log, bytes).unwrap();
     cluster.spawn(1);
