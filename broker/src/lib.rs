@@ -10,22 +10,17 @@
 //! Modules are listed one per line in alphabetical order, to avoid merge conflicts.
 
 pub mod cluster;
-pub mod config;
 pub mod controller;
-pub mod coordinator;
 pub mod dispatch;
 pub mod error;
 pub mod fetch_session;
 pub mod handler;
 pub mod limits;
 pub mod log_level;
-pub mod metadata;
 pub mod metrics;
 pub mod net;
 pub mod partition;
 pub mod peer;
-pub mod planted;
-pub mod protocol_text;
 pub mod purgatory;
 pub mod quorum;
 pub mod quota;
@@ -33,7 +28,6 @@ pub mod random;
 pub mod replication;
 pub mod request;
 pub mod runtime;
-pub mod secret;
 pub mod security;
 pub mod shard;
 pub mod spare;
@@ -44,4 +38,8 @@ pub mod telemetry;
 pub mod time;
 pub mod tls;
 pub mod transaction_lines;
-pub mod visible;
+
+pub use coreline_auth::secret;
+pub use coreline_coordinator as coordinator;
+pub use coreline_metadata::{self as metadata, config, planted, protocol_text};
+pub use coreline_text::visible;

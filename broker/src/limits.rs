@@ -2,6 +2,9 @@
 //!
 //! Limits that operators may need to change are settings instead.
 
+pub use coreline_controller::limits::*;
+pub use coreline_text::visible::CHARS_MAX as SHOWN_TEXT_CHARS_MAX;
+
 /// Smallest receive buffer of a connection, in bytes. It grows as bytes arrive, and shrinks to this size after a big frame.
 pub const RECEIVE_BUFFER_BYTES: usize = 16 * 1024;
 /// After an idle period, a connection that has sent big frames gets a full buffer for its next frame at once only up to this size, in
@@ -84,8 +87,6 @@ pub const ADDRESS_RELEASE: std::time::Duration = std::time::Duration::from_milli
 pub const LOG_QUEUE_LINES_MAX: usize = 4096;
 /// The same in bytes.
 pub const LOG_QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most characters of a text from a client in a log line or label; the number of further ones is added.
-pub const SHOWN_TEXT_CHARS_MAX: usize = 4096;
 /// Most bytes of an admin request's head; a longer one gets status 431.
 pub const ADMIN_HEAD_BYTES_MAX: usize = 8 * 1024;
 /// Most admin connections; further ones are closed immediately.
@@ -97,14 +98,6 @@ pub const FRAME_PROGRESS_SECONDS: u64 = 30;
 /// How long a connection that is closing, because the client closed it or violated the protocol, is kept to send pending responses.
 pub const LAST_ANSWERS: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Most users with credentials; further ones get POLICY_VIOLATION.
-pub const USERS_MAX: usize = 100_000;
-/// Longest name of a user in bytes; a longer one can neither be created nor log in.
-pub const USER_NAME_BYTES_MAX: usize = 1024;
-/// Rounds of PBKDF2 that a credential may have, as in Kafka. The least is the default.
-pub const SCRAM_ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16_384;
-/// Longest salt of a credential in bytes; a longer one gets UNACCEPTABLE_CREDENTIAL.
-pub const SCRAM_SALT_BYTES_MAX: usize = 256;
 /// Most users whose password a shard remembers as checked; then it forgets all of them.
 pub const CHECKED_PASSWORDS_MAX: usize = 10_000;
 /// Logins whose password or signature a shard checks on pool threads at the same time; further ones wait.
@@ -113,12 +106,6 @@ pub const LOGIN_CHECKS_MAX: usize = 1;
 pub const SASL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Most connections to the operator socket; further ones are closed immediately.
 pub const OPERATOR_CONNECTIONS_MAX: usize = 64;
-/// Most delegation tokens that have not expired; further ones get POLICY_VIOLATION.
-pub const TOKENS_MAX: usize = 20_000;
-/// The same for those that one user has asked for.
-pub const TOKENS_PER_USER_MAX: usize = 2000;
-/// The same for the renewers of one token.
-pub const TOKEN_RENEWERS_MAX: usize = 16;
 
 /// Most transactional ids that one node coordinates; a new one gets COORDINATOR_NOT_AVAILABLE until others have expired.
 pub const TRANSACTIONAL_IDS_MAX: usize = 1_000_000;

@@ -23,10 +23,11 @@ pub mod prove;
 pub mod snapshot;
 pub mod startup;
 pub mod sysfs;
-pub mod text_file;
 pub mod transaction;
 pub mod tree;
 pub mod value;
+
+pub use coreline_text::text_file;
 
 use serde::Serialize;
 

@@ -10,9 +10,9 @@ use clap::{Command, FromArgMatches};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::{CompleteEnv, Shells};
 
-use super::failure::Failure;
-use super::remote::{Remote, Session};
 use crate::client::metadata::Topics;
+use crate::failure::Failure;
+use crate::remote::{Remote, Session};
 
 /// Set by the shell's completion script when it asks for completions.
 const VARIABLE: &str = "CORELINE_COMPLETE";

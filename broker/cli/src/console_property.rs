@@ -1,6 +1,6 @@
 //! `--property` of Kafka's console tools, translated to options and formats of `produce` and `consume`.
 
-use super::template::{Coding, Field, Piece};
+use crate::template::{Coding, Field, Piece};
 
 /// How `produce` reads lines, from properties such as `parse.key=true` and `key.separator=:`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use clap::builder::ValueParser;
 use clap::{Arg, Command};
 
-use super::completions;
-use super::examples::{CLUSTER_EXAMPLES, EXAMPLES};
+use crate::completions;
+use crate::examples::{CLUSTER_EXAMPLES, EXAMPLES};
 
 /// Widest help line.
 const WIDTH: usize = 100;

@@ -6,88 +6,61 @@
 //! | file | owns |
 //! |---|---|
 //! | `remote`, `profile`, `client_config` | the selected cluster and the client settings |
-//! | `tls/` | keys, certificates and trust, also for the broker |
 //! | `out`, `failure` | output and errors |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
-//! | `template*`, `record_json`, `console_property` | parsing and printing of records and their formats |
-//! | `pattern`, `offset_file`, `kafka_words` | name patterns, offsets files, and options of Kafka's own tools |
+//! | `template/`, `record_json`, `console_property` | parsing and printing of records and their formats |
+//! | `pattern`, `kafka_words` | name patterns and options of Kafka's own tools |
 //! | `input` | the input of `produce` |
-//! | `topic*`, `group*`, `transaction*`, `offsets`, `config*`, `quota`, `acl*`, `cluster*`, `produce*`, `consume*` | the commands |
-//! | `user`, `token`, `password`, `scram`, `local` | users and tokens, their secrets, and the operator socket |
+//! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
+//! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `health/` | the rules of health, also for the broker |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
 mod acl;
-mod acl_rights;
-mod acl_words;
 mod client;
 mod client_config;
 mod cluster;
-mod cluster_decommission;
-mod cluster_elect;
-mod cluster_exposure;
-mod cluster_facts;
-mod cluster_health;
-mod cluster_move;
-mod cluster_nodes;
-mod cluster_plan;
-mod cluster_quorum;
-mod cluster_state;
-mod cluster_wait;
 pub mod coding;
 pub mod completions;
-pub mod config_command;
-mod config_overview;
-pub mod config_rows;
+mod config;
 mod console_property;
 mod consume;
-mod consume_group;
-mod consume_read;
 pub mod examples;
 pub mod failure;
 mod group;
-mod group_reset;
-mod group_show;
 pub mod health;
 pub mod help;
 mod input;
 pub mod kafka_words;
 pub mod local;
 mod moment;
-pub mod nearest;
-mod offset_file;
 mod offsets;
 pub mod out;
 mod outcome;
 mod password;
 mod pattern;
 mod produce;
-mod produce_send;
 mod profile;
-pub mod properties;
 mod quota;
 mod range;
 mod record_json;
 mod remote;
-pub mod scram;
 mod template;
-mod template_read;
-mod template_write;
-pub mod tls;
 mod token;
 mod topic;
-mod topic_change;
-mod topic_show;
 mod transaction;
-mod transaction_show;
 mod user;
+
+pub use coreline_auth::{self as tls, scram};
+pub use coreline_text::{nearest, properties};
 
 use clap::Subcommand;
 
 use crate::client::Partition;
 use crate::client::metadata::Topic;
-pub use config_command::{ConfigCommand, StoredSettings};
+pub use config::command::{ConfigCommand, StoredSettings};
+pub use config::{command as config_command, rows as config_rows};
 use failure::Failure;
 pub use remote::Remote;
 
@@ -147,7 +120,7 @@ pub fn run(command: &ToolCommand) -> i32 {
 
 /// Runs a command on the settings of a running cluster, or on those in `stored`, and returns the exit code.
 pub fn run_config(command: &ConfigCommand, stored: &dyn StoredSettings) -> i32 {
-    exit_code(config_command::run(command, stored))
+    exit_code(config::command::run(command, stored))
 }
 
 /// Prints text and returns the exit code. A closed output is not an error.

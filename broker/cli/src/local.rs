@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::remote::Remote;
+use crate::remote::Remote;
 
 /// Name of the operator socket in the data directory.
 pub const SOCKET_NAME: &str = "operator.sock";
@@ -24,7 +24,7 @@ pub(crate) struct LocalRemote {
     #[command(flatten)]
     remote: Remote,
     /// Use the operator socket of the broker that runs on this data directory: no login, all rights. For the broker's user and root.
-    #[arg(long, value_name = "DATA_DIR", global = true, conflicts_with_all = ["brokers", "profile"], help_heading = super::remote::HEADING)]
+    #[arg(long, value_name = "DATA_DIR", global = true, conflicts_with_all = ["brokers", "profile"], help_heading = crate::remote::HEADING)]
     local: Option<PathBuf>,
 }
 

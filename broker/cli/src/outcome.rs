@@ -3,10 +3,10 @@
 use coreline_wire::ErrorCode;
 use serde::Serialize;
 
-use super::failure::{Failure, advice};
-use super::out::{Out, Row, harmless, quoted};
-use super::remote::Session;
 use crate::client::ClientError;
+use crate::failure::{Failure, advice};
+use crate::out::{Out, Row, harmless, quoted};
+use crate::remote::Session;
 
 /// Status of items that were not tried.
 const NOT_DONE: &str = "not done";

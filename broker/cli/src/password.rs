@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Read};
 use std::path::Path;
 
-use coreline_tuning::text_file;
+use coreline_text::text_file;
 
 /// Largest input in bytes; an OAuth token fits.
 const BYTES_MAX: usize = 64 * 1024;

@@ -2,7 +2,7 @@
 
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::failure::Failure;
+use crate::failure::Failure;
 
 /// Largest compiled expression, in bytes.
 const EXPRESSION_BYTES_MAX: usize = 1 << 20;

@@ -18,13 +18,13 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 
-use super::client_config::ClientConfig;
-use super::failure::Failure;
-use super::moment::parse_duration;
-use super::out::{Colour, Out, Row, or_dash};
 use crate::client::address;
 use crate::client::security::SecurityProperties;
-use coreline_tuning::text_file;
+use crate::client_config::ClientConfig;
+use crate::failure::Failure;
+use crate::moment::parse_duration;
+use crate::out::{Colour, Out, Row, or_dash};
+use coreline_text::text_file;
 
 /// Largest profiles file, in bytes.
 const FILE_BYTES_MAX: usize = 1 << 20;

@@ -7,12 +7,12 @@ use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use serde::Serialize;
 
-use super::failure::Failure;
-use super::key_value;
-use super::out::Row;
-use super::outcome::{Outcome, report};
-use super::remote::Remote;
 use crate::client::{ClientError, To, text};
+use crate::failure::Failure;
+use crate::key_value;
+use crate::out::Row;
+use crate::outcome::{Outcome, report};
+use crate::remote::Remote;
 
 /// Manage client quotas.
 #[derive(Args, Debug)]

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::failure::Failure;
-use super::moment::{parse_time, say_zone};
-use super::now_ms;
 use crate::client::offsets::{EARLIEST, LATEST, OffsetAt};
 use crate::client::{ClientError, Cluster, Partition};
+use crate::failure::Failure;
+use crate::moment::{parse_time, say_zone};
+use crate::now_ms;
 
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,11 +7,11 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::coding;
-use super::moment::show_time;
-use super::template_read::Described;
 use crate::client::produce::NewRecord;
 use crate::client::records::Fetched;
+use crate::coding;
+use crate::moment::show_time;
+use crate::template::read::Described;
 
 #[derive(Serialize)]
 struct RecordRow<'a> {

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::client_config::{ClientConfig, Key};
-use super::failure::Failure;
-use super::moment::parse_duration;
-use super::out::{Colour, Out};
-use super::profile::{self, Profile};
 use crate::client::security::{PROTOCOL, SecurityProperties};
 use crate::client::{Cluster, Security, Settings, Stop, address, sasl};
+use crate::client_config::{ClientConfig, Key};
+use crate::failure::Failure;
+use crate::moment::parse_duration;
+use crate::out::{Colour, Out};
+use crate::profile::{self, Profile};
 
 /// Default of the longest time for one operation.
 const TIMEOUT: Duration = Duration::from_secs(30);

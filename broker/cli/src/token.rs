@@ -11,14 +11,14 @@ use kafka_protocol::messages::{
 };
 use serde::Serialize;
 
-use super::failure::Failure;
-use super::local::LocalRemote;
-use super::moment::{parse_duration, show_time};
-use super::out::{Row, list};
-use super::outcome::{Outcome, report};
-use super::remote::Session;
-use super::user;
 use crate::client::{ClientError, Cluster, To, text};
+use crate::failure::Failure;
+use crate::local::LocalRemote;
+use crate::moment::{parse_duration, show_time};
+use crate::out::{Row, list};
+use crate::outcome::{Outcome, report};
+use crate::remote::Session;
+use crate::user;
 
 /// Manage delegation tokens.
 #[derive(Args, Debug)]

@@ -10,14 +10,15 @@ use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use serde::Serialize;
 
-use super::failure::Failure;
-use super::local::LocalRemote;
-use super::out::{Row, harmless, quoted};
-use super::outcome::{self, Outcome, report};
-use super::remote::Session;
-use super::scram::{self, Hash};
-use super::{acl, acl_rights, password};
+use crate::acl::rights;
 use crate::client::{ClientError, Cluster, To, text};
+use crate::failure::Failure;
+use crate::local::LocalRemote;
+use crate::out::{Row, harmless, quoted};
+use crate::outcome::{self, Outcome, report};
+use crate::remote::Session;
+use crate::{acl, password};
+use coreline_auth::scram::{self, Hash};
 
 /// The mechanisms with Kafka's codes. A password is set for both, so that it works with every client.
 const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
@@ -167,7 +168,7 @@ fn delete(session: &mut Session, user: &str) -> Result<Outcome, ClientError> {
         }
     }
     let principal = format!("User:{user}");
-    if acl_rights::describe(cluster).is_ok_and(|acls| acls.iter().any(|acl| acl.principal == principal)) {
+    if rights::describe(cluster).is_ok_and(|acls| acls.iter().any(|acl| acl.principal == principal)) {
         let user = harmless(&quoted(user));
         eprintln!("coreline: a new user {user} would get the ACLs of the old one; `coreline acl remove {user} --all` removes them");
     }
@@ -189,7 +190,7 @@ fn alter(cluster: &mut Cluster, request: &AlterUserScramCredentialsRequest) -> R
 pub(crate) fn unknown(cluster: &mut Cluster, principal: &str) -> Option<String> {
     let name = principal.strip_prefix("User:").filter(|name| !["*", "ANONYMOUS"].contains(name) && !name.contains(['=', ':']))?;
     let users = describe(cluster, None).ok().filter(|users| !users.is_empty() && users.iter().all(|user| user.name != name))?;
-    let near = crate::nearest::nearest(name, users.iter().map(|user| user.name.as_str()));
+    let near = coreline_text::nearest::nearest(name, users.iter().map(|user| user.name.as_str()));
     let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
     Some(format!("there is no user {name}: the rules apply once it is created, or to a certificate or OAuth token of that name{hint}"))
 }

@@ -20,7 +20,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::task::AtomicWaker;
 
 use super::client::{ControllerClient, ControllerTransport};
-use super::decide::decide;
+use super::decide::decide_witnessed;
 use super::decision::{ConfigValidator, ControllerLimits, Env, Randomness};
 use super::publishing::Publishing;
 use super::rules::RegisteredConfigs;
@@ -33,6 +33,7 @@ use crate::metadata::{MetadataDelta, MetadataImage, Publisher};
 use crate::quorum::{MetadataLog, QuorumError};
 use crate::random;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
+use crate::security::gate::AuditLog;
 
 /// Maximum number of queued requests. Further requests get [`ControllerError::Overloaded`], which clients retry.
 pub const WAITING_REQUESTS_MAX: usize = 1_024;
@@ -197,7 +198,7 @@ impl Controller {
                 let decision = {
                     let mut random = self.0.random.borrow_mut();
                     let mut env = Env { limits: &self.0.limits, configs: &*self.0.configs, random: &mut **random };
-                    decide(&image, &request, &mut env)
+                    decide_witnessed::<AuditLog>(&image, &request, &mut env)
                 };
                 trail.add(&request, &image, &decision.records);
                 pace.steps(1 + decision.records.len()).await;

@@ -109,6 +109,7 @@ mod tests {
     use super::*;
     use crate::controller::ControllerRequest;
     use crate::controller::testing::World;
+    use crate::security::gate::open_gate;
     use kafka_protocol::protocol::Encodable;
 
     #[test]
@@ -119,7 +120,7 @@ mod tests {
         let epoch = world.image.broker(2.into()).expect("registered").epoch;
         let _ = world.submit(&ControllerRequest::FenceBroker { id: 2.into(), epoch });
         let request = DescribeClusterRequest::default().with_endpoint_type(1);
-        let response = answer(&world.image, &request, &Gate::for_test("PLAINTEXT"));
+        let response = answer(&world.image, &request, &open_gate("PLAINTEXT"));
         let answered = |response: &DescribeClusterResponse| -> Vec<_> {
             response.brokers.iter().map(|b| (b.broker_id.0, b.host.to_string(), b.port, b.is_fenced)).collect()
         };
@@ -127,18 +128,18 @@ mod tests {
         assert_eq!((response.controller_id.0, response.cluster_id.len()), (1, 22));
         assert_eq!(response.cluster_authorized_operations, i32::MIN);
         let all = request.clone().with_include_fenced_brokers(true).with_include_cluster_authorized_operations(true);
-        let response = answer(&world.image, &all, &Gate::for_test("PLAINTEXT"));
+        let response = answer(&world.image, &all, &open_gate("PLAINTEXT"));
         assert_eq!(answered(&response)[1], (2, "127.0.0.1".to_owned(), 9093, true));
         assert_eq!(response.cluster_authorized_operations, 8096);
         assert!(response.compute_size(2).is_ok());
-        assert!(answer(&world.image, &all, &Gate::for_test("OTHER")).brokers.is_empty(), "no address of a listener that is not advertised");
+        assert!(answer(&world.image, &all, &open_gate("OTHER")).brokers.is_empty(), "no address of a listener that is not advertised");
     }
 
     #[test]
     fn other_endpoint_types_are_refused() {
         let image = World::new().image;
         let code = |endpoint_type| {
-            answer(&image, &DescribeClusterRequest::default().with_endpoint_type(endpoint_type), &Gate::for_test("PLAINTEXT")).error_code
+            answer(&image, &DescribeClusterRequest::default().with_endpoint_type(endpoint_type), &open_gate("PLAINTEXT")).error_code
         };
         assert_eq!((code(1), code(2), code(0), code(7)), (0, 114, 115, 115));
     }

@@ -135,6 +135,7 @@ mod tests {
     use super::*;
     use crate::controller::NewTopic;
     use crate::controller::testing::World;
+    use crate::security::gate::open_gate;
     use kafka_protocol::messages::describe_topic_partitions_request::{Cursor as AskedCursor, TopicRequest};
     use kafka_protocol::protocol::Encodable;
 
@@ -146,7 +147,7 @@ mod tests {
         let cursor = cursor.map(|(topic, index)| AskedCursor::default().with_topic_name(name(topic)).with_partition_index(index));
         let request =
             DescribeTopicPartitionsRequest::default().with_topics(topics).with_response_partition_limit(limit).with_cursor(cursor);
-        let response = answer(image, &request, 2_000, &Gate::for_test("PLAINTEXT"));
+        let response = answer(image, &request, 2_000, &open_gate("PLAINTEXT"));
         assert!(response.compute_size(0).is_ok());
         let topics = response.topics.iter().map(|topic| {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
@@ -189,7 +190,7 @@ mod tests {
         let mut world = World::cluster(3);
         world.create_with_assignment("t", vec![vec![1, 2, 3]]);
         (1..=3).for_each(|id| world.fence(id));
-        let response = answer(&world.image, &DescribeTopicPartitionsRequest::default(), 10, &Gate::for_test("PLAINTEXT"));
+        let response = answer(&world.image, &DescribeTopicPartitionsRequest::default(), 10, &open_gate("PLAINTEXT"));
         let shown = &response.topics[0].partitions[0];
         assert_eq!((shown.leader_id.0, shown.isr_nodes.len(), shown.offline_replicas.len()), (-1, 0, 3));
         assert_eq!(shown.eligible_leader_replicas, Some(vec![BrokerId(2), BrokerId(3)]));

@@ -262,6 +262,7 @@ pub(super) fn protocol_ids(ids: &[ids::BrokerId]) -> Vec<BrokerId> {
 mod tests {
     use super::*;
     use crate::controller::testing::World;
+    use crate::security::gate::open_gate;
     use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
     use kafka_protocol::protocol::Encodable;
 
@@ -296,10 +297,10 @@ mod tests {
     fn all_topics_is_null_or_in_version_0_empty() {
         let image = world().image;
         let all = pairs(&[("a", 0), ("b", 0), ("c", 0)]);
-        assert_eq!(listed(&answer(&image, &ask(Some(vec![])), 0, &Gate::for_test("PLAINTEXT"))), all);
+        assert_eq!(listed(&answer(&image, &ask(Some(vec![])), 0, &open_gate("PLAINTEXT"))), all);
         for version in 1..=13 {
-            assert_eq!(listed(&answer(&image, &ask(None), version, &Gate::for_test("PLAINTEXT"))), all, "v{version}");
-            assert_eq!(listed(&answer(&image, &ask(Some(vec![])), version, &Gate::for_test("PLAINTEXT"))), [], "v{version}");
+            assert_eq!(listed(&answer(&image, &ask(None), version, &open_gate("PLAINTEXT"))), all, "v{version}");
+            assert_eq!(listed(&answer(&image, &ask(Some(vec![])), version, &open_gate("PLAINTEXT"))), [], "v{version}");
         }
     }
 
@@ -314,7 +315,7 @@ mod tests {
             .with_include_topic_authorized_operations(true)
             .with_include_cluster_authorized_operations(true);
         for version in 0..=13 {
-            let response = answer(&world.image, &request, version, &Gate::for_test("PLAINTEXT"));
+            let response = answer(&world.image, &request, version, &open_gate("PLAINTEXT"));
             response.compute_size(version).unwrap_or_else(|error| panic!("v{version}: {error}"));
             assert_eq!(listed(&response), pairs(&[("two", 0), ("nope", 3), ("a b", 17)]));
             let partition = &response.topics[0].partitions[0];
@@ -336,7 +337,7 @@ mod tests {
         let request = ask(Some(vec![named("c"), with_id(id), with_id(unknown), with_id(id), named("c"), named("zz")]))
             .with_include_topic_authorized_operations(true);
         for version in [12, 13] {
-            let response = answer(&image, &request, version, &Gate::for_test("PLAINTEXT"));
+            let response = answer(&image, &request, version, &open_gate("PLAINTEXT"));
             assert_eq!(listed(&response), pairs(&[("b", 0), ("null", 100)]), "beside ids names do not count");
             assert_eq!(response.topics[1].topic_id, uuid(unknown));
             let operations = [0b1101_1111_1000, OPERATIONS_NOT_ASKED];
@@ -345,7 +346,7 @@ mod tests {
         }
         let both = MetadataRequestTopic::default().with_name(Some(TopicName("a".into()))).with_topic_id(uuid(id));
         assert_eq!(
-            listed(&answer(&image, &ask(Some(vec![both])), 12, &Gate::for_test("PLAINTEXT"))),
+            listed(&answer(&image, &ask(Some(vec![both])), 12, &open_gate("PLAINTEXT"))),
             pairs(&[("b", 0)]),
             "an id wins over a name"
         );
@@ -356,7 +357,7 @@ mod tests {
         let mut world = world();
         let epoch = world.image.broker(1.into()).expect("registered").epoch;
         let _ = world.submit(&ControllerRequest::FenceBroker { id: 1.into(), epoch });
-        let response = answer(&world.image, &ask(Some(vec![named("a")])), 12, &Gate::for_test("PLAINTEXT"));
+        let response = answer(&world.image, &ask(Some(vec![named("a")])), 12, &open_gate("PLAINTEXT"));
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id.0, partition.error_code, partition.offline_replicas.len()), (-1, 5, 1));
         assert!(response.brokers.is_empty());
@@ -368,7 +369,7 @@ mod tests {
         world.register(2);
         let named = |world: &mut World, leader: i32| {
             world.image.controller_id = leader.into();
-            answer(&world.image, &ask(None), 12, &Gate::for_test("PLAINTEXT")).controller_id.0
+            answer(&world.image, &ask(None), 12, &open_gate("PLAINTEXT")).controller_id.0
         };
         assert_eq!((named(&mut world, 2), named(&mut world, -1)), (2, 1));
         let epoch = world.image.broker(1.into()).expect("registered").epoch;
@@ -381,7 +382,7 @@ mod tests {
     fn a_client_is_told_the_addresses_of_its_own_listener() {
         let image = world().image;
         let asked = |version, listener| {
-            let response = answer(&image, &ask(Some(vec![named("a")])), version, &Gate::for_test(listener));
+            let response = answer(&image, &ask(Some(vec![named("a")])), version, &open_gate(listener));
             let partition = &response.topics[0].partitions[0];
             (response.brokers.len(), partition.leader_id.0, partition.error_code, partition.offline_replicas.len())
         };
@@ -393,7 +394,7 @@ mod tests {
     #[test]
     fn operations_are_told_only_when_asked_for() {
         let image = world().image;
-        let response = answer(&image, &ask(None), 9, &Gate::for_test("PLAINTEXT"));
+        let response = answer(&image, &ask(None), 9, &open_gate("PLAINTEXT"));
         assert!(response.topics.iter().all(|topic| topic.topic_authorized_operations == i32::MIN));
         assert_eq!(response.cluster_authorized_operations, i32::MIN);
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use coreline_cli::tls::explain;
+use coreline_auth::explain;
 use coreline_reactor::RingSocket;
 
 use super::receive_buffer::TLS_HANDSHAKE;

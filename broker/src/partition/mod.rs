@@ -7,7 +7,6 @@
 mod admission;
 pub mod append;
 pub mod changes;
-pub mod claim;
 pub mod delete_records;
 pub mod divergence;
 pub mod doubt;
@@ -27,6 +26,8 @@ pub mod serve;
 mod succession;
 pub mod throttled;
 mod transaction;
+
+pub use coreline_metadata::claim;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

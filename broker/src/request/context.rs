@@ -39,6 +39,16 @@ pub struct RequestContext {
     pub track: Rc<Track>,
 }
 
+impl Origin for RequestContext {
+    fn who(&self) -> Who<'_> {
+        Who { principal: self.principal(), address: self.peer.ip(), listener: &self.connection.listener }
+    }
+
+    fn api_key(&self) -> i16 {
+        self.api_key
+    }
+}
+
 impl RequestContext {
     /// Ends a stage of this request.
     pub fn mark(&self, stage: Stage) {

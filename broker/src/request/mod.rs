@@ -2,8 +2,9 @@
 
 pub mod answer;
 pub mod context;
-pub mod principal;
 pub mod turn;
+
+pub use coreline_metadata::access::principal;
 
 pub use answer::{Begun, Chunk, FileSpan, HandlerResult, Outgoing, Response};
 pub use context::{ConnectionState, RequestContext, Track};

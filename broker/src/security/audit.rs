@@ -11,7 +11,9 @@ mod writer;
 use std::cell::Cell;
 use std::net::IpAddr;
 
-use coreline_wire::acl::{Operation, ResourceType, Verdict};
+use coreline_metadata::access::Refusal;
+pub use coreline_metadata::access::Who;
+use coreline_wire::acl::Verdict;
 use coreline_wire::api;
 
 use self::line::Line;
@@ -21,28 +23,6 @@ use crate::request::Principal;
 
 /// Most characters of a name that a client without rights has chosen; every topic's name is shorter.
 const NAME_CHARS_MAX: usize = 256;
-
-/// The client that an event is about.
-#[derive(Clone, Copy, Debug)]
-pub struct Who<'a> {
-    /// Who it is.
-    pub principal: &'a Principal,
-    /// Where it connects from.
-    pub address: IpAddr,
-    /// The listener that it came in by.
-    pub listener: &'a str,
-}
-
-/// What the rules do not allow.
-#[derive(Debug, Hash)]
-pub(super) struct Refusal<'a> {
-    pub(super) api_key: i16,
-    pub(super) operation: Operation,
-    pub(super) resource: ResourceType,
-    pub(super) name: &'a str,
-    /// False in the mode `report`.
-    pub(super) enforced: bool,
-}
 
 /// A client has proved who it is. `mechanism` is that of SASL, or `TLS`.
 pub fn login(principal: &Principal, address: IpAddr, listener: &str, mechanism: &str) {

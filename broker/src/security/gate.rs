@@ -1,201 +1,26 @@
-//! `Gate`: what a handler asks about the resources of its request. It knows the client, its API's row of `rules.rs`, and the authorizer.
-//!
-//! With authorization off each question is one comparison. An answer allocates nothing, unless it is the first refusal of its kind in a
-//! minute. Refusals go to the audit log; questions that only shape an answer are [`Gate::quiet`].
+//! `Gate`: what a handler asks about the resources of its request, with its refusals in the audit log.
 
-use std::net::IpAddr;
-use std::rc::Rc;
-use std::sync::Arc;
+use coreline_metadata::access::{self, Refusal, Who, Witness};
+use coreline_wire::acl::Verdict;
 
-use coreline_wire::acl::{CLUSTER_NAME, Operation, ResourceType, Verdict, WILDCARD};
-use coreline_wire::api::ApiKey;
-use coreline_wire::error_code::ErrorCode;
+use super::audit;
 
-use super::audit::{self, Refusal, Who};
-use super::authorizer::{Authorizer, Caller, Sight};
-use super::rules::{Row, row};
-use crate::config::authorization::Mode;
-use crate::request::{Principal, RequestContext};
+/// See [`access::gate`].
+pub type Gate<'a> = access::gate::Gate<'a, AuditLog>;
 
-/// See the module documentation.
+/// Writes refusals to the audit log.
 #[derive(Clone, Debug)]
-pub struct Gate<'a> {
-    authorizer: Rc<Authorizer>,
-    who: Who<'a>,
-    /// The API that was called, which need not be the one whose row applies.
-    api_key: i16,
-    row: Row,
-    is_quiet: bool,
-}
+pub struct AuditLog;
 
-/// The row of an API that is not served: nothing can be named.
-const UNKNOWN: Row = Row { request: Some(Operation::All), named: &[], instead: None };
-
-impl<'a> Gate<'a> {
-    /// The gate of a request.
-    pub fn new(authorizer: Rc<Authorizer>, ctx: &'a RequestContext) -> Gate<'a> {
-        Gate::of(authorizer, ctx.principal(), ctx.peer.ip(), &ctx.connection.listener, ctx.api_key)
-    }
-
-    /// The gate of a request that was passed on.
-    pub fn of_caller(authorizer: Authorizer, caller: &'a Caller) -> Gate<'a> {
-        Gate::of(Rc::new(authorizer), &caller.principal, caller.address, &caller.listener, caller.api_key)
-    }
-
-    fn of(authorizer: Rc<Authorizer>, principal: &'a Principal, address: IpAddr, listener: &'a str, api_key: i16) -> Gate<'a> {
-        let row = ApiKey::from_code(api_key).map_or(UNKNOWN, row);
-        Gate { authorizer, who: Who { principal, address, listener }, api_key, row, is_quiet: false }
-    }
-
-    /// A gate with authorization off, for tests of handlers.
-    #[cfg(test)]
-    pub fn for_test(listener: &'a str) -> Gate<'a> {
-        static NOBODY: Principal = Principal::ANONYMOUS;
-        Gate::of(Rc::default(), &NOBODY, IpAddr::from([127, 0, 0, 1]), listener, ApiKey::Metadata.code())
-    }
-
-    /// The same with the row of another API, for a request that also does that one's work.
-    pub fn as_for(&self, api: ApiKey) -> Gate<'a> {
-        Gate { row: row(api), ..self.clone() }
-    }
-
-    /// The same, but refusals are not logged.
-    pub fn quiet(&self) -> Gate<'a> {
-        Gate { is_quiet: true, ..self.clone() }
-    }
-
-    /// The listener that the client came in by.
-    pub fn listener(&self) -> &'a str {
-        self.who.listener
-    }
-
-    /// True if nothing is checked.
-    pub fn is_off(&self) -> bool {
-        self.authorizer.mode == Mode::Off
-    }
-
-    /// True if anything can be refused.
-    pub fn is_on(&self) -> bool {
-        self.authorizer.mode == Mode::On
-    }
-
-    /// True if both decide by the same metadata.
-    pub fn is_same(&self, other: &Gate<'_>) -> bool {
-        Rc::ptr_eq(&self.authorizer, &other.authorizer)
-    }
-
-    /// Whether the request as a whole may start.
-    pub fn admits(&self) -> bool {
-        self.is_off() || self.row.request.is_none_or(|operation| self.check(operation, ResourceType::Cluster, CLUSTER_NAME))
-    }
-
-    /// Whether the request may do its work on this resource.
-    pub fn allows(&self, resource: ResourceType, name: &str) -> bool {
-        self.is_off()
-            || self.has_instead(resource)
-            || self.row.operation(resource).is_some_and(|operation| self.check(operation, resource, name))
-    }
-
-    /// The same, with the error code of a refusal.
-    pub fn refusal(&self, resource: ResourceType, name: &str) -> Option<ErrorCode> {
-        (!self.allows(resource, name)).then(|| refusal_code(resource))
-    }
-
-    /// Whether a rule or `super.users` expressly allows the request on this resource. Neither the mode nor
-    /// `allow.everyone.if.no.acl.found` stands in for that: it is asked before a client gets the means to log in as another user.
-    pub fn grants(&self, resource: ResourceType, name: &str) -> bool {
-        let Some(operation) = self.row.operation(resource) else { return false };
-        let verdict = self.decide(operation, resource, name);
-        let is_granted = verdict.allows() && !matches!(verdict, Verdict::Unprotected);
-        if !is_granted && !self.is_quiet {
-            audit::refused(self.who, &Refusal { api_key: self.api_key, operation, resource, name, enforced: true }, verdict);
-        }
-        is_granted
-    }
-
-    /// [`Gate::allows`] for a topic.
-    pub fn topic(&self, name: &str) -> bool {
-        self.allows(ResourceType::Topic, name)
-    }
-
-    /// [`Gate::allows`] for a group.
-    pub fn group(&self, name: &str) -> bool {
-        self.allows(ResourceType::Group, name)
-    }
-
-    /// [`Gate::allows`] for the cluster.
-    pub fn cluster(&self) -> bool {
-        self.allows(ResourceType::Cluster, CLUSTER_NAME)
-    }
-
-    /// Whether the request may do its work on at least one name of a type.
-    pub fn allows_any(&self, resource: ResourceType) -> bool {
-        let allowed = |operation| {
-            self.authorizer.allows_any(self.who.principal, self.who.address, operation, resource)
-                || self.refuse(operation, resource, WILDCARD, Verdict::NoRule)
-        };
-        self.is_off() || self.has_instead(resource) || self.row.operation(resource).is_some_and(allowed)
-    }
-
-    /// The error for an existing topic that the request may not work on. If it is named by id and the client may not describe it, the
-    /// error is that of an unknown id.
-    pub fn topic_refusal(&self, name: &str, by_id: bool) -> Option<ErrorCode> {
-        let hidden = || by_id && !self.sees(ResourceType::Topic, name);
-        (!self.topic(name)).then(|| if hidden() { ErrorCode::UnknownTopicId } else { ErrorCode::TopicAuthorizationFailed })
-    }
-
-    /// Whether the client may know that a resource exists. Nothing is logged.
-    pub fn sees(&self, resource: ResourceType, name: &str) -> bool {
-        self.authorizer.lets(self.who.principal, self.who.address, Operation::Describe, resource, name)
-    }
-
-    /// Kafka's "authorized operations": one bit for each operation that the client may do on a resource.
-    pub fn operations(&self, resource: ResourceType, name: &str) -> i32 {
-        let lets = |operation: &&Operation| self.authorizer.lets(self.who.principal, self.who.address, **operation, resource, name);
-        resource.operations().iter().filter(lets).fold(0, |bits, operation| bits | 1 << operation.code())
-    }
-
-    /// The same for the cluster; as in Kafka, none for a client that may not describe it.
-    pub fn cluster_operations(&self) -> i32 {
-        if self.sees(ResourceType::Cluster, CLUSTER_NAME) { self.operations(ResourceType::Cluster, CLUSTER_NAME) } else { 0 }
-    }
-
-    /// The client, for the group coordinator.
-    pub fn sight(&self) -> Sight {
-        Sight(Some(Box::new((Arc::clone(&self.authorizer.policy), self.who.principal.clone(), self.who.address))))
-    }
-
-    fn has_instead(&self, resource: ResourceType) -> bool {
-        let instead = self.row.instead.filter(|_| self.row.named.first().is_some_and(|(first, _)| *first == resource));
-        instead.is_some_and(|operation| self.decide(operation, ResourceType::Cluster, CLUSTER_NAME).allows())
-    }
-
-    fn decide(&self, operation: Operation, resource: ResourceType, name: &str) -> Verdict<'_> {
-        self.authorizer.decide(self.who.principal, self.who.address, operation, resource, name)
-    }
-
-    fn check(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
-        let verdict = self.decide(operation, resource, name);
-        verdict.allows() || self.refuse(operation, resource, name, verdict)
-    }
-
-    /// Logs a refusal; true if the mode lets the request pass nevertheless.
-    fn refuse(&self, operation: Operation, resource: ResourceType, name: &str, verdict: Verdict<'_>) -> bool {
-        let enforced = self.is_on();
-        if !self.is_quiet {
-            audit::refused(self.who, &Refusal { api_key: self.api_key, operation, resource, name, enforced }, verdict);
-        }
-        !enforced
+impl Witness for AuditLog {
+    fn refused(who: Who<'_>, refusal: &Refusal<'_>, verdict: Verdict<'_>) {
+        audit::refused(who, refusal, verdict);
     }
 }
 
-/// The error code for a refusal on a resource of this type.
-fn refusal_code(resource: ResourceType) -> ErrorCode {
-    match resource {
-        ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
-        ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
-        ResourceType::Cluster => ErrorCode::ClusterAuthorizationFailed,
-        ResourceType::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
-        ResourceType::DelegationToken | ResourceType::User => ErrorCode::DelegationTokenAuthorizationFailed,
-    }
+/// A gate with authorization off, for tests of handlers.
+#[cfg(test)]
+pub fn open_gate(listener: &str) -> Gate<'_> {
+    static NOBODY: access::Principal = access::Principal::ANONYMOUS;
+    Gate::of(Default::default(), &NOBODY, [127, 0, 0, 1].into(), listener, coreline_wire::api::ApiKey::Metadata.code())
 }

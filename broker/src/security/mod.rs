@@ -4,7 +4,6 @@
 //! `rules` says which right each API needs, `authorizer` decides by the cluster's ACLs, and a handler asks both through its `gate`.
 
 pub mod audit;
-pub mod authorizer;
 pub mod credentials;
 pub mod gate;
 pub mod logins;
@@ -17,10 +16,11 @@ mod oauth_source;
 #[cfg(test)]
 mod oauth_tests;
 mod planted;
-pub mod rules;
 pub mod sasl;
 mod sasl_messages;
 #[cfg(test)]
 mod sasl_tests;
 mod scram;
 pub mod token;
+
+pub use coreline_metadata::access::{authorizer, rules};

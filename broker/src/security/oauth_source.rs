@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_auth::pem::Pem;
+use coreline_auth::trust::Trust;
 use coreline_cli::tls;
-use coreline_cli::tls::pem::Pem;
-use coreline_cli::tls::trust::Trust;
-use coreline_tuning::text_file;
+use coreline_text::text_file;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 

@@ -3,7 +3,7 @@
 //! Errors are for the log and never repeat what the client sent.
 
 use crate::limits::USER_NAME_BYTES_MAX;
-use crate::secret::Secret;
+use coreline_auth::secret::Secret;
 
 /// Reads `[AUTHORIZATION ID] NUL NAME NUL PASSWORD`.
 pub(super) fn plain(message: &[u8]) -> Result<(&str, Secret), &'static str> {

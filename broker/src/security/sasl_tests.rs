@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use coreline_cli::scram::Hash;
+use coreline_auth::scram::Hash;
 use coreline_wire::api::ApiKey;
 
 use super::planted::{Bug, PLANTED};
@@ -17,7 +17,7 @@ use crate::metadata::security::{SecurityImage, SecurityRecord};
 use crate::metadata::security_users::ScramMechanism::{Sha256, Sha512};
 use crate::metadata::security_users::{Credential, UserId};
 use crate::request::Principal;
-use crate::secret::Secret;
+use coreline_auth::secret::Secret;
 
 /// The exchange of RFC 7677, section 3.
 const FIRST: &str = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";

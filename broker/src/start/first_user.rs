@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use coreline_cli::scram::{SALT_CHARS, letters};
-use coreline_tuning::text_file;
+use coreline_auth::scram::{SALT_CHARS, letters};
+use coreline_text::text_file;
 
 use crate::controller::security::SecurityRequest;
 use crate::controller::{ControllerError, ControllerRequest};

@@ -154,7 +154,11 @@ mod tests {
                 tracing::info!(%long, "long");
             });
             let text = String::from_utf8(out.0.lock().expect("no writer panics").clone()).expect("UTF-8");
-            assert_eq!((text.matches('\n').count(), text.chars().filter(|c| crate::visible::is_hidden(*c)).count()), (2, 2), "{text:?}");
+            assert_eq!(
+                (text.matches('\n').count(), text.chars().filter(|c| coreline_text::visible::is_hidden(*c)).count()),
+                (2, 2),
+                "{text:?}"
+            );
             let lines: Vec<&str> = text.lines().collect();
             assert!(lines[1].len() < 5_000 && lines[1].contains("(95904 more characters)"), "{}", lines[1].len());
             if format == "json" {

@@ -5,10 +5,10 @@ use std::fmt;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use coreline_cli::tls::certificate::Certificate;
-use coreline_cli::tls::pem::Pem;
-use coreline_cli::tls::trust::{Trust, names_host};
-use coreline_cli::tls::{client_config, explain, provider};
+use coreline_auth::certificate::Certificate;
+use coreline_auth::pem::Pem;
+use coreline_auth::trust::{Trust, names_host};
+use coreline_auth::{client_config, explain, provider};
 use coreline_wire::ids::BrokerId;
 use rustls::client::UnbufferedClientConnection;
 use rustls::client::danger::ServerCertVerifier;

@@ -13,7 +13,7 @@ use std::fmt::Write;
 use std::io;
 use std::sync::Arc;
 
-use coreline_cli::tls::certificate::Certificate;
+use coreline_auth::certificate::Certificate;
 use coreline_wire::ids::BrokerId;
 
 pub use context::{Beginning, TlsContext};
@@ -112,7 +112,7 @@ impl Certificates {
             spec.append_head(text);
             for (name, (days, refused)) in &states {
                 let value = if is_days { *days } else { f64::from(*refused) };
-                let _ = writeln!(text, "{}{{listener=\"{}\"}} {value}", spec.name, crate::visible::label(name));
+                let _ = writeln!(text, "{}{{listener=\"{}\"}} {value}", spec.name, coreline_text::visible::label(name));
             }
         }
     }

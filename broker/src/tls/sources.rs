@@ -1,7 +1,7 @@
 //! `Sources`: what the settings say about the TLS of one port, checked without reading a file. Pure.
 
-use coreline_cli::tls::pem::Pem;
-use coreline_cli::tls::provider;
+use coreline_auth::pem::Pem;
+use coreline_auth::provider;
 use coreline_wire::ids::BrokerId;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};

@@ -12,7 +12,7 @@ use super::connection::Connection;
 use super::sasl::Sasl;
 use super::{ClientError, text};
 use crate::password;
-use crate::scram::{self, Hash};
+use coreline_auth::scram::{self, Hash};
 
 /// Rounds of PBKDF2 that a broker may ask for. Fewer would make it cheap to guess the password from the proof.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::security::SecurityProperties;
 use crate::password;
-use crate::scram::Hash;
+use coreline_auth::scram::Hash;
 
 const JAAS: &str = "sasl.jaas.config";
 const USER: &str = "sasl.username";

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::sasl::Sasl;
-use crate::tls::pem::Pem;
-use crate::tls::trust::Trust;
-use crate::tls::{client_config, system_trust};
+use coreline_auth::pem::Pem;
+use coreline_auth::trust::Trust;
+use coreline_auth::{client_config, system_trust};
 
 /// The setting that chooses among [`PROTOCOLS`].
 pub(crate) const PROTOCOL: &str = "security.protocol";

@@ -11,7 +11,7 @@ use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error};
 
 use super::ClientError;
-use crate::tls::explain;
+use coreline_auth::explain;
 
 /// A connected socket.
 #[derive(Debug)]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, finding};
-use crate::cluster_state;
+use crate::cluster::state;
 use crate::moment::show_bytes;
 use crate::out::list;
-use crate::topic_show::count;
+use crate::topic::show::count;
 
 /// Stands for a topic that the client may not describe.
 const HIDDEN: &str = "(hidden)";
@@ -55,7 +55,7 @@ fn shown<'a>(facts: &Facts, p: &'a Placed) -> &'a str {
 }
 
 fn some_of(facts: &Facts, partitions: &[&Placed]) -> String {
-    cluster_state::some_labelled(partitions, |p| format!("{}:{}", shown(facts, p), p.name.1))
+    state::some_labelled(partitions, |p| format!("{}:{}", shown(facts, p), p.name.1))
 }
 
 fn condition(facts: &Facts, id: i32) -> Option<&Condition> {

@@ -3,7 +3,7 @@
 use std::fmt::{Display, Write};
 
 use crate::time;
-use crate::visible::{Form, Text};
+use coreline_text::visible::{Form, Text};
 
 /// Most bytes that are kept of one value. Clients choose names of up to 32 KiB.
 const VALUE_BYTES_MAX: usize = 1024;

@@ -26,7 +26,7 @@ use crate::shard::{Shard, ShardReply, ShardRequest};
 use crate::spare::List;
 use crate::stage::StageStamps;
 use crate::time::{self, monotonic_us};
-use crate::visible::visible;
+use coreline_text::visible::visible;
 
 /// A leader answers within this time whether a marker is committed. If it is not, it is sent again, and not written twice.
 pub(super) const WRITTEN_WITHIN: Duration = Duration::from_secs(2);

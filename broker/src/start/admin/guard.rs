@@ -8,7 +8,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use coreline_tuning::text_file;
+use coreline_text::text_file;
 use coreline_wire::api::ApiKey;
 
 use crate::config::Config;

@@ -14,7 +14,7 @@ use crate::metrics::registry::{TOPIC_PARTITIONS, TOPICS_LEFT_OUT};
 use crate::metrics::topics::{FAMILIES, Lag, Topics, append_family, append_lags, append_number, largest, shown};
 use crate::runtime::yield_budget::Pace;
 use crate::shard::{Shard, topics};
-use crate::visible;
+use coreline_text::visible;
 
 /// Appends the metrics of topics and the lags of groups. If a shard does not respond they are all left out, because a partial sum would
 /// look like a counter reset.

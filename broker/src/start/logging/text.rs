@@ -11,7 +11,7 @@ use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer, debug_f
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::visible::{Form, Text};
+use coreline_text::visible::{Form, Text};
 
 /// The text form of an event's fields: the message, then `name=value`.
 pub(super) fn fields() -> impl for<'w> FormatFields<'w> + 'static {

@@ -1,0 +1,299 @@
+//! `coreline acl list|add|remove|check|mode`: access rules, and whether they are enforced.
+
+pub(crate) mod rights;
+mod words;
+
+use std::net::IpAddr;
+
+use clap::{Args, Subcommand, ValueEnum};
+use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, Operation, ResourceType, Verdict, WILDCARD, admin_acls};
+use serde::Serialize;
+
+use self::rights::{MODE_KEY, Rights, Rules};
+use self::words::{Selection, principal};
+use crate::client::Cluster;
+use crate::config::rows::{self, Resource};
+use crate::failure::Failure;
+use crate::local::LocalRemote;
+use crate::out::{Out, Row, harmless};
+use crate::remote::Session;
+
+/// Manage access rules.
+#[derive(Args, Debug)]
+pub struct AclArgs {
+    #[command(flatten)]
+    remote: LocalRemote,
+    #[command(subcommand)]
+    command: AclCommand,
+}
+
+#[derive(Subcommand, Debug)]
+enum AclCommand {
+    /// List all rules, or those that concern a user or a resource.
+    List {
+        /// Only the rules of this user, and those of everybody.
+        user: Option<String>,
+        /// Only the rules that cover this topic.
+        #[arg(long, value_name = "NAME", conflicts_with = "group")]
+        topic: Option<String>,
+        /// Only the rules that cover this group.
+        #[arg(long, value_name = "NAME")]
+        group: Option<String>,
+    },
+    /// Allow or deny something to a user. A name that ends with * is a prefix; * alone is every name.
+    Add {
+        #[command(flatten)]
+        selection: Selection,
+        /// Show the rules without adding them.
+        #[arg(long)]
+        dry_run: bool,
+        /// Go on even if nobody could change rules afterwards.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Remove the rules that `add` makes of the same arguments. Only shows them unless --execute is given.
+    Remove {
+        #[command(flatten)]
+        selection: Selection,
+        /// Every rule that names the user.
+        #[arg(long, conflicts_with_all = ["rights", "host"])]
+        all: bool,
+        /// Remove them.
+        #[arg(long)]
+        execute: bool,
+        /// Go on even if nobody could change rules afterwards.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Say whether a user may do something, and which rule decides. The exit code is 1 if the rules deny it.
+    Check {
+        /// The user.
+        user: String,
+        /// read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
+        #[arg(value_parser = words::operation)]
+        operation: Operation,
+        /// topic, group, cluster, transactional-id, delegation-token or user.
+        #[arg(value_name = "TYPE", value_parser = words::resource_type)]
+        resource: ResourceType,
+        /// The name of the resource; none for the cluster.
+        name: Option<String>,
+        /// The address that the user connects from [default: one that no rule names].
+        #[arg(long, value_name = "ADDRESS")]
+        host: Option<IpAddr>,
+    },
+    /// Show or change whether the rules are enforced, for the whole cluster.
+    Mode {
+        /// The new mode.
+        mode: Option<Mode>,
+        /// Switch on even if nobody could change rules afterwards.
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Mode {
+    /// Everybody may do everything.
+    Off,
+    /// Everything is served; what the rules would refuse is logged.
+    Report,
+    /// What the rules do not allow is refused.
+    On,
+}
+
+#[derive(Serialize)]
+struct AclRow {
+    principal: String,
+    permission: &'static str,
+    operation: &'static str,
+    resource: &'static str,
+    name: String,
+    pattern: &'static str,
+    host: String,
+}
+
+#[derive(Serialize)]
+struct ChangedRow {
+    #[serde(flatten)]
+    acl: AclRow,
+    status: &'static str,
+}
+
+impl From<&Acl> for AclRow {
+    fn from(acl: &Acl) -> AclRow {
+        let Acl { principal, permission, operation, resource, name, pattern, host } = acl.clone();
+        let (permission, operation, resource, pattern) = (permission.word(), operation.word(), resource.word(), pattern.word());
+        AclRow { principal, permission, operation, resource, name, pattern, host }
+    }
+}
+
+impl Row for AclRow {
+    const HEAD: &'static [&'static str] = &["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
+    fn cells(&self) -> Vec<String> {
+        [&self.principal, self.permission, self.operation, self.resource, &self.name, self.pattern, &self.host].map(str::to_owned).into()
+    }
+}
+
+impl Row for ChangedRow {
+    const HEAD: &'static [&'static str] = &["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST", "STATUS"];
+    fn cells(&self) -> Vec<String> {
+        self.acl.cells().into_iter().chain([self.status.to_owned()]).collect()
+    }
+}
+
+/// Runs a command.
+pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
+    let open = || args.remote.remote().open();
+    match &args.command {
+        AclCommand::List { user, topic, group } => {
+            let covered =
+                topic.as_deref().map(|name| (ResourceType::Topic, name)).or(group.as_deref().map(|name| (ResourceType::Group, name)));
+            list(&mut open()?, user.as_deref().map(principal), covered)
+        }
+        AclCommand::Add { selection, dry_run, force } => {
+            selection.check()?;
+            add(&mut open()?, selection, *dry_run, *force)
+        }
+        AclCommand::Remove { selection, all, execute, force } => {
+            if !all {
+                selection.check()?;
+            }
+            remove(&mut open()?, selection, *all, *execute, *force)
+        }
+        AclCommand::Check { user, operation, resource, name, host } => {
+            let name = match (resource, name) {
+                (ResourceType::Cluster, _) => CLUSTER_NAME,
+                (_, Some(name)) => name,
+                (_, None) => return Err(Failure::Usage(format!("the name of the {resource} is missing"))),
+            };
+            check(&mut open()?, &principal(user), *host, (*operation, *resource, name))
+        }
+        AclCommand::Mode { mode: None, .. } => {
+            let mut session = open()?;
+            let mode = Rules::settings(&mut session.cluster)?.mode;
+            print_mode(&mut session.out, &mode)
+        }
+        AclCommand::Mode { mode: Some(mode), force } => switch(&mut open()?, *mode, *force),
+    }
+}
+
+/// Gives a user the rules of an administrator.
+pub(crate) fn grant_admin(cluster: &mut Cluster, user: &str) -> Result<(), Failure> {
+    if user == WILDCARD {
+        return Err(Failure::Failed("no rules were added, because those of the user * would apply to everybody".to_owned()));
+    }
+    let settings = Rules::settings(cluster)?;
+    Ok(rights::create(cluster, &admin_acls(user, settings.defaults.allows_everyone()))?)
+}
+
+fn list(session: &mut Session, principal: Option<String>, covered: Option<(ResourceType, &str)>) -> Result<(), Failure> {
+    let acls = rights::describe(&mut session.cluster)?;
+    let of_user =
+        |acl: &&Acl| principal.as_ref().is_none_or(|user| acl.principal == *user || acl.principal == coreline_wire::acl::EVERYBODY);
+    let covers = |acl: &&Acl| covered.is_none_or(|(resource, name)| acl.resource == resource && acl.covers(name));
+    let mut rows: Vec<AclRow> = acls.iter().filter(of_user).filter(covers).map(AclRow::from).collect();
+    rows.sort_by(|a, b| a.principal.cmp(&b.principal));
+    session.out.rows(&rows)?;
+    session.out.flush()
+}
+
+fn add(session: &mut Session, selection: &Selection, dry_run: bool, force: bool) -> Result<(), Failure> {
+    let before = Rights::read(&mut session.cluster, selection.admin)?;
+    let acls = selection.acls(before.rules.defaults.allows_everyone());
+    let after = before.with(before.acls.iter().chain(&acls).cloned().collect());
+    explain(&before, &after, &acls, force)?;
+    if let Some(note) = crate::user::unknown(&mut session.cluster, &principal(&selection.user)) {
+        eprintln!("coreline: {}", harmless(&note));
+    }
+    if !dry_run {
+        rights::create(&mut session.cluster, &acls)?;
+    }
+    let new = if dry_run { "would be added" } else { "added" };
+    print_changed(&mut session.out, &acls, |acl| if before.acls.contains(acl) { "unchanged" } else { new })
+}
+
+fn remove(session: &mut Session, selection: &Selection, all: bool, execute: bool, force: bool) -> Result<(), Failure> {
+    let before = Rights::read(&mut session.cluster, false)?;
+    let (user, named) = (principal(&selection.user), selection.acls(false));
+    let (acls, rest): (Vec<Acl>, Vec<Acl>) =
+        before.acls.iter().cloned().partition(|acl| if all { acl.principal == user } else { named.contains(acl) });
+    if acls.is_empty() {
+        return Err(Failure::Failed(format!("{user} has no such rule, so nothing was removed; `coreline acl list` shows the rules")));
+    }
+    explain(&before, &before.with(AclIndex::from_iter(rest)), &acls, force)?;
+    if execute {
+        rights::delete(&mut session.cluster, &acls)?;
+    }
+    print_changed(&mut session.out, &acls, |_| if execute { "removed" } else { "would be removed" })?;
+    if !execute {
+        eprintln!("coreline: nothing was removed; add --execute");
+    }
+    Ok(())
+}
+
+/// Refuses a change that leaves no administrator, and says what else it does that its rules do not show.
+fn explain(before: &Rights, after: &Rights, changed: &[Acl], force: bool) -> Result<(), Failure> {
+    if !force && before.has_administrator() && !after.has_administrator() {
+        let advice = "make another user an administrator first with `coreline acl add USER --admin`, or add --force";
+        return Err(Failure::Failed(format!("nothing was changed, because nobody could change rules afterwards; {advice}")));
+    }
+    after.surprises(before, changed).iter().for_each(|note| eprintln!("coreline: {}", harmless(note)));
+    Ok(())
+}
+
+fn print_changed(out: &mut Out, acls: &[Acl], status: impl Fn(&Acl) -> &'static str) -> Result<(), Failure> {
+    out.rows(&acls.iter().map(|acl| ChangedRow { acl: acl.into(), status: status(acl) }).collect::<Vec<_>>())?;
+    out.flush()
+}
+
+fn check(session: &mut Session, user: &str, host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Result<(), Failure> {
+    let rules = Rules::settings(&mut session.cluster)?;
+    let is_off = rules.mode == "off";
+    let rights = Rights { acls: if is_off { AclIndex::default() } else { rights::describe(&mut session.cluster)? }, rules };
+    let (verdict, mode) = (rights.decide(user, host, asked), &rights.rules.mode);
+    // No setting opens the tokens of others.
+    let is_of_tokens = matches!(asked.1, ResourceType::User | ResourceType::DelegationToken);
+    let verdict = if is_of_tokens && matches!(verdict, Verdict::Unprotected) { Verdict::NoRule } else { verdict };
+    let reason = match verdict {
+        _ if is_off => "authorization is off".to_owned(),
+        Verdict::SuperUser => format!("{user} is in super.users"),
+        Verdict::Rule(acl) => format!("the rule \"{acl}\""),
+        Verdict::Unprotected => "no rule covers it, and allow.everyone.if.no.acl.found is true".to_owned(),
+        Verdict::NoRule => "no rule allows it".to_owned(),
+    };
+    let allowed = is_off || verdict.allows();
+    if session.out.json {
+        let acl = if let Verdict::Rule(acl) = verdict { Some(AclRow::from(acl)) } else { None };
+        session.out.value(&serde_json::json!({ "allowed": allowed, "reason": reason, "acl": acl, "mode": mode }))?;
+    } else {
+        let served = if !allowed && mode == "report" { "; it is served nevertheless, because the mode is report" } else { "" };
+        session.out.line(&format!("{}: {reason}{served}", if allowed { "allowed" } else { "denied" }))?;
+    }
+    session.out.flush()?;
+    if host.is_none() && rights.acls.iter().any(|acl| acl.host != WILDCARD && acl.resource == asked.1 && acl.covers(asked.2)) {
+        eprintln!("coreline: some rules for it depend on the client's address; give one with --host");
+    }
+    if allowed { Ok(()) } else { Err(Failure::Reported) }
+}
+
+fn switch(session: &mut Session, mode: Mode, force: bool) -> Result<(), Failure> {
+    let word = format!("{mode:?}").to_lowercase();
+    if mode == Mode::On && !force {
+        let rules = Rules::settings(&mut session.cluster)?;
+        let acls = rights::describe(&mut session.cluster)
+            .or_else(|error| if rules.mode == "off" { Ok(AclIndex::default()) } else { Err(error) })?;
+        if rules.mode != "on" && !(Rights { rules, acls }).has_administrator() {
+            let advice = "run `coreline acl mode report` and `coreline acl add USER --admin` first, or add --force";
+            return Err(Failure::Failed(format!(
+                "nothing was changed, because no user is known who could change rules afterwards; {advice}"
+            )));
+        }
+    }
+    rows::alter(&mut session.cluster, &Resource::Brokers, &[(MODE_KEY.to_owned(), Some(word.clone()))], false)?;
+    print_mode(&mut session.out, &word)
+}
+
+fn print_mode(out: &mut Out, mode: &str) -> Result<(), Failure> {
+    if out.json { out.value(&serde_json::json!({ "mode": mode })) } else { out.line(mode) }?;
+    out.flush()
+}

@@ -1,0 +1,186 @@
+//! `Rights`: a cluster's access rules with the settings that decide beside them; the requests that read and change them.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use coreline_wire::ErrorCode;
+use coreline_wire::acl::{self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, Operation, PatternType, Permission, ResourceType, Verdict};
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+
+use crate::client::metadata::Topics;
+use crate::client::{ClientError, Cluster, To, text};
+use crate::config::rows::{self, Resource};
+
+/// The setting that says whether rules are enforced.
+pub(crate) const MODE_KEY: &str = "authorization.mode";
+/// Most rules of one request.
+const AT_ONCE: usize = 500;
+/// A user that no rule names.
+const STRANGER: &str = "User:";
+
+/// The settings of a broker that concern rules.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rules {
+    /// `off`, `report` or `on`.
+    pub(crate) mode: String,
+    pub(crate) defaults: Defaults,
+    has_super_users: bool,
+}
+
+/// See the module documentation.
+#[derive(Clone, Debug)]
+pub(crate) struct Rights {
+    pub(crate) rules: Rules,
+    pub(crate) acls: AclIndex,
+}
+
+impl Rules {
+    /// Reads them from one broker.
+    pub(crate) fn settings(cluster: &mut Cluster) -> Result<Rules, ClientError> {
+        let metadata = cluster.metadata(Topics::None)?;
+        let broker = metadata.controller.or(metadata.brokers.first().map(|broker| broker.id));
+        let names = [MODE_KEY, "authorizer.class.name", "super.users", "allow.everyone.if.no.acl.found"].map(str::to_owned);
+        let rows = rows::describe(cluster, &broker.map_or(Resource::Brokers, Resource::Broker), Some(&names))?;
+        let [mode, class, super_users, everyone] =
+            names.map(|name| rows.iter().find(|row| row.name == name).and_then(|row| row.value.clone()).filter(|value| !value.is_empty()));
+        Ok(Rules {
+            mode: mode.unwrap_or_else(|| if class.is_some() { "on" } else { "off" }.to_owned()),
+            defaults: Defaults::new(super_users.as_deref().unwrap_or_default(), everyone.as_deref() == Some("true")),
+            has_super_users: super_users.is_some(),
+        })
+    }
+}
+
+impl Rights {
+    /// Reads them. Whoever may change rules need not be allowed to read settings: unless they are `needed`, their defaults are assumed.
+    pub(crate) fn read(cluster: &mut Cluster, needed: bool) -> Result<Rights, ClientError> {
+        let acls = describe(cluster)?;
+        match Rules::settings(cluster) {
+            Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) if !needed => {
+                Ok(Rights { rules: Rules::default(), acls })
+            }
+            rules => Ok(Rights { rules: rules?, acls }),
+        }
+    }
+
+    /// The same settings with other rules.
+    pub(crate) fn with(&self, acls: AclIndex) -> Rights {
+        Rights { rules: self.rules.clone(), acls }
+    }
+
+    /// What a broker decides. Without an address, rules for single addresses do not apply.
+    pub(crate) fn decide(&self, principal: &str, host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Verdict<'_> {
+        let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
+        let asker = Asker { kind, name, address: host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()) };
+        self.acls.decide(&self.rules.defaults, asker, asked.0, asked.1, asked.2)
+    }
+
+    /// Whether any user may change rules.
+    pub(crate) fn has_administrator(&self) -> bool {
+        let named =
+            self.acls.iter().filter(|acl| acl.resource == ResourceType::Cluster).map(|acl| (&*acl.principal, acl.host.parse().ok()));
+        let may = |(user, host)| self.decide(user, host, (Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)).allows();
+        self.rules.has_super_users || named.chain([(STRANGER, None)]).any(may)
+    }
+
+    /// What follows from adding or removing these rules that their author may not expect. `self` is the state afterwards.
+    pub(crate) fn surprises(&self, before: &Rights, changed: &[Acl]) -> BTreeSet<String> {
+        let mut notes = BTreeSet::new();
+        for acl in changed {
+            let (user, host, asked) = (&acl.principal, acl.host.parse().ok(), (acl.operation, acl.resource, &*acl.name));
+            let what = format!("{} {}{}", acl.resource, acl.name, if acl.pattern == PatternType::Prefixed { "*" } else { "" });
+            match [before, self].map(|rights| rights.decide(STRANGER, None, asked) == Verdict::Unprotected) {
+                [false, true] => _ = notes.insert(format!("no rule covers {what} afterwards, so everybody may do everything with it")),
+                [true, false] => _ = notes.insert(format!("this is the first rule for {what}, so all others lose their access to it")),
+                _ => {}
+            }
+            let (is_there, may) = (self.acls.contains(acl), format!("{} {what}", acl.operation));
+            notes.extend(match (is_there, acl.permission, self.decide(user, host, asked)) {
+                (_, _, Verdict::SuperUser) => Some(format!("{user} is in super.users, so no rule applies to it")),
+                (false, Permission::Allow, Verdict::Rule(other)) if other.permission == Permission::Allow => {
+                    Some(format!("{user} may still {may}, by the rule \"{other}\""))
+                }
+                (false, Permission::Deny, Verdict::Rule(other)) if other.permission == Permission::Allow => {
+                    Some(format!("{user} may {may} afterwards, by the rule \"{other}\""))
+                }
+                (true, Permission::Allow, Verdict::Rule(other)) if other.permission == Permission::Deny => {
+                    Some(format!("{user} still may not {may}, by the rule \"{other}\""))
+                }
+                _ => None,
+            });
+        }
+        notes
+    }
+}
+
+/// All rules of the cluster, except those with codes that this release does not know.
+pub(crate) fn describe(cluster: &mut Cluster) -> Result<AclIndex, ClientError> {
+    let make = |_| {
+        let request = DescribeAclsRequest::default().with_resource_name_filter(None).with_principal_filter(None).with_host_filter(None);
+        request
+            .with_resource_type_filter(acl::ANY)
+            .with_pattern_type_filter(acl::ANY)
+            .with_operation(acl::ANY)
+            .with_permission_type(acl::ANY)
+    };
+    cluster.ask(&To::Any, make, |answer| {
+        check(answer.error_code, answer.error_message.as_deref())?;
+        let all = answer.resources.iter().flat_map(|resource| resource.acls.iter().map(move |entry| (resource, entry)));
+        let known = all.filter_map(|(resource, entry)| {
+            Some(Acl {
+                resource: ResourceType::from_code(resource.resource_type)?,
+                pattern: PatternType::from_code(resource.pattern_type)?,
+                name: resource.resource_name.to_string(),
+                principal: entry.principal.to_string(),
+                host: entry.host.to_string(),
+                operation: Operation::from_code(entry.operation)?,
+                permission: Permission::from_code(entry.permission_type)?,
+            })
+        });
+        Ok(known.collect())
+    })
+}
+
+/// Adds rules.
+pub(crate) fn create(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientError> {
+    let creation = |acl: &Acl| {
+        AclCreation::default()
+            .with_resource_type(acl.resource.code())
+            .with_resource_pattern_type(acl.pattern.code())
+            .with_resource_name(text(&acl.name))
+            .with_principal(text(&acl.principal))
+            .with_host(text(&acl.host))
+            .with_operation(acl.operation.code())
+            .with_permission_type(acl.permission.code())
+    };
+    acls.chunks(AT_ONCE).try_for_each(|some| {
+        let make = |_| CreateAclsRequest::default().with_creations(some.iter().map(creation).collect());
+        cluster.ask(&To::Controller, make, |answer| answer.results.iter().try_for_each(|r| check(r.error_code, r.error_message.as_deref())))
+    })
+}
+
+/// Removes exactly these rules: no filter has a field that selects more than one value.
+pub(crate) fn delete(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientError> {
+    let filter = |acl: &Acl| {
+        DeleteAclsFilter::default()
+            .with_resource_type_filter(acl.resource.code())
+            .with_pattern_type_filter(acl.pattern.code())
+            .with_resource_name_filter(Some(text(&acl.name)))
+            .with_principal_filter(Some(text(&acl.principal)))
+            .with_host_filter(Some(text(&acl.host)))
+            .with_operation(acl.operation.code())
+            .with_permission_type(acl.permission.code())
+    };
+    acls.chunks(AT_ONCE).try_for_each(|some| {
+        let make = |_| DeleteAclsRequest::default().with_filters(some.iter().map(filter).collect());
+        cluster.ask(&To::Controller, make, |answer| {
+            answer.filter_results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+        })
+    })
+}
+
+fn check(code: i16, message: Option<&str>) -> Result<(), ClientError> {
+    ClientError::check(code, message, || "ACLs".to_owned())
+}

@@ -1,0 +1,180 @@
+//! `coreline cluster nodes`, `drain` and `resume`: the state of each node, and keeping leaders off one.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use serde::Serialize;
+
+use super::quorum;
+use super::state::{self, DRAINED, Placed, State, some_of};
+use super::wait::Wait;
+use crate::client::{ClientError, Partition, To};
+use crate::config::rows::{self, Resource};
+use crate::failure::Failure;
+use crate::moment::show_bytes;
+use crate::out::{Row, or_dash};
+use crate::outcome::{Outcome, report};
+use crate::remote::Session;
+
+#[derive(Serialize)]
+struct NodeRow {
+    id: i32,
+    address: String,
+    rack: Option<String>,
+    /// `starting`, `live`, `fenced`, or `silent` for a node that the cluster counts as live and that does not answer.
+    state: &'static str,
+    drained: bool,
+    leaving: bool,
+    disk_full: bool,
+    /// `leader`, `voter` or `observer`.
+    quorum: Option<&'static str>,
+    leaders: usize,
+    replicas: usize,
+    out_of_sync: usize,
+    bytes: Option<i64>,
+    metadata_lag: Option<i64>,
+}
+
+impl Row for NodeRow {
+    const HEAD: &'static [&'static str] =
+        &["ID", "ADDRESS", "RACK", "STATE", "QUORUM", "LEADERS", "REPLICAS", "OUT-OF-SYNC", "SIZE", "METADATA-LAG"];
+    fn cells(&self) -> Vec<String> {
+        let state =
+            [Some(self.state), self.drained.then_some("drained"), self.leaving.then_some("leaving"), self.disk_full.then_some("full")];
+        vec![
+            self.id.to_string(),
+            self.address.clone(),
+            or_dash(self.rack.as_ref()),
+            state.into_iter().flatten().collect::<Vec<_>>().join(","),
+            or_dash(self.quorum),
+            self.leaders.to_string(),
+            self.replicas.to_string(),
+            self.out_of_sync.to_string(),
+            or_dash(self.bytes.map(show_bytes)),
+            or_dash(self.metadata_lag),
+        ]
+    }
+}
+
+/// Lists the nodes.
+pub(crate) fn nodes(session: &mut Session) -> Result<(), Failure> {
+    let state = State::read(&mut session.cluster)?;
+    let quorum = session.cluster.briefly(quorum::read).ok();
+    let disks = state.disks(&mut session.cluster, true);
+    let rows = state.nodes.iter().map(|node| {
+        let id = node.id;
+        let member = quorum.as_ref().and_then(|quorum| quorum.replicas.iter().find(|member| member.node == id));
+        let held = || state.partitions.iter().filter(|p| p.is_on(id));
+        NodeRow {
+            id,
+            address: node.address.clone(),
+            rack: node.rack.clone(),
+            state: match disks.get(&id) {
+                None if quorum.as_ref().is_some_and(|quorum| quorum.is_followed_by(id)) => "starting",
+                None => "fenced",
+                Some(Err(ClientError::Io { .. } | ClientError::Timeout { .. })) => "silent",
+                Some(_) => "live",
+            },
+            drained: node.drained,
+            leaving: node.leaving,
+            disk_full: node.full,
+            quorum: member.map(|member| member.role),
+            leaders: held().filter(|p| p.leader == Some(id)).count(),
+            replicas: held().count(),
+            out_of_sync: held().filter(|p| !p.in_sync.contains(&id)).count(),
+            bytes: disks.get(&id).and_then(|disk| disk.as_ref().ok()).map(|disk| disk.bytes.values().sum()),
+            metadata_lag: member.map(|member| member.lag),
+        }
+    });
+    session.out.rows(&rows.collect::<Vec<_>>())
+}
+
+/// Sets or removes a switch of a node. The request goes to any node, since that one may be down.
+pub(crate) fn switch(session: &mut Session, state: &State, id: i32, key: &str, on: bool) -> Result<(), Failure> {
+    state.node(id)?;
+    // Kafka would store the unknown setting and do nothing.
+    if !state.is_coreline {
+        return Err(Failure::Failed("only a Coreline cluster can drain and decommission nodes".into()));
+    }
+    let changes = [(key.to_string(), on.then(|| "true".to_string()))];
+    let make = |_| IncrementalAlterConfigsRequest::default().with_resources(vec![rows::changes(&Resource::Broker(id), &changes)]);
+    Ok(session.cluster.ask(&To::Any, make, |answer| {
+        answer
+            .responses
+            .iter()
+            .try_for_each(|result| ClientError::check(result.error_code, result.error_message.as_deref(), || format!("node {id}")))
+    })?)
+}
+
+/// Drains a node. Succeeds only when stopping it harms no client, so that `drain N && stop` is safe.
+pub(crate) fn drain(session: &mut Session, id: i32) -> Result<(), Failure> {
+    let state = State::read_whole(&mut session.cluster)?;
+    switch(session, &state, id, DRAINED, true)?;
+    let min_isr = state::min_isr(&mut session.cluster, &state.partitions.iter().filter(|p| p.is_on(id)).collect::<Vec<_>>())?;
+    let mut wait = Wait::at_most(Some(session.cluster.timeout()));
+    loop {
+        let state = State::read(&mut session.cluster)?;
+        let voters = session.cluster.retry(quorum::read)?.voters();
+        let Some((harm, may_pass)) = harm_of_stopping(&state, id, &min_isr, &voters) else { break };
+        if !may_pass || wait.pause(&harm).is_err() {
+            return Err(Failure::Failed(format!(
+                "do not stop node {id} yet: {harm}. It stays drained until `coreline cluster resume {id}`"
+            )));
+        }
+    }
+    if let Some(other) = state.nodes.iter().find(|node| node.id != id && node.drained && !node.fenced) {
+        eprintln!("coreline: node {} is drained too, and this check counts on it: stop only one of them at a time", other.id);
+    }
+    report(&mut session.out, "node", &[Outcome::done(&id.to_string(), "drained, safe to stop")])
+}
+
+/// What stopping a node would do, and whether waiting may help.
+fn harm_of_stopping(state: &State, id: i32, min_isr: &BTreeMap<Partition, usize>, voters: &[i32]) -> Option<(String, bool)> {
+    let select =
+        |test: &dyn Fn(&Placed) -> bool| state.partitions.iter().filter(|p| p.in_sync.contains(&id) && test(p)).collect::<Vec<_>>();
+    let min = |p: &Placed| min_isr.get(&p.name).copied().unwrap_or(1);
+    let needs_all = select(&|p| p.replicas.len() <= min(p) && p.moving_to.is_none());
+    let short = select(&|p| p.in_sync.len() <= min(p));
+    // Where all replicas are drained, the lead moves when the node stops.
+    let is_welcome = |other: &i32| state.find(*other).is_some_and(|node| node.id != id && !node.drained && !node.leaving && !node.full);
+    let led = select(&|p| p.leader == Some(id) && p.in_sync.iter().any(is_welcome));
+    let other_voters = voters.iter().filter(|voter| **voter != id && state.is_live(**voter)).count();
+    if !needs_all.is_empty() {
+        Some((format!("{} cannot do without it; `coreline topic replicas` adds replicas", some_of(&needs_all)), false))
+    } else if !short.is_empty() {
+        Some((format!("{} would have too few replicas in sync; see `coreline cluster health`", some_of(&short)), true))
+    } else if !led.is_empty() {
+        Some((format!("it still leads {}", some_of(&led)), true))
+    } else {
+        (other_voters * 2 <= voters.len()).then(|| ("the metadata quorum would have no majority".to_string(), state.nodes.len() > 2))
+    }
+}
+
+/// Lets a drained node lead again.
+pub(crate) fn resume(session: &mut Session, id: i32) -> Result<(), Failure> {
+    let state = State::read(&mut session.cluster)?;
+    if state.node(id)?.leaving {
+        return Err(Failure::Failed(format!("node {id} is being decommissioned; `coreline cluster decommission {id} --cancel` ends that")));
+    }
+    switch(session, &state, id, DRAINED, false)?;
+    report(&mut session.out, "node", &[Outcome::done(&id.to_string(), if state.node(id)?.drained { "resumed" } else { "not drained" })])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_may_stop_only_if_partitions_and_quorum_do_without_it() {
+        let mut state = State::sample(&["", "", ""], &[&[1, 2, 3], &[3]]);
+        let min_isr = BTreeMap::from([(("t".to_string(), 0), 2)]);
+        let harm =
+            |state: &State, id, voters: &[i32]| harm_of_stopping(state, id, &min_isr, voters).map(|(harm, _)| harm).unwrap_or_default();
+        assert_eq!(harm(&state, 2, &[1, 2, 3]), "");
+        assert!(harm(&state, 1, &[1, 2, 3]).starts_with("it still leads 1 partition (t:0)"));
+        assert!(harm(&state, 3, &[1, 2, 3]).starts_with("1 partition (t:1) cannot do without it"));
+        assert!(harm(&state, 2, &[2]).contains("no majority"));
+        state.partitions[0].in_sync = vec![1, 2];
+        assert!(harm(&state, 2, &[1, 2, 3]).contains("too few replicas in sync"));
+    }
+}

@@ -1,0 +1,328 @@
+//! `State`: the nodes, partitions and reassignments of a cluster, as the commands that operate it read them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
+use kafka_protocol::messages::{
+    BrokerId, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeLogDirsRequest,
+    DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest,
+};
+
+use crate::client::metadata::Topics;
+use crate::client::{ClientError, Cluster, Partition, To, address, text, topic_name};
+use crate::config::rows;
+use crate::failure::Failure;
+use crate::health::{ASK_NODE, Answer, TAG};
+
+/// The setting of a node that keeps leaders off it.
+pub(crate) const DRAINED: &str = "broker.drained";
+/// The setting of a node that decommissions it.
+pub(crate) const LEAVING: &str = "broker.leaving";
+/// The setting of a node whose disk is full.
+const FULL: &str = "broker.disk.full";
+/// The setting that lists the damaged replicas of a node.
+const DAMAGED: &str = "broker.damaged.replicas";
+/// A setting that only Coreline's brokers have.
+const OWN_SETTING: &str = "log.durability.class";
+
+/// A registered node.
+#[derive(Clone, Debug, Default)]
+pub struct Node {
+    /// Its id.
+    pub id: i32,
+    /// Where clients reach it.
+    pub address: String,
+    /// Its rack.
+    pub rack: Option<String>,
+    /// It is down or starting.
+    pub fenced: bool,
+    /// Leaders are kept off it.
+    pub drained: bool,
+    /// It is being decommissioned.
+    pub leaving: bool,
+    /// Its disk takes no records.
+    pub full: bool,
+    /// As `TOPIC:PARTITION`.
+    pub damaged: BTreeSet<String>,
+}
+
+impl Node {
+    /// True if replicas may be moved to it.
+    pub(crate) fn takes_replicas(&self) -> bool {
+        !self.fenced && !self.leaving
+    }
+}
+
+/// A partition.
+#[derive(Clone, Debug, Default)]
+pub struct Placed {
+    /// Topic and number.
+    pub name: Partition,
+    /// Its topic is internal.
+    pub internal: bool,
+    /// Its leader.
+    pub leader: Option<i32>,
+    /// The replicas, without those that a reassignment adds.
+    pub replicas: Vec<i32>,
+    /// The ISR.
+    pub in_sync: Vec<i32>,
+    /// The replicas after its reassignment, if it has one.
+    pub moving_to: Option<Vec<i32>>,
+}
+
+impl Placed {
+    /// The replicas when no reassignment is left.
+    pub(crate) fn target(&self) -> &[i32] {
+        self.moving_to.as_deref().unwrap_or(&self.replicas)
+    }
+
+    /// True if the node has a replica or is getting one.
+    pub(crate) fn is_on(&self, node: i32) -> bool {
+        self.replicas.contains(&node) || self.target().contains(&node)
+    }
+
+    /// `TOPIC:PARTITION`, as commands accept it.
+    pub(crate) fn label(&self) -> String {
+        format!("{}:{}", self.name.0, self.name.1)
+    }
+}
+
+/// A cluster at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct State {
+    /// The controller.
+    pub controller: Option<i32>,
+    /// False for other implementations of the Kafka protocol.
+    pub is_coreline: bool,
+    /// Sorted by id.
+    pub nodes: Vec<Node>,
+    /// Sorted by name.
+    pub partitions: Vec<Placed>,
+}
+
+/// What a node reports about its data directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Disk {
+    pub(crate) free_bytes: Option<i64>,
+    pub(crate) bytes: BTreeMap<Partition, i64>,
+}
+
+impl State {
+    /// Reads the state, and retries if the node that answers fails.
+    pub(crate) fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
+        cluster.retry(|cluster| {
+            // Reassignments first: one that ends in between then still shows its target.
+            let mut moves = reassignments(cluster)?;
+            let all = cluster.metadata(Topics::All)?;
+            let node =
+                |id, host: &str, port, rack, fenced| Node { id, address: address::join(host, port), rack, fenced, ..Node::default() };
+            let mut nodes: Vec<Node> = all.brokers.iter().map(|b| node(b.id, &b.host, b.port, b.rack.clone(), false)).collect();
+            if cluster.supports::<DescribeClusterRequest>(&To::Any)? {
+                let answer =
+                    cluster.call(&To::Any, |version| DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2))?;
+                ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the cluster's brokers".into())?;
+                let listed = answer.brokers.iter();
+                nodes =
+                    listed.map(|b| node(*b.broker_id, &b.host, b.port, b.rack.as_ref().map(ToString::to_string), b.is_fenced)).collect();
+                nodes.sort_by_key(|node| node.id);
+            }
+            let is_coreline = read_settings(cluster, &mut nodes)?;
+            let mut partitions = Vec::new();
+            for (topic, p) in all.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p))) {
+                let name = (topic.name.clone(), p.index);
+                let (replicas, moving_to) = moves.remove(&name).map_or((p.replicas.clone(), None), |(from, to)| (from, Some(to)));
+                let leader = Some(p.leader).filter(|leader| *leader >= 0);
+                partitions.push(Placed { name, internal: topic.internal, leader, replicas, in_sync: p.in_sync.clone(), moving_to });
+            }
+            Ok(State { controller: all.controller, is_coreline, nodes, partitions })
+        })
+    }
+
+    /// The same for a plan or a verdict that would be wrong without some of the partitions.
+    pub(crate) fn read_whole(cluster: &mut Cluster) -> Result<State, Failure> {
+        if let Some((_, Some(Answer { hides_topics: true, .. }))) = cluster.retry(|cluster| ask_coreline(cluster, &To::Any, ASK_NODE))? {
+            return Err(Failure::Failed("this command must see every partition, but this user may not describe all topics".into()));
+        }
+        Ok(State::read(cluster)?)
+    }
+
+    pub(crate) fn find(&self, id: i32) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    /// A node that the user has named.
+    pub(crate) fn node(&self, id: i32) -> Result<&Node, Failure> {
+        self.find(id).ok_or_else(|| Failure::Failed(format!("there is no node {id}; `coreline cluster nodes` lists them")))
+    }
+
+    /// The receiver of changes. Coreline's nodes answer when they show the change themselves, so the next look sees it.
+    pub(crate) fn receiver(&self) -> To {
+        if self.is_coreline { To::Any } else { To::Controller }
+    }
+
+    pub(crate) fn is_live(&self, id: i32) -> bool {
+        self.find(id).is_some_and(|node| !node.fenced)
+    }
+
+    /// The partitions of `TOPIC` or `TOPIC:LIST`.
+    pub(crate) fn select(&self, (topic, only): &Selection) -> Result<Vec<&Placed>, Failure> {
+        let all: Vec<&Placed> = self.partitions.iter().filter(|p| p.name.0 == *topic).collect();
+        let Some(last) = all.last().map(|p| p.name.1) else { return Err(ClientError::NoTopic { topic: topic.clone() }.into()) };
+        match only.iter().flatten().find(|index| **index > last) {
+            Some(index) => Err(Failure::Failed(format!("topic '{topic}' has no partition {index}, only 0 to {last}"))),
+            None => Ok(all.into_iter().filter(|p| only.as_ref().is_none_or(|only| only.binary_search(&p.name.1).is_ok())).collect()),
+        }
+    }
+
+    /// The disks of the live nodes, or why a node cannot tell. Sizes of partitions are read only if `sizes` is set.
+    pub(crate) fn disks(&self, cluster: &mut Cluster, sizes: bool) -> BTreeMap<i32, Result<Disk, ClientError>> {
+        let read = |cluster: &mut Cluster, id: i32| {
+            let answer = cluster.call(&To::Node(id), |_| DescribeLogDirsRequest::default().with_topics((!sizes).then(Vec::new)))?;
+            let mut disk = Disk::default();
+            for directory in answer.results {
+                ClientError::check(directory.error_code, None, || format!("directory {}", &*directory.log_dir))?;
+                disk.free_bytes = disk.free_bytes.max(Some(directory.usable_bytes).filter(|bytes| *bytes >= 0));
+                for topic in &directory.topics {
+                    disk.bytes.extend(topic.partitions.iter().map(|p| ((topic.name.to_string(), p.partition_index), p.partition_size)));
+                }
+            }
+            Ok(disk)
+        };
+        self.nodes.iter().filter(|node| !node.fenced).map(|node| (node.id, cluster.briefly(|cluster| read(cluster, node.id)))).collect()
+    }
+}
+
+/// DescribeCluster with a question that only Coreline answers; `None` if the broker does not have that request.
+pub(crate) fn ask_coreline(
+    cluster: &mut Cluster,
+    to: &To,
+    question: &'static [u8],
+) -> Result<Option<(DescribeClusterResponse, Option<Answer>)>, ClientError> {
+    if !cluster.supports::<DescribeClusterRequest>(to)? {
+        return Ok(None);
+    }
+    let described = cluster.call(to, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, question.into()))?;
+    let answer = described.unknown_tagged_fields.get(&TAG).map(|json| serde_json::from_slice(json)).transpose();
+    let answer = answer.map_err(|error| ClientError::Protocol { at: "DescribeCluster".into(), why: error.to_string() })?;
+    Ok(Some((described, answer)))
+}
+
+/// A topic, and the sorted numbers of some of its partitions.
+pub(crate) type Selection = (String, Option<Vec<i32>>);
+
+/// Parses `TOPIC` or `TOPIC:LIST`.
+pub(crate) fn selection(text: &str) -> Result<Selection, Failure> {
+    match text.split_once(':') {
+        None => Ok((text.to_string(), None)),
+        Some((topic, list)) => Ok((topic.to_string(), Some(crate::partition_list(list).map_err(Failure::Usage)?))),
+    }
+}
+
+/// The size of a partition on one node, if that node reports it.
+pub(crate) fn size(disks: &BTreeMap<i32, Result<Disk, ClientError>>, node: Option<i32>, partition: &Partition) -> Option<i64> {
+    disks.get(&node?)?.as_ref().ok()?.bytes.get(partition).copied()
+}
+
+fn ids(all: &[BrokerId]) -> Vec<i32> {
+    all.iter().map(|id| **id).collect()
+}
+
+/// The replicas before and after each reassignment.
+fn reassignments(cluster: &mut Cluster) -> Result<BTreeMap<Partition, (Vec<i32>, Vec<i32>)>, ClientError> {
+    let mut moves = BTreeMap::new();
+    if !cluster.supports::<ListPartitionReassignmentsRequest>(&To::Any)? {
+        return Ok(moves);
+    }
+    let timeout_ms = cluster.timeout_ms();
+    let answer = cluster.call(&To::Any, |_| ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(timeout_ms))?;
+    // Other clusters may refuse the list through this broker or to this client; the partitions are still worth showing.
+    for (topic, p) in answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p))) {
+        let without = |others: &[BrokerId]| p.replicas.iter().filter(|id| !others.contains(id)).map(|id| **id).collect();
+        moves.insert((topic.name.to_string(), p.partition_index), (without(&p.adding_replicas), without(&p.removing_replicas)));
+    }
+    Ok(moves)
+}
+
+/// Reads which nodes are drained or leaving, or have a bad disk. Returns true if the cluster is Coreline, where any node answers for all.
+fn read_settings(cluster: &mut Cluster, nodes: &mut [Node]) -> Result<bool, ClientError> {
+    if !cluster.supports::<DescribeConfigsRequest>(&To::Any)? {
+        return Ok(false);
+    }
+    let ask = |node: &Node| {
+        let resource = DescribeConfigsResource::default().with_resource_type(4).with_resource_name(text(&node.id.to_string()));
+        resource.with_configuration_keys(Some([DRAINED, LEAVING, FULL, DAMAGED, OWN_SETTING].map(text).to_vec()))
+    };
+    let answer = cluster.call(&To::Any, |_| DescribeConfigsRequest::default().with_resources(nodes.iter().map(ask).collect()))?;
+    for node in nodes {
+        let own = answer.results.iter().filter(|result| *result.resource_name == *node.id.to_string()).flat_map(|result| &result.configs);
+        let is_set = |name: &str| own.clone().any(|setting| &*setting.name == name && setting.value.as_deref() == Some("true"));
+        (node.drained, node.leaving, node.full) = (is_set(DRAINED), is_set(LEAVING), is_set(FULL));
+        let damaged = own.filter(|setting| &*setting.name == DAMAGED).filter_map(|setting| setting.value.as_deref());
+        node.damaged = damaged.flat_map(|list| list.split(',')).map(str::to_owned).collect();
+    }
+    Ok(answer.results.iter().flat_map(|result| &result.configs).any(|setting| &*setting.name == OWN_SETTING))
+}
+
+fn topics_of(partitions: &[&Placed]) -> Vec<String> {
+    partitions.iter().map(|p| p.name.0.clone()).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The in-sync replicas that each of these partitions needs for `acks=all`.
+pub(crate) fn min_isr(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap<Partition, usize>, ClientError> {
+    let settings = rows::of_topics(cluster, &topics_of(partitions))?;
+    let of = |p: &Placed| settings.get(&p.name.0)?.iter().find(|row| row.name == "min.insync.replicas")?.value.as_ref()?.parse().ok();
+    Ok(partitions.iter().map(|p| (p.name.clone(), of(p).unwrap_or(1).min(p.replicas.len()))).collect())
+}
+
+/// The nodes that each of these partitions without a leader waits for: its eligible replicas, or else its last leader.
+pub(crate) fn awaited(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap<Partition, Vec<i32>>, ClientError> {
+    let mut found: BTreeMap<Partition, Vec<i32>> = partitions.iter().map(|p| (p.name.clone(), p.in_sync.clone())).collect();
+    if partitions.is_empty() || !cluster.supports::<DescribeTopicPartitionsRequest>(&To::Any)? {
+        return Ok(found);
+    }
+    let topics: Vec<TopicRequest> = topics_of(partitions).iter().map(|name| TopicRequest::default().with_name(topic_name(name))).collect();
+    let mut cursor = None;
+    loop {
+        let request = DescribeTopicPartitionsRequest::default().with_topics(topics.clone()).with_cursor(cursor);
+        let page = cluster.ask(&To::Any, |_| request.clone(), Ok)?;
+        for (topic, p) in page.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p))) {
+            let name = (topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default(), p.partition_index);
+            let eligible = [&p.eligible_leader_replicas, &p.last_known_elr].into_iter().flatten().find(|list| !list.is_empty());
+            if let (Some(known), Some(eligible)) = (found.get_mut(&name), eligible) {
+                *known = ids(eligible);
+            }
+        }
+        let Some(next) = page.next_cursor else { return Ok(found) };
+        cursor = Some(Cursor::default().with_topic_name(next.topic_name).with_partition_index(next.partition_index));
+    }
+}
+
+/// The number of partitions, with the first few of them.
+pub(crate) fn some_of(partitions: &[&Placed]) -> String {
+    some_labelled(partitions, Placed::label)
+}
+
+/// The same with other labels.
+pub(crate) fn some_labelled(partitions: &[&Placed], label: impl Fn(&Placed) -> String) -> String {
+    let named: Vec<String> = partitions.iter().take(3).map(|p| label(p)).collect();
+    let more = if partitions.len() > named.len() { ", ..." } else { "" };
+    format!("{} ({}{more})", crate::topic::show::count(partitions.len(), "partition"), named.join(", "))
+}
+
+#[cfg(test)]
+impl State {
+    /// Live nodes from 1 in these racks, and the topic `t` with these replicas, all in sync.
+    pub(crate) fn sample(racks: &[&str], replicas: &[&[i32]]) -> State {
+        let node = |(id, rack): (i32, &&str)| Node { id, rack: Some(rack.to_string()).filter(|rack| !rack.is_empty()), ..Node::default() };
+        let placed = |(index, on): (i32, &&[i32])| Placed {
+            name: ("t".into(), index),
+            leader: on.first().copied(),
+            replicas: on.to_vec(),
+            in_sync: on.to_vec(),
+            ..Placed::default()
+        };
+        let (nodes, partitions) = ((1..).zip(racks).map(node).collect(), (0..).zip(replicas).map(placed).collect());
+        State { controller: Some(1), is_coreline: true, nodes, partitions }
+    }
+}

@@ -1,0 +1,5 @@
+//! `coreline config` for a running cluster: the command, and the rows of settings that other commands show too.
+
+pub mod command;
+mod overview;
+pub mod rows;

@@ -1,0 +1,251 @@
+//! `coreline consume`: its arguments. Reads partitions directly (`consume::read`) or as a member of a group (`consume::group`).
+
+mod group;
+mod read;
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+
+use crate::client::metadata::Topics;
+use crate::client::records::Fetched;
+use crate::client_config::{ClientConfig, Key};
+use crate::failure::Failure;
+use crate::out::Out;
+use crate::pattern::Pattern;
+use crate::range::{Point, Range, parse_range};
+use crate::remote::{Remote, Session};
+use crate::template::write::Writer;
+use crate::template::{self, Coding, Field, Form, Piece};
+use crate::topic::show::count;
+use crate::{console_property, now_ms, partition_list, record_json};
+
+/// Longest wait of a fetch for new records.
+const WAIT: Duration = Duration::from_millis(500);
+
+const EXAMPLES: &str = "\
+  coreline consume orders -o end                     what comes from now on
+  coreline consume orders -e -f '%p %o %k=%v\\n'      all there is, with partition and offset
+  coreline consume orders -o @-1h -n 10              ten records of the last hour
+  coreline consume orders -g shop                    as a member of the group shop";
+
+/// Read records from topics.
+///
+/// Waits for new records until Ctrl-C. Stops at the end of the topic with -e, after N records with -n, or at the end of a range. With a
+/// group (-g), reading starts at the group's committed offsets; new offsets are committed every 5 s and on exit.
+#[derive(Args, Debug)]
+#[command(after_long_help = template::help(EXAMPLES))]
+pub struct ConsumeArgs {
+    #[command(flatten)]
+    remote: Remote,
+    /// Topics to read; * and ? match topics that exist when the command starts.
+    #[arg(required_unless_present = "named_topics", value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// The same option as in Kafka's tools and kcat.
+    #[arg(short = 't', long = "topic", value_name = "TOPIC", hide = true)]
+    named_topics: Vec<String>,
+    /// Where to start, or START:END: earliest, end, 42, -10 (before the end), +10, @TIME. With -g, used where the group has no offset
+    /// [default: earliest].
+    #[arg(short = 'o', long, value_name = "OFFSET", allow_hyphen_values = true)]
+    offset: Option<String>,
+    /// The default here, an option of Kafka's console consumer.
+    #[arg(long, hide = true, conflicts_with = "offset")]
+    from_beginning: bool,
+    /// Exit after this many records.
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), alias = "max-messages", short_alias = 'c')]
+    num: Option<u64>,
+    /// Only these partitions, such as 0,2 or 0-3.
+    #[arg(short = 'p', long, value_name = "LIST", conflicts_with = "group", alias = "partition")]
+    partitions: Option<String>,
+    /// Exit after reading everything that existed when the command started.
+    #[arg(short = 'e', long)]
+    exit_at_end: bool,
+    /// Exit after this many milliseconds without a new record.
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
+    timeout_ms: Option<u64>,
+    /// Read as a member of this consumer group.
+    #[arg(short = 'g', long, value_name = "GROUP")]
+    group: Option<String>,
+    /// Group instance id of a static member, which can restart without a rebalance.
+    #[arg(long, value_name = "NAME")]
+    instance: Option<String>,
+    /// Do not commit offsets.
+    #[arg(long)]
+    no_commit: bool,
+    /// Output format: `json` for complete records, or fields: %t topic, %p partition, %o offset, %k key, %v value, ... [default: '%v\n'].
+    #[arg(short = 'f', long, value_name = "FORMAT", conflicts_with = "json")]
+    format: Option<String>,
+    /// Print key and value, separated by this delimiter.
+    #[arg(short = 'K', long, value_name = "DELIMITER", conflicts_with_all = ["format", "json"])]
+    key_delimiter: Option<String>,
+    /// --property of Kafka's console consumer.
+    #[arg(long = "property", alias = "formatter-property", value_name = "NAME=VALUE", hide = true, conflicts_with_all = ["format", "key_delimiter", "json"])]
+    console: Vec<String>,
+    /// Text printed for a null key, value or header value.
+    #[arg(long, value_name = "TEXT")]
+    null: Option<String>,
+    /// Whether to read only committed transactions [default: committed].
+    #[arg(long, value_name = "LEVEL", value_enum, alias = "isolation-level")]
+    isolation: Option<Isolation>,
+    /// Print control characters in keys and values unescaped, even to a terminal.
+    #[arg(long)]
+    raw: bool,
+}
+
+/// Isolation levels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Isolation {
+    /// Only records of committed transactions, and those outside of transactions.
+    #[value(alias = "read_committed")]
+    Committed,
+    /// All records.
+    #[value(alias = "read_uncommitted")]
+    Uncommitted,
+}
+
+/// What to read.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) topics: Vec<String>,
+    pub(crate) range: Range,
+    pub(crate) limit: Option<u64>,
+    pub(crate) only: Option<Vec<i32>>,
+    pub(crate) committed: bool,
+    /// Stop at the end offsets seen at the start.
+    pub(crate) to_end: bool,
+    /// Stop after this long without a record.
+    pub(crate) idle: Option<Duration>,
+    /// Longest wait of a fetch for new records.
+    pub(crate) wait: Duration,
+}
+
+/// Why reading stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    /// Everything requested was read.
+    Reached,
+    /// A signal.
+    Stopped,
+}
+
+/// Runs the command.
+pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
+    let config = args.remote.client_config()?;
+    let start = |text: &str| match text {
+        "earliest" | "smallest" | "beginning" => Some("earliest"),
+        "latest" | "largest" | "end" => Some("latest"),
+        _ => None,
+    };
+    let start = if args.from_beginning { None } else { config.value(Key::Start, "earliest or latest", start)? };
+    let range = parse_range(args.offset.as_deref().or(start).unwrap_or("earliest"), now_ms()).map_err(Failure::Usage)?;
+    let group_range = range.to.is_none() && matches!(range.from, Point::Earliest | Point::Latest);
+    if args.group.is_some() && !group_range {
+        return Err(Failure::Usage(
+            "with --group, --offset must be `earliest` or `end`; use `coreline group reset` to move the group".into(),
+        ));
+    }
+    // A group id in a configuration file applies only when reading as a group.
+    let group = args.group.as_deref().or(config.text(Key::Group).filter(|_| group_range && args.partitions.is_none()));
+    if group.is_none() && (args.instance.is_some() || args.no_commit) {
+        return Err(Failure::Usage("--instance and --no-commit need --group".into()));
+    }
+    let given: Vec<String> = args.topics.iter().chain(&args.named_topics).cloned().collect();
+    let patterns = Pattern::parse_all(&given, false)?;
+    let mut plan = Plan {
+        topics: Vec::new(),
+        range,
+        limit: args.num,
+        only: args.partitions.as_deref().map(partition_list).transpose().map_err(Failure::Usage)?,
+        committed: isolation(args, &config)? == Isolation::Committed,
+        to_end: args.exit_at_end,
+        idle: args.timeout_ms.map(Duration::from_millis),
+        wait: config.millis(Key::FetchWait)?.unwrap_or(WAIT).min(Duration::from_secs(5)),
+    };
+    let (form, null) = form(args).map_err(Failure::Usage)?;
+    let membership = group.map(|group| group::terms(group, args.instance.as_deref(), args.no_commit, &config)).transpose()?;
+    let mut session = args.remote.open_with(&config)?;
+    session.catch_interrupts()?;
+    plan.topics = topics(&mut session, &patterns)?;
+    let writer = match form {
+        Form::Pieces(pieces) if !session.out.json => Some(Writer { pieces, null, harmless: session.out.terminal && !args.raw }),
+        _ => None,
+    };
+    let mut printer = Printer { writer, count: 0, limit: plan.limit, line: Vec::new() };
+    let result = match &membership {
+        Some(terms) => group::run(&mut session, terms, &plan, &mut printer),
+        None => read::run(&mut session, &plan, &mut printer),
+    };
+    let flushed = session.out.flush();
+    let end = result?;
+    flushed?;
+    let bounded = plan.limit.is_some() || plan.to_end || plan.range.to.is_some() || plan.idle.is_some();
+    let by_hand = session.stop.signal() == Some(signal_hook::consts::SIGINT);
+    if end == End::Stopped && (bounded || !by_hand) {
+        let records = count(usize::try_from(printer.count).unwrap_or(usize::MAX), "record");
+        return Err(session.interrupted(format!("interrupted after {records}")));
+    }
+    Ok(())
+}
+
+fn isolation(args: &ConsumeArgs, config: &ClientConfig) -> Result<Isolation, Failure> {
+    let of_config = |text: &str| Isolation::from_str(text, true).ok();
+    let given = config.value(Key::Isolation, "read_committed or read_uncommitted", of_config)?;
+    Ok(args.isolation.or(given).unwrap_or(Isolation::Committed))
+}
+
+/// The output format and the text for null.
+fn form(args: &ConsumeArgs) -> Result<(Form, Vec<u8>), String> {
+    let null = args.null.clone().unwrap_or_default().into_bytes();
+    if !args.console.is_empty() {
+        let (pieces, literal) = console_property::formatter(&args.console)?;
+        return Ok((Form::Pieces(pieces), if args.null.is_some() { null } else { literal }));
+    }
+    if let Some(delimiter) = &args.key_delimiter {
+        let plain = |field| Piece::Field(field, Coding::Plain);
+        let between = Piece::Literal(template::unescape(delimiter)?);
+        return Ok((Form::Pieces(vec![plain(Field::Key), between, plain(Field::Value), Piece::Literal(b"\n".to_vec())]), null));
+    }
+    Ok((template::parse_form(args.format.as_deref().unwrap_or("%v\\n"))?, null))
+}
+
+/// The topics that names and patterns match.
+fn topics(session: &mut Session, given: &[Pattern]) -> Result<Vec<String>, Failure> {
+    let mut names: Vec<String> = given.iter().filter(|p| !p.is_open()).map(|p| p.text().to_string()).collect();
+    if names.len() < given.len() {
+        let all = session.cluster.retry(|cluster| cluster.metadata(Topics::All))?;
+        for pattern in given.iter().filter(|p| p.is_open()) {
+            let before = names.len();
+            names.extend(all.topics.iter().filter(|t| pattern.fits_own(&t.name)).map(|t| t.name.clone()));
+            if names.len() == before {
+                let text = pattern.text();
+                return Err(Failure::Failed(format!("no topic matches '{text}'; list topics with `coreline topic list`")));
+            }
+        }
+    }
+    names.sort();
+    names.dedup();
+    Ok(names)
+}
+
+/// Prints records and counts them.
+pub(crate) struct Printer {
+    /// `None` for JSON.
+    writer: Option<Writer>,
+    pub(crate) count: u64,
+    limit: Option<u64>,
+    line: Vec<u8>,
+}
+
+impl Printer {
+    /// Prints a record; false if it was the last one.
+    pub(crate) fn print(&mut self, out: &mut Out, record: &Fetched<'_>) -> Result<bool, Failure> {
+        self.count += 1;
+        self.line.clear();
+        match &self.writer {
+            None => record_json::write(record, &mut self.line).map_err(Failure::Failed)?,
+            Some(writer) => writer.write(record, self.count, &mut self.line),
+        }
+        out.bytes(&self.line)?;
+        Ok(self.limit.is_none_or(|limit| self.count < limit))
+    }
+}

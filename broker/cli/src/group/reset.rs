@@ -1,0 +1,174 @@
+//! `coreline group reset`: plans new committed offsets for a group, shows them, and commits them with `--execute`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::client::metadata::Topics;
+use crate::client::offsets::{Committed, OUTSIDE};
+use crate::client::{ClientError, Partition};
+use crate::failure::Failure;
+use crate::group::ResetArgs;
+use crate::offsets::file;
+use crate::out::{Row, harmless, or_dash, quoted};
+use crate::partition_list;
+use crate::range::{Bounds, Point, bounds, resolve};
+use crate::remote::Session;
+
+/// The new offsets of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// The same kind of position in every partition.
+    Point(Point),
+    /// Moved by this many records.
+    Shift(i64),
+    /// These offsets.
+    Offsets(BTreeMap<Partition, i64>),
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct ResetRow {
+    topic: String,
+    partition: i32,
+    /// Null if the group has committed no offset.
+    before: Option<i64>,
+    after: i64,
+    /// Records between the new offset and the end.
+    lag: i64,
+}
+
+impl Row for ResetRow {
+    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "BEFORE", "AFTER", "LAG"];
+    fn cells(&self) -> Vec<String> {
+        vec![self.topic.clone(), self.partition.to_string(), or_dash(self.before), self.after.to_string(), self.lag.to_string()]
+    }
+}
+
+/// Offsets of the partitions that exist.
+pub(crate) fn present(session: &mut Session, partitions: &[Partition]) -> Result<Vec<Partition>, ClientError> {
+    let names: BTreeSet<String> = partitions.iter().map(|p| p.0.clone()).collect();
+    let names: Vec<String> = names.into_iter().collect();
+    let metadata = session.cluster.metadata(Topics::Named(&names))?;
+    let led = metadata.topics.iter().flat_map(|t| t.partitions.iter().filter(|p| p.leader >= 0).map(|p| (t.name.as_str(), p.index)));
+    let led: BTreeSet<(&str, i32)> = led.collect();
+    Ok(partitions.iter().filter(|p| led.contains(&(p.0.as_str(), p.1))).cloned().collect())
+}
+
+/// Plans the new offsets and, with `--execute`, commits them.
+pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> Result<(), Failure> {
+    let described = session.cluster.describe_group(&args.group)?;
+    if args.execute && described.as_ref().is_some_and(|d| !d.is_empty()) {
+        return Err(Failure::Failed(format!(
+            "group '{}' has members; stop them first (`coreline group members {}` lists them)",
+            args.group,
+            quoted(&args.group)
+        )));
+    }
+    let committed: BTreeMap<Partition, i64> = session.cluster.committed(&args.group)?.into_iter().map(|(p, c)| (p, c.offset)).collect();
+    let partitions = chosen(session, args, target, &committed)?;
+    if partitions.is_empty() {
+        return Err(Failure::Failed(format!("group '{}' has no committed offsets; name topics with --topic", args.group)));
+    }
+    let bounds = bounds(&mut session.cluster, &partitions, false)?;
+    let resolved = match target {
+        Target::Point(point) => resolve(&mut session.cluster, *point, &bounds, false)?,
+        _ => BTreeMap::new(),
+    };
+    let rows = plan(target, &committed, &bounds, &resolved);
+    if args.execute {
+        let offsets =
+            rows.iter().map(|r| ((r.topic.clone(), r.partition), Committed { offset: r.after, metadata: String::new() })).collect();
+        session.cluster.commit(&args.group, &OUTSIDE, &offsets)?;
+    }
+    if args.export {
+        for row in &rows {
+            session.out.line(&file::csv_line(&(row.topic.clone(), row.partition), row.after))?;
+        }
+        return session.out.flush();
+    }
+    session.out.rows(&rows)?;
+    session.out.flush()?;
+    // A mistyped name would create a new group and leave the intended one unchanged.
+    if described.is_none() {
+        let (verb, group) = (if args.execute { "was created" } else { "does not exist yet" }, harmless(&args.group));
+        eprintln!("coreline: group '{group}' {verb}; list groups with `coreline group list`");
+    }
+    if !args.execute {
+        eprintln!("coreline: nothing was changed; add --execute to apply");
+    }
+    Ok(())
+}
+
+/// The requested partitions; an error if one does not exist.
+fn chosen(
+    session: &mut Session,
+    args: &ResetArgs,
+    target: &Target,
+    committed: &BTreeMap<Partition, i64>,
+) -> Result<Vec<Partition>, Failure> {
+    if let Target::Offsets(offsets) = target {
+        let wanted: Vec<Partition> = offsets.keys().cloned().collect();
+        let there = present(session, &wanted)?;
+        return match wanted.iter().find(|p| !there.contains(p)) {
+            None => Ok(wanted),
+            Some((topic, partition)) => Err(Failure::Failed(format!("topic '{topic}' has no partition {partition}"))),
+        };
+    }
+    if args.topics.is_empty() {
+        let wanted: Vec<Partition> = committed.keys().cloned().collect();
+        return Ok(present(session, &wanted)?);
+    }
+    let mut all = Vec::new();
+    for spec in &args.topics {
+        let (topic, only) = match spec.split_once(':') {
+            Some((topic, list)) => (topic, Some(partition_list(list).map_err(Failure::Usage)?)),
+            None => (spec.as_str(), None),
+        };
+        let topics = session.cluster.topics(&[topic.to_string()], false)?;
+        all.extend(crate::choose_partitions(&topics, only.as_deref())?);
+    }
+    all.sort();
+    all.dedup();
+    Ok(all)
+}
+
+/// The new offset of each partition. An offset outside the log is moved to its nearest end.
+fn plan(
+    target: &Target,
+    committed: &BTreeMap<Partition, i64>,
+    bounds: &BTreeMap<Partition, Bounds>,
+    resolved: &BTreeMap<Partition, i64>,
+) -> Vec<ResetRow> {
+    let row = |(p, b): (&Partition, &Bounds)| {
+        let before = committed.get(p).copied();
+        let wanted = match target {
+            Target::Point(_) => resolved.get(p).copied().unwrap_or(b.start),
+            Target::Shift(by) => before.unwrap_or(b.start).saturating_add(*by),
+            Target::Offsets(offsets) => offsets.get(p).copied().unwrap_or(b.start),
+        };
+        let after = wanted.clamp(b.start.min(b.end), b.end);
+        ResetRow { topic: p.0.clone(), partition: p.1, before, after, lag: b.end - after }
+    };
+    bounds.iter().map(row).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_target_stays_inside_the_log() {
+        let p = ("t".to_string(), 0);
+        let bounds = BTreeMap::from([(p.clone(), Bounds { start: 10, end: 20 })]);
+        let after = |target: &Target, before: Option<i64>, resolved: i64| {
+            let committed = before.map(|b| (p.clone(), b)).into_iter().collect();
+            plan(target, &committed, &bounds, &BTreeMap::from([(p.clone(), resolved)]))[0].after
+        };
+        assert_eq!(after(&Target::Point(Point::Earliest), Some(15), 10), 10);
+        assert_eq!(after(&Target::Point(Point::Offset(99)), Some(15), 99), 20);
+        assert_eq!(after(&Target::Shift(-3), Some(15), 0), 12);
+        assert_eq!(after(&Target::Shift(-30), Some(15), 0), 10);
+        assert_eq!(after(&Target::Shift(2), None, 0), 12);
+        assert_eq!(after(&Target::Offsets(BTreeMap::from([(p.clone(), 3)])), None, 0), 10);
+    }
+}

@@ -1,0 +1,227 @@
+//! `Sender`: collects records, sends them in batches, and tracks how much of the input is acknowledged.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::client::partitioner::{Partitioner, Spread};
+use crate::client::produce::{Placed, Producer, Producing};
+use crate::failure::Failure;
+use crate::now_ms;
+use crate::remote::Session;
+use crate::template::read::Described;
+use crate::topic::show::count;
+
+/// Where records go.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) topic: Option<String>,
+    pub(crate) partition: Option<i32>,
+    /// Records specify everything themselves; options of the command line override them.
+    pub(crate) whole: bool,
+    pub(crate) keep_partitions: bool,
+    pub(crate) spread: Spread,
+    /// Missing topics may be created.
+    pub(crate) create: bool,
+    pub(crate) verbose: bool,
+    pub(crate) records_per_flush: usize,
+}
+
+/// Defaults for what a record does not specify.
+#[derive(Debug)]
+pub(crate) struct Base {
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
+    pub(crate) timestamp: Option<i64>,
+    /// Use the time of sending as the timestamp, whatever the record specifies.
+    pub(crate) now: bool,
+}
+
+/// What was sent.
+#[derive(Debug, Default, Serialize)]
+struct Sent {
+    records: u64,
+    batches: u64,
+    /// The input line (or record number) up to which everything is acknowledged; null without input.
+    read_to: Option<u64>,
+    /// The last batch of this run in each partition.
+    placed: Vec<PlacedRow>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct PlacedRow {
+    topic: String,
+    partition: i32,
+    /// Offset of the batch's first record; -1 with acks=0.
+    offset: i64,
+    records: i32,
+}
+
+/// See the head of the file.
+pub(crate) struct Sender {
+    target: Target,
+    base: Base,
+    producer: Producer,
+    partitioner: Partitioner,
+    /// Number of partitions by topic, for topics seen so far.
+    counts: BTreeMap<String, u32>,
+    collected: usize,
+    /// Records that were sent but not acknowledged.
+    unanswered: u64,
+    /// `line` or `record`: what a place in the input counts.
+    unit: Option<&'static str>,
+    /// The place in the input of the last added record.
+    place: u64,
+    sent: Sent,
+}
+
+impl Sender {
+    /// Looks up the topic and gets a producer id.
+    pub(crate) fn new(session: &mut Session, target: Target, base: Base, producing: Producing) -> Result<Sender, Failure> {
+        let mut counts = BTreeMap::new();
+        if let Some(topic) = &target.topic {
+            counts.insert(topic.clone(), partition_count(session, topic, &target)?);
+        }
+        let producer = Producer::new(&mut session.cluster, producing)?;
+        let seed = now_ms() as u64 ^ u64::from(std::process::id()) << 32;
+        let partitioner = Partitioner::new(target.spread, seed);
+        Ok(Sender { target, base, producer, partitioner, counts, collected: 0, unanswered: 0, unit: None, place: 0, sent: Sent::default() })
+    }
+
+    /// Sets what places in the input count.
+    pub(crate) fn count_by(&mut self, unit: &'static str) {
+        self.unit = Some(unit);
+    }
+
+    /// True if no records wait to be sent.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.collected == 0
+    }
+
+    /// Number of acknowledged records.
+    pub(crate) fn records(&self) -> u64 {
+        self.sent.records
+    }
+
+    /// Adds a record, and sends the collected ones once there are enough.
+    pub(crate) fn add(&mut self, session: &mut Session, described: Described) -> Result<(), Failure> {
+        let Described { mut record, topic, partition, timestamp, place } = described;
+        record.key = record.key.or_else(|| self.base.key.clone());
+        record.headers.extend(self.base.headers.iter().cloned());
+        let (target, own) = (&self.target, !self.target.whole);
+        let time = if own { timestamp.or(self.base.timestamp) } else { self.base.timestamp.or(timestamp) };
+        record.timestamp = time.filter(|_| !self.base.now).unwrap_or_else(now_ms);
+        let topic = if own { topic.or_else(|| target.topic.clone()) } else { target.topic.clone().or(topic) };
+        let topic =
+            topic.ok_or_else(|| Failure::Failed(format!("record {place} of the input has no topic; use `coreline produce TOPIC`")))?;
+        let partition =
+            if own { partition.or(target.partition) } else { target.partition.or(partition.filter(|_| target.keep_partitions)) };
+        let count = match self.counts.get(&topic) {
+            Some(count) => *count,
+            None => {
+                let count = partition_count(session, &topic, target)?;
+                *self.counts.entry(topic.clone()).or_insert(count)
+            }
+        };
+        let index = match partition {
+            None => self.partitioner.choose(record.key.as_deref(), count),
+            Some(index) if index >= 0 && (index as u32) < count => index,
+            Some(index) => return Err(no_partition(&topic, index, count)),
+        };
+        self.collected += 1;
+        self.place = place;
+        let full = self.producer.push(&(topic, index), &record);
+        if full || self.collected >= self.target.records_per_flush { self.flush(session) } else { Ok(()) }
+    }
+
+    /// Sends the collected records and waits until they are acknowledged.
+    pub(crate) fn flush(&mut self, session: &mut Session) -> Result<(), Failure> {
+        // Nothing is sent after unacknowledged records, to keep the order.
+        if self.collected == 0 || self.unanswered > 0 {
+            return Ok(());
+        }
+        let mut placed = Vec::new();
+        let result = self.producer.flush(&mut session.cluster, &mut placed);
+        self.partitioner.batch_sent();
+        let answered: u64 = placed.iter().map(|p| u64::from(p.records.unsigned_abs())).sum();
+        self.unanswered = std::mem::take(&mut self.collected) as u64 - answered;
+        self.sent.records += answered;
+        if result.is_ok() {
+            self.sent.read_to = self.unit.map(|_| self.place);
+        }
+        for Placed { partition: (topic, partition), base_offset, records } in placed {
+            self.sent.batches += 1;
+            let row = PlacedRow { topic, partition, offset: base_offset, records };
+            if self.target.verbose && !session.out.json {
+                let line = format!("topic {} partition {} offset {}: {} records", row.topic, row.partition, row.offset, row.records);
+                match session.out.line(&line).and_then(|()| session.out.flush()) {
+                    // A closed output does not stop the records from being sent.
+                    Err(Failure::Closed) => self.target.verbose = false,
+                    printed => printed?,
+                }
+            }
+            self.sent.placed.retain(|p| (&p.topic, p.partition) != (&row.topic, row.partition));
+            self.sent.placed.push(row);
+        }
+        Ok(result?)
+    }
+
+    /// Sends the remaining records, also after an error, and reports how much was sent; if that is not everything, in the error message.
+    pub(crate) fn finish(mut self, session: &mut Session, result: Result<(), Failure>) -> Result<(), Failure> {
+        let flushed = self.flush(session);
+        let result = result.and(flushed);
+        let printed = self.print(session, result.is_ok());
+        let so_far = self.so_far();
+        let stopped = session.stop.is_raised();
+        result.map_err(|failure| match failure {
+            Failure::Failed(why) if stopped => session.interrupted(format!("{why}; {so_far}")),
+            Failure::Failed(why) => Failure::Failed(format!("{why}; {so_far}")),
+            Failure::Interrupted { signal, so_far: why } => Failure::Interrupted { signal, so_far: format!("{why}; {so_far}") },
+            other => other,
+        })?;
+        printed
+    }
+
+    fn print(&self, session: &mut Session, all: bool) -> Result<(), Failure> {
+        if session.out.json {
+            session.out.value(&self.sent)?;
+        } else if all && !self.target.verbose && session.out.terminal {
+            let records = count(usize::try_from(self.sent.records).unwrap_or(usize::MAX), "record");
+            session.out.line(&format!("{records} sent"))?;
+        }
+        session.out.flush()
+    }
+
+    fn so_far(&self) -> String {
+        let records = |n: u64| count(usize::try_from(n).unwrap_or(usize::MAX), "record");
+        let were = |n: u64| if n == 1 { "was" } else { "were" };
+        let mut said = match (self.sent.records, self.unit, self.sent.read_to) {
+            (0, _, _) => "nothing was sent".to_string(),
+            (n, Some(unit), Some(place)) => format!("{} {} sent, up to {unit} {place} of the input", records(n), were(n)),
+            (n, _, _) => format!("{} {} sent", records(n), were(n)),
+        };
+        let rest = format!("{} {}", records(self.unanswered), were(self.unanswered));
+        match (self.unanswered, self.producer.in_doubt, self.sent.records) {
+            (0, ..) | (_, 0, 0) => {}
+            (_, 0, _) => said.push_str(&format!("; another {rest} not stored")),
+            (_, _, 0) => said = format!("{rest} not acknowledged and may or may not be stored"),
+            _ => said.push_str(&format!("; another {rest} not acknowledged and may or may not be stored")),
+        }
+        said
+    }
+}
+
+/// Number of partitions of a topic.
+fn partition_count(session: &mut Session, topic: &str, target: &Target) -> Result<u32, Failure> {
+    let topics = session.cluster.topics(&[topic.to_string()], target.create)?;
+    let count = topics.first().map_or(0, |t| t.partitions.len());
+    let count = u32::try_from(count).unwrap_or(u32::MAX);
+    match target.partition {
+        Some(index) if index as u32 >= count => Err(no_partition(topic, index, count)),
+        _ => Ok(count),
+    }
+}
+
+fn no_partition(topic: &str, index: i32, count: u32) -> Failure {
+    Failure::Failed(format!("topic '{topic}' has no partition {index}, only 0 to {}", i64::from(count) - 1))
+}

@@ -1,0 +1,198 @@
+//! `coreline topic`: the arguments of create, list, describe, alter, delete, add-partitions, replicas and trim.
+
+mod change;
+pub(crate) mod show;
+
+use clap::{Args, Subcommand};
+
+use crate::cluster::moves::{self, ReplicasArgs};
+use crate::failure::Failure;
+use crate::key_value;
+use crate::pattern::Pattern;
+use crate::remote::Remote;
+
+/// Manage topics.
+#[derive(Args, Debug)]
+pub struct TopicArgs {
+    #[command(flatten)]
+    remote: Remote,
+    #[command(subcommand)]
+    command: TopicCommand,
+}
+
+#[derive(Subcommand, Debug)]
+enum TopicCommand {
+    /// Create topics.
+    Create(CreateArgs),
+    /// List topics.
+    List(ListArgs),
+    /// Show settings and partitions of topics, with leaders and offsets.
+    Describe(DescribeArgs),
+    /// Change the settings of topics.
+    Alter(AlterArgs),
+    /// Delete topics with all their records.
+    Delete(DeleteArgs),
+    /// Add partitions to topics. Keys then map to different partitions.
+    AddPartitions(AddArgs),
+    /// Change the number of replicas of topics.
+    Replicas(ReplicasArgs),
+    /// Delete the records of a topic before an offset or time.
+    Trim(TrimArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct CreateArgs {
+    /// Names of the topics.
+    #[arg(required = true, value_name = "TOPIC")]
+    pub(crate) topics: Vec<String>,
+    /// Number of partitions [default: the broker's setting].
+    #[arg(short = 'p', long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    pub(crate) partitions: Option<i32>,
+    /// Replicas of each partition [default: the broker's setting].
+    #[arg(short = 'r', long, alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    pub(crate) replicas: Option<i16>,
+    /// A topic setting; repeatable.
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE")]
+    pub(crate) configs: Vec<String>,
+    /// Ignore topics that already exist.
+    #[arg(long)]
+    pub(crate) if_not_exists: bool,
+    /// Check the change without applying it.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ListArgs {
+    /// Only topics with matching names: * matches any text, ? one character.
+    #[arg(value_name = "TOPIC|PATTERN")]
+    pub(crate) patterns: Vec<String>,
+    /// Treat the patterns as regular expressions that match the whole name.
+    #[arg(short = 'r', long)]
+    pub(crate) regex: bool,
+    /// Include internal topics.
+    #[arg(short = 'i', long)]
+    pub(crate) internal: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DescribeArgs {
+    /// Topic names or patterns: * matches any text, ? one character.
+    #[arg(required = true, value_name = "TOPIC|PATTERN")]
+    pub(crate) topics: Vec<String>,
+    /// Treat the patterns as regular expressions that match the whole name.
+    #[arg(short = 'r', long)]
+    pub(crate) regex: bool,
+    /// Show all settings, including defaults.
+    #[arg(short = 'a', long)]
+    pub(crate) all_configs: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct AlterArgs {
+    /// Names of the topics.
+    #[arg(required = true, value_name = "TOPIC")]
+    pub(crate) topics: Vec<String>,
+    /// A setting to change; repeatable.
+    #[arg(short = 's', long = "set", value_name = "KEY=VALUE")]
+    pub(crate) set: Vec<String>,
+    /// A setting to reset to its default; repeatable.
+    #[arg(short = 'u', long = "unset", value_name = "KEY")]
+    pub(crate) unset: Vec<String>,
+    /// Check the change without applying it.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DeleteArgs {
+    /// Topic names or patterns: * matches any text, ? one character.
+    #[arg(required = true, value_name = "TOPIC|PATTERN")]
+    pub(crate) topics: Vec<String>,
+    /// Treat the patterns as regular expressions that match the whole name.
+    #[arg(short = 'r', long)]
+    pub(crate) regex: bool,
+    /// Delete the topics that a pattern matches, instead of only listing them. Not needed for plain names.
+    #[arg(long)]
+    pub(crate) execute: bool,
+    /// Only show what would be deleted.
+    #[arg(long, conflicts_with = "execute")]
+    pub(crate) dry_run: bool,
+    /// Ignore topics that do not exist.
+    #[arg(long)]
+    pub(crate) if_exists: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct AddArgs {
+    /// Names of the topics.
+    #[arg(required = true, value_name = "TOPIC")]
+    pub(crate) topics: Vec<String>,
+    /// Number of partitions to add.
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..), required_unless_present = "to")]
+    pub(crate) num: Option<i32>,
+    /// Total number of partitions, instead of -n.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..), conflicts_with = "num")]
+    pub(crate) to: Option<i32>,
+    /// Check the change without applying it.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct TrimArgs {
+    /// Name of the topic.
+    #[arg(value_name = "TOPIC")]
+    pub(crate) topic: String,
+    /// Delete records before this position: an offset, end, -N before the end, or @TIME.
+    #[arg(short = 'o', long, value_name = "OFFSET", allow_hyphen_values = true)]
+    pub(crate) offset: String,
+    /// Only these partitions, such as 0,2 or 0-3.
+    #[arg(short = 'p', long, value_name = "LIST")]
+    pub(crate) partitions: Option<String>,
+    /// Only show what would be deleted.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+/// Runs a command.
+pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
+    // Check the arguments before connecting.
+    match &args.command {
+        TopicCommand::Create(create) => {
+            let configs = create.configs.iter().map(|c| key_value(c)).collect::<Result<Vec<_>, _>>()?;
+            change::create(&mut args.remote.open()?, create, &configs)
+        }
+        TopicCommand::List(list) => {
+            let patterns = Pattern::parse_all(&list.patterns, list.regex)?;
+            show::list(&mut args.remote.open()?, list.internal, &patterns)
+        }
+        TopicCommand::Describe(describe) => {
+            let patterns = Pattern::parse_all(&describe.topics, describe.regex)?;
+            show::describe(&mut args.remote.open()?, describe.all_configs, &patterns)
+        }
+        TopicCommand::Alter(alter) => {
+            let mut changes = Vec::new();
+            for text in &alter.set {
+                let (key, value) = key_value(text)?;
+                changes.push((key, Some(value)));
+            }
+            changes.extend(alter.unset.iter().map(|key| (key.clone(), None)));
+            if changes.is_empty() {
+                return Err(Failure::Usage("nothing to change; use --set KEY=VALUE or --unset KEY".into()));
+            }
+            change::alter(&mut args.remote.open()?, alter, &changes)
+        }
+        TopicCommand::Delete(delete) => {
+            let patterns = Pattern::parse_all(&delete.topics, delete.regex)?;
+            change::delete(&mut args.remote.open()?, delete, &patterns)
+        }
+        TopicCommand::AddPartitions(add) => change::add_partitions(&mut args.remote.open()?, add),
+        TopicCommand::Replicas(replicas) => moves::replicas(&mut args.remote.open()?, replicas),
+        TopicCommand::Trim(trim) => {
+            let point = crate::range::point(&trim.offset)?;
+            let only = trim.partitions.as_deref().map(crate::partition_list).transpose().map_err(Failure::Usage)?;
+            change::trim(&mut args.remote.open()?, trim, point, only.as_deref())
+        }
+    }
+}

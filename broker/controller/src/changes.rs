@@ -1,0 +1,82 @@
+//! `Changes`: collects what one decision does to partitions, and turns it into records.
+
+use std::collections::BTreeMap;
+
+use coreline_wire::ids::{TopicId, TopicPartition};
+
+use super::replica_state::{Nodes, ReplicaState};
+use coreline_metadata::config::promise::Promise;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::{MetadataImage, PartitionImage};
+
+/// The partitions that a decision has changed so far.
+pub(super) struct Changes<'a> {
+    pub(super) image: &'a MetadataImage,
+    pub(super) nodes: &'a Nodes,
+    changed: BTreeMap<TopicPartition, PartitionImage>,
+    /// Of the topic that was changed last.
+    promise: Option<(TopicId, Promise)>,
+    records: Vec<MetadataRecord>,
+}
+
+impl<'a> Changes<'a> {
+    pub(super) fn new(image: &'a MetadataImage, nodes: &'a Nodes) -> Changes<'a> {
+        Changes { image, nodes, changed: BTreeMap::new(), promise: None, records: Vec::new() }
+    }
+
+    /// A partition with the changes of this decision.
+    pub(super) fn get(&self, tp: TopicPartition) -> Option<&PartitionImage> {
+        self.changed.get(&tp).or_else(|| self.image.partition(tp))
+    }
+
+    /// Changes a partition. Returns the result of `change`, or `None` if the partition does not exist. No change writes no record.
+    pub(super) fn edit<T>(&mut self, tp: TopicPartition, change: impl FnOnce(&mut ReplicaState<'_>) -> T) -> Option<T> {
+        let promise = match self.promise {
+            Some((topic, promise)) if topic == tp.topic => promise,
+            _ => Promise::of(self.image, self.image.topic_name(tp.topic)?),
+        };
+        self.promise = Some((tp.topic, promise));
+        let before = self.get(tp)?;
+        let mut state = ReplicaState::new(tp, before, promise, self.nodes);
+        let result = change(&mut state);
+        let after = state.finish();
+        if after != *before {
+            let after = PartitionImage { partition_epoch: before.partition_epoch + 1, ..after };
+            self.records.push(record(tp, before, &after));
+            self.changed.insert(tp, after);
+        }
+        Some(result)
+    }
+
+    /// Changes all partitions that pass a test.
+    pub(super) fn edit_where(&mut self, test: impl Fn(&PartitionImage) -> bool, change: impl Fn(TopicPartition, &mut ReplicaState<'_>)) {
+        for (tp, _) in self.image.partitions().filter(|(_, partition)| test(partition)) {
+            self.edit(tp, |state| change(tp, state));
+        }
+    }
+
+    /// Number of records so far.
+    pub(super) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub(super) fn into_records(self) -> Vec<MetadataRecord> {
+        self.records
+    }
+}
+
+/// The short record if it can express the change. It always can for a node that runs alone.
+fn record(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> MetadataRecord {
+    let (replicas, isr) = (before.replicas.clone(), before.isr.clone());
+    let (leader, leader_epoch, partition_epoch) = (before.leader, before.leader_epoch, before.partition_epoch);
+    if (PartitionImage { replicas, isr, leader, leader_epoch, partition_epoch, ..after.clone() }) != *before {
+        return MetadataRecord::PartitionState { partition: tp, state: Box::new(after.clone()) };
+    }
+    MetadataRecord::PartitionChange {
+        topic: tp.topic.0,
+        partition: tp.partition,
+        leader: (after.leader_epoch != before.leader_epoch).then_some(after.leader),
+        isr: (after.isr != before.isr).then(|| after.isr.to_vec()),
+        replicas: (after.replicas != before.replicas).then(|| after.replicas.to_vec()),
+    }
+}

@@ -1,0 +1,80 @@
+//! `decide`: passes each controller request to the file that decides it.
+//!
+//! A decision reads the image and returns records and an answer; it changes nothing itself. `controller/driver.rs` passes an image that
+//! includes all earlier decisions, committed or not.
+
+use super::decision::{Decision, Env};
+use super::on_behalf;
+use super::{
+    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, placement, producer_id, reassign,
+    registration, security, topic,
+};
+use crate::api::{ControllerRequest, ControllerResponse};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::access::{NoWitness, Witness};
+
+/// Decides one request.
+pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
+    decide_witnessed::<NoWitness>(image, request, env)
+}
+
+/// The same, and tells `W` what the ACLs do not allow.
+pub fn decide_witnessed<W: Witness>(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
+    let refusal = match request {
+        ControllerRequest::OnBehalf { caller, request } => on_behalf::refusal::<W>(image, caller, request, env.limits),
+        bare => on_behalf::refusal_without_caller(image, bare),
+    };
+    match refusal {
+        Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
+        None => decide_allowed(image, request, env),
+    }
+}
+
+fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
+    match request {
+        ControllerRequest::OnBehalf { request, .. } => decide_allowed(image, request, env),
+        ControllerRequest::CreateTopics { topics, validate_only } => {
+            let created = topic::create_topics(image, topics, *validate_only, env);
+            placement::with_absent_eligible(image, created).map(ControllerResponse::CreateTopics)
+        }
+        ControllerRequest::DeleteTopics { topics } => topic::delete_topics(image, topics).map(ControllerResponse::DeleteTopics),
+        ControllerRequest::CreatePartitions { topics, validate_only } => {
+            let created = partitions::create_partitions(image, topics, *validate_only, env.limits);
+            placement::with_absent_eligible(image, created).map(ControllerResponse::CreatePartitions)
+        }
+        ControllerRequest::AlterConfigs { resources, validate_only } => {
+            config::alter_configs(image, resources, *validate_only).map(ControllerResponse::AlterConfigs)
+        }
+        ControllerRequest::AlterClientQuotas { entries, validate_only } => {
+            client_quota::alter_client_quotas(image, entries, *validate_only).map(ControllerResponse::AlterClientQuotas)
+        }
+        ControllerRequest::AllocateProducerIds { broker } => producer_id::allocate_block(image, *broker),
+        ControllerRequest::RegisterBroker(registration) => {
+            let mut decision = broker::register(image, registration, env.random);
+            decision.records.extend(super::security_acls::first_mode(image, env.limits));
+            decision
+        }
+        ControllerRequest::RegisterNode(node) => registration::register(image, node, env).map(ControllerResponse::NodeRegistered),
+        ControllerRequest::UnfenceBroker { id, epoch } => liveness::unfence(image, *id, *epoch),
+        ControllerRequest::FenceBroker { id, epoch } if image.is_cluster() => liveness::fence(image, *id, *epoch),
+        ControllerRequest::FenceBroker { id, epoch } => broker::fence(image, *id, *epoch),
+        ControllerRequest::LeaveBroker { id, epoch } => liveness::leave(image, *id, *epoch),
+        ControllerRequest::AlterPartitions { broker, broker_epoch, changes } => {
+            isr::alter_partitions(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
+        }
+        ControllerRequest::Maintain { steady, voters } => maintain::maintain(image, steady, voters, env.limits),
+        ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),
+        ControllerRequest::ReportDamage { id, epoch, damaged, mended } => disks::report_damage(image, (*id, *epoch), damaged, mended),
+        ControllerRequest::ElectLeaders { kind, topics } => {
+            election::elect_leaders(image, *kind, topics.as_deref()).map(ControllerResponse::ElectLeaders)
+        }
+        ControllerRequest::Reassign { partitions, factor_may_change } => {
+            reassign::reassign(image, partitions, *factor_may_change).map(ControllerResponse::Reassign)
+        }
+        ControllerRequest::UpdateFeatures { updates, validate_only, node } => {
+            features::update_features(image, updates, *validate_only, *node).map(ControllerResponse::UpdateFeatures)
+        }
+        ControllerRequest::Security(request) => security::decide(image, request, env).map(ControllerResponse::Security),
+        ControllerRequest::UnregisterBroker { id } => broker::unregister(image, *id).map(ControllerResponse::UnregisterBroker),
+    }
+}

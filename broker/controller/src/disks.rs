@@ -1,0 +1,116 @@
+//! Decides what happens to partitions when a node reports a full disk or damaged replicas.
+//!
+//! | the replica | leads | is in the ISR |
+//! |---|---|---|
+//! | is on a full disk | only if all others in sync are too | the same; for `__consumer_offsets` also while min ISR needs it |
+//! | is damaged | only if no intact one with room is in sync | while min ISR needs it. Once out, it is emptied before it may return |
+//!
+//! A lead only ever moves to a replica that is better off, so nothing moves when all disks are full.
+
+use std::collections::BTreeSet;
+
+use coreline_wire::ids::{BrokerId, TopicPartition};
+
+use super::changes::Changes;
+use super::decision::Decision;
+use super::liveness::current;
+use super::replica_state::{Nodes, ReplicaState};
+use crate::api::ControllerResponse;
+use coreline_metadata::disks::{DAMAGED_KEY, Disks, FULL_KEY};
+use coreline_metadata::image::is_coordinator_topic;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage};
+
+/// Longest list of a node's damaged replicas. Further ones are taken when those have been copied again.
+const LIST_BYTES_MAX: usize = 16 * 1024;
+
+/// Notes whether a node's disk is full.
+pub(super) fn report_room(image: &MetadataImage, id: BrokerId, epoch: i64, full: bool) -> Decision<ControllerResponse> {
+    let record = current(image, id, epoch).and_then(|_| set(image, id, FULL_KEY, full.then(|| "true".to_owned())));
+    follow(image, record, |_| ())
+}
+
+/// Notes replicas of a node that are damaged, and others that it has emptied.
+pub(super) fn report_damage(
+    image: &MetadataImage,
+    (id, epoch): (BrokerId, i64),
+    damaged: &[TopicPartition],
+    mended: &[TopicPartition],
+) -> Decision<ControllerResponse> {
+    let mended: BTreeSet<TopicPartition> = mended.iter().copied().collect();
+    let (emptied, kept): (BTreeSet<_>, BTreeSet<_>) = Disks::of(image).damaged_on(id).partition(|tp| mended.contains(tp));
+    let name = |tp: &TopicPartition| Some(format!("{}:{}", image.topic_name(tp.topic).filter(|_| image.contains(*tp))?, tp.partition));
+    let mut names: Vec<String> = kept.iter().filter_map(name).collect();
+    let mut bytes: usize = names.iter().map(|name| name.len() + 1).sum();
+    names.extend(damaged.iter().filter(|tp| !kept.contains(tp)).filter_map(name).take_while(|name| {
+        bytes += name.len() + 1;
+        bytes <= LIST_BYTES_MAX
+    }));
+    let record = current(image, id, epoch).and_then(|_| set(image, id, DAMAGED_KEY, (!names.is_empty()).then(|| names.join(","))));
+    follow(image, record, |changes| {
+        for tp in emptied {
+            // The leader must forget how far the replica was before it was emptied.
+            changes.edit(tp, |state| match state.now.leader {
+                BrokerId::NONE => {}
+                leader => state.lead(leader),
+            });
+        }
+    })
+}
+
+/// The record that gives a setting of a node this value, unless it has it.
+pub(super) fn set(image: &MetadataImage, id: BrokerId, key: &str, value: Option<String>) -> Option<MetadataRecord> {
+    let stored = image.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(key));
+    (stored.map(|stored| &**stored) != value.as_deref()).then(|| MetadataRecord::Config {
+        kind: ConfigResourceKind::Broker,
+        resource: id.to_string(),
+        key: key.to_owned(),
+        value,
+    })
+}
+
+/// A changed report, with the changes of partitions that follow from it.
+fn follow(image: &MetadataImage, record: Option<MetadataRecord>, first: impl FnOnce(&mut Changes<'_>)) -> Decision<ControllerResponse> {
+    let mut records = Vec::from_iter(record);
+    if !records.is_empty() {
+        let mut image = image.clone();
+        replay_batch(&mut image, &mut MetadataDelta::default(), &records);
+        let nodes = Nodes::of(&image);
+        let mut changes = Changes::new(&image, &nodes);
+        first(&mut changes);
+        avoid_bad_disks(&mut changes);
+        records.extend(changes.into_records());
+    }
+    Decision { records, answer: ControllerResponse::DiskReported }
+}
+
+/// Applies the table above to all partitions.
+pub(super) fn avoid_bad_disks(changes: &mut Changes<'_>) {
+    let (image, disks) = (changes.image, &changes.nodes.disks);
+    if disks.are_well() {
+        return;
+    }
+
+    for (tp, partition) in image.partitions() {
+        if partition.isr.iter().any(|id| disks.full.contains(id) || disks.damaged.contains(&(*id, tp))) {
+            changes.edit(tp, |state| avoid(state, image.topic_name(tp.topic).is_some_and(|name| is_coordinator_topic(name))));
+        }
+    }
+}
+
+fn avoid(state: &mut ReplicaState<'_>, uses_reserve: bool) {
+    let (nodes, tp, min_isr) = (state.nodes, state.id, state.now.min_isr(state.promise.min_insync_replicas));
+    let active: Vec<BrokerId> = state.now.isr.iter().copied().filter(|id| nodes.is_active(*id)).collect();
+    let is_damaged = |id: BrokerId| nodes.disks.damaged.contains(&(id, tp));
+    let intact = active.iter().filter(|id| !is_damaged(**id) && !nodes.disks.full.contains(id)).count();
+    let isr = state.now.isr.clone();
+    for &id in isr.iter() {
+        if nodes.disks.lacks_room(id, &active, if uses_reserve { min_isr } else { 1 }) || is_damaged(id) && intact >= min_isr {
+            state.leave_isr(id);
+        }
+    }
+    if let Some(better) = nodes.relief(tp, &state.now) {
+        state.lead(better);
+    }
+}

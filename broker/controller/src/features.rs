@@ -1,0 +1,186 @@
+//! The cluster's features (KIP-584), their levels, and the decision to change a finalized level.
+//!
+//! `group.version` is listed only if the API table has ConsumerGroupHeartbeat. `metadata.version` has one level, that of the records this
+//! build writes. Error codes and messages are those of Apache Kafka 4.3.1. Callers: `decide`, `broker` (first registration), ApiVersions.
+
+use std::collections::BTreeMap;
+
+use coreline_wire::api;
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::BrokerId;
+
+use super::decision::Decision;
+use crate::api::{ApiError, FeatureUpdate, UpgradeType};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::record::MetadataRecord;
+
+/// Feature that reports the metadata format to tools.
+pub const METADATA_VERSION_FEATURE: &str = "metadata.version";
+/// Its level: Kafka's 4.1-IV1, the release whose APIs are served.
+pub const METADATA_VERSION: i16 = 27;
+
+/// Feature that lets groups use the new consumer protocol (KIP-848): 1 on, 0 off.
+pub const GROUP_VERSION_FEATURE: &str = "group.version";
+/// Feature that tells clients which protocol of transactions to use: from level 2 on that of KIP-890. Both are served at any level.
+pub const TRANSACTION_VERSION_FEATURE: &str = "transaction.version";
+/// Stored for a `transaction.version` that was set to 0. A level of 0 is not stored, and a cluster without one gets the newest.
+const SWITCHED_OFF: i16 = -1;
+
+/// API key of ConsumerGroupHeartbeat, which `group.version` enables.
+const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
+
+/// A feature that this build supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Feature {
+    /// Its name in Kafka.
+    pub name: &'static str,
+    /// Lowest level.
+    pub min: i16,
+    /// Highest level.
+    pub max: i16,
+    /// Level that a new cluster starts with.
+    pub initial: i16,
+}
+
+/// The supported features, sorted by name.
+pub fn supported() -> impl Iterator<Item = Feature> {
+    let group = Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 };
+    let metadata = Feature { name: METADATA_VERSION_FEATURE, min: METADATA_VERSION, max: METADATA_VERSION, initial: METADATA_VERSION };
+    let group = api::find(CONSUMER_GROUP_HEARTBEAT).map(|_| group);
+    group.into_iter().chain([metadata, Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 }])
+}
+
+/// True when groups may use the new consumer protocol.
+pub fn consumer_groups_enabled(image: &MetadataImage) -> bool {
+    image.feature(GROUP_VERSION_FEATURE).is_some_and(|level| level >= 1)
+}
+
+/// Applies all updates, or returns the first error and applies none. Error messages name this node, `node`.
+pub fn update_features(
+    image: &MetadataImage,
+    updates: &[FeatureUpdate],
+    validate_only: bool,
+    node: BrokerId,
+) -> Decision<Result<(), ApiError>> {
+    // If a name occurs twice, its last entry counts.
+    let by_name: BTreeMap<&str, &FeatureUpdate> = updates.iter().map(|update| (update.name.as_str(), update)).collect();
+    let mut records = Vec::new();
+    for update in by_name.values() {
+        match check(image, update, node) {
+            Err(error) => return Decision { records: Vec::new(), answer: Err(error) },
+            Ok(current) if current != update.level => {
+                let level = if update.name == TRANSACTION_VERSION_FEATURE && update.level == 0 { SWITCHED_OFF } else { update.level };
+                records.push(MetadataRecord::FeatureLevel { name: update.name.clone(), level });
+            }
+            Ok(_) => {}
+        }
+    }
+    if validate_only {
+        records.clear();
+    }
+    Decision { records, answer: Ok(()) }
+}
+
+/// Checks one update and returns the current level.
+fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Result<i16, ApiError> {
+    let refuse = |why: String| {
+        let message = format!("{} cannot go to level {}: {why}", update.name, update.level);
+        Err(ApiError::new(ErrorCode::InvalidUpdateVersion, message))
+    };
+    let current = image.feature(&update.name).unwrap_or(0).max(0);
+    if update.direction == UpgradeType::Unknown {
+        return refuse("the request asks for neither an upgrade nor a downgrade".to_owned());
+    }
+    if update.level < 0 {
+        return refuse("levels begin at 0".to_owned());
+    }
+    let Some(feature) = supported().find(|feature| feature.name == update.name) else {
+        // An unknown feature is refused even if its level stays 0.
+        return refuse(format!("node {node} has no such feature"));
+    };
+    if !(feature.min..=feature.max).contains(&update.level) {
+        let range = if feature.min == feature.max { feature.min.to_string() } else { format!("{}-{}", feature.min, feature.max) };
+        return refuse(format!("node {node} has the level(s) {range}"));
+    }
+    match (update.level.cmp(&current), update.direction) {
+        (std::cmp::Ordering::Less, UpgradeType::Upgrade) => refuse("that is a downgrade, and the request asks for an upgrade".to_owned()),
+        (std::cmp::Ordering::Greater, UpgradeType::SafeDowngrade | UpgradeType::UnsafeDowngrade) => {
+            refuse("that is an upgrade, and the request asks for a downgrade".to_owned())
+        }
+        _ => Ok(current),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::World;
+
+    fn update(name: &str, level: i16, direction: UpgradeType) -> FeatureUpdate {
+        FeatureUpdate { name: name.to_owned(), level, direction }
+    }
+
+    fn ask(world: &World, updates: &[FeatureUpdate]) -> Result<usize, String> {
+        let decision = update_features(&world.image, updates, false, BrokerId::new(1));
+        decision.answer.map(|()| decision.records.len()).map_err(|error| {
+            assert_eq!(error.code, ErrorCode::InvalidUpdateVersion);
+            error.message.unwrap_or_default()
+        })
+    }
+
+    #[test]
+    fn refusals_are_in_kafkas_words() {
+        use UpgradeType::*;
+        let world = World::new();
+        let metadata = METADATA_VERSION_FEATURE;
+        let cases = [
+            (update("no.such", 1, Upgrade), "no.such cannot go to level 1: node 1 has no such feature"),
+            (update("no.such", 0, SafeDowngrade), "no.such cannot go to level 0: node 1 has no such feature"),
+            (update(metadata, 7, UnsafeDowngrade), "metadata.version cannot go to level 7: node 1 has the level(s) 27"),
+            (update(metadata, -1, Upgrade), "metadata.version cannot go to level -1: levels begin at 0"),
+            (
+                update(metadata, 27, Unknown),
+                "metadata.version cannot go to level 27: the request asks for neither an upgrade nor a downgrade",
+            ),
+        ];
+        for (update, words) in cases {
+            assert_eq!(ask(&world, &[update]), Err(words.to_owned()));
+        }
+    }
+
+    #[test]
+    fn the_level_of_now_is_no_change() {
+        let world = World::new();
+        assert_eq!(ask(&world, &[update(METADATA_VERSION_FEATURE, METADATA_VERSION, UpgradeType::Upgrade)]), Ok(0));
+        assert_eq!(ask(&world, &[]), Ok(0));
+    }
+
+    #[test]
+    fn one_bad_update_stops_all() {
+        let world = World::new();
+        let updates =
+            [update(METADATA_VERSION_FEATURE, METADATA_VERSION, UpgradeType::Upgrade), update("no.such", 1, UpgradeType::Upgrade)];
+        assert!(ask(&world, &updates).is_err());
+    }
+
+    #[test]
+    fn group_version_goes_down_and_up_where_it_is_served() {
+        let mut world = World::new();
+        let Some(group) = supported().find(|feature| feature.name == GROUP_VERSION_FEATURE) else {
+            assert!(!consumer_groups_enabled(&world.image), "an unsupported feature is not finalized");
+            return;
+        };
+        assert_eq!(world.image.feature(group.name), Some(group.initial), "a new cluster enables the feature");
+        assert!(ask(&world, &[update(group.name, 0, UpgradeType::Upgrade)]).is_err());
+        assert!(ask(&world, &[update(group.name, 2, UpgradeType::Upgrade)]).is_err());
+        let down = update_features(&world.image, &[update(group.name, 0, UpgradeType::SafeDowngrade)], false, BrokerId::new(1));
+        world.apply(&down.records);
+        assert!(!consumer_groups_enabled(&world.image));
+        assert!(ask(&world, &[update(group.name, 1, UpgradeType::SafeDowngrade)]).is_err(), "a downgrade cannot raise the level");
+        let dry = update_features(&world.image, &[update(group.name, 1, UpgradeType::Upgrade)], true, BrokerId::new(1));
+        assert_eq!((dry.records, dry.answer), (vec![], Ok(())), "validate only");
+        let up = update_features(&world.image, &[update(group.name, 1, UpgradeType::Upgrade)], false, BrokerId::new(1));
+        world.apply(&up.records);
+        assert!(consumer_groups_enabled(&world.image));
+    }
+}

@@ -1,0 +1,77 @@
+//! Decides the ISR changes that leaders ask for (KIP-497, KIP-903).
+//!
+//! A change that names the current partition epoch moves that epoch, even if it is refused. The leader then sees in the image that its
+//! request is settled, and a delayed copy of the request cannot take effect later.
+//!
+//! An ISR of one replica that is not the leader asks for that replica to lead (`partition/succession.rs`). Controllers of earlier releases
+//! read such a request and refuse it.
+
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::BrokerId;
+
+use super::changes::Changes;
+use super::decision::Decision;
+use super::replica_state::{Fitness, Nodes, ReplicaState};
+use crate::api::{ApiError, IsrChange};
+use coreline_metadata::MetadataImage;
+
+/// Returns one result per change, in order.
+pub(super) fn alter_partitions(
+    image: &MetadataImage,
+    broker: BrokerId,
+    broker_epoch: i64,
+    asked: &[IsrChange],
+) -> Decision<Vec<Result<(), ApiError>>> {
+    let nodes = Nodes::of(image);
+    let mut changes = Changes::new(image, &nodes);
+    let one = |change: &IsrChange| {
+        let result = changes.edit(change.partition, |state| {
+            let checked = check(image, state, (broker, broker_epoch), change);
+            if change.partition_epoch == state.now.partition_epoch {
+                state.now.partition_epoch += 1;
+            }
+            checked.map(|isr| state.set_isr(&isr))
+        });
+        result.unwrap_or_else(|| Err(ApiError::new(ErrorCode::UnknownTopicId, format!("Partition {} does not exist.", change.partition))))
+    };
+    let answer = asked.iter().map(one).collect();
+    Decision { records: changes.into_records(), answer }
+}
+
+/// Returns the new ISR.
+fn check(image: &MetadataImage, state: &ReplicaState<'_>, sender: (BrokerId, i64), change: &IsrChange) -> Result<Vec<BrokerId>, ApiError> {
+    let (now, disks) = (&state.now, &state.nodes.disks);
+    let refuse = |code, message: String| Err(ApiError::new(code, message));
+    let is_current = |(id, epoch): (BrokerId, i64)| image.broker(id).is_some_and(|broker| broker.epoch == epoch);
+    if !is_current(sender) {
+        return refuse(ErrorCode::StaleBrokerEpoch, format!("Broker epoch {} of node {} is not the current one.", sender.1, sender.0));
+    }
+    let may_ask = now.leader == sender.0 || change.isr == [sender] && may_take_over(state, sender.0);
+    if !may_ask || now.leader_epoch != change.leader_epoch {
+        return refuse(ErrorCode::FencedLeaderEpoch, format!("The leader is {} in epoch {}.", now.leader, now.leader_epoch));
+    }
+    if now.partition_epoch != change.partition_epoch {
+        return refuse(ErrorCode::InvalidUpdateVersion, format!("The partition epoch is {}.", now.partition_epoch));
+    }
+    let isr: Vec<BrokerId> = now.replicas.iter().copied().filter(|id| change.isr.iter().any(|(member, _)| member == id)).collect();
+    let names_successor = matches!(isr[..], [only] if !now.isr.contains(&only));
+    if isr.len() != change.isr.len() || !(isr.contains(&now.leader) || names_successor) {
+        return refuse(ErrorCode::InvalidRequest, format!("The ISR must have the leader and distinct replicas of {:?}.", now.replicas));
+    }
+    // A member that stays needs no check: fencing or a new registration would have moved the partition epoch.
+    // A damaged replica that is out of the ISR may be emptied at any time.
+    let may_join = |(id, epoch)| image.is_active(id) && is_current((id, epoch)) && !disks.damaged.contains(&(id, change.partition));
+    let is_ineligible = |member: &&(BrokerId, i64)| !(now.isr.contains(&member.0) || may_join(**member));
+    match change.isr.iter().find(is_ineligible) {
+        Some((id, _)) => refuse(ErrorCode::IneligibleReplica, format!("Node {id} is fenced, is stopping, has restarted or is damaged.")),
+        None => Ok(isr),
+    }
+}
+
+/// True if a follower has all committed records, and enough replicas are live to take writes without the leader.
+fn may_take_over(state: &ReplicaState<'_>, id: BrokerId) -> bool {
+    let (now, nodes) = (&state.now, state.nodes);
+    let is_able = |id: BrokerId| nodes.is_active(id) && nodes.fitness(state.id, id) <= Fitness::Drained;
+    let others = now.replicas.iter().filter(|id| **id != now.leader && is_able(**id)).count();
+    now.elr.contains(&id) && is_able(id) && others >= now.min_isr(state.promise.min_insync_replicas)
+}

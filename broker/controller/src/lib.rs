@@ -1,0 +1,55 @@
+//! The controller: turns admin requests and broker events into metadata records.
+//!
+//! `api` has the requests and answers. `decide` and the files it calls are pure functions of image, request, limits and randomness.
+//! The broker's `controller/driver.rs` runs them on the metadata shard, and every shard sends its requests through `client`.
+//!
+//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `reassign` and `maintain` change partitions. They all do so
+//! through `changes`, by the rules of `replica_state`.
+
+pub mod api;
+pub mod broker;
+mod changes;
+pub mod client;
+pub mod client_quota;
+pub mod config;
+#[cfg(test)]
+mod config_tests;
+pub mod decide;
+#[cfg(test)]
+mod decide_tests;
+pub mod decision;
+#[cfg(test)]
+mod disk_tests;
+mod disks;
+pub mod election;
+pub mod features;
+mod isr;
+pub mod limits;
+mod liveness;
+mod maintain;
+#[cfg(test)]
+mod node_tests;
+mod on_behalf;
+pub mod partitions;
+pub mod placement;
+pub mod producer_id;
+pub mod reassign;
+mod registration;
+mod replica_state;
+mod returning;
+pub mod rules;
+pub mod security;
+pub mod security_acls;
+pub mod security_tokens;
+pub mod security_users;
+mod spread;
+#[doc(hidden)]
+pub mod testing;
+pub mod topic;
+
+pub use api::{
+    ApiError, BrokerRegistration, ConfigAlteration, ControllerError, ControllerRequest, ControllerResponse, CreatedTopic, DeletedTopic,
+    IsrChange, NewPartitions, NewTopic, NodeRegistration, QuotaAlteration, TopicSelector,
+};
+pub use client::{ControllerClient, ControllerTransport};
+pub use decision::{ConfigValidator, ControllerLimits, Randomness};

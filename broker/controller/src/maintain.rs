@@ -1,0 +1,103 @@
+//! Decides the work that is due without a request: leaders return or leave drained nodes and bad disks, waiting reassignments start,
+//! decommissioned nodes are emptied and forgotten, and the topics of coordinators grow with the cluster.
+//!
+//! One round reads all partitions and changes a bounded number of them; the rest waits for the next round.
+
+use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
+
+use super::broker::forget;
+use super::changes::Changes;
+use super::decision::{ControllerLimits, Decision};
+use super::disks::avoid_bad_disks;
+use super::reassign::Moves;
+use super::replica_state::Nodes;
+use super::spread::Spread;
+use crate::api::ControllerResponse;
+use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_metadata::{MetadataImage, PartitionImage};
+
+/// Most partitions whose leader one round changes, and most whose replicas it changes.
+const CHANGES_PER_ROUND_MAX: usize = 500;
+
+/// Decides one round.
+pub(super) fn maintain(
+    image: &MetadataImage,
+    steady: &[BrokerId],
+    voters: &[u64],
+    limits: &ControllerLimits,
+) -> Decision<ControllerResponse> {
+    let mut records = Vec::new();
+    if image.is_cluster() {
+        let nodes = Nodes::of(image);
+        let mut changes = Changes::new(image, &nodes);
+        let leaving: Vec<BrokerId> = image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect();
+        move_leaders(&mut changes, if limits.leaders_return { steady } else { &[] });
+        avoid_bad_disks(&mut changes);
+        move_replicas(&mut changes, &leaving, limits);
+        records = changes.into_records();
+        let votes =
+            |id: BrokerId| image.broker(id).and_then(|broker| broker.node.as_ref()).is_some_and(|node| voters.contains(&node.member));
+        for id in leaving.into_iter().filter(|id| !votes(*id)) {
+            records.extend(forget(image, id).unwrap_or_default());
+        }
+    }
+    Decision { records, answer: ControllerResponse::Maintained }
+}
+
+fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId]) {
+    let (image, nodes) = (changes.image, changes.nodes);
+    let better = |tp: TopicPartition, partition: &PartitionImage| {
+        let first = partition.replicas.first().copied().filter(|id| *id != partition.leader && steady.contains(id));
+        nodes.relief(tp, partition).or(first.filter(|id| nodes.is_welcome(tp, partition, *id)))
+    };
+    for (tp, leader) in image.partitions().filter_map(|(tp, partition)| Some((tp, better(tp, partition)?))).take(CHANGES_PER_ROUND_MAX) {
+        changes.edit(tp, |state| state.lead(leader));
+    }
+}
+
+fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &ControllerLimits) {
+    let (image, nodes) = (changes.image, changes.nodes);
+    let staying = image.brokers().count() - leaving.len();
+    let own = [GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].map(|name| image.topic_id(name).zip(limits.coordinator_factor(name, staying)));
+    let own_factor = |topic: TopicId| own.iter().flatten().find(|(id, _)| *id == topic).map(|(_, factor)| *factor);
+    let factor_min = |topic: TopicId| own_factor(topic).unwrap_or(0).min(staying);
+    let is_due = |(tp, partition): &(TopicPartition, &PartitionImage)| {
+        !partition.planned.is_empty()
+            || partition.replicas.iter().any(|id| leaving.contains(id) && !partition.removing.contains(id))
+            || partition.replicas.len() < factor_min(tp.topic) && !partition.is_moving()
+    };
+    let mut due = image.partitions().filter(is_due).peekable();
+    if due.peek().is_none() {
+        return;
+    }
+    let (mut moves, mut spread, mut topic) = (Moves::of(image), Spread::of(image), None);
+    let end = changes.len() + CHANGES_PER_ROUND_MAX;
+    let has_room =
+        |moves: &Moves| image.brokers().any(|node| nodes.is_active(node.id) && !leaving.contains(&node.id) && moves.has_room(node.id));
+    for (tp, partition) in due {
+        if changes.len() == end || !has_room(&moves) {
+            break;
+        }
+        if topic.replace(tp.topic) != Some(tp.topic) {
+            spread.begin(image, tp.topic);
+        }
+        let mut target = partition.target().to_vec();
+        while let Some(place) = target.iter().position(|id| leaving.contains(id)) {
+            match spread.one_more(tp, &target) {
+                Some(other) => target[place] = other,
+                // Only the topics of coordinators shrink with the cluster, as they have grown with it.
+                None if own_factor(tp.topic).is_some() && target.len() > staying.max(1) => drop(target.remove(place)),
+                None => break,
+            }
+        }
+        while target.len() < factor_min(tp.topic)
+            && let Some(other) = spread.one_more(tp, &target)
+        {
+            target.push(other);
+        }
+        let is_new = !partition.planned.is_empty() || target != partition.target();
+        if is_new && moves.admit(partition, &target) {
+            changes.edit(tp, |state| state.move_to(&target));
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Authorizes the requests of clients again, at the controller.
+//!
+//! The node that has received a request may have older rules than the controller, or none. The handler has answered what it refuses, so a
+//! refusal here is rare and concerns the whole request.
+
+use std::sync::Arc;
+
+use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_wire::api::ApiKey;
+use coreline_wire::error_code::ErrorCode;
+
+use super::api::{ApiError, ConfigAlteration, ControllerRequest, TopicSelector};
+use super::decision::ControllerLimits;
+use super::security::SecurityRequest;
+use super::security_tokens::TokenChange;
+use coreline_metadata::access::Witness;
+use coreline_metadata::access::authorizer::{Authorizer, Caller};
+use coreline_metadata::access::gate::Gate;
+use coreline_metadata::config::authorization::{MODE_KEY, Mode};
+use coreline_metadata::image::is_internal_topic;
+use coreline_metadata::{ConfigResourceKind, MetadataImage};
+
+/// Why a client's request is not decided, if there is a reason.
+pub(super) fn refusal<W: Witness>(
+    image: &MetadataImage,
+    caller: &Caller,
+    request: &ControllerRequest,
+    limits: &ControllerLimits,
+) -> Option<ApiError> {
+    let gate = Gate::<W>::of_caller(Authorizer::new(Arc::clone(&limits.policy), image), caller);
+    let topics = |api, names: &mut dyn Iterator<Item = &str>| {
+        let gate = gate.as_for(api);
+        names.filter_map(|name| gate.refusal(ResourceType::Topic, name)).next()
+    };
+    let whole = |api| (!gate.as_for(api).admits()).then_some(ErrorCode::ClusterAuthorizationFailed);
+    let code = match request {
+        ControllerRequest::CreateTopics { topics: all, .. } => topics(ApiKey::CreateTopics, &mut all.iter().map(|topic| &*topic.name)),
+        ControllerRequest::CreatePartitions { topics: all, .. } => topics(ApiKey::CreatePartitions, &mut all.iter().map(|t| &*t.name)),
+        ControllerRequest::DeleteTopics { topics: all } => topics(ApiKey::DeleteTopics, &mut all.iter().filter_map(|t| name_of(image, t))),
+        ControllerRequest::AlterConfigs { resources, .. } => resources.iter().find_map(|alteration| config_refusal(&gate, alteration)),
+        ControllerRequest::AlterClientQuotas { .. } => whole(ApiKey::AlterClientQuotas),
+        ControllerRequest::ElectLeaders { .. } => whole(ApiKey::ElectLeaders),
+        ControllerRequest::Reassign { .. } => whole(ApiKey::AlterPartitionReassignments),
+        ControllerRequest::UpdateFeatures { .. } => whole(ApiKey::UpdateFeatures),
+        ControllerRequest::UnregisterBroker { .. } => whole(ApiKey::UnregisterBroker),
+        ControllerRequest::Security(SecurityRequest::CreateAcls(_)) => whole(ApiKey::CreateAcls),
+        ControllerRequest::Security(SecurityRequest::DeleteAcls(_)) => whole(ApiKey::DeleteAcls),
+        ControllerRequest::Security(SecurityRequest::AlterCredentials(_)) => whole(ApiKey::AlterUserScramCredentials),
+        ControllerRequest::Security(SecurityRequest::Token { change: TokenChange::Create { owner, .. }, user, .. })
+            if user.as_ref() != Some(owner) =>
+        {
+            gate.as_for(ApiKey::CreateDelegationToken).refusal(ResourceType::User, &format!("User:{owner}"))
+        }
+        ControllerRequest::Security(SecurityRequest::Token { .. }) => None,
+        // Only nodes ask for the rest.
+        _ => Some(ErrorCode::ClusterAuthorizationFailed),
+    };
+    code.map(|code| ApiError::new(code, "Not authorized: the ACLs do not allow this."))
+}
+
+/// A node that does not know yet that authorization is on passes on the requests of anonymous clients without saying so.
+pub(super) fn refusal_without_caller(image: &MetadataImage, request: &ControllerRequest) -> Option<ApiError> {
+    use ControllerRequest::*;
+    let is_of_client = match request {
+        // Nodes create the internal ones.
+        CreateTopics { topics, .. } => !topics.iter().all(|topic| is_internal_topic(&topic.name)),
+        DeleteTopics { .. } | CreatePartitions { .. } | AlterConfigs { .. } | AlterClientQuotas { .. } => true,
+        ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } => true,
+        _ => false,
+    };
+    let message = "Authorization is on, and the node that received this request has not said who sent it.";
+    (is_of_client && Mode::stored(image) == Some(Mode::On)).then(|| ApiError::new(ErrorCode::ClusterAuthorizationFailed, message))
+}
+
+fn name_of<'a>(image: &'a MetadataImage, selector: &'a TopicSelector) -> Option<&'a str> {
+    match selector {
+        TopicSelector::Name(name) => Some(name),
+        TopicSelector::Id(id) => image.topic_name(*id).map(|name| &**name),
+    }
+}
+
+fn config_refusal(gate: &Gate<'_, impl Witness>, alteration: &ConfigAlteration) -> Option<ErrorCode> {
+    let (gate, name) = (gate.as_for(ApiKey::AlterConfigs), &alteration.resource.name);
+    // Switching authorization off is worth as much as writing any ACL.
+    let switches = alteration.entries.iter().any(|(key, _)| key == MODE_KEY);
+    match alteration.resource.kind {
+        ConfigResourceKind::Topic => gate.refusal(ResourceType::Topic, name),
+        ConfigResourceKind::Group => gate.refusal(ResourceType::Group, name),
+        _ if switches && !gate.as_for(ApiKey::CreateAcls).admits() => Some(ErrorCode::ClusterAuthorizationFailed),
+        ConfigResourceKind::Broker | ConfigResourceKind::ClientMetrics => gate.refusal(ResourceType::Cluster, CLUSTER_NAME),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::World;
+    use crate::{ControllerResponse, NewTopic};
+    use coreline_metadata::ConfigResource;
+    use coreline_metadata::access::Principal;
+
+    #[test]
+    fn a_node_that_knows_no_rules_gets_nothing_past_the_controller() {
+        let mut world = World::with_topics(&["t"]);
+        world.set(ConfigResource::broker_default(), MODE_KEY, Some("on")).expect("set");
+        let create = |name| ControllerRequest::CreateTopics { topics: vec![NewTopic::with_defaults(name)], validate_only: false };
+        let by = |principal, request| ControllerRequest::OnBehalf {
+            caller: Caller { principal, address: [127, 0, 0, 1].into(), listener: "PLAINTEXT".into(), api_key: 19 },
+            request: Box::new(request),
+        };
+        let delete = ControllerRequest::DeleteTopics { topics: vec![TopicSelector::Id(world.first_of("t").topic)] };
+        let fence = ControllerRequest::FenceBroker { id: 1.into(), epoch: world.epoch(1) };
+        for request in [create("u"), delete.clone(), by(Principal::user("(operator)"), delete.clone()), by(Principal::OPERATOR, fence)] {
+            let decision = world.decide(&request);
+            assert!(decision.records.is_empty() && matches!(decision.answer, ControllerResponse::Refused(_)), "{request:?}");
+        }
+        for request in [create("__consumer_offsets"), by(Principal::OPERATOR, delete)] {
+            assert!(!world.decide(&request).records.is_empty(), "{request:?}");
+        }
+    }
+}

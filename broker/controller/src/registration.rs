@@ -1,0 +1,176 @@
+//! Decides the registration of a node of a cluster: which node it is, and which of its replicas can still be trusted.
+//!
+//! | the directory | its replicas |
+//! |---|---|
+//! | stopped cleanly | have all records |
+//! | stopped uncleanly | have them in class `durable`, and in class `replicated` unless it has booted or lost its shared memory |
+//! | is a restored copy, or calls a replica damaged | may lack records |
+//! | replaces a lost one | are empty |
+//! | returns after another one had its place | may lack records; it leads again where it led last and nobody has since |
+//!
+//! A registration ends the node's previous run: it leaves every ISR, and what it led gets a new leader epoch. Only replicas that have all
+//! records stay eligible as leaders.
+
+use std::collections::BTreeSet;
+
+use coreline_storage::config::DurabilityClass;
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{BrokerId, TopicPartition};
+
+use super::broker::found_cluster;
+use super::changes::Changes;
+use super::decision::{ControllerLimits, Decision, Env};
+use super::disks;
+use super::replica_state::Nodes;
+use crate::api::{ApiError, NodeRegistration};
+use coreline_metadata::config::promise::CLUSTER_WIDE_KEYS;
+use coreline_metadata::disks::DAMAGED_KEY;
+use coreline_metadata::partition::directory_mark;
+use coreline_metadata::planted::planted;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{BrokerImage, ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
+
+/// In a directory's mark: a copy of any age will do.
+const ANY_EPOCH: i64 = -2;
+
+/// Registers a node and answers with its id and broker epoch.
+pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut Env<'_>) -> Decision<Result<(BrokerId, i64), ApiError>> {
+    let id = match identify(image, node) {
+        Ok(id) => id,
+        Err(error) => return Decision { records: Vec::new(), answer: Err(error) },
+    };
+    let previous = image.broker(id).map(AsRef::as_ref);
+    if let Some(same) = previous.filter(|previous| previous.incarnation == node.incarnation && node.damaged.is_empty()) {
+        return Decision { records: Vec::new(), answer: Ok((id, same.epoch)) };
+    }
+    let mut records = found_cluster(image, env.random);
+    records.extend(super::security_acls::first_mode(image, env.limits));
+    if !image.is_cluster() {
+        records.extend(share_settings(image, id, env.limits));
+    }
+    if let Some(previous) = previous {
+        // The shared settings decide what the previous run has promised.
+        let mut image = image.clone();
+        replay_batch(&mut image, &mut MetadataDelta::default(), &records);
+        records.extend(end_previous_run(&image, previous, node));
+        // The files may have been repaired. The new broker epoch voids what leaders know of the node.
+        records.extend(disks::set(&image, id, DAMAGED_KEY, None));
+    }
+    let epoch = (highest_epoch(image) + 1).max(image.position.index as i64 + 1);
+    let (endpoints, rack, facts) = (node.endpoints.clone(), node.rack.clone(), Box::new(node.facts.clone()));
+    records.push(MetadataRecord::RegisterNode { id, incarnation: node.incarnation, epoch, endpoints, rack, facts });
+    Decision { records, answer: Ok((id, epoch)) }
+}
+
+/// The highest broker epoch of all nodes. Every later registration gets a higher one.
+pub(super) fn highest_epoch(image: &MetadataImage) -> i64 {
+    image.brokers().map(|broker| broker.epoch).max().unwrap_or(0)
+}
+
+/// Finds the node's id: the one of its directory, the one it asks for, the one of a fenced node at its address, or a new one.
+fn identify(image: &MetadataImage, node: &NodeRegistration) -> Result<BrokerId, ApiError> {
+    let refuse = |code, message: String| Err(ApiError::new(code, message));
+    if !node.cluster_id.is_empty() && !image.cluster_id.is_empty() && *node.cluster_id != *image.cluster_id {
+        let (own, other) = (&node.cluster_id, &image.cluster_id);
+        let message = format!("the data directory belongs to cluster {own}, but the nodes of --join are cluster {other}");
+        return refuse(ErrorCode::InconsistentClusterId, message);
+    }
+    let facts = || image.brokers().filter_map(|broker| Some((broker, broker.node.as_ref()?)));
+    if let Some((known, was)) = facts().find(|(_, facts)| facts.directory == node.facts.directory) {
+        let id = known.id;
+        return match node.id {
+            Some(asked) if asked != id => {
+                refuse(ErrorCode::InvalidRequest, format!("the data directory is that of node {id}, not {asked}"))
+            }
+            // This may be a copy of the directory of a running node.
+            _ if known.is_active() && was.address != node.facts.address => {
+                refuse(ErrorCode::DuplicateBrokerRegistration, format!("node {id} still runs at {} with this data directory", was.address))
+            }
+            _ => Ok(id),
+        };
+    }
+    let at_address = facts().filter(|(_, facts)| facts.address == node.facts.address).max_by_key(|(broker, _)| broker.epoch);
+    let next = image.brokers().map(|broker| broker.id).chain(image.highest_node_id).max().map_or(Some(1), |id| id.get().checked_add(1));
+    let Some(id) = node.id.or(at_address.map(|(broker, _)| broker.id)).or(next.map(BrokerId::new)).filter(|id| id.get() >= 0) else {
+        return refuse(ErrorCode::InvalidRequest, "cannot choose a node id: set node.id to a free number from 0".to_owned());
+    };
+    const NEXT_STEP: &str = "its records are out of date. To use this machine again, start it with an empty data directory";
+    match image.broker(id) {
+        _ if !image.is_cluster() => Ok(id),
+        None if node.last_epoch >= 0 => {
+            refuse(ErrorCode::BrokerIdNotRegistered, format!("node {id} was taken out of the cluster, and {NEXT_STEP}"))
+        }
+        // At the same address it is a volume that was not mounted.
+        Some(known) if node.last_epoch >= 0 && known.node.as_ref().is_none_or(|now| now.address != node.facts.address) => {
+            super::returning::decide(image, known, [ANY_EPOCH, node.last_epoch].map(|epoch| directory_mark(node.facts.directory, epoch)))
+        }
+        Some(known) if !known.fenced => {
+            let message = format!("node {id} still runs with another data directory; this one takes its place when it has stopped");
+            refuse(ErrorCode::DuplicateBrokerRegistration, message)
+        }
+        _ => Ok(id),
+    }
+}
+
+/// Makes the founder's own values of the cluster-wide settings those of all nodes, in their order of precedence.
+fn share_settings(image: &MetadataImage, founder: BrokerId, limits: &ControllerLimits) -> Vec<MetadataRecord> {
+    let stored = |resource: ConfigResource, key: &str| Some(image.config(&resource)?.get(key)?.to_string());
+    let mut records = Vec::new();
+    for key in CLUSTER_WIDE_KEYS {
+        let mut set = |resource: String, value| {
+            records.push(MetadataRecord::Config { kind: ConfigResourceKind::Broker, resource, key: key.to_owned(), value });
+        };
+        if let Some(own) = stored(ConfigResource::broker(founder), key) {
+            set(String::new(), Some(own));
+            set(founder.to_string(), None);
+        } else if let Some((_, given)) = limits.cluster_wide.iter().find(|(name, _)| *name == key)
+            && stored(ConfigResource::broker_default(), key).is_none()
+        {
+            set(String::new(), Some(given.clone()));
+        }
+    }
+    records
+}
+
+fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRegistration) -> Vec<MetadataRecord> {
+    let id = previous.id;
+    let replaced = previous.node.as_ref().is_some_and(|was| was.directory != node.facts.directory);
+    // A run registers again when it finds damaged replicas.
+    let same_run = previous.incarnation == node.incarnation;
+    let restored = !same_run && node.last_epoch < previous.directory_epochs.served;
+    let same_boot = node.facts.boot_id != [0; 16] && previous.node.as_ref().is_some_and(|was| was.boot_id == node.facts.boot_id);
+    let survives = |class: DurabilityClass| match class {
+        DurabilityClass::Durable => true,
+        DurabilityClass::Replicated => node.clean || same_run || same_boot || planted!(UncleanNodeEligible),
+        DurabilityClass::Memory => node.clean || same_run,
+    };
+    let damaged: BTreeSet<TopicPartition> = node.damaged.iter().copied().collect();
+    let nodes = Nodes::of(image).without(id);
+    let mut changes = Changes::new(image, &nodes);
+    // Any copy of the only replica is better than none. Among several, only the directory as it was last seen is known to be the best.
+    let marks = [ANY_EPOCH, node.last_epoch].map(|epoch| directory_mark(node.facts.directory, epoch));
+    let counts_on_it = |partition: &PartitionImage| {
+        partition.isr.contains(&id) || partition.elr.contains(&id) || partition.last_leader == id || marks.contains(&partition.last_leader)
+    };
+    changes.edit_where(counts_on_it, |tp, state| {
+        if marks.contains(&state.now.last_leader) {
+            let is_best = state.now.replicas.contains(&id) && (!damaged.contains(&tp) || state.now.origin().len() == 1);
+            state.now.last_leader = if is_best { id } else { BrokerId::NONE };
+            return;
+        }
+        let former = image.former_durability.get(&tp.topic).filter(|former| previous.epoch <= former.until_epoch);
+        let spoiled = replaced || restored || damaged.contains(&tp);
+        if !spoiled && survives(state.promise.class) && former.is_none_or(|former| survives(former.class())) {
+            return state.leave_isr(id);
+        }
+        state.distrust(id);
+        // Other replicas may have more than this one now, and an operator may find the lost disk: it must not return as leader by itself.
+        if state.now.last_leader == id && (replaced || spoiled && state.now.replicas.len() > 1) {
+            let epoch = if state.now.origin().len() == 1 { ANY_EPOCH } else { previous.epoch };
+            let absent = previous.node.as_ref().filter(|_| replaced);
+            state.now.last_leader = absent.map_or(BrokerId::NONE, |was| directory_mark(was.directory, epoch));
+        }
+    });
+    changes.into_records()
+}

@@ -1,0 +1,230 @@
+//! The rules for the ISR, the ELR, the leader and the reassignment of one partition. Pure.
+//!
+//! They keep one promise: every member of the ISR and the ELR has all records below the high watermark. It holds because a leader moves
+//! the high watermark only while the ISR has at least min ISR members. A leader from outside both sets is noted as an unclean election.
+
+use std::sync::Arc;
+
+use coreline_wire::ids::{BrokerId, TopicPartition};
+
+use coreline_metadata::config::promise::Promise;
+use coreline_metadata::disks::Disks;
+use coreline_metadata::partition::min_isr;
+use coreline_metadata::planted::planted;
+use coreline_metadata::{MetadataImage, PartitionImage};
+
+/// The nodes as a decision sees them, including its own changes.
+pub(super) struct Nodes {
+    /// The nodes that may be elected, each with the first broker epoch of its directory.
+    active: Vec<(BrokerId, i64)>,
+    /// The nodes that lead only if no other can.
+    drained: Vec<BrokerId>,
+    pub(super) disks: Disks,
+}
+
+/// How well a replica can lead, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fitness {
+    Welcome,
+    Drained,
+    Damaged,
+    Full,
+}
+
+impl Nodes {
+    pub(super) fn of(image: &MetadataImage) -> Nodes {
+        let active = image.brokers().filter(|broker| broker.is_active()).map(|broker| (broker.id, broker.directory_epochs.first));
+        let drained = image.brokers().map(|broker| broker.id).filter(|id| image.is_drained(*id));
+        Nodes { active: active.collect(), drained: drained.collect(), disks: Disks::of(image) }
+    }
+
+    pub(super) fn without(mut self, id: BrokerId) -> Nodes {
+        self.active.retain(|(known, _)| *known != id);
+        self
+    }
+
+    pub(super) fn with(mut self, id: BrokerId, first_epoch: i64) -> Nodes {
+        self.active.push((id, first_epoch));
+        self
+    }
+
+    pub(super) fn is_active(&self, id: BrokerId) -> bool {
+        self.first_epoch(id).is_some()
+    }
+
+    pub(super) fn fitness(&self, tp: TopicPartition, id: BrokerId) -> Fitness {
+        match id {
+            _ if self.disks.full.contains(&id) => Fitness::Full,
+            _ if self.disks.damaged.contains(&(id, tp)) => Fitness::Damaged,
+            _ if self.drained.contains(&id) => Fitness::Drained,
+            _ => Fitness::Welcome,
+        }
+    }
+
+    /// True if the replica is in sync and nothing speaks against its lead.
+    pub(super) fn is_welcome(&self, tp: TopicPartition, partition: &PartitionImage, id: BrokerId) -> bool {
+        partition.isr.contains(&id) && self.is_active(id) && self.fitness(tp, id) == Fitness::Welcome
+    }
+
+    /// A replica in sync that is fitter than the leader.
+    pub(super) fn relief(&self, tp: TopicPartition, partition: &PartitionImage) -> Option<BrokerId> {
+        let present = Some(self.fitness(tp, partition.leader)).filter(|fitness| *fitness != Fitness::Welcome)?;
+        self.best(tp, partition, &partition.isr).filter(|id| self.fitness(tp, *id) < present)
+    }
+
+    /// The best leader among `candidates`: the first of the fittest active ones in the order of the replicas.
+    fn best(&self, tp: TopicPartition, partition: &PartitionImage, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let able = partition.replicas.iter().copied().filter(|id| candidates.contains(id) && self.is_active(*id));
+        able.min_by_key(|id| self.fitness(tp, *id))
+    }
+
+    fn first_epoch(&self, id: BrokerId) -> Option<i64> {
+        self.active.iter().find(|(known, _)| *known == id).map(|(_, epoch)| *epoch)
+    }
+}
+
+/// A partition while a decision changes it.
+pub(super) struct ReplicaState<'a> {
+    pub(super) id: TopicPartition,
+    pub(super) now: PartitionImage,
+    pub(super) promise: Promise,
+    pub(super) nodes: &'a Nodes,
+    /// The leader epoch rises even if the leader stays.
+    new_epoch: bool,
+    unclean: bool,
+}
+
+impl<'a> ReplicaState<'a> {
+    pub(super) fn new(id: TopicPartition, before: &PartitionImage, promise: Promise, nodes: &'a Nodes) -> ReplicaState<'a> {
+        ReplicaState { id, now: before.clone(), promise, nodes, new_epoch: false, unclean: false }
+    }
+
+    /// Replaces the ISR. Those who leave it stay eligible, unless [`ReplicaState::finish`] finds it large enough.
+    pub(super) fn set_isr(&mut self, isr: &[BrokerId]) {
+        let now = &mut self.now;
+        now.elr = select(&now.replicas, |id| !isr.contains(&id) && (now.isr.contains(&id) || now.elr.contains(&id)));
+        now.isr = select(&now.replicas, |id| isr.contains(&id));
+        if now.leader != BrokerId::NONE && !isr.contains(&now.leader) {
+            (now.last_leader, now.leader, self.new_epoch) = (now.leader, BrokerId::NONE, true);
+        }
+    }
+
+    /// Takes a replica that still has its records out of the ISR and the lead.
+    pub(super) fn leave_isr(&mut self, id: BrokerId) {
+        if self.now.isr.contains(&id) {
+            self.set_isr(&select(&self.now.isr, |member| member != id));
+        }
+    }
+
+    /// Takes a replica that may have lost records out of the ISR, the ELR and the lead.
+    pub(super) fn distrust(&mut self, id: BrokerId) {
+        self.leave_isr(id);
+        self.now.elr = select(&self.now.elr, |member| member != id);
+    }
+
+    fn best(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
+        self.nodes.best(self.id, &self.now, candidates)
+    }
+
+    /// Makes a member of the ISR the leader.
+    pub(super) fn lead(&mut self, id: BrokerId) {
+        debug_assert!(self.now.isr.contains(&id), "{id} is elected from outside the ISR {:?}", self.now.isr);
+        (self.now.leader, self.now.last_leader, self.new_epoch) = (id, BrokerId::NONE, true);
+    }
+
+    /// Finds a leader if there is none: from the ISR, else from the ELR. Otherwise the partition waits, unless `unclean` allows a loss or
+    /// nobody is left to wait for and the last leader is back.
+    pub(super) fn elect(&mut self, unclean: bool) {
+        if self.now.leader != BrokerId::NONE {
+            return;
+        }
+        if let Some(id) = self.best(&self.now.isr) {
+            return self.lead(id);
+        }
+        if let Some(id) = self.best(&self.now.elr).or_else(|| self.best(&self.now.replicas).filter(|_| planted!(LeaderFromOutside))) {
+            self.set_isr(&[id]);
+            return self.lead(id);
+        }
+        // A node that is stopping may still be in the ISR.
+        self.set_isr(&[]);
+        let last = Some(self.now.last_leader).filter(|id| self.nodes.is_active(*id) && (unclean || self.now.elr.is_empty()));
+        // The lengths of the logs are unknown here. A replica that is being added, or is on a newer disk, probably has less.
+        let active = self.now.replicas.iter().copied().filter(|id| unclean && self.nodes.is_active(*id));
+        if let Some(id) = last.or_else(|| active.min_by_key(|id| (self.now.adding.contains(id), self.nodes.first_epoch(*id)))) {
+            (self.now.isr, self.now.elr, self.unclean) = (Arc::from([id]), Arc::default(), true);
+            self.lead(id);
+        }
+    }
+
+    /// Starts a reassignment, or replaces the one that runs. Returns false and changes nothing if that would drop the only replicas that
+    /// have all records, which can be those that the replaced reassignment has added. If it would leave fewer of them than min ISR, they
+    /// stay until the new reassignment ends.
+    pub(super) fn move_to(&mut self, target: &[BrokerId]) -> bool {
+        let origin = self.now.origin();
+        let stays = |id: &BrokerId| target.contains(id) || origin.contains(id);
+        let complete: &[BrokerId] = match (&*self.now.isr, &*self.now.elr) {
+            ([], []) if self.now.last_holder().is_none() => &[],
+            ([], []) => &[self.now.last_leader],
+            ([], elr) => elr,
+            (isr, _) => isr,
+        };
+        if !complete.is_empty() && !complete.iter().any(stays) {
+            return false;
+        }
+        let is_eligible = |id: &BrokerId| self.now.isr.contains(id) || self.now.elr.contains(id);
+        let too_few =
+            self.now.replicas.iter().filter(|id| stays(id) && is_eligible(id)).count() < self.now.min_isr(self.promise.min_insync_replicas);
+        let removing = select(&self.now.replicas, |id| !target.contains(&id) && (origin.contains(&id) || too_few && is_eligible(&id)));
+        self.set_replicas(target.iter().chain(&*removing).copied().collect());
+        self.now.adding = select(&self.now.replicas, |id| !origin.contains(&id));
+        (self.now.removing, self.now.planned) = (removing, Arc::default());
+        true
+    }
+
+    /// Ends the reassignment if all added replicas are in sync, and if dropping the others leaves the partition as safe as it was.
+    fn complete_move(&mut self) {
+        let now = &self.now;
+        if !now.is_moving() || !now.adding.iter().all(|id| now.isr.contains(id) || now.removing.contains(id)) {
+            return;
+        }
+        let target = select(&now.replicas, |id| !now.removing.contains(&id));
+        let staying = select(&now.isr, |id| target.contains(&id));
+        let as_before = now.isr.iter().filter(|id| !now.adding.contains(id)).count().min(target.len());
+        if staying.len() >= min_isr(self.promise.min_insync_replicas, target.len()).max(as_before) && self.best(&staying).is_some() {
+            self.set_replicas(target);
+            (self.now.adding, self.now.removing) = (Arc::default(), Arc::default());
+        }
+    }
+
+    fn set_replicas(&mut self, replicas: Arc<[BrokerId]>) {
+        // A new leader epoch ends the fetches of removed replicas.
+        self.new_epoch |= self.now.replicas.iter().any(|id| !replicas.contains(id));
+        self.now.replicas = replicas;
+        self.set_isr(&select(&self.now.isr, |id| self.now.replicas.contains(&id)));
+        if self.now.last_holder().is_some_and(|id| !self.now.replicas.contains(&id)) {
+            self.now.last_leader = BrokerId::NONE;
+        }
+    }
+
+    /// Applies the rules that follow every change, and raises the leader epoch where needed. The partition epoch is the caller's.
+    pub(super) fn finish(mut self) -> PartitionImage {
+        self.elect(self.promise.unclean_leader_election_enable);
+        self.complete_move();
+        self.elect(false);
+        if self.now.isr.len() >= self.now.min_isr(self.promise.min_insync_replicas) && !planted!(ElrKept) {
+            self.now.elr = Arc::default();
+        }
+        if self.new_epoch {
+            self.now.leader_epoch = self.now.leader_epoch.next();
+        }
+        if self.unclean {
+            self.now.unclean_epoch = self.now.leader_epoch;
+        }
+        self.now
+    }
+}
+
+/// The members of a list that pass a test, in its order.
+fn select(list: &[BrokerId], keep: impl Fn(BrokerId) -> bool) -> Arc<[BrokerId]> {
+    if list.iter().any(|id| keep(*id)) { list.iter().copied().filter(|id| keep(*id)).collect() } else { Arc::default() }
+}

@@ -1,0 +1,71 @@
+//! Requests to the controller that concern security, their answers, and the file that decides each. Variants are only added at the end.
+
+use coreline_wire::acl::{Acl, AclFilter};
+use serde::{Deserialize, Serialize};
+
+use super::api::ApiError;
+use super::decision::{Decision, Env};
+use super::security_acls;
+use super::security_tokens::{self, TokenChange};
+use super::security_users::{self, CredentialChange};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::security_users::{Credential, DelegationToken, ScramMechanism};
+
+/// A change of users, tokens or rights.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum SecurityRequest {
+    /// Set and remove SCRAM credentials.
+    AlterCredentials(Vec<CredentialChange>),
+    /// Create, renew or expire a delegation token.
+    Token {
+        /// What to do.
+        change: TokenChange,
+        /// Name of the user who asks; `None` for the operator.
+        user: Option<String>,
+        /// The time of day on the node that received the request, milliseconds since 1970.
+        now_ms: i64,
+    },
+    /// Add access rules.
+    CreateAcls(Vec<Acl>),
+    /// Remove the access rules that any of the filters selects.
+    DeleteAcls(Vec<AclFilter>),
+    /// Make the user of `bootstrap.user.file` an administrator, unless the cluster has used such a file before.
+    Bootstrap {
+        /// Its name.
+        user: String,
+        /// Its credentials.
+        credentials: Vec<(ScramMechanism, Credential)>,
+    },
+}
+
+/// The answer to a [`SecurityRequest`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum SecurityResponse {
+    /// To `AlterCredentials`: one result per distinct user.
+    AlterCredentials(Vec<(String, Result<(), ApiError>)>),
+    /// To `Token`: the token after the change.
+    Token(Result<DelegationToken, ApiError>),
+    /// To `CreateAcls`: one result per rule.
+    CreateAcls(Vec<Result<(), ApiError>>),
+    /// To `DeleteAcls`: the removed rules of each filter.
+    DeleteAcls(Vec<Result<Vec<Acl>, ApiError>>),
+    /// To `Bootstrap`.
+    Bootstrapped,
+}
+
+/// Decides one request.
+pub fn decide(image: &MetadataImage, request: &SecurityRequest, env: &mut Env<'_>) -> Decision<SecurityResponse> {
+    match request {
+        SecurityRequest::CreateAcls(acls) => security_acls::create(&image.security.acls, acls).map(SecurityResponse::CreateAcls),
+        SecurityRequest::DeleteAcls(filters) => security_acls::delete(&image.security.acls, filters).map(SecurityResponse::DeleteAcls),
+        SecurityRequest::AlterCredentials(changes) => {
+            security_users::alter_credentials(&image.security, changes, env.random).map(SecurityResponse::AlterCredentials)
+        }
+        SecurityRequest::Bootstrap { user, credentials } => {
+            Decision { records: security_users::bootstrap(image, user, credentials, env), answer: SecurityResponse::Bootstrapped }
+        }
+        SecurityRequest::Token { change, user, now_ms } => {
+            security_tokens::change(&image.security, change, user.as_deref(), *now_ms, env.random).map(SecurityResponse::Token)
+        }
+    }
+}

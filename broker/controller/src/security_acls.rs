@@ -1,0 +1,148 @@
+//! Decides CreateAcls and DeleteAcls with Kafka's checks, and guards `authorization.mode`.
+
+use std::collections::BTreeSet;
+
+use coreline_wire::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType, WILDCARD, admin_acls};
+use coreline_wire::error_code::ErrorCode;
+
+use super::api::{ApiError, ConfigAlteration};
+use super::decision::{ControllerLimits, Decision, Env};
+use coreline_metadata::config::authorization::{MODE_KEY, Mode};
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::security::SecurityRecord;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
+
+/// Most ACLs of a cluster. Further ones get POLICY_VIOLATION.
+const ACLS_MAX: usize = 100_000;
+/// Most ACLs that one request adds or removes, as in Kafka. Further ones get POLICY_VIOLATION.
+const ACLS_PER_REQUEST_MAX: usize = 10_000;
+/// Most filters of one request, since each may visit all ACLs. Further ones get POLICY_VIOLATION.
+const FILTERS_MAX: usize = 1_000;
+/// Most bytes of name, principal and host of an ACL together. A longer one gets INVALID_REQUEST.
+const ACL_BYTES_MAX: usize = 1024;
+
+/// Returns one result per ACL. One that exists already is no error.
+pub(super) fn create(known: &AclIndex, acls: &[Acl]) -> Decision<Vec<Result<(), ApiError>>> {
+    let mut new = BTreeSet::new();
+    let one = |acl| {
+        check(acl).map_err(|message| ApiError::new(ErrorCode::InvalidRequest, message))?;
+        match known.contains(acl) || new.contains(acl) {
+            true => Ok(()),
+            false if new.len() >= ACLS_PER_REQUEST_MAX => Err(too_many(format!("A request can create {ACLS_PER_REQUEST_MAX} ACLs."))),
+            false if known.len() + new.len() >= ACLS_MAX => Err(too_many(format!("A cluster can have {ACLS_MAX} ACLs."))),
+            false => Ok(_ = new.insert(acl)),
+        }
+    };
+    let answer = acls.iter().map(one).collect();
+    Decision { records: new.into_iter().cloned().map(SecurityRecord::AddAcl).map(MetadataRecord::Security).collect(), answer }
+}
+
+/// Returns for each filter the ACLs that it has removed.
+pub(super) fn delete(known: &AclIndex, filters: &[AclFilter]) -> Decision<Vec<Result<Vec<Acl>, ApiError>>> {
+    let mut room = ACLS_PER_REQUEST_MAX;
+    let one = |(place, filter): (usize, &AclFilter)| {
+        if !filter.is_known() {
+            return Err(ApiError::new(ErrorCode::InvalidRequest, "The filter has an unknown code."));
+        }
+        if place >= FILTERS_MAX {
+            return Err(too_many(format!("A request can have {FILTERS_MAX} filters.")));
+        }
+        let selected: Vec<&Acl> = known.select(filter).take(room + 1).collect();
+        room = room.checked_sub(selected.len()).ok_or_else(|| too_many(format!("A request can remove {ACLS_PER_REQUEST_MAX} ACLs.")))?;
+        Ok(selected.into_iter().cloned().collect())
+    };
+    let answer: Vec<Result<Vec<Acl>, ApiError>> = filters.iter().enumerate().map(one).collect();
+    let gone: BTreeSet<&Acl> = answer.iter().flatten().flatten().collect();
+    Decision { records: gone.into_iter().cloned().map(SecurityRecord::RemoveAcl).map(MetadataRecord::Security).collect(), answer }
+}
+
+/// The records that make a user an administrator; none for the user `*`, whose rules would apply to everybody.
+pub fn admin_records(image: &MetadataImage, user: &str, env: &Env<'_>) -> Vec<MetadataRecord> {
+    if user == WILDCARD {
+        return Vec::new();
+    }
+    create(&image.security.acls, &admin_acls(user, env.limits.policy.defaults.allows_everyone())).records
+}
+
+/// The record that makes this node's mode that of the cluster, if it has none yet. A new cluster whose clients must log in starts with
+/// authorization on. One that was open stays open, so that adding a listener cuts nobody off.
+pub(super) fn first_mode(image: &MetadataImage, limits: &ControllerLimits) -> Option<MetadataRecord> {
+    let is_new = image.cluster_id.is_empty();
+    let mode = limits.policy.given.or((is_new && limits.policy.authenticates).then_some(Mode::On))?;
+    (mode != Mode::Off && Mode::stored(image).is_none()).then(|| MetadataRecord::Config {
+        kind: ConfigResourceKind::Broker,
+        resource: String::new(),
+        key: MODE_KEY.to_owned(),
+        value: Some(mode.word().to_owned()),
+    })
+}
+
+/// The mode is the same on all nodes, and ends only by being set to `off`.
+pub(super) fn check_mode(alteration: &ConfigAlteration) -> Result<(), ApiError> {
+    match alteration.entries.iter().find(|(key, _)| key == MODE_KEY) {
+        Some((_, value)) if alteration.resource != ConfigResource::broker_default() || value.is_none() => Err(ApiError::new(
+            ErrorCode::InvalidRequest,
+            format!("{MODE_KEY} can only be set, and only for all brokers: use `coreline acl mode off|report|on`."),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn check(acl: &Acl) -> Result<(), String> {
+    if acl.resource == ResourceType::Cluster && acl.name != CLUSTER_NAME {
+        Err(format!("An ACL names the cluster as {CLUSTER_NAME}"))
+    } else if acl.name.is_empty() {
+        Err("An ACL needs the name of its resource".to_owned())
+    } else if acl.name.len() + acl.principal.len() + acl.host.len() > ACL_BYTES_MAX {
+        Err(format!("Name, principal and host of an ACL may have {ACL_BYTES_MAX} bytes together"))
+    } else if !acl.principal.contains(':') {
+        Err(format!("A principal is written TYPE:NAME, such as User:alice, not `{}`", acl.principal))
+    } else {
+        Ok(())
+    }
+}
+
+fn too_many(message: String) -> ApiError {
+    ApiError::new(ErrorCode::PolicyViolation, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::acl::{ANY, MATCH, Operation, PatternType};
+
+    use super::*;
+
+    fn reader(name: &str) -> Acl {
+        Acl::allow("User:a", Operation::Read, ResourceType::Topic, name)
+    }
+
+    fn codes<T>(results: &[Result<T, ApiError>]) -> Vec<i16> {
+        results.iter().map(|result| result.as_ref().map_or_else(|error| error.code.code(), |_| 0)).collect()
+    }
+
+    #[test]
+    fn an_invalid_rule_does_not_stop_the_others_and_each_is_written_once() {
+        let invalid = [
+            reader(""),
+            reader(&"n".repeat(2000)),
+            Acl { resource: ResourceType::Cluster, ..reader("c") },
+            Acl { principal: "a".into(), ..reader("t") },
+        ];
+        let decision =
+            create(&[reader("old")].into_iter().collect(), &[&invalid[..], &[reader("old"), reader("new"), reader("new")]].concat());
+        assert_eq!(codes(&decision.answer), [42, 42, 42, 42, 0, 0, 0]);
+        assert_eq!(decision.records, [MetadataRecord::Security(SecurityRecord::AddAcl(reader("new")))]);
+    }
+
+    #[test]
+    fn a_filter_removes_all_that_it_selects_or_nothing() {
+        let any = AclFilter { resource: ANY, pattern: ANY, name: None, principal: None, host: None, operation: ANY, permission: ANY };
+        let named = |pattern| AclFilter { pattern, name: Some("7".into()), ..any.clone() };
+        let others = [reader("*"), Acl { pattern: PatternType::Prefixed, ..reader("7") }];
+        let known = (0..ACLS_PER_REQUEST_MAX).map(|n| reader(&n.to_string())).chain(others).collect();
+        let decision = delete(&known, &[any.clone(), named(0), named(PatternType::Literal.code()), named(ANY), named(MATCH)]);
+        assert_eq!(codes(&decision.answer), [44, 42, 0, 0, 0]);
+        assert_eq!(decision.answer.iter().flatten().map(Vec::len).collect::<Vec<_>>(), [1, 2, 3]);
+        assert_eq!(decision.records.len(), 3);
+    }
+}

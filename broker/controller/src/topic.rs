@@ -1,0 +1,227 @@
+//! Decides the creation and deletion of topics. The checks, their order and their messages are Kafka's.
+//!
+//! The size of the whole request is checked first. Each new topic is then checked in this order: duplicate in the request, forbidden name,
+//! invalid name, existence, collision, configuration, replication factor, number of partitions, size of the cluster, placement. The first
+//! failed check is the topic's answer and does not affect the other topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::TopicId;
+
+use super::decision::{Decision, Env};
+use super::placement::{self, Replicas};
+use super::spread::Spread;
+use crate::api::{ApiError, CreatedTopic, DeletedTopic, NewTopic, TopicSelector};
+use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_metadata::protocol_text;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::topic_name::{self, CLUSTER_METADATA_TOPIC};
+use coreline_metadata::{ConfigResourceKind, MetadataImage};
+
+/// Names and partitions of the earlier topics of the same request.
+#[derive(Default)]
+struct Taken {
+    names: BTreeSet<String>,
+    forms: BTreeMap<String, String>,
+    partitions: usize,
+    /// The load of the nodes, once a topic has needed it.
+    nodes: Option<Spread>,
+}
+
+/// One result per topic, in the request's order.
+pub fn create_topics(
+    image: &MetadataImage,
+    topics: &[NewTopic],
+    validate_only: bool,
+    env: &mut Env<'_>,
+) -> Decision<Vec<Result<CreatedTopic, ApiError>>> {
+    if asked_partitions(topics, env) > env.limits.partitions_per_request_max {
+        return Decision { records: Vec::new(), answer: topics.iter().map(|_| Err(too_many_partitions())).collect() };
+    }
+    let duplicates = duplicates(topics.iter().map(|topic| topic.name.as_str()));
+    let mut records = Vec::new();
+    let mut taken = Taken::default();
+    let mut answer = Vec::with_capacity(topics.len());
+    for topic in topics {
+        let result = if duplicates.contains(topic.name.as_str()) {
+            Err(duplicate_name())
+        } else {
+            create_topic(image, topic, &mut taken, env).map(|(created, its_records)| {
+                records.extend(its_records);
+                created
+            })
+        };
+        answer.push(result);
+    }
+    if validate_only {
+        records.clear();
+    }
+    Decision { records, answer }
+}
+
+/// Total number of partitions in a request. If it is too large, all topics are refused, as in Kafka.
+fn asked_partitions(topics: &[NewTopic], env: &Env<'_>) -> usize {
+    let asked = |topic: &NewTopic| match topic.partitions {
+        _ if !topic.assignments.is_empty() => topic.assignments.len(),
+        -1 => usize::try_from(env.limits.partitions_default).unwrap_or(0),
+        count => usize::try_from(count).unwrap_or(0),
+    };
+    topics.iter().map(asked).fold(0, usize::saturating_add)
+}
+
+fn create_topic(
+    image: &MetadataImage,
+    topic: &NewTopic,
+    taken: &mut Taken,
+    env: &mut Env<'_>,
+) -> Result<(CreatedTopic, Vec<MetadataRecord>), ApiError> {
+    check_name(image, &topic.name, taken)?;
+    let configs = check_configs(image, topic, env)?;
+    let id = env.random.topic_id();
+    let partitions = place(image, topic, id, taken, env)?;
+    let count = partitions.len() as i32;
+    let replication_factor = partitions.first().map_or(0, |replicas| replicas.replicas.len()) as i16;
+
+    taken.partitions += partitions.len();
+    taken.names.insert(topic.name.clone());
+    if topic_name::may_collide(&topic.name) {
+        taken.forms.insert(topic_name::collision_form(&topic.name), topic.name.clone());
+    }
+
+    let mut records = vec![MetadataRecord::Topic { id: id.0, name: topic.name.clone() }];
+    records.extend(configs.iter().map(|(key, value)| MetadataRecord::Config {
+        kind: ConfigResourceKind::Topic,
+        resource: topic.name.clone(),
+        key: key.clone(),
+        value: Some(value.clone()),
+    }));
+    records.extend(partitions.into_iter().enumerate().map(|(index, replicas)| replicas.into_record(id, index as i32)));
+    let created =
+        CreatedTopic { name: topic.name.clone(), id, partitions: count, replication_factor, configs: configs.into_iter().collect() };
+    Ok((created, records))
+}
+
+fn check_name(image: &MetadataImage, name: &str, taken: &Taken) -> Result<(), ApiError> {
+    if name == CLUSTER_METADATA_TOPIC {
+        return Err(ApiError::new(ErrorCode::InvalidRequest, format!("The name {name} is reserved.")));
+    }
+    topic_name::validate(name).map_err(|message| ApiError::new(ErrorCode::InvalidTopicException, message))?;
+    if image.topic_by_name(name).is_some() {
+        return Err(ApiError::new(ErrorCode::TopicAlreadyExists, format!("A topic named '{name}' already exists.")));
+    }
+    // Diverges: two topics of one request must not collide with each other either.
+    let form = topic_name::collision_form(name);
+    let other = image.colliding_topic(name).map(|other| &**other).or_else(|| taken.forms.get(&form).map(String::as_str));
+    if let Some(other) = other {
+        let message = format!("The name '{name}' collides with '{other}': '.' and '_' count as the same");
+        return Err(ApiError::new(ErrorCode::InvalidTopicException, message));
+    }
+    Ok(())
+}
+
+/// Checks the overrides. If a key occurs twice, its last value counts.
+fn check_configs(image: &MetadataImage, topic: &NewTopic, env: &Env<'_>) -> Result<BTreeMap<String, String>, ApiError> {
+    let mut configs = BTreeMap::new();
+    for (key, value) in &topic.configs {
+        let invalid = |message: String| ApiError::new(ErrorCode::InvalidConfig, message);
+        let value = value.as_ref().ok_or_else(|| invalid(protocol_text::null_setting_of_new_topic(key)))?;
+        env.configs.validate_topic_config(key, value).map_err(invalid)?;
+        configs.insert(key.clone(), value.clone());
+    }
+    env.configs.validate_together(image, &configs).map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;
+    Ok(configs)
+}
+
+/// Chooses the replicas of every partition of a new topic.
+fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken, env: &Env<'_>) -> Result<Vec<Replicas>, ApiError> {
+    let limits = env.limits;
+    let room = |count: usize| {
+        // Diverges: Kafka does not limit the number of partitions in the cluster.
+        let in_request = taken.partitions + count;
+        if image.partition_count() + in_request <= limits.partitions_max { Ok(()) } else { Err(too_many_partitions()) }
+    };
+    if !topic.assignments.is_empty() {
+        room(topic.assignments.len())?;
+        return placement::manual(image, topic);
+    }
+    let refuse = |code, message: &str| Err(ApiError::new(code, message));
+    if topic.replication_factor < -1 || topic.replication_factor == 0 {
+        return refuse(ErrorCode::InvalidReplicationFactor, "A topic needs 1 or more replicas; -1 takes the default.");
+    }
+    if topic.partitions < -1 || topic.partitions == 0 {
+        return refuse(ErrorCode::InvalidPartitions, "A topic needs 1 or more partitions; -1 takes the default.");
+    }
+    let count = usize::try_from(topic.partitions).unwrap_or(limits.partitions_default as usize);
+    room(count)?;
+    let nodes = taken.nodes.get_or_insert_with(|| Spread::of(image));
+    let staying = if image.is_cluster() { nodes.len() } else { 1 };
+    let default = limits.coordinator_factor(&topic.name, staying).unwrap_or(limits.factor(staying));
+    placement::spread(image, nodes, id, count, usize::try_from(topic.replication_factor).unwrap_or(default))
+}
+
+/// Diverges: Kafka deletes the topic with the offsets of all groups, and creates it again.
+const KEPT: &str =
+    "__consumer_offsets holds the offsets of all groups and cannot be deleted: delete the groups that are not needed instead.";
+
+/// The same for the topic of transactions.
+const STATE_KEPT: &str = "__transaction_state holds the state of all transactions and cannot be deleted: open ones would never end.";
+
+/// Returns one result per selector, in the request's order. A topic that is selected twice is not deleted.
+pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decision<Vec<DeletedTopic>> {
+    let resolve = |selector: &TopicSelector| match selector {
+        TopicSelector::Name(name) => image.topic_by_name(name),
+        TopicSelector::Id(id) => image.topic(*id),
+    };
+    let mut times: BTreeMap<TopicId, usize> = BTreeMap::new();
+    for topic in topics.iter().filter_map(resolve) {
+        *times.entry(topic.id).or_default() += 1;
+    }
+    // A duplicate selector gets its own error, even if there is no such topic.
+    let mut asked = BTreeMap::new();
+    for selector in topics {
+        *asked.entry(selector).or_insert(0) += 1;
+    }
+    let mut records = Vec::new();
+    let mut answer = Vec::with_capacity(topics.len());
+    for selector in topics {
+        let known = resolve(selector);
+        let twice = asked.get(selector).is_some_and(|times| *times > 1);
+        let result = match (known, selector) {
+            (known, selector) if twice || known.is_some_and(|topic| times.get(&topic.id).is_some_and(|times| *times > 1)) => {
+                Err(match selector {
+                    TopicSelector::Name(_) => duplicate_name(),
+                    TopicSelector::Id(_) => ApiError::new(ErrorCode::InvalidRequest, "The request has this topic id twice."),
+                })
+            }
+            (Some(topic), _) if *topic.name == *GROUP_OFFSETS_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, KEPT)),
+            (Some(topic), _) if *topic.name == *TRANSACTION_STATE_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, STATE_KEPT)),
+            (Some(topic), _) => {
+                records.push(MetadataRecord::RemoveTopic { id: topic.id.0 });
+                Ok(())
+            }
+            (None, TopicSelector::Name(_)) => Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, "The topic does not exist.")),
+            (None, TopicSelector::Id(_)) => Err(ApiError::new(ErrorCode::UnknownTopicId, "No topic has this id.")),
+        };
+        let (name, id) = match selector {
+            TopicSelector::Name(name) => (Some(name.clone()), known.filter(|_| result.is_ok()).map_or(TopicId::ZERO, |topic| topic.id)),
+            TopicSelector::Id(id) => (known.map(|topic| topic.name.to_string()), *id),
+        };
+        answer.push(DeletedTopic { name, id, result });
+    }
+    Decision { records, answer }
+}
+
+/// Names that occur more than once.
+pub(super) fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
+    let mut seen = BTreeSet::new();
+    names.filter(|name| !seen.insert(*name)).collect()
+}
+
+pub(super) fn duplicate_name() -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, "The request names this topic twice.")
+}
+
+pub(super) fn too_many_partitions() -> ApiError {
+    ApiError::new(ErrorCode::PolicyViolation, "These are more partitions than one request may add or the cluster may have.")
+}

@@ -1,0 +1,125 @@
+//! The cluster metadata that consumer groups use: topics by name and id, their partition counts, and settings of individual groups.
+//!
+//! A view of the immutable metadata image; each publication creates a new one.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use coreline_wire::TopicId;
+
+use coreline_metadata::access::authorizer::Sight;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, Publication};
+
+/// The cluster at one position of the metadata log.
+#[derive(Clone)]
+pub struct Cluster(Arc<MetadataImage>);
+
+/// A new view of the cluster and the changes in it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClusterChange {
+    /// The view.
+    pub cluster: Cluster,
+    /// Names of topics that were created, deleted, or got partitions.
+    pub topics: BTreeSet<String>,
+    /// The topics that were deleted.
+    pub deleted: Rc<[DeletedTopic]>,
+    /// Whether topics were created or deleted, so that regular expressions may match other topics.
+    pub names_changed: bool,
+    /// Whether members may see other topics now.
+    pub rights_changed: bool,
+}
+
+/// A deleted topic.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct DeletedTopic {
+    /// Its name. Another topic may have the same name by now.
+    pub name: String,
+    /// Its id.
+    pub id: TopicId,
+}
+
+impl ClusterChange {
+    /// The changes in a publication that concern consumer groups; `None` if it changes neither topics, rights nor settings of groups.
+    pub fn of(publication: &Publication) -> Option<ClusterChange> {
+        let (image, delta) = (&publication.image, &publication.delta);
+        let grown = delta.partitions_created.iter().map(|tp| &tp.topic).collect::<BTreeSet<_>>();
+        let live = delta.topics_created.iter().chain(grown).filter_map(|id| image.topic_name(*id));
+        let topics = live.chain(delta.topics_deleted.values().map(|topic| &topic.name));
+        let topics: BTreeSet<String> = topics.map(|name| name.to_string()).collect();
+        let is_group = |resource: &ConfigResource| resource.kind == ConfigResourceKind::Group;
+        let rights_changed = delta.security_changed || delta.configs_changed.contains(&ConfigResource::broker_default());
+        if topics.is_empty() && !rights_changed && !delta.configs_changed.iter().any(is_group) {
+            return None;
+        }
+        let names_changed = !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty();
+        let deleted = delta.topics_deleted.values().map(|topic| DeletedTopic { name: topic.name.to_string(), id: topic.id }).collect();
+        Some(ClusterChange { cluster: Cluster::new(image.clone()), topics, deleted, names_changed, rights_changed })
+    }
+}
+
+impl Cluster {
+    /// A view of this image.
+    pub fn new(image: Arc<MetadataImage>) -> Self {
+        Cluster(image)
+    }
+
+    /// A topic's id and partition count.
+    pub fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        let topic = self.0.topic_by_name(name)?;
+        Some((topic.id, i32::try_from(topic.partitions.len()).ok()?))
+    }
+
+    /// A topic's name.
+    pub fn name(&self, id: TopicId) -> Option<&str> {
+        self.0.topic_name(id).map(|name| &**name)
+    }
+
+    /// Whether the topic with this id was deleted. False for an id that never existed.
+    pub fn was_removed(&self, id: TopicId) -> bool {
+        self.0.was_removed(id)
+    }
+
+    /// The names of all topics, unordered.
+    pub fn names(&self) -> Vec<Arc<str>> {
+        self.0.topics().map(|topic| topic.name.clone()).collect()
+    }
+
+    /// Those of the names that a member may describe.
+    pub fn visible(&self, sight: &Sight, names: &BTreeSet<String>) -> BTreeSet<String> {
+        let sees = sight.topics(&self.0);
+        names.iter().filter(|name| sees(name)).cloned().collect()
+    }
+
+    /// Position in the metadata log.
+    pub fn version(&self) -> i64 {
+        i64::try_from(self.0.position.index).unwrap_or(i64::MAX)
+    }
+
+    /// A setting of an individual group, if it is set and a number.
+    pub fn group_setting(&self, group: &str, key: &str) -> Option<i32> {
+        let resource = ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) };
+        self.0.config(&resource)?.get(key)?.parse().ok()
+    }
+}
+
+impl Default for Cluster {
+    fn default() -> Self {
+        Cluster(Arc::new(MetadataImage::empty()))
+    }
+}
+
+impl PartialEq for Cluster {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+impl Eq for Cluster {}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Cluster({:?}, {} topics)", self.0.position, self.0.topic_count())
+    }
+}

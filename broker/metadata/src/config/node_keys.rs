@@ -1,0 +1,37 @@
+//! The settings that tell the controller what to do with the nodes of a cluster. They exist only in the metadata log, not in files.
+
+use super::key::{Key, Kind, Spec};
+use crate::disks::{DAMAGED_KEY, FULL_KEY};
+use crate::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
+
+/// The declarations. The controller reads the values through `metadata/node.rs`.
+pub static NODE_KEYS: &[Key] = &[
+    switch(DRAINED_KEY, "The node leads only partitions that have no other replica in sync. Set by `coreline cluster drain`."),
+    switch(
+        DECOMMISSION_KEY,
+        "The node's replicas move to other nodes, and then it is taken out of the cluster. Set by `coreline cluster decommission`.",
+    ),
+    switch(FULL_KEY, "The node refuses records for lack of room, so other replicas lead and are in sync. Only the cluster sets it."),
+    Key {
+        name: DAMAGED_KEY,
+        kind: Kind::String,
+        optional: false,
+        doc: "The replicas that the node cannot read completely, until it has begun to copy them again. Only the cluster sets it.",
+        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
+    },
+    Key {
+        name: VOTERS_KEY,
+        kind: Kind::Int,
+        optional: false,
+        doc: "Voters of the metadata quorum, 3 or 5, as far as there are nodes. Only for all brokers. Set by `coreline cluster quorum voters`.",
+        spec: Spec::new("3").check(three_or_five).dynamic().only_when_set(),
+    },
+];
+
+fn three_or_five(text: &str) -> Result<(), String> {
+    if matches!(text.trim(), "3" | "5") { Ok(()) } else { Err("It takes 3 or 5".to_owned()) }
+}
+
+const fn switch(name: &'static str, doc: &'static str) -> Key {
+    Key { name, kind: Kind::Boolean, optional: false, doc, spec: Spec::new("false").dynamic().only_when_set().of_one_broker() }
+}

@@ -1,0 +1,57 @@
+//! The settings that decide what an acknowledgement promises. In a cluster they come from the metadata log alone.
+//!
+//! Leaders, followers and the controller must agree on them, or a replica that lacks acknowledged records could be elected. So a value
+//! counts per topic or for all nodes, and a node's own file and dynamic settings are ignored. The values of the founding node become those
+//! of the cluster.
+
+use coreline_storage::config::DurabilityClass;
+
+use super::topic::{ConfigMap, ConfigSource, Overrides};
+use super::{Config, Value, durability, registry};
+use crate::partition::MIN_ISR_BY_REPLICAS;
+use crate::{ConfigResource, MetadataImage};
+
+/// Name of the setting, for topics and brokers.
+pub const MIN_ISR_KEY: &str = "min.insync.replicas";
+
+/// The broker settings that no single node of a cluster can have.
+pub const CLUSTER_WIDE_KEYS: [&str; 5] =
+    [MIN_ISR_KEY, "unclean.leader.election.enable", "log.durability.class", "log.flush.interval.messages", "log.flush.interval.ms"];
+
+/// What a topic of a cluster promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Promise {
+    /// The argument of `PartitionImage::min_isr`.
+    pub min_insync_replicas: i32,
+    /// The durability class in force.
+    pub class: DurabilityClass,
+    /// A replica that lacks acknowledged records may be elected without an operator.
+    pub unclean_leader_election_enable: bool,
+}
+
+impl Promise {
+    /// The promise of the topic with this name.
+    pub fn of(image: &MetadataImage, topic: &str) -> Promise {
+        let levels = [image.topic_config(topic), image.config(&ConfigResource::broker_default())];
+        let [own, cluster] = levels.map(|level| level.map(AsRef::as_ref));
+        let value = |name: &str| {
+            let key = registry::topic_key(name)?;
+            let at = |level: Option<&ConfigMap>, name: &str| key.parse(level?.get(name)?).ok();
+            at(own, name).or_else(|| at(cluster, key.synonym()?))
+        };
+        let number = |name: &str| if let Some(Value::Int(number)) = value(name) { Some(number) } else { None };
+        let class = value(durability::KEY).and_then(|class| class.text()).unwrap_or_default();
+        Promise {
+            min_insync_replicas: number(MIN_ISR_KEY).and_then(|number| i32::try_from(number).ok()).unwrap_or(MIN_ISR_BY_REPLICAS),
+            class: durability::of(topic, &class, number("flush.messages") == Some(1) || number("flush.ms") == Some(0)),
+            unclean_leader_election_enable: value("unclean.leader.election.enable") == Some(Value::Bool(true)),
+        }
+    }
+}
+
+/// The cluster-wide settings that this node's file or command line gives.
+pub fn given(config: &Config) -> Vec<(&'static str, String)> {
+    let keys = CLUSTER_WIDE_KEYS.into_iter().filter_map(registry::broker_key);
+    let resolved = keys.map(|key| config.resolve_broker_key(key, &Overrides::default()));
+    resolved.filter(|set| set.source == ConfigSource::StaticBroker).map(|set| (set.key.name, set.value.to_string())).collect()
+}

@@ -1,0 +1,34 @@
+//! The metadata of the cluster as an immutable image, and its publication to all shards.
+//!
+//! `record` has the records of the metadata log, `replay` applies them. `image` is the state, `delta` the changes between two images, and
+//! `publish` sends both to the shards. `topic_name` validates names, and `shared_map` lets consecutive images share unchanged parts.
+//! `partition` is the state of one partition, `node` what only the nodes of a cluster have.
+//!
+//! Beside it stands what controller, coordinators and broker all need: the settings (`config`), who may do what (`access`), the shard of a
+//! partition (`placement`), the claims of transactions (`claim`), fixed texts of the protocol, and the planted bugs.
+
+pub mod access;
+pub mod claim;
+pub mod client_quota;
+pub mod config;
+pub mod delta;
+pub mod disks;
+pub mod image;
+pub mod node;
+pub mod partition;
+pub mod placement;
+pub mod planted;
+pub mod protocol_text;
+pub mod publish;
+pub mod record;
+pub mod replay;
+pub mod security;
+pub mod security_users;
+pub mod shared_map;
+pub mod stored_arc;
+pub mod topic_name;
+
+pub use delta::MetadataDelta;
+pub use image::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, PartitionImage, TopicImage};
+pub use node::NodeFacts;
+pub use publish::{Publication, Publisher};

@@ -1,0 +1,99 @@
+//! Deliberate bugs that the simulation of a cluster and the model of replication must find. A release build has none of them.
+//!
+//! `planted!(Name)` marks the place of a bug. One bug at a time is active, chosen per thread, and only tests choose one.
+
+/// Whether this bug is planted. The `cfg` is that of the crate which asks.
+#[macro_export]
+macro_rules! is_planted {
+    ($bug:ident) => {
+        cfg!(any(test, debug_assertions)) && $crate::planted::bugs::PLANTED.get() == Some($crate::planted::bugs::Bug::$bug)
+    };
+}
+
+pub use is_planted as planted;
+
+/// The list of bugs, and the choice of one.
+pub mod bugs {
+    use std::cell::Cell;
+
+    macro_rules! bugs {
+        ($($(#[doc = $text:literal])+ $name:ident,)+) => {
+            /// A bug that can be planted.
+            #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+            pub enum Bug {
+                $($(#[doc = $text])+ $name,)+
+            }
+
+            /// All of them, in order.
+            pub const ALL: &[Bug] = &[$(Bug::$name),+];
+        };
+    }
+
+    bugs! {
+        /// The high watermark does not wait for a follower that has not subscribed in this epoch.
+        SilentFollowerIgnored,
+        /// A follower reports the end of its log, whether or not its durability class is satisfied.
+        WatermarkByArrivedEnd,
+        /// The high watermark moves below the minimum of in-sync replicas.
+        MinIsrIgnored,
+        /// A replica stops counting when its removal from the ISR is requested.
+        PendingShrinkCounts,
+        /// A replica starts counting only when its admission to the ISR is published.
+        PendingExpansionIgnored,
+        /// The position of a follower counts although its log diverges.
+        DivergingCounts,
+        /// A subscription of another leader epoch is accepted.
+        OldSubscriptionAccepted,
+        /// A replica is admitted with its current broker epoch, not with that of its subscription.
+        StaleBrokerEpochAdmits,
+        /// A replica is admitted at the high watermark, although that is below the start of the epoch.
+        AdmittedBeforeEpochStart,
+        /// A follower truncates at the leader's end of the epoch without looking at its own.
+        OwnEpochEndIgnored,
+        /// A follower truncates at its high watermark, which may be behind the leader's.
+        TruncatedAtWatermark,
+        /// A follower's high watermark is the leader's, whatever its own log has.
+        FollowerWatermarkUnbounded,
+        /// acks=all is answered when the leader alone has the records. This bug and all after it are outside the model of replication.
+        AcknowledgedBeforeFollowers,
+        /// An append that has waited is placed although the lead was lost meanwhile.
+        AppendAfterLostLead,
+        /// Replicas stay eligible although the ISR is large enough for the high watermark to move without them.
+        ElrKept,
+        /// A node stays eligible after a stop that the topic's durability class does not survive.
+        UncleanNodeEligible,
+        /// An eligible replica leads after a start without comparing its log with the others.
+        RestartedLogTrusted,
+        /// Any live replica is elected when no member of the ISR or ELR is live.
+        LeaderFromOutside,
+        /// A node with an empty metadata log returns under the member id of its lost one.
+        MemberIdKept,
+        /// A vote reaches the disk only when its candidate has won.
+        VoteNotFlushed,
+        /// A start applies the whole metadata log, committed or not.
+        AppliedBeforeCommitted,
+        /// A coordinator serves when it has read to the high watermark, although its predecessor may have acknowledged more.
+        CoordinatorHalfLoaded,
+        /// A coordinator outlasts its leader epoch, and its appends are accepted when its node leads again.
+        OldCoordinatorAppends,
+        /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
+        PermitOutlivesMarker,
+        /// A first batch stays in the append queue of its shard while it asks the coordinator.
+        QueueHeldWhileAsking,
+        /// A marker that raises the epoch ends a transaction of that same epoch.
+        EqualEpochEndsTransaction,
+        /// A second copy of a marker is appended, however late it comes.
+        LateMarkerAccepted,
+        /// The fence of a transaction raises the epoch by two.
+        EpochRaisedTwice,
+        /// A transaction is complete when all its markers but one are written.
+        UnparkedOneMarkerEarly,
+        /// The offset of a transaction replaces one that was committed after it.
+        PendingOffsetOrderedByMarker,
+    }
+
+    thread_local! {
+        /// The bug in everything that runs on this thread.
+        pub static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
+    }
+}
