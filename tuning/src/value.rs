@@ -76,15 +76,8 @@ pub fn mask_of(cpus: impl IntoIterator<Item = usize>) -> String {
 
 /// A time in UTC to the minute: `2026-11-22 19:51 UTC`.
 pub fn date(unix_ms: u64) -> String {
-    let (minutes, days) = (unix_ms / 60_000, unix_ms / 86_400_000);
-    // Years begin in March, so that the leap day is the last day; the calendar repeats every 400 years.
-    let shifted = days + 719_468;
-    let (era, day) = (shifted / 146_097, shifted % 146_097);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let (day, month, late) = (day - (153 * month + 2) / 5 + 1, if month < 10 { month + 3 } else { month - 9 }, u64::from(month >= 10));
-    format!("{:04}-{month:02}-{day:02} {:02}:{:02} UTC", era * 400 + year + late, minutes / 60 % 24, minutes % 60)
+    let time = i64::try_from(unix_ms).ok().and_then(chrono::DateTime::from_timestamp_millis);
+    time.map_or_else(|| format!("{unix_ms} ms after 1970"), |time| time.format("%F %R UTC").to_string())
 }
 
 /// The CPUs of a list such as `0-3,8`; `None` for anything else.
@@ -103,25 +96,10 @@ pub fn cpu_list(text: &str) -> Option<Vec<usize>> {
 
 /// The name that is most similar to `text`, for error messages; `None` if more than a third differs. Ignores case.
 pub fn nearest<'a>(names: impl IntoIterator<Item = &'a str>, text: &str) -> Option<&'a str> {
-    let text = text.to_lowercase();
-    let (name, differing) = names.into_iter().map(|name| (name, distance(name, &text))).min_by_key(|(_, differing)| *differing)?;
+    let text: String = text.to_lowercase().chars().take(64).collect();
+    let (name, differing) =
+        names.into_iter().map(|name| (name, strsim::levenshtein(name, &text))).min_by_key(|(_, differing)| *differing)?;
     (differing * 3 <= name.len()).then_some(name)
-}
-
-/// Levenshtein's distance; names are short.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().take(64).collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut corner = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let next = (corner + usize::from(x != *y)).min(row[j] + 1).min(row[j + 1] + 1);
-            corner = row[j + 1];
-            row[j + 1] = next;
-        }
-    }
-    row[b.len()]
 }
 
 /// The value of a knob, from a profile, the command line or its default.

@@ -6,6 +6,8 @@
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 
+use base64::display::Base64Display;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
 /// Number of a partition within its topic, from 0.
@@ -193,19 +195,9 @@ impl TopicId {
     }
 }
 
-const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 impl fmt::Display for TopicId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bits = u128::from_be_bytes(self.0);
-        let mut out = [0u8; 22];
-        // 128 bits = 21 groups of 6 and one of 2, which base64 pads with four zero bits.
-        for (i, slot) in out.iter_mut().enumerate() {
-            let shift = 122 - 6 * i as i32;
-            let group = if shift >= 0 { bits >> shift } else { bits << -shift };
-            *slot = BASE64_URL[(group & 63) as usize];
-        }
-        f.write_str(std::str::from_utf8(&out).unwrap_or("?"))
+        write!(f, "{}", Base64Display::new(&self.0, &URL_SAFE_NO_PAD))
     }
 }
 

@@ -99,14 +99,7 @@ fn told(series: &Series, line: &Line, change: &Change) -> String {
 
 /// The UTC date of milliseconds since 1970.
 fn day(unix_ms: i64) -> String {
-    // Howard Hinnant's civil_from_days: years begin in March, eras of 400 years have 146,097 days.
-    let days = unix_ms.div_euclid(86_400_000) + 719_468;
-    let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month = (5 * of_year + 2) / 153;
-    let (day, month) = (of_year - (153 * month + 2) / 5 + 1, if month < 10 { month + 3 } else { month - 9 });
-    format!("{:04}-{month:02}-{day:02}", year_of_era + era * 400 + i64::from(month <= 2))
+    chrono::DateTime::from_timestamp_millis(unix_ms).map_or_else(|| "unknown day".to_owned(), |time| time.format("%F").to_string())
 }
 
 fn minute(unix_ms: i64) -> String {

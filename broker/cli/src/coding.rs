@@ -1,7 +1,9 @@
 //! Hexadecimal and base64 (both alphabets) encoding and decoding, for formats, topic ids and JSON.
 
-const STANDARD: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-const URL_SAFE: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD, URL_SAFE_NO_PAD};
+use base64::{Engine, alphabet};
+
+const LENIENT: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
 
 /// Lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
@@ -20,40 +22,23 @@ pub fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
 
 /// Standard base64 with padding.
 pub fn base64(bytes: &[u8]) -> String {
-    let mut out = encode(bytes, STANDARD);
-    while !out.len().is_multiple_of(4) {
-        out.push('=');
-    }
-    out
+    STANDARD.encode(bytes)
 }
 
 /// A topic or directory id as Kafka prints it: URL-safe base64 without padding.
 pub fn kafka_id(id: &uuid::Uuid) -> String {
-    encode(id.as_bytes(), URL_SAFE)
-}
-
-fn encode(bytes: &[u8], alphabet: &[u8; 64]) -> String {
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let word = chunk.iter().fold(0u32, |word, byte| word << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        out.extend((0..=chunk.len()).map(|i| char::from(alphabet[(word >> (18 - 6 * i)) as usize & 63])));
-    }
-    out
+    URL_SAFE_NO_PAD.encode(id.as_bytes())
 }
 
 /// Decodes base64 text in either alphabet; padding is optional.
 pub fn from_base64(text: &[u8]) -> Option<Vec<u8>> {
-    let end = text.iter().rposition(|b| *b != b'=').map_or(0, |i| i + 1);
-    if text.len() - end > 2 || end % 4 == 1 {
-        return None;
-    }
-    let digit = |b: &u8| STANDARD.iter().position(|s| s == b).or_else(|| URL_SAFE.iter().position(|s| s == b));
-    let mut out = Vec::with_capacity(end / 4 * 3 + 2);
-    for chunk in text[..end].chunks(4) {
-        let word = chunk.iter().try_fold(0u32, |word, b| Some(word << 6 | digit(b)? as u32))? << (6 * (4 - chunk.len()));
-        out.extend_from_slice(&word.to_be_bytes()[1..chunk.len()]);
-    }
-    Some(out)
+    let text = text.strip_suffix(b"==").or(text.strip_suffix(b"=")).unwrap_or(text);
+    let standard = |byte: &u8| match byte {
+        b'-' => b'+',
+        b'_' => b'/',
+        other => *other,
+    };
+    LENIENT.decode(text.iter().map(standard).collect::<Vec<_>>()).ok()
 }
 
 #[cfg(test)]
