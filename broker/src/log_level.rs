@@ -31,6 +31,18 @@ pub const LOGGERS: &[&str] = &[
     ROOT,
 ];
 
+/// Crates that log under another name, and that name.
+const CRATE_LOGGERS: [(&str, &str); 3] = [
+    ("coreline_controller", "coreline_broker::controller"),
+    ("coreline_coordinator", "coreline_broker::coordinator"),
+    ("coreline_metadata", "coreline_broker::metadata"),
+];
+
+/// A module's path as the log shows it, in two pieces.
+pub fn shown_path(module: &str) -> (&str, &str) {
+    CRATE_LOGGERS.iter().find_map(|(krate, logger)| Some((*logger, module.strip_prefix(krate)?))).unwrap_or((module, ""))
+}
+
 /// A set of levels. [`alter`] and [`describe`] access the levels of the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Levels {
@@ -73,7 +85,8 @@ impl Levels {
 
     /// Module path prefixes with their levels, without [`ROOT`].
     pub fn targets(&self) -> impl Iterator<Item = (&'static str, LevelFilter)> {
-        LOGGERS.iter().filter(|logger| **logger != ROOT).map(|logger| (*logger, self.of(logger)))
+        let own = LOGGERS.iter().filter(|logger| **logger != ROOT).map(|logger| (*logger, *logger));
+        own.chain(CRATE_LOGGERS).map(|(prefix, logger)| (prefix, self.of(logger)))
     }
 }
 
@@ -149,9 +162,21 @@ mod tests {
         assert!(levels.set("coreline_storage", None));
         assert_eq!(levels, Levels::new(LevelFilter::DEBUG));
         assert!(!levels.set("no.such", Some(LevelFilter::INFO)) && !levels.set(ROOT, None));
-        assert_eq!(levels.targets().count(), LOGGERS.len() - 1);
+        assert_eq!(levels.targets().count(), LOGGERS.len() - 1 + CRATE_LOGGERS.len());
         assert!(levels.set(SHARD, Some(LevelFilter::WARN)) && levels.set("coreline_broker::start", Some(LevelFilter::ERROR)));
         assert_eq!((levels.of("coreline_broker::runtime"), levels.of("coreline_broker::start")), (LevelFilter::WARN, LevelFilter::ERROR));
+    }
+
+    #[test]
+    fn the_loggers_of_controller_and_coordinator_reach_their_crates() {
+        let controller = ("coreline_broker::controller", std::any::type_name::<coreline_controller::ApiError>());
+        let coordinator = ("coreline_broker::coordinator", std::any::type_name::<coreline_coordinator::GroupCoordinator>());
+        for (logger, path) in [controller, coordinator] {
+            let mut levels = Levels::new(LevelFilter::INFO);
+            assert!(levels.set(logger, Some(LevelFilter::TRACE)));
+            assert_eq!(levels.targets().find(|(prefix, _)| path.starts_with(prefix)).map(|(_, level)| level), Some(LevelFilter::TRACE));
+            assert_eq!(shown_path(path).0, logger);
+        }
     }
 
     #[test]

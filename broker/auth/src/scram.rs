@@ -76,7 +76,7 @@ pub fn letters(random: &[u8]) -> String {
 }
 
 /// A new salt or nonce.
-pub(crate) fn random_letters() -> Result<String, String> {
+pub fn random_letters() -> Result<String, String> {
     let mut random = [0; SALT_CHARS];
     SystemRandom::new().fill(&mut random).map(|()| letters(&random)).map_err(|_| "the system gives no random numbers".to_owned())
 }

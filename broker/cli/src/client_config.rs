@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::client::sasl;
-use crate::client::security::{PROTOCOL, SecurityProperties};
-use crate::failure::Failure;
 use coreline_text::nearest::nearest;
 use coreline_text::properties;
 use coreline_text::text_file;
+
+use crate::client::sasl;
+use crate::client::security::{PROTOCOL, SecurityProperties};
+use crate::failure::Failure;
 
 /// Largest configuration file, in bytes.
 const FILE_BYTES_MAX: usize = 1 << 20;

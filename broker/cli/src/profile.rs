@@ -16,6 +16,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use coreline_text::text_file;
 use serde::{Deserialize, Serialize};
 
 use crate::client::address;
@@ -24,7 +25,6 @@ use crate::client_config::ClientConfig;
 use crate::failure::Failure;
 use crate::moment::parse_duration;
 use crate::out::{Colour, Out, Row, or_dash};
-use coreline_text::text_file;
 
 /// Largest profiles file, in bytes.
 const FILE_BYTES_MAX: usize = 1 << 20;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use coreline_auth::scram::{self, Hash};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
@@ -18,7 +19,6 @@ use crate::out::{Row, harmless, quoted};
 use crate::outcome::{self, Outcome, report};
 use crate::remote::Session;
 use crate::{acl, password};
-use coreline_auth::scram::{self, Hash};
 
 /// The mechanisms with Kafka's codes. A password is set for both, so that it works with every client.
 const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];

@@ -3,13 +3,13 @@
 //!
 //! Answers keep the order of the request's elements. Callers: handlers, the coordinator, start-up.
 
+use coreline_metadata::access::authorizer::Caller;
+use coreline_metadata::{ConfigResource, Endpoint, NodeFacts};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::security::{SecurityRequest, SecurityResponse};
-use coreline_metadata::access::authorizer::Caller;
-use coreline_metadata::{ConfigResource, Endpoint, NodeFacts};
 
 /// A request to the controller.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

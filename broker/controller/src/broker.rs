@@ -3,15 +3,15 @@
 //! A broker that starts gets a new broker epoch and leads its partitions again. Each start raises the leader epoch of these partitions
 //! (KIP-320): after a crash, offsets of records that were not durable are assigned again, and clients can detect this only by the epoch.
 
+use coreline_metadata::image::PartitionImage;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::decision::{Decision, Randomness};
 use super::features::{self, METADATA_VERSION, METADATA_VERSION_FEATURE, TRANSACTION_VERSION_FEATURE};
 use crate::api::{ApiError, BrokerRegistration, ControllerResponse};
-use coreline_metadata::image::PartitionImage;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
 
 /// Registers a broker. The first registration also sets the cluster id and the feature levels.
 pub fn register(image: &MetadataImage, registration: &BrokerRegistration, random: &mut dyn Randomness) -> Decision<ControllerResponse> {

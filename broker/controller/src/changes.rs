@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use coreline_wire::ids::{TopicId, TopicPartition};
-
-use super::replica_state::{Nodes, ReplicaState};
 use coreline_metadata::config::promise::Promise;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataImage, PartitionImage};
+use coreline_wire::ids::{TopicId, TopicPartition};
+
+use super::replica_state::{Nodes, ReplicaState};
 
 /// The partitions that a decision has changed so far.
 pub(super) struct Changes<'a> {

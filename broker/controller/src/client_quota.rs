@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use coreline_metadata::MetadataImage;
+use coreline_metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaKey, QuotaValues};
+use coreline_metadata::record::MetadataRecord;
 use coreline_wire::error_code::ErrorCode;
 
 use super::decision::Decision;
 use crate::api::{AlteredQuotas, ApiError, QuotaAlteration};
-use coreline_metadata::MetadataImage;
-use coreline_metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaKey, QuotaValues};
-use coreline_metadata::record::MetadataRecord;
 
 /// Returns one result per distinct entity, in the order of first occurrence.
 pub fn alter_client_quotas(image: &MetadataImage, alterations: &[QuotaAlteration], validate_only: bool) -> Decision<Vec<AlteredQuotas>> {

@@ -3,6 +3,13 @@
 //! In a cluster, a change of what a topic promises takes effect on its partitions in the same entry: an ELR that a lower min ISR would let
 //! fall behind is dropped, and a weaker durability class is remembered for the nodes that ran under it.
 
+use coreline_metadata::config::authorization::MODE_KEY;
+use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
+use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY};
+use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage};
 use coreline_storage::config::DurabilityClass;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
@@ -12,13 +19,6 @@ use super::decision::Decision;
 use super::registration::highest_epoch;
 use super::replica_state::Nodes;
 use crate::api::{ApiError, ConfigAlteration};
-use coreline_metadata::config::authorization::MODE_KEY;
-use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
-use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY};
-use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::replay::replay_batch;
-use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage};
 
 /// The settings of a node that hold its own reports. No client changes them.
 const REPORTED_KEYS: [&str; 2] = [FULL_KEY, DAMAGED_KEY];

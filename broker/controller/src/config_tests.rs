@@ -1,7 +1,7 @@
 //! What nodes and tools make of the settings that the controller has stored.
 
 use coreline_metadata::ConfigResource;
-use coreline_metadata::config::effective::{self, stored_notes};
+use coreline_metadata::config::effective::{self, broker_settings, stored_notes};
 use coreline_metadata::config::promise::{MIN_ISR_KEY, Promise};
 use coreline_metadata::config::{Config, Overrides, describe, durability};
 use coreline_storage::config::DurabilityClass;

@@ -3,6 +3,9 @@
 //! A decision reads the image and returns records and an answer; it changes nothing itself. `controller/driver.rs` passes an image that
 //! includes all earlier decisions, committed or not.
 
+use coreline_metadata::MetadataImage;
+use coreline_metadata::access::{NoWitness, Witness};
+
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
@@ -10,8 +13,6 @@ use super::{
     registration, security, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
-use coreline_metadata::MetadataImage;
-use coreline_metadata::access::{NoWitness, Witness};
 
 /// Decides one request.
 pub fn decide(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {

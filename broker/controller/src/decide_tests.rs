@@ -1,5 +1,6 @@
 //! Tables of requests and answers for topics and partitions. Error codes and messages are those of Apache Kafka 4.3.1.
 
+use coreline_metadata::ConfigResource;
 use coreline_wire::error_code::ErrorCode::{
     self, InvalidConfig, InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor, InvalidRequest, InvalidTopicException,
     PolicyViolation, TopicAlreadyExists, UnknownTopicId, UnknownTopicOrPartition,
@@ -8,7 +9,6 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId};
 
 use super::testing::{Seeded, World, broker_ids};
 use crate::api::*;
-use coreline_metadata::ConfigResource;
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
     NewTopic { name: name.to_owned(), partitions, replication_factor, ..NewTopic::default() }

@@ -1,14 +1,14 @@
 //! What the controller decides when disks are full or damaged, and when a data directory returns after another one had its place.
 
+use coreline_metadata::ConfigResource;
+use coreline_metadata::disks::{DAMAGED_KEY, Disks};
+use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 
 use super::node_tests::{empty_disk, maintain, reassign, set_isr, state, three};
 use super::testing::World;
 use crate::api::*;
-use coreline_metadata::ConfigResource;
-use coreline_metadata::disks::{DAMAGED_KEY, Disks};
-use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 
 fn set_full(world: &mut World, id: i32, full: bool) {
     world.submit(&ControllerRequest::ReportRoom { id: BrokerId::new(id), epoch: world.epoch(id), full });

@@ -9,6 +9,11 @@
 
 use std::collections::BTreeSet;
 
+use coreline_metadata::disks::{DAMAGED_KEY, Disks, FULL_KEY};
+use coreline_metadata::image::is_coordinator_topic;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage};
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::changes::Changes;
@@ -16,11 +21,6 @@ use super::decision::Decision;
 use super::liveness::current;
 use super::replica_state::{Nodes, ReplicaState};
 use crate::api::ControllerResponse;
-use coreline_metadata::disks::{DAMAGED_KEY, Disks, FULL_KEY};
-use coreline_metadata::image::is_coordinator_topic;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::replay::replay_batch;
-use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage};
 
 /// Longest list of a node's damaged replicas. Further ones are taken when those have been copied again.
 const LIST_BYTES_MAX: usize = 16 * 1024;

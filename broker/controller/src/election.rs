@@ -2,6 +2,8 @@
 //!
 //! Error codes and messages are those of Apache Kafka 4.3.1.
 
+use coreline_metadata::protocol_text;
+use coreline_metadata::{MetadataImage, TopicImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, PartitionIndex, TopicPartition};
 
@@ -9,8 +11,6 @@ use super::changes::Changes;
 use super::decision::Decision;
 use super::replica_state::Nodes;
 use crate::api::{ApiError, ElectionType, Elections, TopicPartitions};
-use coreline_metadata::protocol_text;
-use coreline_metadata::{MetadataImage, TopicImage};
 
 /// Elects leaders of the named partitions. Without a list, it elects leaders of all partitions that need one.
 pub fn elect_leaders(image: &MetadataImage, kind: ElectionType, topics: Option<&[TopicPartitions]>) -> Decision<Vec<Elections>> {

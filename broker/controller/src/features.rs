@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use coreline_metadata::MetadataImage;
+use coreline_metadata::record::MetadataRecord;
 use coreline_wire::api;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 
 use super::decision::Decision;
 use crate::api::{ApiError, FeatureUpdate, UpgradeType};
-use coreline_metadata::MetadataImage;
-use coreline_metadata::record::MetadataRecord;
 
 /// Feature that reports the metadata format to tools.
 pub const METADATA_VERSION_FEATURE: &str = "metadata.version";

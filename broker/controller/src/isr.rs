@@ -6,6 +6,7 @@
 //! An ISR of one replica that is not the leader asks for that replica to lead (`partition/succession.rs`). Controllers of earlier releases
 //! read such a request and refuse it.
 
+use coreline_metadata::MetadataImage;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 
@@ -13,7 +14,6 @@ use super::changes::Changes;
 use super::decision::Decision;
 use super::replica_state::{Fitness, Nodes, ReplicaState};
 use crate::api::{ApiError, IsrChange};
-use coreline_metadata::MetadataImage;
 
 /// Returns one result per change, in order.
 pub(super) fn alter_partitions(

@@ -2,14 +2,14 @@
 //!
 //! A request with a stale broker epoch changes nothing. A fenced node leads nothing and is in no ISR.
 
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::{BrokerImage, MetadataImage};
 use coreline_wire::ids::BrokerId;
 
 use super::changes::Changes;
 use super::decision::Decision;
 use super::replica_state::Nodes;
 use crate::api::ControllerResponse;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::{BrokerImage, MetadataImage};
 
 /// A node, if this is its broker epoch.
 pub(super) fn current(image: &MetadataImage, id: BrokerId, epoch: i64) -> Option<&BrokerImage> {

@@ -3,6 +3,8 @@
 //!
 //! One round reads all partitions and changes a bounded number of them; the rest waits for the next round.
 
+use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
 use super::broker::forget;
@@ -13,8 +15,6 @@ use super::reassign::Moves;
 use super::replica_state::Nodes;
 use super::spread::Spread;
 use crate::api::ControllerResponse;
-use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
-use coreline_metadata::{MetadataImage, PartitionImage};
 
 /// Most partitions whose leader one round changes, and most whose replicas it changes.
 const CHANGES_PER_ROUND_MAX: usize = 500;

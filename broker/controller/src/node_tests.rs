@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use coreline_metadata::ConfigResource;
+use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
+use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
+use coreline_metadata::record::MetadataRecord;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 
 use super::reassign::MOVES_PER_NODE_MAX;
 use super::testing::{World, broker_ids};
 use crate::api::*;
-use coreline_metadata::ConfigResource;
-use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
-use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
-use coreline_metadata::record::MetadataRecord;
 
 /// Three nodes and the topic `t` on all of them.
 pub(super) fn three() -> World {

@@ -5,6 +5,12 @@
 
 use std::sync::Arc;
 
+use coreline_metadata::access::Witness;
+use coreline_metadata::access::authorizer::{Authorizer, Caller};
+use coreline_metadata::access::gate::Gate;
+use coreline_metadata::config::authorization::{MODE_KEY, Mode};
+use coreline_metadata::image::is_internal_topic;
+use coreline_metadata::{ConfigResourceKind, MetadataImage};
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -13,12 +19,6 @@ use super::api::{ApiError, ConfigAlteration, ControllerRequest, TopicSelector};
 use super::decision::ControllerLimits;
 use super::security::SecurityRequest;
 use super::security_tokens::TokenChange;
-use coreline_metadata::access::Witness;
-use coreline_metadata::access::authorizer::{Authorizer, Caller};
-use coreline_metadata::access::gate::Gate;
-use coreline_metadata::config::authorization::{MODE_KEY, Mode};
-use coreline_metadata::image::is_internal_topic;
-use coreline_metadata::{ConfigResourceKind, MetadataImage};
 
 /// Why a client's request is not decided, if there is a reason.
 pub(super) fn refusal<W: Witness>(
@@ -93,11 +93,12 @@ fn config_refusal(gate: &Gate<'_, impl Witness>, alteration: &ConfigAlteration) 
 
 #[cfg(test)]
 mod tests {
+    use coreline_metadata::ConfigResource;
+    use coreline_metadata::access::Principal;
+
     use super::*;
     use crate::testing::World;
     use crate::{ControllerResponse, NewTopic};
-    use coreline_metadata::ConfigResource;
-    use coreline_metadata::access::Principal;
 
     #[test]
     fn a_node_that_knows_no_rules_gets_nothing_past_the_controller() {

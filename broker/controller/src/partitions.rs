@@ -1,5 +1,9 @@
 //! Decides CreatePartitions. The number of partitions can only increase; any other request is an error, as in Kafka.
 
+use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, is_coordinator_topic};
+use coreline_metadata::protocol_text;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::{MetadataImage, TopicImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 
@@ -8,10 +12,6 @@ use super::placement::{self, Replicas};
 use super::spread::Spread;
 use super::topic::{duplicate_name, duplicates, too_many_partitions};
 use crate::api::{ApiError, NewPartitions};
-use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, is_coordinator_topic};
-use coreline_metadata::protocol_text;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::{MetadataImage, TopicImage};
 
 /// One result per topic, in the request's order.
 pub fn create_partitions(

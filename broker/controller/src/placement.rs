@@ -5,6 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use coreline_metadata::protocol_text;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{MetadataDelta, MetadataImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
@@ -13,10 +17,6 @@ use super::decision::Decision;
 use super::replica_state::Nodes;
 use super::spread::Spread;
 use crate::api::{ApiError, NewTopic};
-use coreline_metadata::protocol_text;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::replay::replay_batch;
-use coreline_metadata::{MetadataDelta, MetadataImage};
 
 /// The replicas of a new partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

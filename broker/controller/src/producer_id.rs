@@ -1,10 +1,11 @@
 //! Allocates blocks of producer ids. A broker assigns the ids of its block by itself; ids left over at a restart are never used.
 
-use super::decision::Decision;
-use crate::api::ControllerResponse;
 use coreline_metadata::MetadataImage;
 use coreline_metadata::record::MetadataRecord;
 use coreline_wire::ids::BrokerId;
+
+use super::decision::Decision;
+use crate::api::ControllerResponse;
 
 /// Number of ids in a block, as in Kafka.
 pub const BLOCK_LEN: i32 = 1000;

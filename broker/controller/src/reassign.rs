@@ -6,6 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coreline_metadata::image::is_coordinator_topic;
+use coreline_metadata::protocol_text;
+use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
@@ -14,9 +17,6 @@ use super::decision::Decision;
 use super::placement;
 use super::replica_state::Nodes;
 use crate::api::{ApiError, Reassignment};
-use coreline_metadata::image::is_coordinator_topic;
-use coreline_metadata::protocol_text;
-use coreline_metadata::{MetadataImage, PartitionImage};
 
 /// Most reassignments that add a replica to one node at a time.
 pub(super) const MOVES_PER_NODE_MAX: usize = 64;

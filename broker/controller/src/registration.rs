@@ -13,6 +13,13 @@
 
 use std::collections::BTreeSet;
 
+use coreline_metadata::config::promise::CLUSTER_WIDE_KEYS;
+use coreline_metadata::disks::DAMAGED_KEY;
+use coreline_metadata::partition::directory_mark;
+use coreline_metadata::planted::planted;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{BrokerImage, ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
 use coreline_storage::config::DurabilityClass;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
@@ -23,13 +30,6 @@ use super::decision::{ControllerLimits, Decision, Env};
 use super::disks;
 use super::replica_state::Nodes;
 use crate::api::{ApiError, NodeRegistration};
-use coreline_metadata::config::promise::CLUSTER_WIDE_KEYS;
-use coreline_metadata::disks::DAMAGED_KEY;
-use coreline_metadata::partition::directory_mark;
-use coreline_metadata::planted::planted;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::replay::replay_batch;
-use coreline_metadata::{BrokerImage, ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
 
 /// In a directory's mark: a copy of any age will do.
 const ANY_EPOCH: i64 = -2;

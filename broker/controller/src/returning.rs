@@ -3,11 +3,11 @@
 //! The other one may be its successor on purpose, or a new machine that happened to get its address. The directory gets its place back
 //! if a partition waits for its records, and is never advised to be emptied while one might.
 
+use coreline_metadata::{BrokerImage, MetadataImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 
 use super::api::ApiError;
-use coreline_metadata::{BrokerImage, MetadataImage};
 
 /// `marks` are the values of `last_leader` that stand for the returning directory. The node repeats its request after a
 /// `DuplicateBrokerRegistration`, and ends after any other error.

@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::decision::{ConfigValidator, ControllerLimits};
 use coreline_metadata::MetadataImage;
 use coreline_metadata::access::authorizer::Policy;
 use coreline_metadata::config::{Config, Source, alter, promise};
+
+use super::decision::{ConfigValidator, ControllerLimits};
 
 /// The topic configurations of the registry. Where a topic has no override, this broker's configuration applies.
 #[derive(Clone, Debug)]

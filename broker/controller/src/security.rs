@@ -1,5 +1,7 @@
 //! Requests to the controller that concern security, their answers, and the file that decides each. Variants are only added at the end.
 
+use coreline_metadata::MetadataImage;
+use coreline_metadata::security_users::{Credential, DelegationToken, ScramMechanism};
 use coreline_wire::acl::{Acl, AclFilter};
 use serde::{Deserialize, Serialize};
 
@@ -8,8 +10,6 @@ use super::decision::{Decision, Env};
 use super::security_acls;
 use super::security_tokens::{self, TokenChange};
 use super::security_users::{self, CredentialChange};
-use coreline_metadata::MetadataImage;
-use coreline_metadata::security_users::{Credential, DelegationToken, ScramMechanism};
 
 /// A change of users, tokens or rights.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use coreline_metadata::config::authorization::{MODE_KEY, Mode};
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::security::SecurityRecord;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use coreline_wire::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType, WILDCARD, admin_acls};
 use coreline_wire::error_code::ErrorCode;
 
 use super::api::{ApiError, ConfigAlteration};
 use super::decision::{ControllerLimits, Decision, Env};
-use coreline_metadata::config::authorization::{MODE_KEY, Mode};
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::security::SecurityRecord;
-use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 
 /// Most ACLs of a cluster. Further ones get POLICY_VIOLATION.
 const ACLS_MAX: usize = 100_000;

@@ -1,5 +1,8 @@
 //! Decides the creation, renewal and expiry of delegation tokens (KIP-48).
 
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::security::{SecurityImage, SecurityRecord};
+use coreline_metadata::security_users::{DelegationToken, UserId};
 use coreline_wire::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
@@ -7,9 +10,6 @@ use super::api::ApiError;
 use super::decision::{Decision, Randomness};
 use super::security_users::first_secret;
 use crate::limits::{TOKEN_RENEWERS_MAX, TOKENS_MAX, TOKENS_PER_USER_MAX, USER_NAME_BYTES_MAX};
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::security::{SecurityImage, SecurityRecord};
-use coreline_metadata::security_users::{DelegationToken, UserId};
 
 /// What to do with a token. The caller has applied the settings to the periods, which are milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_auth::secret::Secret;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::security::{SecurityImage, SecurityRecord};
+use coreline_metadata::security_users::{Credential, ScramMechanism, UserId};
 use coreline_wire::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
@@ -9,11 +14,6 @@ use super::api::ApiError;
 use super::decision::{Decision, Env, Randomness};
 use super::security_acls::admin_records;
 use crate::limits::{SCRAM_ITERATIONS, SCRAM_SALT_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX};
-use coreline_auth::secret::Secret;
-use coreline_metadata::MetadataImage;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::security::{SecurityImage, SecurityRecord};
-use coreline_metadata::security_users::{Credential, ScramMechanism, UserId};
 
 /// The change of one credential, not yet validated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

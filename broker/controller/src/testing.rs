@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, NodeFacts, PartitionImage};
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::decide::decide;
@@ -10,9 +13,6 @@ use crate::api::{
     ApiError, BrokerRegistration, ConfigAlteration, ControllerRequest, ControllerResponse, CreatedTopic, IsrChange, NewTopic,
     NodeRegistration,
 };
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::replay::replay_batch;
-use coreline_metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, NodeFacts, PartitionImage};
 
 /// SplitMix64, a small random number generator.
 pub struct Seeded(pub u64);

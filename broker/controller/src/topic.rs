@@ -6,6 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_metadata::protocol_text;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::topic_name::{self, CLUSTER_METADATA_TOPIC};
+use coreline_metadata::{ConfigResourceKind, MetadataImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::TopicId;
 
@@ -13,11 +18,6 @@ use super::decision::{Decision, Env};
 use super::placement::{self, Replicas};
 use super::spread::Spread;
 use crate::api::{ApiError, CreatedTopic, DeletedTopic, NewTopic, TopicSelector};
-use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
-use coreline_metadata::protocol_text;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::topic_name::{self, CLUSTER_METADATA_TOPIC};
-use coreline_metadata::{ConfigResourceKind, MetadataImage};
 
 /// Names and partitions of the earlier topics of the same request.
 #[derive(Default)]

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use coreline_metadata::claim::Claim;
 use coreline_wire::ids::ProducerId;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::compression::{self, CompressionError};
@@ -10,7 +11,6 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchBuilder, BatchError, Batches, Compression, Origin, Records, ValidBatch};
 
 use super::machine::{Encoded, LogRecord, Machine, Transactional};
-use coreline_metadata::claim::Claim;
 
 /// Number of records that the machine cannot use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -115,9 +115,10 @@ fn payload(batch: &ValidBatch) -> Result<Cow<'_, [u8]>, ReadError> {
 
 #[cfg(test)]
 mod tests {
+    use coreline_metadata::claim::{Cause, Marker, Moment, Permit, Producer};
+
     use super::*;
     use crate::group::record::Record;
-    use coreline_metadata::claim::{Cause, Marker, Moment, Permit, Producer};
 
     fn record(group: &str) -> Record {
         Record::Group { group: group.into(), value: None }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use coreline_metadata::config::Config;
 use coreline_wire::record::Compression;
 
 use super::group::Assignor;
-use coreline_metadata::config::Config;
 
 /// Settings for reading and writing a coordinator's topic. Fixed while the driver runs.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -21,21 +21,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use calls::Caller;
+use coreline_metadata::Publication;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_channel::oneshot;
 use hashbrown::HashMap;
+use loading::Loading;
+use timers::TimerLoop;
+use writes::Queued;
 
 use super::config::DriverConfig;
 use super::leadership::Leadership;
 use super::machine::{Action, Event, Machine, Token};
 use super::timer::TimerSet;
 use super::{CoordinatorLog, Runtime};
-use calls::Caller;
-use coreline_metadata::Publication;
-use loading::Loading;
-use timers::TimerLoop;
-use writes::Queued;
 
 /// A coordinator of this node. Lives on the metadata shard; clones share it.
 pub struct Driver<M: Machine, L: CoordinatorLog, R: Runtime> {

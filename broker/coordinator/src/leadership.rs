@@ -50,10 +50,11 @@ impl Leadership {
 mod tests {
     use std::sync::Arc;
 
+    use coreline_metadata::restore::Restore;
+    use coreline_metadata::{MetadataDelta, MetadataImage, PartitionImage, TopicImage};
     use coreline_wire::TopicId;
 
     use super::*;
-    use coreline_metadata::{MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 
     fn image(leaders: &[(i32, i32)]) -> MetadataImage {
         let mut image = MetadataImage::empty();
@@ -62,10 +63,8 @@ mod tests {
             let partition = |(leader, leader_epoch): &(i32, i32)| {
                 PartitionImage::new(&both, &both, BrokerId::new(*leader), LeaderEpoch::new(*leader_epoch))
             };
-            image
-                .topics
-                .insert(id, Arc::new(TopicImage { id, name: Arc::from(name), partitions: leaders.iter().map(partition).collect() }));
-            image.topic_ids.insert(Arc::from(name), id);
+            let topic = TopicImage { id, name: Arc::from(name), partitions: leaders.iter().map(partition).collect() };
+            assert!(Restore(&mut image).add_topic(topic));
         }
         image
     }

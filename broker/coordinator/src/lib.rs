@@ -20,7 +20,7 @@ pub mod group;
 pub mod leadership;
 pub mod machine;
 pub mod messages;
-pub mod messages_admin;
+mod messages_admin;
 pub mod partition;
 mod timer;
 pub mod transaction;

@@ -11,11 +11,11 @@ use std::fmt::{Debug, Display};
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_metadata::claim::Claim;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, ProducerId};
 
 use super::Now;
-use coreline_metadata::claim::Claim;
 
 /// A coordinator of one node. It makes decisions; only records change its view of the log.
 pub trait Machine: Debug + Sized + 'static {

@@ -49,8 +49,9 @@ pub struct MetadataImage {
     pub(crate) features: Arc<BTreeMap<Arc<str>, i16>>,
     pub(crate) client_quotas: Arc<ClientQuotas>,
     /// Highest id that a node of the cluster has had, so that none is given twice; `None` while the node runs alone.
-    pub(crate) highest_node_id: Option<BrokerId>,
-    pub(crate) former_durability: Arc<BTreeMap<TopicId, FormerDurability>>,
+    pub highest_node_id: Option<BrokerId>,
+    /// The weaker classes that topics had before their present ones.
+    pub former_durability: Arc<BTreeMap<TopicId, FormerDurability>>,
     pub(crate) partition_count: usize,
     pub(crate) removed_topics: RemovedTopics,
 }
@@ -192,6 +193,11 @@ impl BucketKey for ConfigResource {
 }
 
 impl MetadataImage {
+    /// The image without its position and controller, to compare what two logs hold.
+    pub fn content(&self) -> Self {
+        Self { position: ImagePosition::default(), controller_id: BrokerId::new(0), ..self.clone() }
+    }
+
     /// True if the replayed part of the metadata log removed this topic. Topic ids are never reused.
     pub fn was_removed(&self, id: TopicId) -> bool {
         self.removed_topics.newest.contains(&id)

@@ -22,10 +22,11 @@ pub mod protocol_text;
 pub mod publish;
 pub mod record;
 pub mod replay;
+pub mod restore;
 pub mod security;
 pub mod security_users;
 pub mod shared_map;
-pub mod stored_arc;
+mod stored_arc;
 pub mod topic_name;
 
 pub use delta::MetadataDelta;

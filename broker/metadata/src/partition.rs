@@ -54,7 +54,7 @@ impl PartitionImage {
     }
 
     /// A new partition that shares its lists.
-    pub(crate) fn of(replicas: Arc<[BrokerId]>, isr: Arc<[BrokerId]>, leader: BrokerId, leader_epoch: LeaderEpoch) -> PartitionImage {
+    pub fn of(replicas: Arc<[BrokerId]>, isr: Arc<[BrokerId]>, leader: BrokerId, leader_epoch: LeaderEpoch) -> PartitionImage {
         PartitionImage {
             replicas,
             isr,

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use coreline_auth::secret::Secret;
 use coreline_wire::acl::{Acl, AclIndex};
 use serde::{Deserialize, Serialize};
 
 use super::security_users::{Credential, DelegationToken, ScramMechanism, User, UserId};
 use super::shared_map::SharedMap;
-use coreline_auth::secret::Secret;
 
 /// One fact about users or their rights.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

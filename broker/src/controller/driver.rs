@@ -235,7 +235,7 @@ impl Controller {
         let image = self.0.log.image();
         debug_assert!(
             image.position.quorum_epoch != decided.position.quorum_epoch
-                || MetadataImage { position: image.position, controller_id: image.controller_id, ..decided } == *image,
+                || decided.content() == image.content(),
             "the applied image differs from the decided one"
         );
         self.0.publishing.reached(image.position.index).await;
@@ -281,13 +281,14 @@ impl Randomness for SystemRandom {
 
 #[cfg(test)]
 mod tests {
+    use coreline_wire::ids::BrokerId;
+    use futures_lite::future::{block_on, poll_once, zip};
+
     use super::*;
     use crate::controller::testing::{FewConfigs, Seeded};
     use crate::controller::{BrokerRegistration, NewTopic};
     use crate::metadata::{Endpoint, Publication};
     use crate::purgatory::Watermark;
-    use coreline_wire::ids::BrokerId;
-    use futures_lite::future::{block_on, poll_once, zip};
 
     /// A log in memory. It commits at once, fails on request, and records its entries and publications.
     struct Memory {

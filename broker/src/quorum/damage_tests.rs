@@ -33,7 +33,7 @@ async fn start(root: &Path, salt: u64) -> Result<QuorumHandle<GlommioDisk>, Quor
 }
 
 fn plain(image: &MetadataImage) -> MetadataImage {
-    MetadataImage { position: Default::default(), controller_id: BrokerId::new(0), ..image.clone() }
+    image.content()
 }
 
 /// Creates quorum files with both snapshots and returns the image after each change. With `all_in_snapshot`, the log has only the vote.

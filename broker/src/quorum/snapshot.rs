@@ -19,8 +19,9 @@ use super::stored::{StoredLogId, StoredMembershipConfig};
 use crate::metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaValues};
 use crate::metadata::image::{ConfigMap, PartitionImage};
 use crate::metadata::node::DirectoryEpochs;
+use crate::metadata::restore::Restore;
 use crate::metadata::security::SecurityRecord;
-use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage, topic_name};
+use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage};
 
 /// Newest version of the content that this build reads and writes.
 pub const CONTENT_VERSION: u32 = 3;
@@ -156,40 +157,31 @@ impl SnapshotContent {
 
     /// Builds the image. The error message describes a contradiction in the content.
     pub fn to_image(&self) -> Result<MetadataImage, String> {
-        let mut image = MetadataImage {
-            position: ImagePosition { quorum_epoch: self.quorum_epoch, index: self.index },
-            cluster_id: Arc::from(self.cluster_id.as_str()),
-            next_producer_id: ProducerId::new(self.next_producer_id),
-            ..MetadataImage::empty()
-        };
-        let brokers: BTreeMap<_, _> = self.brokers.iter().map(|broker| (BrokerId::new(broker.id), Arc::new(load_broker(broker)))).collect();
-        image.brokers = Arc::new(brokers);
+        let mut image = MetadataImage::empty();
+        image.position = ImagePosition { quorum_epoch: self.quorum_epoch, index: self.index };
+        image.cluster_id = Arc::from(self.cluster_id.as_str());
+        image.next_producer_id = ProducerId::new(self.next_producer_id);
+        let mut restore = Restore(&mut image);
+        restore.brokers().extend(self.brokers.iter().map(|broker| (BrokerId::new(broker.id), Arc::new(load_broker(broker)))));
+        restore.features().extend(self.features.iter().map(|(name, level)| (Arc::from(name.as_str()), *level)));
         for stored in &self.topics {
-            let topic = load_topic(stored)?;
-            let (id, name) = (topic.id, Arc::clone(&topic.name));
-            image.partition_count += topic.partitions.len();
-            if topic_name::may_collide(&name) {
-                image.topic_forms.insert(Arc::from(topic_name::collision_form(&name)), Arc::clone(&name));
-            }
-            let twice = image.topic_ids.insert(name, id).is_some() | image.topics.insert(id, Arc::new(topic)).is_some();
-            if twice {
+            if !restore.add_topic(load_topic(stored)?) {
                 return Err(format!("topic {} is in the metadata snapshot twice", stored.name));
             }
         }
         for stored in &self.configs {
             if stored.kind == CLIENT_QUOTAS {
                 let (entity, values) = load_quotas(stored)?;
-                Arc::make_mut(&mut image.client_quotas).insert(entity, values);
+                restore.add_quotas(entity, values);
                 continue;
             }
             let kind = ConfigResourceKind::from_code(stored.kind)
                 .ok_or_else(|| format!("unknown kind {} of configuration resource in the metadata snapshot", stored.kind))?;
             let overrides: ConfigMap =
                 stored.overrides.iter().map(|(key, value)| (Arc::from(key.as_str()), Arc::from(value.as_str()))).collect();
-            image.configs.insert(ConfigResource { kind, name: Arc::from(stored.name.as_str()) }, Arc::new(overrides));
+            restore.add_config(ConfigResource { kind, name: Arc::from(stored.name.as_str()) }, overrides);
         }
         image.forget_removed();
-        image.features = Arc::new(self.features.iter().map(|(name, level)| (Arc::from(name.as_str()), *level)).collect());
         if let Some(cluster) = &self.cluster {
             cluster.add_to(&mut image)?;
         }

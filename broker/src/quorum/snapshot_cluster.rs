@@ -6,6 +6,7 @@ use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::node::{DirectoryEpochs, FormerDurability};
+use crate::metadata::restore::Restore;
 use crate::metadata::{MetadataImage, NodeFacts, PartitionImage};
 
 /// What version 1 has no place for.
@@ -55,14 +56,14 @@ impl ClusterContent {
     pub(super) fn add_to(&self, image: &mut MetadataImage) -> Result<(), String> {
         image.highest_node_id = self.highest_node_id;
         image.former_durability = Arc::new(self.former_durability.iter().copied().collect());
+        let mut restore = Restore(image);
         for node in &self.nodes {
-            let broker = Arc::make_mut(&mut image.brokers).get_mut(&node.id);
+            let broker = restore.brokers().get_mut(&node.id);
             let broker = Arc::make_mut(broker.ok_or_else(|| format!("node {} in the metadata snapshot is not registered", node.id))?);
             (broker.leaving, broker.node, broker.directory_epochs) = (node.leaving, node.facts.clone(), node.directory_epochs);
         }
         for (tp, state) in &self.partitions {
-            let topic = image.topics.get_mut(&tp.topic).map(Arc::make_mut);
-            let partition = topic.and_then(|topic| topic.partitions.get_mut(usize::try_from(tp.partition).ok()?));
+            let partition = restore.partition(*tp);
             *partition.ok_or_else(|| format!("partition {tp} in the metadata snapshot belongs to no topic"))? = state.clone();
         }
         Ok(())

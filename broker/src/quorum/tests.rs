@@ -21,8 +21,7 @@ async fn start(root: &Path, config: QuorumConfig) -> Result<QuorumHandle<Glommio
 
 /// Compares two images without their log position and controller id.
 fn same(a: &MetadataImage, b: &MetadataImage) -> bool {
-    let plain = |image: &MetadataImage| MetadataImage { position: Default::default(), controller_id: BrokerId::new(0), ..image.clone() };
-    plain(a) == plain(b)
+    a.content() == b.content()
 }
 
 #[test]

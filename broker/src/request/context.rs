@@ -7,6 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use coreline_metadata::access::{Origin, Who};
+
 use super::principal::Principal;
 use crate::config::Protocol;
 use crate::quota::shard::{QuotaClient, ResolvedCell};

@@ -1,11 +1,11 @@
 //! Makes credentials: from a password, from the salted password that a client sends, and for users who do not exist.
 
 use coreline_auth::scram::{Hash, SALT_CHARS, letters};
+use coreline_auth::secret::Secret;
 
 use crate::limits::SCRAM_ITERATIONS;
 use crate::metadata::MetadataImage;
 use crate::metadata::security_users::{Credential, ScramMechanism};
-use coreline_auth::secret::Secret;
 
 /// The hash function of a mechanism.
 pub fn hash(mechanism: ScramMechanism) -> Hash {

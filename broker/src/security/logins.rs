@@ -10,6 +10,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coreline_auth::scram::{Hash, letters};
+use coreline_auth::secret::Secret;
 
 use super::oauth::Providers;
 use super::sasl::{Basis, Exchange, Identity, Mechanism};
@@ -25,7 +26,6 @@ use crate::request::Principal;
 use crate::runtime::blocking;
 use crate::runtime::credits::Credits;
 use crate::time;
-use coreline_auth::secret::Secret;
 
 /// See the module documentation.
 pub struct Logins {

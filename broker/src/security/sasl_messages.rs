@@ -2,8 +2,9 @@
 //!
 //! Errors are for the log and never repeat what the client sent.
 
-use crate::limits::USER_NAME_BYTES_MAX;
 use coreline_auth::secret::Secret;
+
+use crate::limits::USER_NAME_BYTES_MAX;
 
 /// Reads `[AUTHORIZATION ID] NUL NAME NUL PASSWORD`.
 pub(super) fn plain(message: &[u8]) -> Result<(&str, Secret), &'static str> {

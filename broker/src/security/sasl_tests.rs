@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coreline_auth::scram::Hash;
+use coreline_auth::secret::Secret;
 use coreline_wire::api::ApiKey;
 
 use super::planted::{Bug, PLANTED};
@@ -17,7 +18,6 @@ use crate::metadata::security::{SecurityImage, SecurityRecord};
 use crate::metadata::security_users::ScramMechanism::{Sha256, Sha512};
 use crate::metadata::security_users::{Credential, UserId};
 use crate::request::Principal;
-use coreline_auth::secret::Secret;
 
 /// The exchange of RFC 7677, section 3.
 const FIRST: &str = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
@@ -105,8 +105,9 @@ fn cve_2017_12610_nobody_acts_as_another_user() {
 #[test]
 fn a_made_up_credential_looks_real_and_fits_nothing() {
     let image = |secret: &str| {
-        let security = Arc::new(SecurityImage { secret: Some(Secret::new(secret)), ..SecurityImage::default() });
-        MetadataImage { security, ..MetadataImage::empty() }
+        let mut image = MetadataImage::empty();
+        image.security = Arc::new(SecurityImage { secret: Some(Secret::new(secret)), ..SecurityImage::default() });
+        image
     };
     let made_up = credentials::made_up(&image("a"), Sha256, "user");
     assert_eq!(made_up, credentials::made_up(&image("a"), Sha256, "user"));

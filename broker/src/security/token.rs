@@ -1,10 +1,10 @@
 //! The HMACs of delegation tokens (KIP-48). A client logs in by SCRAM with the token's id as name and its HMAC in base64 as password.
 
 use coreline_auth::scram::Hash;
+use coreline_auth::secret::Secret;
 
 use crate::config::Settings;
 use crate::metadata::security::SecurityImage;
-use coreline_auth::secret::Secret;
 
 /// The key of all tokens of a cluster.
 #[derive(Clone, Debug)]

@@ -4,10 +4,11 @@
 
 use std::fmt::Write;
 
+use coreline_text::visible;
+
 use super::store::TelemetryStore;
 use super::subscription::ClientFacts;
 use crate::metrics::registry::{CLIENT_METRIC, CLIENT_METRIC_CLIENTS, CLIENT_METRIC_LEFT_OUT, CLIENT_METRIC_PUSHES, CLIENT_METRIC_TOTAL};
-use coreline_text::visible;
 
 /// Appends both families.
 pub fn append(text: &mut String, store: &TelemetryStore, now_ms: u64) {

@@ -1,20 +1,26 @@
-//! The layering tables of `architecture.md`: which crate may use which, which module of the broker may use which, which files do I/O.
+//! The layering tables: which crate may use which, which module of the broker may use which, which files do I/O.
 
 use crate::source::Source;
 
-pub(crate) const CRATE_RULE: &str = "Crates depend downwards: broker -> storage -> wire, broker -> wire, broker -> tuning (start-up check), broker -> cli -> wire, \
-broker and storage -> reactor, bench-harness -> wire, bench-harness -> tuning (host facts). Think about the layering before you change this table: wire knows bytes and no I/O, \
-storage knows disks and no sockets, the bench harness measures any Kafka-protocol server and so never sees the broker.";
+pub(crate) const CRATE_RULE: &str = "Crates depend downwards, as CRATE_TABLE says. Think about the layering before you change it: wire knows bytes and no I/O, \
+storage knows disks and no sockets, controller and coordinator know neither each other nor a reactor, and the bench harness measures any \
+Kafka-protocol server and so never sees the broker.";
 
-/// Crate and what it may use.
-const CRATE_TABLE: [(&str, &[&str]); 7] = [
+/// Crate and what it may use. The tests of any crate may use the test kit.
+const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("reactor", &[]),
     ("wire", &[]),
+    ("text", &[]),
+    ("auth", &[]),
+    ("tuning", &["text"]),
     ("storage", &["wire", "reactor"]),
-    ("broker", &["cli", "wire", "storage", "reactor", "tuning"]),
-    ("cli", &["wire", "tuning"]),
-    ("bench-harness", &["wire", "tuning"]),
-    ("tuning", &[]),
+    ("metadata", &["wire", "text", "auth", "storage"]),
+    ("controller", &["wire", "auth", "storage", "metadata"]),
+    ("coordinator", &["wire", "text", "metadata"]),
+    ("cli", &["wire", "text", "auth", "tuning"]),
+    ("broker", &["wire", "text", "auth", "tuning", "reactor", "storage", "metadata", "controller", "coordinator", "cli"]),
+    ("bench-harness", &["wire", "text", "tuning"]),
+    ("testkit", &["wire", "text", "auth"]),
 ];
 
 fn allowed(krate: &str) -> &'static [&'static str] {
@@ -25,7 +31,11 @@ fn allowed(krate: &str) -> &'static [&'static str] {
 pub(crate) fn manifests(manifests: &[(String, String)]) -> Vec<String> {
     let mut complaints = Vec::new();
     for (krate, text) in manifests {
+        let mut is_for_tests = false;
         for line in text.lines() {
+            if line.starts_with('[') {
+                is_for_tests = line == "[dev-dependencies]";
+            }
             let name = line.split(['=', '.', ' ']).next().unwrap_or("");
             if name.starts_with("glommio") && krate != "reactor" {
                 complaints.push(format!("{krate}/Cargo.toml: glommio's timers and I/O never complete on a shard; use the reactor"));
@@ -34,7 +44,7 @@ pub(crate) fn manifests(manifests: &[(String, String)]) -> Vec<String> {
                 continue;
             };
             let used = if used == "bench" { "bench-harness" } else { used };
-            if !allowed(krate).contains(&used) {
+            if !(allowed(krate).contains(&used) || is_for_tests && used == "testkit") {
                 complaints.push(format!("{krate}/Cargo.toml: must not depend on {used}"));
             }
         }
@@ -46,15 +56,8 @@ pub(crate) fn manifests(manifests: &[(String, String)]) -> Vec<String> {
 pub(crate) fn crate_uses(source: &Source) -> Vec<String> {
     let mut complaints = Vec::new();
     for (line, text) in source.code_lines() {
-        for (folder, name) in [
-            ("wire", "coreline_wire"),
-            ("reactor", "coreline_reactor"),
-            ("storage", "coreline_storage"),
-            ("broker", "coreline_broker"),
-            ("cli", "coreline_cli"),
-            ("tuning", "coreline_tuning"),
-            ("bench-harness", "coreline_bench"),
-        ] {
+        for &(folder, _) in CRATE_TABLE.iter().filter(|_| text.contains("coreline_")) {
+            let name = format!("coreline_{}", folder.trim_end_matches("-harness"));
             // A crate's binary uses its own library.
             if folder != source.krate() && text.contains(&format!("{name}::")) && !allowed(source.krate()).contains(&folder) {
                 complaints.push(format!("{}:{line}: uses {folder}", source.path));

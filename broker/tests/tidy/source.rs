@@ -1,9 +1,19 @@
 //! The workspace's files as values: path from the root, text, and the part of the text that is not tests.
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-/// The folders that are walked, one per crate; the command line and the reactor are crates inside those of broker and storage.
+/// The folders that are walked. Each is a crate, and may have further crates in folders of its own.
 pub(crate) const CRATES: [&str; 5] = ["wire", "storage", "broker", "bench-harness", "tuning"];
+
+/// The members of the workspace inside those folders: parent and name.
+static INNER_CRATES: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
+    let manifest: toml::Table = read(&root().join("Cargo.toml")).text.parse().expect("Cargo has read it");
+    let members = manifest["workspace"]["members"].as_array().expect("a list").iter().filter_map(|member| member.as_str()?.split_once('/'));
+    members
+        .map(|(outer, inner)| (CRATES.into_iter().find(|known| *known == outer).expect("the top level is fixed"), inner.to_owned()))
+        .collect()
+});
 
 /// One Rust file.
 pub(crate) struct Source {
@@ -45,13 +55,9 @@ impl Source {
 
     /// The crate, by the name of its folder.
     pub(crate) fn krate(&self) -> &str {
-        if self.path.starts_with("broker/cli/") {
-            "cli"
-        } else if self.path.starts_with("storage/reactor/") {
-            "reactor"
-        } else {
-            self.path.split('/').next().unwrap_or("")
-        }
+        let mut folders = self.path.split('/');
+        let outer = folders.next().unwrap_or("");
+        folders.next().filter(|inner| INNER_CRATES.iter().any(|(parent, name)| *parent == outer && name == inner)).unwrap_or(outer)
     }
 }
 
@@ -94,7 +100,7 @@ pub(crate) fn manifests() -> Vec<(String, String)> {
     CRATES
         .iter()
         .map(|krate| (krate.to_string(), text(krate)))
-        .chain([("cli".to_string(), text("broker/cli")), ("reactor".to_string(), text("storage/reactor"))])
+        .chain(INNER_CRATES.iter().map(|(parent, name)| (name.clone(), text(&format!("{parent}/{name}")))))
         .collect()
 }
 

@@ -10,21 +10,23 @@ missing, or the declaration should go. A setting that is only stored and shown s
 /// Checks the declarations against every other file of the broker.
 pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let outside = |folder: &'static str| {
-        let files = sources.iter().filter(move |s| s.path.starts_with("broker/src/") && !s.path.starts_with(folder));
+        let files = sources
+            .iter()
+            .filter(move |s| ["broker", "metadata", "controller", "coordinator"].contains(&s.krate()) && !s.path.starts_with(folder));
         files.map(Source::code).collect::<Vec<_>>().join("\n")
     };
     let mut complaints = Vec::new();
     // These turn settings into addresses, ages, predicates and the configuration of logs, which counts as a use.
     let users = [
-        "broker/src/config/mod.rs",
-        "broker/src/config/authorization.rs",
-        "broker/src/config/effective.rs",
-        "broker/src/config/exposure.rs",
-        "broker/src/config/durability.rs",
-        "broker/src/config/topic_keys.rs",
+        "broker/metadata/src/config/mod.rs",
+        "broker/metadata/src/config/authorization.rs",
+        "broker/metadata/src/config/effective.rs",
+        "broker/metadata/src/config/exposure.rs",
+        "broker/metadata/src/config/durability.rs",
+        "broker/metadata/src/config/topic_keys.rs",
     ];
     let used: String = sources.iter().filter(|s| users.contains(&s.path.as_str())).map(Source::code).collect::<Vec<_>>().join("\n");
-    let readers = outside("broker/src/config") + &used;
+    let readers = outside("broker/metadata/src/config") + &used;
     for key in BROKER_KEYS {
         // A dynamic broker setting is the default of a topic setting, which is checked itself.
         let reaches_topics = TOPIC_KEYS.iter().any(|topic| topic.synonym() == Some(key.name));

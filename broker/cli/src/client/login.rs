@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use coreline_auth::scram::{self, Hash};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 
@@ -12,7 +13,6 @@ use super::connection::Connection;
 use super::sasl::Sasl;
 use super::{ClientError, text};
 use crate::password;
-use coreline_auth::scram::{self, Hash};
 
 /// Rounds of PBKDF2 that a broker may ask for. Fewer would make it cheap to guess the password from the proof.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;

@@ -5,9 +5,10 @@ use std::fmt;
 use std::io::IsTerminal;
 use std::path::Path;
 
+use coreline_auth::scram::Hash;
+
 use super::security::SecurityProperties;
 use crate::password;
-use coreline_auth::scram::Hash;
 
 const JAAS: &str = "sasl.jaas.config";
 const USER: &str = "sasl.username";

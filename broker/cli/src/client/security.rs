@@ -5,10 +5,11 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::sasl::Sasl;
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
+
+use super::sasl::Sasl;
 
 /// The setting that chooses among [`PROTOCOLS`].
 pub(crate) const PROTOCOL: &str = "security.protocol";

@@ -7,11 +7,11 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_auth::explain;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error};
 
 use super::ClientError;
-use coreline_auth::explain;
 
 /// A connected socket.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use coreline_text::text_file;
 use coreline_wire::ErrorCode;
 
 use self::reset::Target;
@@ -18,7 +19,6 @@ use crate::pattern::Pattern;
 use crate::range::point;
 use crate::remote::{Remote, Session};
 use crate::topic::show::count;
-use coreline_text::text_file;
 
 /// Largest offsets file: about a million partitions.
 const FILE_BYTES_MAX: usize = 64 << 20;

@@ -9,11 +9,12 @@ mod world;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coreline_metadata::restore::Restore;
+use coreline_metadata::{MetadataImage, PartitionImage, TopicImage};
 use coreline_wire::TopicId;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 
 use super::cluster::{Cluster, ClusterChange};
-use coreline_metadata::{MetadataImage, PartitionImage, TopicImage};
 
 /// A cluster with these topics: name, number in the id, partition count.
 pub(super) fn cluster(topics: &[(&str, u8, usize)], position: u64) -> Cluster {
@@ -23,8 +24,7 @@ pub(super) fn cluster(topics: &[(&str, u8, usize)], position: u64) -> Cluster {
         let id = TopicId([*number; 16]);
         let partition = PartitionImage::new(&[BrokerId::new(1)], &[BrokerId::new(1)], BrokerId::new(1), LeaderEpoch::ZERO);
         let topic = TopicImage { id, name: Arc::from(*name), partitions: vec![partition; *partitions] };
-        image.topics.insert(id, Arc::new(topic));
-        image.topic_ids.insert(Arc::from(*name), id);
+        assert!(Restore(&mut image).add_topic(topic));
     }
     Cluster::new(Arc::new(image))
 }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_metadata::planted::planted;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_channel::oneshot;
@@ -18,7 +19,6 @@ use crate::batch::{self, Skipped};
 use crate::machine::{Event, Machine};
 use crate::timer::TimerSet;
 use crate::{CoordinatorLog, LogRead, Runtime};
-use coreline_metadata::planted::planted;
 
 /// Number of partitions loaded at once.
 pub(super) const LOADERS: usize = 8;

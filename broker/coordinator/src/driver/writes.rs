@@ -4,6 +4,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_metadata::claim::Claim;
 use coreline_wire::error_code::ErrorCode;
 use futures_util::future::Either;
 
@@ -12,7 +13,6 @@ use super::{Inner, Term};
 use crate::batch;
 use crate::machine::{Encoded, Event, LogRecord, Machine, WriteId};
 use crate::{CoordinatorLog, Runtime};
-use coreline_metadata::claim::Claim;
 
 /// A write that waits for its batch.
 pub(super) struct Queued<M: Machine> {

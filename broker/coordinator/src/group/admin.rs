@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use coreline_metadata::protocol_text;
 use coreline_wire::error_code::ErrorCode;
 
 use super::embedded::CONSUMER;
@@ -14,7 +15,6 @@ use crate::group::record::Record;
 use crate::messages::{
     DescribeAnswer, DescribedMember, GroupResponse, ListAnswer, ListGroups, ListedGroup, OffsetDelete, OffsetDeleteAnswer,
 };
-use coreline_metadata::protocol_text;
 
 /// The type of classic groups in ListGroups.
 const CLASSIC: &str = "classic";

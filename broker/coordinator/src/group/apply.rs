@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use coreline_metadata::claim::Claim;
+use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, ProducerId};
@@ -13,8 +15,6 @@ use crate::Now;
 use crate::group::record::Record;
 use crate::machine::{Machine, Transactional, WriteId};
 use crate::messages::{GroupRequest, GroupResponse};
-use coreline_metadata::claim::Claim;
-use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 
 impl Machine for GroupCoordinator {
     const TOPIC: &'static str = GROUP_OFFSETS_TOPIC;

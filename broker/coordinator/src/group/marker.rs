@@ -1,6 +1,7 @@
 //! Writes the markers of transactions to `__consumer_offsets`. They go through the queue of the other writes, so that image and log agree
 //! on the order.
 
+use coreline_metadata::claim::Marker;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::LeaderEpoch;
 
@@ -8,7 +9,6 @@ use super::write::PendingWrite;
 use super::{Action, GroupCoordinator, Token};
 use crate::Now;
 use crate::messages::GroupResponse;
-use coreline_metadata::claim::Marker;
 
 impl GroupCoordinator {
     /// Appends a marker. The partition decides whether it counts.

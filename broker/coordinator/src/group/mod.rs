@@ -7,7 +7,7 @@
 mod admin;
 mod apply;
 mod classic;
-mod consumer;
+pub(crate) mod consumer;
 mod embedded;
 mod flow;
 mod heartbeat;
@@ -35,8 +35,9 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::LeaderEpoch;
 
 pub use classic::ClassicGroup;
+pub(crate) use consumer::Regexes;
+pub use consumer::compile_pattern;
 pub use consumer::{Assignor, ConsumerGroup, ConsumerGroupState, ConsumerState, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, Search};
-pub(crate) use consumer::{Regexes, compile_pattern};
 pub use image::Image;
 pub use kind::Group;
 pub use member::Member;

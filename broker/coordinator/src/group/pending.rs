@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_metadata::planted::planted;
 use coreline_wire::ids::ProducerId;
 
 use crate::group::record::{OffsetValue, Record};
-use coreline_metadata::planted::planted;
 
 /// Topic and partition.
 type Key = (String, i32);

@@ -299,7 +299,7 @@ fn value_version(cursor: &mut &[u8]) -> Result<i16, RecordError> {
 
 /// How lengths are encoded: fixed up to v3, compact with tagged fields from v4.
 #[derive(Clone, Copy)]
-pub(super) enum Form {
+pub(crate) enum Form {
     Classic,
     Flexible,
 }
@@ -309,11 +309,11 @@ impl Form {
         if value_version >= FIRST_FLEXIBLE_VALUE_VERSION { Form::Flexible } else { Form::Classic }
     }
 
-    pub(super) fn text(self, cursor: &mut &[u8]) -> Result<String, RecordError> {
+    pub(crate) fn text(self, cursor: &mut &[u8]) -> Result<String, RecordError> {
         self.nullable_text(cursor)?.ok_or(RecordError::UnexpectedNull)
     }
 
-    pub(super) fn nullable_text(self, cursor: &mut &[u8]) -> Result<Option<String>, RecordError> {
+    pub(crate) fn nullable_text(self, cursor: &mut &[u8]) -> Result<Option<String>, RecordError> {
         let len = match self {
             Form::Classic => i64::from(get_i16(cursor)?),
             Form::Flexible => i64::from(get_varint(cursor)?) - 1,
@@ -323,7 +323,7 @@ impl Form {
         Ok(Some(text.to_owned()))
     }
 
-    pub(super) fn blob(self, cursor: &mut &[u8]) -> Result<Bytes, RecordError> {
+    pub(crate) fn blob(self, cursor: &mut &[u8]) -> Result<Bytes, RecordError> {
         let len = match self {
             Form::Classic => i64::from(get_i32(cursor)?),
             Form::Flexible => i64::from(get_varint(cursor)?) - 1,
@@ -332,7 +332,7 @@ impl Form {
         Ok(Bytes::copy_from_slice(take(cursor, len)?))
     }
 
-    pub(super) fn count(self, cursor: &mut &[u8]) -> Result<usize, RecordError> {
+    pub(crate) fn count(self, cursor: &mut &[u8]) -> Result<usize, RecordError> {
         let count = match self {
             Form::Classic => i64::from(get_i32(cursor)?),
             Form::Flexible => i64::from(get_varint(cursor)?) - 1,
@@ -341,7 +341,7 @@ impl Form {
     }
 
     /// Reads the tagged fields and passes them to `visit`, which ignores unknown ones.
-    pub(super) fn tags(self, cursor: &mut &[u8], mut visit: impl FnMut(u32, &[u8])) -> Result<(), RecordError> {
+    pub(crate) fn tags(self, cursor: &mut &[u8], mut visit: impl FnMut(u32, &[u8])) -> Result<(), RecordError> {
         if let Form::Flexible = self {
             for _ in 0..get_varint(cursor)? {
                 let tag = get_varint(cursor)?;
@@ -353,25 +353,25 @@ impl Form {
     }
 }
 
-pub(super) fn take<'a>(cursor: &mut &'a [u8], len: usize) -> Result<&'a [u8], RecordError> {
+pub(crate) fn take<'a>(cursor: &mut &'a [u8], len: usize) -> Result<&'a [u8], RecordError> {
     let (head, tail) = cursor.split_at_checked(len).ok_or(RecordError::Truncated)?;
     *cursor = tail;
     Ok(head)
 }
 
-pub(super) fn get_i16(cursor: &mut &[u8]) -> Result<i16, RecordError> {
+pub(crate) fn get_i16(cursor: &mut &[u8]) -> Result<i16, RecordError> {
     cursor.try_get_i16().map_err(|_| RecordError::Truncated)
 }
 
-pub(super) fn get_i32(cursor: &mut &[u8]) -> Result<i32, RecordError> {
+pub(crate) fn get_i32(cursor: &mut &[u8]) -> Result<i32, RecordError> {
     cursor.try_get_i32().map_err(|_| RecordError::Truncated)
 }
 
-pub(super) fn get_i64(cursor: &mut &[u8]) -> Result<i64, RecordError> {
+pub(crate) fn get_i64(cursor: &mut &[u8]) -> Result<i64, RecordError> {
     cursor.try_get_i64().map_err(|_| RecordError::Truncated)
 }
 
-pub(super) fn get_varint(cursor: &mut &[u8]) -> Result<u32, RecordError> {
+pub(crate) fn get_varint(cursor: &mut &[u8]) -> Result<u32, RecordError> {
     let mut value = 0u32;
     for shift in (0..32).step_by(7) {
         let byte = cursor.try_get_u8().map_err(|_| RecordError::Truncated)?;
@@ -383,14 +383,14 @@ pub(super) fn get_varint(cursor: &mut &[u8]) -> Result<u32, RecordError> {
     Err(RecordError::Truncated)
 }
 
-pub(super) fn put_text(out: &mut Vec<u8>, text: &str) -> Result<(), RecordError> {
+pub(crate) fn put_text(out: &mut Vec<u8>, text: &str) -> Result<(), RecordError> {
     out.put_i16(i16::try_from(text.len()).map_err(|_| RecordError::TooLong)?);
     out.put_slice(text.as_bytes());
     Ok(())
 }
 
 /// Writes a compact string. Limits its length to that of the classic form, so that a value can be written in either form.
-pub(super) fn put_compact_text(out: &mut Vec<u8>, text: &str) -> Result<(), RecordError> {
+pub(crate) fn put_compact_text(out: &mut Vec<u8>, text: &str) -> Result<(), RecordError> {
     let len = i16::try_from(text.len()).map_err(|_| RecordError::TooLong)?;
     // Compact lengths are stored plus one; zero means null.
     put_varint(out, u32::from(len.unsigned_abs()) + 1);
@@ -398,7 +398,7 @@ pub(super) fn put_compact_text(out: &mut Vec<u8>, text: &str) -> Result<(), Reco
     Ok(())
 }
 
-pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u32) {
+pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u32) {
     while value >= 0x80 {
         out.put_u8(value as u8 | 0x80);
         value >>= 7;

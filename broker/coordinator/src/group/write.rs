@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use coreline_metadata::claim::{Claim, Marker, Permit, Producer};
 use coreline_wire::error_code::ErrorCode;
 
 use super::consumer::ConsumerWrite;
@@ -13,7 +14,6 @@ use super::{Action, ClassicGroup, Context, DeletedTopic, Group, GroupCoordinator
 use crate::Now;
 use crate::group::record::{GroupValue, Record};
 use crate::messages::{CommitAnswer, GroupResponse, JoinAnswer, OffsetDeleteAnswer};
-use coreline_metadata::claim::{Claim, Marker, Permit, Producer};
 
 /// What a write is for, with the requests that wait for it.
 #[derive(Debug)]

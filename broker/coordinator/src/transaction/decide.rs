@@ -9,13 +9,13 @@
 //! | EndTxn that raises the epoch | abort: next epoch | Prepare, next epoch | parks | abort: next epoch |
 //! | the same with the epoch before | fenced | fenced | ok if the same result | ok if the same result |
 
+use coreline_metadata::claim::{Membership, Moment, Producer};
+use coreline_metadata::planted::planted;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{ProducerEpoch, ProducerId};
 
 use super::messages::{Response, Step};
 use super::record::{Named, State, Value};
-use coreline_metadata::claim::{Membership, Moment, Producer};
-use coreline_metadata::planted::planted;
 
 /// The last epoch that a producer gets. The one above is left for the marker that ends its transaction.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);

@@ -10,6 +10,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coreline_metadata::claim::{Cause, Marker};
+use coreline_metadata::planted::planted;
 use coreline_wire::error_code::ErrorCode;
 
 use super::decide::{Decision, complete, decide, fence, needs_proof};
@@ -17,8 +19,6 @@ use super::messages::{Delivery, Response, Step};
 use super::record::{Named, Record, State, Value};
 use super::{Action, Context, Timer};
 use crate::machine::{Token, WriteId};
-use coreline_metadata::claim::{Cause, Marker};
-use coreline_metadata::planted::planted;
 
 /// After this time a waiting step is answered with `CONCURRENT_TRANSACTIONS`. Well below every client's request timeout.
 pub const PARKED_MS: i64 = 5_000;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use coreline_metadata::claim::{Marker, Membership, Producer};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::ProducerId;
 
 use super::record::{Named, State, Value};
-use coreline_metadata::claim::{Marker, Membership, Producer};
 
 /// A request to the transaction coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -20,15 +20,16 @@ use coreline_wire::ids::{LeaderEpoch, ProducerId};
 
 pub use entry::PARKED_MS;
 
-use super::Now;
-use super::group::append_error;
-use super::machine::{self, Machine, Token, WriteId};
-use super::partition::partition_of;
 use coreline_metadata::claim::{Marker, Moment};
 use coreline_metadata::image::TRANSACTION_STATE_TOPIC;
 use entry::Entry;
 use messages::{Delivery, Listed, Request, Response, Step};
 use record::{Named, Record};
+
+use super::Now;
+use super::group::append_error;
+use super::machine::{self, Machine, Token, WriteId};
+use super::partition::partition_of;
 
 type Event = machine::Event<TransactionCoordinator>;
 type Action = machine::Action<TransactionCoordinator>;

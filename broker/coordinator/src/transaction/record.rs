@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
+use coreline_metadata::claim::Producer;
 use coreline_wire::ids::{ProducerEpoch, ProducerId};
 
 use crate::group::record::{Form, RecordError, get_i16, get_i32, get_i64, put_compact_text, put_text, put_varint};
 use crate::machine::{Encoded, LogRecord};
-use coreline_metadata::claim::Producer;
 
 /// A partition of a transaction: the name of its topic, and its number.
 pub type Named = (Arc<str>, i32);

@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use coreline_metadata::claim::Producer;
 use coreline_wire::ids::ProducerEpoch;
 
 use super::decide::{Decision, decide};
@@ -13,7 +14,6 @@ use super::record::{State, Value};
 use super::*;
 use crate::machine::LogRecord;
 use crate::timer::TimerSet;
-use coreline_metadata::claim::Producer;
 
 const CONFIG: TransactionConfig = TransactionConfig { max_timeout_ms: 900_000, id_expiration_ms: 100_000, max_ids: 2 };
 const TABLE: &str = "table.txt";

@@ -4,12 +4,12 @@
 //! Tables and dotted keys mean the same: `[log] retention.ms = 1`, `log.retention.ms = 1` and `"log.retention.ms" = 1` all set
 //! `log.retention.ms`.
 
+use coreline_text::properties::{self, Property};
 use toml::de::{DeTable, DeValue};
 
 use super::key::{Key, Kind};
 use super::value::Value;
 use super::{kafka_absent, mistakes, registry};
-use coreline_text::properties::{self, Property};
 
 /// A TOML scalar or list, before its key is known.
 #[derive(Clone, Debug, PartialEq)]

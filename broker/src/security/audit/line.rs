@@ -2,8 +2,9 @@
 
 use std::fmt::{Display, Write};
 
-use crate::time;
 use coreline_text::visible::{Form, Text};
+
+use crate::time;
 
 /// Most bytes that are kept of one value. Clients choose names of up to 32 KiB.
 const VALUE_BYTES_MAX: usize = 1024;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_text::visible::visible;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
@@ -26,7 +27,6 @@ use crate::shard::{Shard, ShardReply, ShardRequest};
 use crate::spare::List;
 use crate::stage::StageStamps;
 use crate::time::{self, monotonic_us};
-use coreline_text::visible::visible;
 
 /// A leader answers within this time whether a marker is committed. If it is not, it is sent again, and not written twice.
 pub(super) const WRITTEN_WITHIN: Duration = Duration::from_secs(2);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
 
+use coreline_text::visible;
 use coreline_wire::TopicId;
 use coreline_wire::ids::BrokerId;
 
@@ -14,7 +15,6 @@ use crate::metrics::registry::{TOPIC_PARTITIONS, TOPICS_LEFT_OUT};
 use crate::metrics::topics::{FAMILIES, Lag, Topics, append_family, append_lags, append_number, largest, shown};
 use crate::runtime::yield_budget::Pace;
 use crate::shard::{Shard, topics};
-use coreline_text::visible;
 
 /// Appends the metrics of topics and the lags of groups. If a shard does not respond they are all left out, because a partial sum would
 /// look like a counter reset.

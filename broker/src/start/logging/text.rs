@@ -43,7 +43,8 @@ where
         let mut members = Members { writer, outcome: Ok(()) };
         event.record(&mut members);
         members.outcome?;
-        writeln!(members.writer, ",\"target\":\"{}\"}}", event.metadata().target())
+        let (logger, rest) = crate::log_level::shown_path(event.metadata().target());
+        writeln!(members.writer, ",\"target\":\"{logger}{rest}\"}}")
     }
 }
 

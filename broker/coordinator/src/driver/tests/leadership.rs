@@ -1,5 +1,10 @@
 //! Partitions that this node gains, loses and regains, and the coordinator's state afterwards.
 
+use coreline_metadata::MetadataImage;
+use coreline_metadata::TopicImage;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::restore::Restore;
 use coreline_wire::TopicId;
 
 use super::*;
@@ -7,7 +12,6 @@ use crate::cluster::{Cluster, ClusterChange, DeletedTopic};
 use crate::consumer_test;
 use crate::group::GroupEvent;
 use crate::partition::partition_of;
-use coreline_metadata::MetadataImage;
 
 /// The partition of the group `g`.
 fn of_g() -> i32 {
@@ -115,7 +119,8 @@ fn offsets_of_a_deleted_topic_go_with_it_or_when_their_partition_is_loaded() {
     let id = TopicId([7; 16]);
     let change = |deleted: &[DeletedTopic]| {
         let mut image = MetadataImage::empty();
-        image.removed_topics.note(id);
+        assert!(Restore(&mut image).add_topic(TopicImage { id, name: "t".into(), partitions: Vec::new() }));
+        replay_batch(&mut image, &mut Default::default(), &[MetadataRecord::RemoveTopic { id: id.0 }]);
         ClusterChange { deleted: deleted.into(), ..consumer_test::change(Cluster::new(Arc::new(image)), &["t"]) }
     };
     let broker = Broker::located();

@@ -1,5 +1,6 @@
 //! ConsumerGroupHeartbeat: a member joins, reports changes, confirms revoked partitions, and receives its assignment.
 
+use coreline_metadata::access::authorizer::Sight;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 
@@ -11,7 +12,6 @@ use super::target::{follow_epoch, is_within, raise_epoch};
 use super::{Deadline, Verdict, View, regex};
 use crate::group::consumer::record::{CurrentValue, MemberState, MemberValue, RegexValue};
 use crate::group::consumer::request::{ConsumerHeartbeat, ConsumerHeartbeatAnswer, without_epochs};
-use coreline_metadata::access::authorizer::Sight;
 
 /// Checks that need only the request, not the group.
 pub(super) fn validate(request: &ConsumerHeartbeat, bytes_max: usize) -> Result<(), Verdict> {

@@ -30,8 +30,9 @@ use std::rc::Rc;
 use coreline_wire::error_code::ErrorCode;
 
 pub use assignor::Assignor;
+pub(crate) use regex::Regexes;
 pub use regex::Search;
-pub(crate) use regex::{Regexes, compile as compile_pattern};
+pub use regex::compile as compile_pattern;
 pub(super) use slot::{ConsumerWrite, Waiting};
 pub use state::{ConsumerGroupState, ConsumerState};
 

@@ -206,7 +206,7 @@ impl ConsumerRecord {
     }
 
     /// Encodes key and value; a tombstone has no value.
-    pub(super) fn encode(&self) -> Result<(Bytes, Option<Bytes>), RecordError> {
+    pub(crate) fn encode(&self) -> Result<(Bytes, Option<Bytes>), RecordError> {
         let (key, value) = match self {
             ConsumerRecord::Epoch { group, value } => (key(EPOCH_KEY, group, None)?, value.as_ref().map(encode_epoch)),
             ConsumerRecord::Member { group, member, value } => {
@@ -225,7 +225,7 @@ impl ConsumerRecord {
     }
 
     /// Decodes a key, after its version, and its value. `None` if the key belongs to another kind of record.
-    pub(super) fn decode(key_version: i16, mut key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, RecordError> {
+    pub(crate) fn decode(key_version: i16, mut key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, RecordError> {
         let key = &mut key;
         let text = |key: &mut &[u8]| Form::Classic.text(key);
         Ok(Some(match key_version {

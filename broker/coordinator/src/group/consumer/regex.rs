@@ -25,7 +25,7 @@ const KNOWN_MAX: usize = 4_096;
 const NAMES_PER_STEP: usize = 64;
 
 /// Checks and compiles an expression. The error message is for users.
-pub(crate) fn compile(pattern: &str) -> Result<Regex, String> {
+pub fn compile(pattern: &str) -> Result<Regex, String> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(format!("an expression may have {PATTERN_BYTES_MAX} bytes"));
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use coreline_metadata::access::authorizer::Sight;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 
 use crate::group::consumer::record::{OwnedPartitions, Partitions};
-use coreline_metadata::access::authorizer::Sight;
 
 /// A heartbeat of a member: reports its changes and requests the changes of its assignment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
+use coreline_metadata::protocol_text;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 
@@ -17,7 +18,6 @@ use crate::group::record::Record;
 use crate::group::write::{PendingWrite, Removal};
 use crate::group::{ClassicGroup, Context, Group, Slot, Timer, Token, append_error, search_later};
 use crate::messages::{FetchAnswer, GroupRequest, GroupResponse, JoinAnswer, LeaveAnswer, OffsetCommit, OffsetFetch, SyncAnswer};
-use coreline_metadata::protocol_text;
 
 /// An event that waits for a write or a search of its group.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_metadata::claim::{Cause, Claim, Marker, Moment, Permit, Producer};
+use coreline_metadata::planted::bugs::{Bug, PLANTED};
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -25,8 +27,6 @@ use crate::messages::{
 };
 use crate::timer::TimerSet;
 use crate::{GroupConfig, Now};
-use coreline_metadata::claim::{Cause, Claim, Marker, Moment, Permit, Producer};
-use coreline_metadata::planted::bugs::{Bug, PLANTED};
 
 #[test]
 fn every_transcript_is_what_the_machine_does() {

@@ -1,7 +1,7 @@
 //! Tests of `consumer_record`: bytes as Kafka 4.3 writes them, round trips, refusals.
 
-use super::super::record::Record;
 use super::*;
+use crate::group::record::Record;
 use crate::machine::LogRecord;
 
 fn id(byte: u8) -> TopicId {
