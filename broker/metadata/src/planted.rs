@@ -76,6 +76,16 @@ pub mod bugs {
         CoordinatorHalfLoaded,
         /// A coordinator outlasts its leader epoch, and its appends are accepted when its node leads again.
         OldCoordinatorAppends,
+        /// Health does not ask the leaders whether their writes stand still.
+        StallUnreported,
+        /// Health overlooks replicas that are out of sync.
+        ShortIsrUnreported,
+        /// A node whose disk hangs sends ordinary heartbeats.
+        HungDiskUnreported,
+        /// Followers do not take over from a leader that they cannot reach.
+        UnreachableLeaderKept,
+        /// Each request for a vote dials anew, and gives up after the election timeout.
+        VoteDialsAnew,
         /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
         PermitOutlivesMarker,
         /// A first batch stays in the append queue of its shard while it asks the coordinator.

@@ -5,11 +5,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_cli::health::{Apart, Facts, Report, finding};
+use coreline_cli::health::{Apart, Condition, Facts, Report, finding};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join, join_all, join3};
 
 use super::calls::{Call, Inquiry, Reply, exchange};
 use super::{Node, ran_alone};
@@ -35,7 +35,10 @@ impl<D: Disk> Node<D> {
     pub(super) async fn answer_inquiry(&self, inquiry: Inquiry) -> Option<Reply> {
         let shard = self.shard()?;
         Some(match inquiry {
-            Inquiry::Condition => Reply::Condition(serde_json::to_string(&health::condition(&shard).await).ok()?),
+            Inquiry::Condition => {
+                let (own, lacks_metadata) = join(health::condition(&shard), self.lacks_metadata()).await;
+                Reply::Condition(serde_json::to_string(&Condition { lacks_metadata, ..own }).ok()?)
+            }
             Inquiry::LeaderEpoch(partition) => Reply::LeaderEpoch(self.image().partition(partition)?.leader_epoch),
             Inquiry::Ends => {
                 let (shares, image) = (topics::of_node(&shard).await?, shard.image());
@@ -47,6 +50,12 @@ impl<D: Disk> Node<D> {
                 Reply::Ends(led.collect())
             }
         })
+    }
+
+    /// True if the shards do not get what the controller had at the last heartbeat. Such a node may not know what it leads.
+    async fn lacks_metadata(&self) -> bool {
+        let Some((member, (_, index))) = self.member().zip(self.last_answer.get()) else { return true };
+        clock::within(health::STALLED_AFTER, member.controller.reached(index)).await.is_none()
     }
 
     /// `None` if the node's release knows no such questions. The error is a few words.

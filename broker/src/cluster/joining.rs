@@ -107,7 +107,7 @@ impl<D: Disk> Joining<D> {
                 joining.note_start().await?;
             }
         } else if joining.file.is_some() {
-            let why = "it belongs to a cluster, but has no identity (meta.a or meta.b). Start the node on an empty directory";
+            let why = "it belongs to a cluster, but has no identity (meta.a or meta.b). Restore them, or keep it and use a new --data-dir";
             return stored(Err(StorageError::corrupt(dir.root(), None, why)));
         }
         let node = &Rc::clone(&joining.node);
@@ -178,7 +178,7 @@ impl<D: Disk> Joining<D> {
             let epoch = image.broker(self.node.peers.identity().get().node_id).map_or(-1, |broker| broker.epoch);
             self.file = Some(NodeFile { cluster_id: image.cluster_id.to_string(), generation: 0, epoch, clean: false });
         } else if self.file.is_none() && !stored(dir.list_partitions(disk).await)?.is_empty() {
-            let why = "there are partitions but no metadata log. Restore quorum/ from a copy, or start on an empty directory";
+            let why = "there are partitions but no metadata log. Restore quorum/ from a copy, or keep them and use a new --data-dir";
             return Err(judge_metadata_log(&StorageError::corrupt(&dir.quorum(), None, why)));
         }
         if let Some(file) = self.file.as_mut().filter(|file| file.cluster_id.is_empty()) {

@@ -33,7 +33,7 @@ impl<D: Disk> Node<D> {
 
     /// The log and its state, if this node leads with a majority.
     fn leading(&self) -> Option<(Rc<Member<D>>, QuorumStatus)> {
-        let member = self.member()?;
+        let member = self.member().filter(|member| member.quorum.leader().is_some_and(|(_, is_here)| is_here))?;
         let status = member.quorum.status();
         voters::has_majority(&status).then_some((member, status))
     }

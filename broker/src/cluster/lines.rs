@@ -16,6 +16,7 @@ use futures_util::future::LocalBoxFuture;
 use super::Node;
 use super::calls::QUORUM;
 use crate::peer::{Link, Purpose};
+use crate::planted::planted;
 use crate::quorum::QuorumHandle;
 use crate::quorum::network::{Answer, Message, QuorumLine, QuorumNetwork};
 use crate::runtime::clock;
@@ -107,7 +108,7 @@ impl<D: Disk> QuorumLine for Line<D> {
 
 impl<D: Disk> Drop for Line<D> {
     fn drop(&mut self) {
-        if let Some(connection) = self.connection.take().filter(|_| self.asks_for_vote) {
+        if let Some(connection) = self.connection.take().filter(|_| self.asks_for_vote && !planted!(VoteDialsAnew)) {
             self.left.connections.borrow_mut().insert(self.member, connection);
         }
     }

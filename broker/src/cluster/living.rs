@@ -13,6 +13,7 @@ use super::{Node, RETRY, TICK, voters};
 use crate::controller::{ControllerRequest, ControllerResponse, ControllerTransport};
 use crate::error::Fatal;
 use crate::peer::{Link, Purpose};
+use crate::planted::planted;
 use crate::quorum::MetadataLog;
 use crate::runtime::clock;
 use crate::shard::health;
@@ -82,7 +83,7 @@ impl<D: Disk> Node<D> {
 
     /// True while the disk hangs. `looks` counts how often in a row it has seemed to.
     fn watch_disk(self: &Rc<Self>, looks: &mut u32) -> bool {
-        let (hung, did_hang) = (health::hung_disk(&self.config), *looks >= HUNG_LOOKS);
+        let (hung, did_hang) = (health::hung_disk(&self.config).filter(|_| !planted!(HungDiskUnreported)), *looks >= HUNG_LOOKS);
         *looks = if hung.is_some() { looks.saturating_add(1) } else { 0 };
         match hung {
             Some(why) if *looks == HUNG_LOOKS => {

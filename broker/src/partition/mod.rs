@@ -23,6 +23,7 @@ mod moves;
 pub mod recode;
 pub mod role;
 pub mod serve;
+mod stalled;
 mod succession;
 pub mod throttled;
 mod transaction;

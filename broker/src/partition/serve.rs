@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
@@ -24,6 +25,8 @@ pub trait Partitions<R> {
     fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
     /// The replicas that cannot be opened or read completely, and the state of the store.
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats);
+    /// Counts the partitions that this node leads and that acknowledge nothing within `limit`, although they have enough replicas in sync.
+    fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
     /// Id, bytes of the log and high watermark of each.
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
@@ -80,6 +83,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats) {
         (self.fenced.borrow().iter().copied().chain(self.store().damaged_logs()).collect(), self.store().stats())
+    }
+
+    fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {
+        Box::pin(self.count_stalled(limit))
     }
 
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)> {

@@ -34,6 +34,8 @@ struct Shared {
     latency: Cell<Duration>,
     ports: RefCell<BTreeMap<String, Weak<Mailbox<Transport>>>>,
     cut: RefCell<BTreeSet<(String, String)>>,
+    /// How much longer it takes an address to make a connection.
+    dial_delays: RefCell<BTreeMap<String, Duration>>,
     connections: RefCell<Vec<Weak<Connection>>>,
 }
 
@@ -43,8 +45,8 @@ struct Connection([(String, MemorySocket); 2]);
 impl MemoryNetwork {
     /// Creates a network in which bytes take `latency` from node to node. Call it from a task whose node is never killed.
     pub fn new(latency: Duration) -> MemoryNetwork {
-        let (ports, cut, connections) = Default::default();
-        MemoryNetwork(Rc::new(Shared { carrier: simulation::node(), latency: Cell::new(latency), ports, cut, connections }))
+        let (ports, cut, dial_delays, connections) = Default::default();
+        MemoryNetwork(Rc::new(Shared { carrier: simulation::node(), latency: Cell::new(latency), ports, cut, dial_delays, connections }))
     }
 
     /// Changes the time from node to node.
@@ -62,8 +64,24 @@ impl MemoryNetwork {
         self.0.cut.borrow_mut().retain(|cut| cut.0 != from || cut.1 != to);
     }
 
-    /// Ends all cuts.
+    /// True while one direction is cut.
+    pub fn is_cut(&self, from: &str, to: &str) -> bool {
+        self.0.cut.borrow().iter().any(|cut| cut.0 == from && cut.1 == to)
+    }
+
+    /// Delays each connection that an address makes until [`MemoryNetwork::heal`], as a slow name server or a lost first packet does.
+    pub fn delay_dialling(&self, from: &str, delay: Duration) {
+        self.0.dial_delays.borrow_mut().insert(from.to_owned(), delay);
+    }
+
+    /// True if nothing is cut or delayed.
+    pub fn is_sound(&self) -> bool {
+        self.0.cut.borrow().is_empty() && self.0.dial_delays.borrow().is_empty()
+    }
+
+    /// Ends all cuts and delays.
     pub fn heal(&self) {
+        self.0.dial_delays.borrow_mut().clear();
         self.0.cut.borrow_mut().clear();
     }
 
@@ -86,7 +104,7 @@ impl MemoryNetwork {
 
     async fn travel(&self, from: &str, to: &str) {
         clock::sleep(self.0.latency.get()).await;
-        while self.0.cut.borrow().iter().any(|cut| cut.0 == from && cut.1 == to) {
+        while self.is_cut(from, to) {
             clock::sleep(RETRANSMIT).await;
         }
     }
@@ -153,6 +171,10 @@ impl Network for Part {
     fn connect<'a>(&'a self, address: &'a str) -> LocalBoxFuture<'a, io::Result<Transport>> {
         Box::pin(async move {
             let shared = &self.network.0;
+            let delay = shared.dial_delays.borrow().get(&self.address).copied();
+            if let Some(delay) = delay {
+                clock::sleep(delay).await;
+            }
             self.network.travel(&self.address, address).await;
             self.network.travel(address, &self.address).await;
             let port = shared.ports.borrow().get(address).and_then(Weak::upgrade).ok_or(io::ErrorKind::ConnectionRefused)?;

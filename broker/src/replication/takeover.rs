@@ -11,6 +11,7 @@ use coreline_storage::io::Disk;
 
 use super::Replicas;
 use super::isr_keeper::{CHANGES_MAX, submit};
+use crate::planted::planted;
 use crate::runtime::clock;
 use crate::time;
 
@@ -30,7 +31,7 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
         let mut changes = Vec::new();
         for (_, fetcher) in replicas.fetchers.borrow().iter().filter(|(leader, _)| leader.catches_up) {
             let mut fetcher = fetcher.borrow_mut();
-            if fetcher.count_look() >= LOOKS {
+            if fetcher.count_look() >= LOOKS && !planted!(UnreachableLeaderKept) {
                 let (due, epoch) =
                     (fetcher.partitions().filter(|id| !asked.contains_key(id)), replicas.peers.identity().get().broker_epoch);
                 changes.extend(due.filter_map(|id| replicas.partitions.get(id).ok()?.takeover(epoch)));

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use coreline_storage::io::SimDisk;
 use hashbrown::HashMap;
 
 use crate::random;
@@ -83,6 +84,18 @@ pub fn set_drift(node: Node, per_mille: i64) {
     }
 }
 
+/// Names the disk of the current task's node.
+pub fn set_disk(disk: &SimDisk) {
+    if let Some(world) = current() {
+        world.disks.borrow_mut().insert(world.node.get(), disk.clone());
+    }
+}
+
+/// The disk of the current task's node; `None` outside a simulation.
+pub fn disk() -> Option<SimDisk> {
+    current().and_then(|world| world.disks.borrow().get(&world.node.get()).cloned())
+}
+
 /// The simulation of this thread; dropping it ends the simulation.
 pub struct Simulation(Rc<World>);
 
@@ -100,6 +113,7 @@ pub(super) struct World {
     paused: RefCell<BTreeMap<Node, BTreeMap<u64, Waker>>>,
     /// The speed of the clocks that drift, per mille.
     rates: RefCell<BTreeMap<Node, u64>>,
+    disks: RefCell<BTreeMap<Node, SimDisk>>,
 }
 
 impl std::fmt::Debug for World {
@@ -157,6 +171,7 @@ impl Simulation {
             waits: RefCell::default(),
             paused: RefCell::default(),
             rates: RefCell::default(),
+            disks: RefCell::default(),
         });
         CURRENT.with_borrow_mut(|current| *current = Some(Rc::clone(&world)));
         Simulation(world)

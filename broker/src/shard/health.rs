@@ -11,16 +11,21 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 use futures_util::future::{join, join_all};
 
+use super::lifecycle::Phase;
 use super::{Shard, ShardReply, ShardRequest};
 use crate::config::promise::Promise;
 use crate::config::{Config, HostPort};
 use crate::metadata::disks::Disks;
 use crate::metadata::{Endpoint, MetadataImage};
+use crate::planted::planted;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::runtime::{blocking, clock, simulation};
+use crate::sys;
 
 /// Time for the answer of a shard.
 const SHARD_WITHIN: Duration = Duration::from_secs(2);
+/// A partition that waits this long without a commit has stalled, and a node that needs longer for new metadata is behind.
+pub const STALLED_AFTER: Duration = Duration::from_millis(1_500);
 /// No shorter silence of a disk is a hang.
 const HUNG_AFTER_MIN: Duration = Duration::from_secs(3);
 /// Most damaged replicas that a shard names.
@@ -30,31 +35,40 @@ const DAMAGED_MAX: usize = 1_000;
 pub fn hung_disk(config: &Config) -> Option<String> {
     // A leader has to report its disk before it blames its followers and drops them from the ISR.
     let limit = Duration::from_millis(u64::try_from(config.replica_lag_time_max_ms / 2).unwrap_or(0)).max(HUNG_AFTER_MIN);
-    // The counts are those of the process and of real time, which the nodes of a simulation do not share.
-    let (work, silence) = in_flight::hung(limit).filter(|_| !simulation::is_running())?;
+    let (work, silence) = if simulation::is_running() { simulation::disk()?.hung(limit) } else { in_flight::hung(limit) }?;
     Some(format!("the disk has not answered {} for {} s", work.name(), silence.as_secs()))
 }
 
 /// One shard's part of [`condition`].
-pub(super) fn of_shard(shard: &Shard) -> Condition {
+pub(super) async fn of_shard(shard: &Shard) -> Box<Condition> {
+    // A scrape must not count as allocations of the requests that it measures.
+    let mut gathering = sys::uncounted(|| Box::pin(async { Box::new(gather(shard).await) }));
+    std::future::poll_fn(|context| sys::uncounted(|| gathering.as_mut().poll(context))).await
+}
+
+async fn gather(shard: &Shard) -> Condition {
+    let stalled = if planted!(StallUnreported) { 0 } else { shard.partitions.stalled(STALLED_AFTER).await };
     let ((damaged, stats), image) = (shard.partitions.condition(), shard.image());
     let damaged = damaged.into_iter().filter_map(|tp| label(&image, tp)).take(DAMAGED_MAX).collect();
-    Condition { damaged, full: stats.space_low, free_bytes: i64::try_from(stats.free_bytes).ok(), ..Condition::default() }
+    Condition { damaged, stalled, full: stats.space_low, free_bytes: i64::try_from(stats.free_bytes).ok(), ..Condition::default() }
 }
 
 /// What this node knows of itself.
 pub async fn condition(shard: &Shard) -> Condition {
+    let ask = async |id| (id, clock::within(SHARD_WITHIN, shard.mesh.call(id, ShardRequest::Condition)).await);
+    let (own, replies) = join(of_shard(shard), join_all(shard.mesh.shards().filter(|id| *id != shard.id).map(ask))).await;
     let mut all = Condition {
+        is_not_serving: shard.lifecycle.phase() != Phase::Serving,
         failure: hung_disk(&shard.config),
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
-        ..of_shard(shard)
+        ..*own
     };
-    let ask = async |id| (id, clock::within(SHARD_WITHIN, shard.mesh.call(id, ShardRequest::Condition)).await);
-    for (id, reply) in join_all(shard.mesh.shards().filter(|id| *id != shard.id).map(ask)).await {
+    for (id, reply) in replies {
         if let Some(Ok(ShardReply::Condition(part))) = reply {
             all.full |= part.full;
             all.damaged.extend(part.damaged);
+            all.stalled += part.stalled;
         } else {
             all.failure.get_or_insert_with(|| format!("shard {id} does not respond"));
         }
@@ -118,7 +132,7 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
         for (index, p) in (0..).zip(&topic.partitions) {
             pace.step().await;
             let (leader, moves) = (Some(p.leader.get()).filter(|id| *id >= 0), p.is_moving() || !p.planned.is_empty());
-            let is_short = leader.is_none() || p.isr.len() < p.replicas.len();
+            let is_short = leader.is_none() || p.isr.len() < p.replicas.len() && !planted!(ShortIsrUnreported);
             if !(is_short || moves || is_damaged || p.replicas.len() == 1 && facts.state.nodes.len() > 1) {
                 continue;
             }

@@ -158,7 +158,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted(|| Box::new(shard.snapshot()))),
             ShardRequest::Topics => ShardReply::Topics(super::topics::shares(&shard).await),
             ShardRequest::Health(listener) => ShardReply::Health(Box::new(Box::pin(super::health::facts(&shard, &listener)).await)),
-            ShardRequest::Condition => ShardReply::Condition(sys::uncounted(|| Box::new(super::health::of_shard(&shard)))),
+            ShardRequest::Condition => ShardReply::Condition(super::health::of_shard(&shard).await),
             ShardRequest::Ping => ShardReply::Pong,
         }
     })

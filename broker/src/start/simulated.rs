@@ -1,6 +1,6 @@
 //! `SimulatedBroker`: a whole broker on one thread in virtual time, with its disk and its connections in memory.
 //!
-//! Everything else is the production code. Caller: `tests/simulation.rs`.
+//! Everything else is the production code. Caller: `tests/simulation/`.
 
 use std::cell::{Cell, OnceCell};
 use std::net::SocketAddr;
@@ -140,6 +140,7 @@ impl SimulatedBroker {
             peers.extend(parts.map(|(part, shard)| Peers::new(ShardId(shard), identity.clone(), part)));
         }
         disk.share_time(Rc::new(Time));
+        simulation::set_disk(disk);
         let data_dir = config.data_dir();
         let created = async {
             disk.create_dir(&data_dir).await?;
@@ -216,8 +217,9 @@ impl SimulatedBroker {
         self.connections.set(id);
         let peer = SocketAddr::from(([127, 0, 0, 1], 40_000));
         let state = ConnectionState::new(id, peer, Arc::from(LISTENER), Protocol::Plaintext, Principal::ANONYMOUS);
-        // A broker that starts or stops accepts nobody: the client's end is closed at once.
+        // A broker that starts, stops or has a hung disk accepts nobody: the client's end is closed at once.
         if (Phase::Serving..Phase::Draining).contains(&self.lifecycle.phase())
+            && !self.lifecycle.are_clients_shut_out()
             && let Some(opened) = core.opened.get()
             && let Some(place) = self.quota.free_place()
         {

@@ -14,10 +14,8 @@ use tracing_subscriber::fmt::format::Writer;
 
 use crate::world::{Plan, Ran};
 
-/// The search ends after this many failed seeds, and one more for each hundred that have passed.
-const FAILURES_MAX: u64 = 5;
 /// A line says how far the search is after so many seeds.
-const PROGRESS_EVERY: u64 = 500;
+const PROGRESS_EVERY: u64 = 2_000;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
@@ -69,8 +67,9 @@ impl Summary {
     }
 }
 
-/// Runs the seeds of the test `test`, `default` of them unless the environment says otherwise.
-pub(crate) fn explore(test: &str, run: fn(u64, Plan) -> Ran, default: u64) {
+/// Runs the seeds of the test `test`, `default` of them unless the environment says otherwise, and goes on after one that fails.
+/// `coverage` has what must be counted at least once in so many seeds.
+pub(crate) fn explore(test: &str, run: fn(u64, Plan) -> Ran, default: u64, coverage: &[(&str, u64)]) {
     let (seeds, began) = (seeds(default), Instant::now());
     let (next, summary) = (AtomicU64::new(seeds.start), Mutex::new(Summary::default()));
     let run_some = || {
@@ -87,13 +86,10 @@ pub(crate) fn explore(test: &str, run: fn(u64, Plan) -> Ran, default: u64) {
                 Err(error) => {
                     eprintln!("FAILED {error:.400}");
                     let again = format!("CORELINE_SEED={seed} cargo test -p coreline-broker --test simulation {test}");
-                    summary.failures.push(format!("{error}\nrepeat it with {again}"));
+                    summary.failures.push(format!("{error:.1000}\nrepeat it with {again}"));
                 }
             }
             let failed = summary.failures.len() as u64;
-            if failed >= FAILURES_MAX + summary.passed / 100 {
-                return;
-            }
             if (summary.passed + failed).is_multiple_of(PROGRESS_EVERY) && seed + 1 < seeds.end {
                 summary.print(seeds.start, began);
             }
@@ -105,4 +101,8 @@ pub(crate) fn explore(test: &str, run: fn(u64, Plan) -> Ran, default: u64) {
     summary.print(seeds.start, began);
     assert!(summary.failures.is_empty(), "these seeds failed:\n{}", summary.failures.join("\n"));
     assert!(summary.counts["answers"] > 5 * summary.passed && summary.counts["starts"] > summary.passed, "there are answers and restarts");
+    for (what, every) in coverage {
+        let (count, seeds) = (summary.counts.get(what).copied().unwrap_or(0), summary.passed);
+        assert!(count >= seeds / every, "only {count} times \"{what}\" in {seeds} seeds");
+    }
 }

@@ -89,7 +89,7 @@ impl Watched {
     /// Counts work of the calling thread.
     pub fn begin(work: Work) -> Watched {
         thread_local!(static OWN: &'static Lanes = &LANES[THREADS.fetch_add(1, Ordering::Relaxed) % THREADS_MAX]);
-        let lane = &OWN.with(|own| *own).0[work as usize];
+        let lane = OWN.with(|own| *own).of(work);
         lane.begin(now_ms());
         Watched(lane)
     }
@@ -113,14 +113,18 @@ fn now_ms() -> u64 {
 
 /// The counts of one thread, in a cache line of their own.
 #[repr(align(64))]
-struct Lanes([Lane; Work::ALL.len()]);
+pub(super) struct Lanes([Lane; Work::ALL.len()]);
 
 impl Lanes {
-    const fn new() -> Lanes {
+    pub(super) const fn new() -> Lanes {
         Lanes([const { Lane { open: AtomicUsize::new(0), moved_at_ms: AtomicU64::new(0) } }; Work::ALL.len()])
     }
 
-    fn hung(&self, now_ms: u64, limit: Duration) -> Option<(Work, Duration)> {
+    pub(super) fn of(&self, work: Work) -> &Lane {
+        &self.0[work as usize]
+    }
+
+    pub(super) fn hung(&self, now_ms: u64, limit: Duration) -> Option<(Work, Duration)> {
         let busy = Work::ALL.into_iter().zip(&self.0).filter(|(_, lane)| lane.open.load(Ordering::Acquire) > 0);
         let silence = |lane: &Lane| Duration::from_millis(now_ms.saturating_sub(lane.moved_at_ms.load(Ordering::Relaxed)));
         busy.map(|(work, lane)| (work, silence(lane))).find(|(work, silence)| *silence >= limit * work.patience())
@@ -128,21 +132,21 @@ impl Lanes {
 }
 
 #[derive(Debug)]
-struct Lane {
+pub(super) struct Lane {
     open: AtomicUsize,
     /// When work has last ended, or begun while none was open.
     moved_at_ms: AtomicU64,
 }
 
 impl Lane {
-    fn begin(&self, now_ms: u64) {
+    pub(super) fn begin(&self, now_ms: u64) {
         if self.open.load(Ordering::Relaxed) == 0 {
             self.moved_at_ms.store(now_ms, Ordering::Relaxed);
         }
         self.open.fetch_add(1, Ordering::Release);
     }
 
-    fn end(&self, now_ms: u64) {
+    pub(super) fn end(&self, now_ms: u64) {
         self.moved_at_ms.store(now_ms, Ordering::Relaxed);
         self.open.fetch_sub(1, Ordering::Release);
     }

@@ -33,7 +33,7 @@ pub fn judge(facts: &Facts) -> Health {
         });
     }
     let controller = state.controller;
-    let problems = [of_partitions(facts), of_nodes(facts), of_addresses(facts)];
+    let problems = [of_partitions(facts), of_nodes(facts), of_stalls(facts), of_addresses(facts)];
     let problems: Vec<Finding> = of_quorum(facts, controller).into_iter().chain(problems.into_iter().flatten()).collect();
     let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(state.nodes.iter().filter_map(|node| unseen(facts, node))).collect();
     Health {
@@ -70,6 +70,15 @@ fn unseen(facts: &Facts, node: &Node) -> Option<Finding> {
         None => "it was not asked",
     };
     Some(finding(format!("node {} does not answer: {why}", node.id), "check that it runs and can be reached"))
+}
+
+fn of_stalls(facts: &Facts) -> Vec<Finding> {
+    let stalled = facts.reports.keys().filter_map(|id| Some((id, condition(facts, *id)?.stalled))).filter(|(_, stalled)| *stalled > 0);
+    let next =
+        "check the disks of that node and its followers, and the network between them; a follower that is the cause soon leaves the ISR";
+    stalled
+        .map(|(id, stalled)| finding(format!("writes with acks=all stand still in {} led by node {id}", count(stalled, "partition")), next))
+        .collect()
 }
 
 fn of_addresses(facts: &Facts) -> Vec<Finding> {
@@ -193,6 +202,13 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
                     ),
                 )
             }
+            Some(own) if own.is_not_serving => {
+                finding(format!("node {id} is starting or stopping"), "wait; if that does not end, read its log")
+            }
+            Some(own) if own.lacks_metadata => finding(
+                format!("node {id} lacks the newest metadata, and may not know what it leads"),
+                "if that lasts, check its disk and its connection to the controller",
+            ),
             _ => continue,
         });
     }
@@ -292,7 +308,10 @@ mod tests {
         fn says(facts: &mut Facts, condition: Condition) {
             facts.reports.insert(1, Report::Given(condition));
         }
-        let cases: [(fn(&mut Facts), &str); 12] = [
+        let cases: [(fn(&mut Facts), &str); 15] = [
+            (|facts| says(facts, Condition { stalled: 1, ..Condition::default() }), "not healthy"),
+            (|facts| says(facts, Condition { lacks_metadata: true, ..Condition::default() }), "not healthy"),
+            (|facts| says(facts, Condition { is_not_serving: true, ..Condition::default() }), "not healthy"),
             (|facts| _ = facts.reports.insert(2, Report::OlderRelease), "healthy"),
             (|facts| facts.apart.push(("n4".into(), Apart::Silent)), "healthy"),
             (|facts| _ = facts.reports.remove(&2), "unknown"),

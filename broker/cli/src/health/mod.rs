@@ -80,6 +80,12 @@ pub struct Condition {
     pub free_bytes: Option<i64>,
     /// Replicas that cannot be opened or read completely, as `TOPIC:PARTITION`.
     pub damaged: BTreeSet<String>,
+    /// Number of partitions that it leads and that acknowledge nothing, although enough replicas count as in sync.
+    pub stalled: usize,
+    /// It does not catch up with the controller's metadata.
+    pub lacks_metadata: bool,
+    /// It is starting or stopping.
+    pub is_not_serving: bool,
     /// Ports whose certificate has expired, or whose new files were refused.
     pub bad_certificates: Vec<String>,
     /// Listeners that other hosts can use without authentication.

@@ -7,16 +7,17 @@ use std::time::Duration;
 use coreline_broker::metadata::PartitionImage;
 use coreline_broker::metadata::image::TRANSACTION_STATE_TOPIC;
 use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{self, spawn_on};
-use coreline_storage::io::sim::{CrashMode, Fault, Rng};
+use coreline_broker::runtime::simulation::spawn_on;
+use coreline_storage::io::sim::{CrashMode, Fault, Hang, Rng};
 use coreline_storage::io::{IoOp, SimDisk};
 
 use super::client::OFFSETS_TOPIC;
 use super::load::Load;
 use super::moments::Moment;
 use super::nodes::{Loss, Nodes, State, address, number};
+use super::probe::Probe;
 use super::shape::{Shape, pick};
-use super::{DURABLE, WEAK, keys, ledger, operator, replicas, wait_until_whole};
+use super::{DURABLE, WEAK, health, keys, ledger, liveness, operator, replicas, wait_until_whole};
 
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])* $kind:ident = $name:literal,)+) => {
@@ -26,7 +27,7 @@ macro_rules! kinds {
         }
 
         pub(super) const KINDS: &[Kind] = &[$(Kind::$kind),+];
-        const NAMES: &[&str] = &[$($name),+];
+        pub(super) const NAMES: &[&str] = &[$($name),+];
     };
 }
 
@@ -47,11 +48,21 @@ kinds! {
     Overtaking = "failovers to a lagging replica",
     /// A follower gets no metadata while a move raises the epoch of its leader.
     StaleFollower = "followers with old metadata",
+    /// A leader reaches the controller, but not its followers.
+    LeaderApart = "leaders cut off from their followers",
+    /// One node or all take long to make a connection.
+    SlowDialling = "slow dialling",
+    /// 80 ms there and back.
+    Distance = "slow networks",
+    Absence = "followers away beyond delete.retention.ms",
+    HungDisk = "hung disks",
     SlowDisk = "slow disks",
     FullDisk = "full disks",
     DiskError = "disks with errors",
     Wipe = "disks wiped",
     Restore = "disks restored",
+    /// A disk goes back to an earlier moment of the same run, mostly while all nodes are down.
+    Snapshot = "snapshots of the current run",
     Decommission = "decommissions",
 }
 
@@ -65,6 +76,7 @@ struct Backup {
 
 pub(super) struct Faults {
     nodes: Nodes,
+    probe: Probe,
     shape: Shape,
     weak: Arc<Load>,
     rng: Rng,
@@ -73,13 +85,33 @@ pub(super) struct Faults {
     /// Whether the cluster has been whole since its founding, or the last time that a disk was spoiled.
     may_spoil: bool,
     may_decommission: bool,
+    /// A decommission was asked for since the cluster was last whole.
+    is_shrinking: bool,
+    /// The node whose disk was spoiled since then. It may have lost its vote.
+    spoiled: Option<usize>,
+    /// The last node of this round that was left alive and useless.
+    useless: Option<usize>,
     backup: Option<Backup>,
 }
 
 impl Faults {
-    pub(super) fn new(nodes: &Nodes, shape: &Shape, weak: &Arc<Load>, seed: u64) -> Faults {
-        let (nodes, shape, weak) = (nodes.clone(), shape.clone(), Arc::clone(weak));
-        Faults { nodes, shape, weak, rng: Rng::new(seed), losses: 0, may_spoil: false, may_decommission: false, backup: None }
+    pub(super) fn new(probe: &Probe, shape: &Shape, weak: &Arc<Load>, seed: u64) -> Faults {
+        let (nodes, probe, shape, weak) = (probe.nodes.clone(), probe.clone(), shape.clone(), Arc::clone(weak));
+        let (losses, may_spoil, may_decommission, is_shrinking, spoiled, useless, backup) = Default::default();
+        Faults {
+            nodes,
+            probe,
+            shape,
+            weak,
+            rng: Rng::new(seed),
+            losses,
+            may_spoil,
+            may_decommission,
+            is_shrinking,
+            spoiled,
+            useless,
+            backup,
+        }
     }
 
     /// Starts the empty nodes. Some are killed while they found or join the cluster.
@@ -125,6 +157,9 @@ impl Faults {
             tracing::info!("FAULT: {kind:?} at n{}", number(node));
             self.nodes.count(NAMES[kind as usize]);
             left -= 1;
+            if left == 0 {
+                self.outlast(node).await;
+            }
             // A node often returns while other faults last.
             for node in self.nodes.all() {
                 if self.nodes.state(node) == State::Down && self.rng.percent(50) {
@@ -144,15 +179,37 @@ impl Faults {
             }
         }
         tracing::info!("FAULT: everything heals");
+        self.nodes.network().set_latency(self.shape.latency);
         self.nodes.heal();
         if self.rng.percent(60) {
             self.wait_until_whole().await;
         }
     }
 
+    /// Now and then, lets the faults of one node last until the others take writes without it.
+    async fn outlast(&mut self, last_victim: usize) {
+        let (useless, has_voters) = (self.useless.take(), (self.may_spoil || self.spoiled.is_some()) && !self.is_shrinking);
+        if !has_voters || !self.rng.percent(if useless.is_some() { 50 } else { 25 }) {
+            return;
+        }
+        let faulty = self.spoiled.or(useless).unwrap_or(last_victim);
+        tracing::info!("FAULT: everything heals but n{}", number(faulty));
+        self.nodes.heal_all_but(faulty);
+        liveness::check(&self.probe, faulty).await;
+        if self.rng.percent(40) {
+            let asked = self.any();
+            health::check(&self.probe, asked).await;
+        }
+    }
+
+    fn spoil(&mut self, node: usize) {
+        (self.may_spoil, self.spoiled) = (false, Some(node));
+    }
+
     async fn wait_until_whole(&mut self) {
         wait_until_whole(&self.nodes, &self.weak).await;
         (self.losses, self.may_spoil, self.may_decommission) = (0, true, self.nodes.all().len() > 3);
+        (self.is_shrinking, self.spoiled) = (false, None);
     }
 
     async fn wait(&mut self, longest: Duration) {
@@ -245,9 +302,11 @@ impl Faults {
                 nodes.all().filter(|each| hits_all || *each == node).for_each(|each| self.kill(each, Loss::Process));
                 self.count_loss();
                 nodes.disk(node).lose_memory();
+                nodes.add("shared memory lost in class replicated", (self.shape.weak == Some("replicated")).into());
+                nodes.add("shared memory lost in class memory", (self.shape.weak == Some("memory")).into());
             }
             Kind::Stop if nodes.state(node) == State::Ready => nodes.stop(node),
-            Kind::Pause => simulation::pause(number(node)),
+            Kind::Pause => nodes.pause(node),
             Kind::CutOff => {
                 let directions = pick(&mut self.rng, &[(true, true), (true, false), (false, true)]);
                 self.cut_off(node, directions, lasts);
@@ -261,7 +320,27 @@ impl Faults {
                 let target = [leader, follower].into_iter().filter_map(|node| nodes.id(node)).collect();
                 spawn_on(0, operator::reassign(nodes, controller, target)).detach();
             }
-            Kind::SlowDisk => nodes.disk(node).set_delay(pick(&mut self.rng, &[200, 2_000, 10_000])),
+            Kind::LeaderApart => {
+                let Some((leader, _, controller)) = self.apart() else { return false };
+                for other in nodes.all().filter(|other| *other != controller) {
+                    self.cut(leader, other, None);
+                    self.cut(other, leader, None);
+                }
+                self.useless = Some(leader);
+            }
+            Kind::SlowDialling => {
+                let (hits_all, delay) = (self.rng.percent(60), Duration::from_millis(pick(&mut self.rng, &[100, 400, 600, 1_000])));
+                tracing::info!(hits_all, ?delay, "FAULT: dialling is slow");
+                nodes.all().filter(|each| hits_all || *each == node).for_each(|each| nodes.network().delay_dialling(&address(each), delay));
+            }
+            Kind::Distance => nodes.network().set_latency(Duration::from_millis(40)),
+            Kind::Absence if self.shape.keyed == Some(keys::Cleanup::HastyCompaction) => return self.stay_away(loss).await.is_some(),
+            Kind::HungDisk => {
+                nodes.impaired_disk(node).set_hang(Some(pick(&mut self.rng, &[Hang::Everything, Hang::Changes])));
+                self.useless = Some(node);
+            }
+            Kind::Snapshot if self.may_spoil && nodes.state(node) == State::Ready => return self.rewind(node).await,
+            Kind::SlowDisk => nodes.impaired_disk(node).set_delay(pick(&mut self.rng, &[200, 2_000, 10_000])),
             Kind::FullDisk => {
                 // A node that cannot write may end.
                 if self.shape.weak == Some("memory") {
@@ -271,7 +350,7 @@ impl Faults {
                 disk.set_capacity(Some(disk.used_bytes() + pick(&mut self.rng, &[0, 8_192, 65_536])));
             }
             Kind::DiskError if self.may_spoil => {
-                self.may_spoil = false;
+                self.spoil(node);
                 self.count_loss();
                 // Flushes fail for files only: a file system that cannot flush a directory becomes read-only.
                 let errors = [(IoOp::Write, ""), (IoOp::Sync, ".frames"), (IoOp::Sync, ".log"), (IoOp::Read, ""), (IoOp::Open, "")];
@@ -284,11 +363,11 @@ impl Faults {
                 nodes.ailing_disk(node).inject(Fault { op, path_part: path.to_owned(), skip, times, errno: libc::EIO });
             }
             Kind::Wipe if self.may_spoil => {
-                self.may_spoil = false;
                 // Below min ISR the high watermark stands, so what the leader knows of the old disk goes on looking complete.
                 let stands = self.shape.min_isr == self.shape.replicas.to_string();
                 let apart = self.apart().filter(|_| stands || self.rng.percent(10));
                 let node = apart.map_or(node, |(_, follower, _)| follower);
+                self.spoil(node);
                 let disk = nodes.disk(node).crash(self.rng.next_u64(), CrashMode::Mixed);
                 let has_served = nodes.state(node) == State::Ready;
                 self.kill(node, Loss::Disk);
@@ -307,17 +386,53 @@ impl Faults {
                 let Some(Backup { node, disk, .. }) = self.backup.take().filter(|backup| backup.disks == nodes.disks(backup.node)) else {
                     return false;
                 };
-                self.may_spoil = false;
+                self.spoil(node);
                 self.kill(node, Loss::Disk);
                 nodes.restore(node, disk);
             }
             Kind::Decommission if self.may_decommission => {
                 let Some(id) = nodes.id(node) else { return false };
-                self.may_decommission = false;
+                (self.may_decommission, self.is_shrinking) = (false, true);
                 nodes.expect_removal(node);
                 spawn_on(0, operator::decommission(nodes, other, id)).detach();
             }
             _ => return false,
+        }
+        true
+    }
+
+    /// Keeps a follower of the compacted topic down while the others roll, compact, and could remove its tombstones in a second pass.
+    async fn stay_away(&mut self, loss: Loss) -> Option<()> {
+        let partition = replicas::newest_image(&self.nodes)?.topic_by_name(keys::TOPIC)?.partition(0)?.clone();
+        let follower = partition.isr.iter().find(|id| **id != partition.leader && partition.isr.len() > 2)?;
+        self.kill(self.nodes.with_id(*follower)?, loss);
+        clock::sleep(Duration::from_millis(1_500)).await;
+        Some(())
+    }
+
+    /// Takes a snapshot of a disk and returns to it a while later. False if the quorum depends on what the node would forget: no consensus
+    /// survives that.
+    async fn rewind(&mut self, node: usize) -> bool {
+        let nodes = self.nodes.clone();
+        let (snapshot, life, then) =
+            (nodes.disk(node).crash(self.rng.next_u64(), CrashMode::Mixed), nodes.life(node), nodes.quorum_log(node));
+        self.wait(self.shape.calm / 2).await;
+        let now = nodes.quorum_log(node);
+        let is_harmless = now == then || nodes.all().all(|other| nodes.quorum_log(other) == now);
+        if !is_harmless || nodes.life(node) != life || nodes.state(node) != State::Ready {
+            return false;
+        }
+        self.spoil(node);
+        self.kill(node, Loss::Power);
+        nodes.rewind(node, snapshot);
+        if self.rng.percent(70) {
+            nodes.all().filter(|other| *other != node).for_each(|other| self.kill(other, Loss::Process));
+        }
+        if self.rng.percent(40) {
+            // One node, which may have the only complete replica, returns after a leader's wait for it.
+            let late = self.any();
+            nodes.all().filter(|each| *each != late && nodes.state(*each) == State::Down).for_each(|each| nodes.start(each));
+            self.wait(Duration::from_secs(4)).await;
         }
         true
     }

@@ -5,14 +5,17 @@
 mod disks;
 mod faults;
 mod garbage;
+mod health;
 mod invariants;
 mod keys;
 mod ledger;
+mod liveness;
 mod moments;
 mod nodes;
 mod operator;
 #[cfg(debug_assertions)]
 mod planted;
+mod probe;
 mod replicas;
 mod replication;
 mod returns;
@@ -41,6 +44,7 @@ use ledger::Ledger;
 use load::Load;
 use member::GROUPS;
 use nodes::Nodes;
+use probe::Probe;
 use shape::Shape;
 
 /// After the last fault, everything must be at rest within this time.
@@ -48,6 +52,26 @@ const REST_WITHIN: Duration = Duration::from_secs(60);
 const DURABLE: &str = "durable";
 /// A topic of the class `replicated` or `memory`, whose records survive fewer faults.
 const WEAK: &str = "weak";
+
+/// What the seeds must not lose sight of: each is counted at least once in so many of them.
+pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
+    let checks = [
+        ("healthy proved", 4),
+        ("healthy proved amid faults", 100),
+        ("healthy taken back", 100),
+        ("not healthy", 4),
+        ("unknown", 200),
+        ("writes beside a lasting fault", 12),
+        ("writes resumed after more than 1 s", 100),
+        ("aborts with a batch under way", 50),
+        ("aborts with an unanswered batch", 50),
+        ("reused sequences refused", 100),
+        ("shared memory lost in class replicated", 200),
+        ("shared memory lost in class memory", 400),
+        ("snapshots that lack committed records", 200),
+    ];
+    faults::NAMES.iter().map(|name| (*name, 200)).chain(checks).collect()
+}
 
 /// A quarter of the seeds have transactions.
 pub(crate) fn run(seed: u64, _: Plan) -> Ran {
@@ -120,11 +144,12 @@ async fn create_topics(nodes: &Nodes, shape: &Shape) {
 }
 
 async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
-    let mut faults = Faults::new(&nodes, &shape, &weak, rng.next_u64());
+    let (durable, pause) = (Load::new(DURABLE, shape.partitions), shape.pause);
+    let probe = Probe::new(&nodes, [&durable, &weak]);
+    let mut faults = Faults::new(&probe, &shape, &weak, rng.next_u64());
     faults.found().await;
     create_topics(&nodes, &shape).await;
 
-    let (durable, pause) = (Load::new(DURABLE, shape.partitions), shape.pause);
     let loads: Vec<&Arc<Load>> = [&durable].into_iter().chain(shape.weak.map(|_| &weak)).collect();
     let mut producers = Vec::new();
     for load in &loads {
@@ -144,6 +169,7 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     }
     wait_for("the first record", async || if durable.history().records() > 0 { Ok(()) } else { Err(String::new()) }).await;
 
+    let checking = spawn_on(0, health::keep_checking(probe.clone(), shape.calm, rng.next_u64()));
     faults.back_up().await;
     for _ in 0..shape.rounds {
         faults.round().await;
@@ -154,6 +180,11 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     // A node may still end: one that stops, has had errors, or is taken out.
     let restarting = spawn_on(0, nodes.clone().keep_started());
     wait_until_whole(&nodes, &weak).await;
+    drop(checking);
+    if rng.percent(20) {
+        let node = rng.below(nodes.all().len() as u64) as usize;
+        wait_for("health", async || health::check(&probe, node).await.then_some(()).ok_or_else(|| "the cluster is whole".to_owned())).await;
+    }
     let written = clock::within(REST_WITHIN, futures_util::future::join_all(producers)).await;
     assert!(written.is_some(), "a producer has no acknowledgement {REST_WITHIN:?} after the cluster is whole");
     let behind = || shape.members.iter().map(|group| GROUPS[*group]).find(|group| !durable.is_consumed(group));

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coreline_broker::config::Config;
 use coreline_broker::peer::memory::MemoryNetwork;
+use coreline_broker::quorum::types::{LogId, Vote};
 use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::{self, spawn_on};
 use coreline_broker::start::simulated::SimulatedBroker;
@@ -57,6 +58,10 @@ struct Machine {
     lives: Cell<u64>,
     /// Its disk has been full or has had errors in this life, so the process may end.
     ails: Cell<bool>,
+    /// It is paused, or its disk is slow, full, failing or hung.
+    is_impaired: Cell<bool>,
+    /// Its disk is a snapshot of its last run, which the cluster cannot tell from a power cut.
+    is_rewound: Cell<bool>,
     /// Its decommission was asked for, so the process may end or be refused.
     may_be_removed: Cell<bool>,
     /// Its member id in the quorum, as of its last registration.
@@ -68,8 +73,8 @@ struct Machine {
 impl Machine {
     fn new(rng: &mut Rng) -> Machine {
         let (disk, state) = (RefCell::new(SimDisk::new(rng.next_u64())), Cell::new(State::Down));
-        let (disks, broker, lives, ails, may_be_removed, member, loss) = Default::default();
-        Machine { disk, disks, boot_id: Cell::new(1), state, broker, lives, ails, may_be_removed, member, loss }
+        let (disks, broker, lives, ails, is_impaired, is_rewound, may_be_removed, member, loss) = Default::default();
+        Machine { disk, disks, boot_id: Cell::new(1), state, broker, lives, ails, is_impaired, is_rewound, may_be_removed, member, loss }
     }
 }
 
@@ -247,20 +252,72 @@ impl Nodes {
     /// Ends all faults of links and disks, and all pauses. Starts the nodes that are down.
     pub(super) fn heal(&self) {
         self.network().heal();
-        for node in self.all() {
-            simulation::resume(number(node));
-            let disk = self.disk(node);
-            disk.clear_faults();
-            disk.set_capacity(None);
-            disk.set_delay(3);
+        self.all().for_each(|node| self.heal_machine(node));
+    }
+
+    /// The same, but the faults of one node and its links last, and so does slow dialling.
+    pub(super) fn heal_all_but(&self, faulty: usize) {
+        let others = || self.all().filter(|node| *node != faulty);
+        for node in others() {
+            others().for_each(|other| self.network().mend(&address(node), &address(other)));
+            self.heal_machine(node);
         }
-        self.start_all();
+    }
+
+    fn heal_machine(&self, node: usize) {
+        self.0.machines[node].is_impaired.set(false);
+        simulation::resume(number(node));
+        let disk = self.disk(node);
+        disk.clear_faults();
+        disk.set_capacity(None);
+        disk.set_delay(3);
+        disk.set_hang(None);
+        if self.state(node) == State::Down {
+            self.start(node);
+        }
+    }
+
+    /// True while a link, a disk or a process has a fault.
+    pub(super) fn has_faults(&self) -> bool {
+        !self.network().is_sound() || self.0.machines.iter().any(|machine| machine.is_impaired.get() || machine.state.get() != State::Ready)
+    }
+
+    pub(super) fn are_linked(&self, one: usize, other: usize) -> bool {
+        !self.network().is_cut(&address(one), &address(other)) && !self.network().is_cut(&address(other), &address(one))
+    }
+
+    pub(super) fn pause(&self, node: usize) {
+        self.0.machines[node].is_impaired.set(true);
+        simulation::pause(number(node));
+    }
+
+    /// A node's disk, for a fault that its process has to survive.
+    pub(super) fn impaired_disk(&self, node: usize) -> SimDisk {
+        self.0.machines[node].is_impaired.set(true);
+        self.disk(node)
+    }
+
+    /// The vote and the last entry in the metadata log of a node that runs.
+    pub(super) fn quorum_log(&self, node: usize) -> Option<(Option<Vote>, Option<LogId>)> {
+        Some(self.broker(node)?.cores().next()?.quorum.as_ref()?.with(|content| (content.vote, content.last())))
+    }
+
+    /// Puts a snapshot of its last run in place of the disk of a node that has just lost its power.
+    pub(super) fn rewind(&self, node: usize, snapshot: SimDisk) {
+        let machine = &self.0.machines[node];
+        machine.disks.set(machine.disks.get() + 1);
+        machine.is_rewound.set(true);
+        self.restore(node, snapshot);
+    }
+
+    pub(super) fn is_rewound(&self, node: usize) -> bool {
+        self.0.machines[node].is_rewound.get()
     }
 
     /// A node's disk, for a fault that may end its process. The fault ends with the process.
     pub(super) fn ailing_disk(&self, node: usize) -> SimDisk {
         self.0.machines[node].ails.set(true);
-        self.disk(node)
+        self.impaired_disk(node)
     }
 
     /// Puts a copy in place of the disk that a node has just lost.
@@ -292,6 +349,8 @@ impl Nodes {
         let machine = &self.0.machines[node];
         let was_ready = machine.state.replace(State::Down) == State::Ready;
         machine.ails.set(false);
+        machine.is_impaired.set(false);
+        machine.is_rewound.set(machine.is_rewound.get() && loss != Loss::Disk);
         // The disk is taken first, so that nothing is written while the tasks are dropped.
         let (disk, seed) = (machine.disk.borrow().clone(), self.random());
         machine.disk.replace(match loss {

@@ -9,7 +9,7 @@ use crate::world::Plan;
 /// Seeds within which each bug must show.
 const SEEDS: u64 = 1000;
 
-const OF_BROKER: [Bug; 17] = [
+const OF_BROKER: [Bug; 23] = [
     Bug::AcknowledgedBeforeFollowers,
     Bug::WatermarkByArrivedEnd,
     Bug::MinIsrIgnored,
@@ -27,14 +27,21 @@ const OF_BROKER: [Bug; 17] = [
     Bug::OldCoordinatorAppends,
     Bug::AppendAfterLostLead,
     Bug::LeaderFromOutside,
+    Bug::RestartedLogTrusted,
+    Bug::StallUnreported,
+    Bug::ShortIsrUnreported,
+    Bug::HungDiskUnreported,
+    Bug::UnreachableLeaderKept,
+    Bug::VoteDialsAnew,
 ];
-const OF_STORAGE: [OfStorage; 6] = [
+const OF_STORAGE: [OfStorage; 7] = [
     OfStorage::CutEntriesRedone,
     OfStorage::OldCompletionCounts,
     OfStorage::ProducersNotCut,
     OfStorage::EpochsNotCut,
     OfStorage::RetentionAboveWatermark,
     OfStorage::TombstonesAtOnce,
+    OfStorage::LostMemoryUnnoticed,
 ];
 
 /// Searched in seeds that all have transactions. The tests of the storage, of admission and of groups find the other bugs of transactions.
@@ -76,7 +83,7 @@ fn search(names: Option<&str>) {
 }
 
 #[test]
-#[ignore = "takes minutes even when it is optimized"]
+#[ignore = "long: searches up to 1,000 seeds for each bug"]
 fn every_planted_bug_is_found() {
     search(std::env::var("CORELINE_PLANTED").ok().as_deref());
 }

@@ -41,9 +41,9 @@ pub(super) struct Scene {
     pub(super) outsider: usize,
 }
 
-/// Plays a scene with each of `CORELINE_SEEDS` seeds, by default one. `{n}` in a setting is the node's id.
+/// Plays a scene with the seeds that the environment asks for, by default one. `{n}` in a setting is the node's id.
 pub(super) fn play(settings: &'static [&str], configs: &'static [(&str, &str)], scene: impl AsyncFn(Scene) + Copy + 'static) {
-    for seed in 0..std::env::var("CORELINE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1) {
+    for seed in crate::seeds::seeds(1) {
         let simulation = Simulation::new(seed);
         let playing = async move {
             let set = Scene::set(Nodes::fixed(5, settings, seed), configs).await;

@@ -50,14 +50,18 @@ pub(super) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
 impl Shape {
     pub(super) fn new(rng: &mut Rng) -> Shape {
         let is_long = rng.below(LONG_EVERY) == 0;
-        let mut kinds: Vec<Kind> = KINDS.iter().copied().filter(|_| is_long || rng.percent(30)).collect();
+        let mut kinds: Vec<Kind> = KINDS.iter().copied().filter(|_| is_long || rng.percent(25)).collect();
         // One kind that is always possible.
         kinds.push(pick(rng, &[Kind::Kill, Kind::PowerCut, Kind::Overtaking, Kind::CutOff, Kind::CutLink]));
         let (replicas, min_isr) = pick(rng, &[(3, "2"), (3, "2"), (3, "2"), (3, "3"), (2, "2")]);
         let keyed = rng.percent(20).then(|| pick(rng, &[Cleanup::Compaction, Cleanup::HastyCompaction, Cleanup::Retention]));
+        if keyed == Some(Cleanup::HastyCompaction) {
+            kinds.push(Kind::Absence);
+        }
+        let needs_fourth = kinds.contains(&Kind::Decommission) || kinds.contains(&Kind::LeaderApart) && rng.percent(50);
         let short = Shape {
             is_long,
-            nodes: pick(rng, if kinds.contains(&Kind::Decommission) { &[3, 4, 4, 5] } else { &[3, 3, 3, 3, 4, 5] }),
+            nodes: pick(rng, if needs_fourth { &[3, 4, 4, 5] } else { &[3, 3, 3, 3, 4, 5] }),
             shards_max: pick(rng, &[1, 1, 2, 3]),
             settings: settings(rng, is_long, keyed),
             latency: Duration::from_micros(pick(rng, &[100, 1_000, 1_000, 5_000, 5_000, 20_000])),
@@ -65,7 +69,9 @@ impl Shape {
             partitions: pick(rng, &[1, 1, 1, 2]),
             replicas,
             min_isr,
-            weak: rng.percent(25).then(|| pick(rng, &["replicated", "replicated", "memory"])),
+            weak: rng
+                .percent(if kinds.contains(&Kind::LostMemory) { 60 } else { 15 })
+                .then(|| pick(rng, &["replicated", "replicated", "memory"])),
             keyed,
             transactions: None,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),

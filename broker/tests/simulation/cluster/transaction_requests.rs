@@ -171,6 +171,9 @@ pub(super) async fn fetch_committed(
             }
         } else if !aborting.contains(&header.producer_id) {
             for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap().map(Result::unwrap) {
+                if record.key == Some(super::probe::KEY) {
+                    continue;
+                }
                 let (number, index) = std::str::from_utf8(record.value.unwrap()).unwrap().split_once(' ').unwrap();
                 records.insert(header.base_offset + i64::from(record.offset_delta), (number.parse().unwrap(), index.parse().unwrap()));
             }

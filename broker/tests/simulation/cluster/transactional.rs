@@ -183,12 +183,14 @@ impl Producer {
                 let mut client = Client::sharing(&nodes, &self.load.routes);
                 spawn_on(0, async move { produce(&mut client, &entries).await }).detach();
                 self.is_echoed = true;
+                nodes.count("aborts with a batch under way");
                 return self.end(number, false).await;
             }
             let base = self.retry(async |client, _| produce(client, &entries).await).await?;
             self.ledger.acknowledged(number, partition, base..base + entries.len() as i64);
             if !instance.raises && self.rng.percent(8) {
                 self.reuses_sequences = true;
+                nodes.count("aborts with an unanswered batch");
                 return self.end(number, false).await;
             }
             self.sequences.insert(partition, sequence + entries.len() as i32);

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::model::{Node, Op};
 use super::{SIM_ALIGNMENT, SLEEP_POLLS, SimBuffer, SimDisk, SimFile, yield_now};
 use crate::io::DiskSpace;
+use crate::io::in_flight::Work;
 use crate::io::shared_memory::{Piece, SharedMemory};
 use crate::io::{DirEntry, Disk, DiskFile, Gathered, IoError, IoOp, IoResult, OpenMode};
 
@@ -245,6 +246,7 @@ impl DiskFile for SimFile {
         let end = position + buffer.0.len() as u64;
         self.disk.check_space(Some(self.inode), end, IoOp::Write, &self.path)?;
         let write = Op::Write { inode: self.inode, position, data: super::content::shared(&buffer.0), dsync: self.dsync };
+        let _watched = self.disk.begin(Work::Write);
         self.disk.perform(write, IoOp::Write, &self.path, Some(position)).await
     }
 
@@ -269,6 +271,7 @@ impl DiskFile for SimFile {
     }
 
     async fn sync(&self) -> IoResult<()> {
+        let _watched = self.disk.begin(Work::Write);
         let op = Op::SyncFile { inode: self.inode };
         self.disk.perform(op, IoOp::Sync, &self.path, None).await
     }
@@ -280,6 +283,7 @@ impl DiskFile for SimFile {
 
     async fn allocate(&self, position: u64, len: u64) -> IoResult<()> {
         self.check_writable(IoOp::Allocate, position)?;
+        let _watched = self.disk.begin(Work::Write);
         self.disk.read_only(IoOp::Allocate, &self.path, Some(position)).await?;
         self.disk.check_space(Some(self.inode), position + len, IoOp::Allocate, &self.path)
     }

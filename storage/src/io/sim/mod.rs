@@ -1,4 +1,4 @@
-//! `SimDisk`: a disk in memory that can fail, be slow, reorder operations, and lose unflushed data in a crash.
+//! `SimDisk`: a disk in memory that can fail, be slow, hang, reorder operations, and lose unflushed data in a crash.
 //!
 //! Runs on any single-threaded executor. An operation takes a number of polls given by the seed, so concurrent operations complete in an
 //! order given by the seed. Every step is an [`Event`] applied to a [`Model`]. [`SimDisk::record`] keeps the events, so that a crash at
@@ -23,6 +23,7 @@ use super::{DiskBuffer, IoError, IoOp, IoResult};
 
 mod content;
 mod disk;
+mod hang;
 mod memory;
 mod model;
 mod recording;
@@ -30,6 +31,7 @@ mod recording;
 mod tests;
 
 pub use content::Rng;
+pub use hang::Hang;
 pub use model::{Event, Fate, Model, Op, OpId, Pending};
 pub use recording::{CrashMode, Recording, Sweep, fates};
 
@@ -83,6 +85,7 @@ struct State {
     delay_polls_max: u64,
     slow_percent: u64,
     lies: bool,
+    hanging: hang::Hanging,
     next_op: OpId,
     next_inode: u64,
     stats: SimStats,
@@ -163,6 +166,7 @@ impl SimDisk {
             delay_polls_max: 3,
             slow_percent: 0,
             lies: false,
+            hanging: hang::Hanging::new(),
             stats: SimStats::default(),
             halt_after_events: None,
             faults: Vec::new(),
@@ -364,6 +368,7 @@ impl SimDisk {
             return std::future::pending().await;
         };
         self.wait(polls).await;
+        self.until_it_answers(kind).await;
         let done = match errno {
             None => Event::Completed(id),
             Some(_) => Event::Failed(id),
@@ -385,6 +390,7 @@ impl SimDisk {
             (state.rng.below(state.delay_polls_max + 1), state.fault(kind, path))
         };
         self.wait(polls).await;
+        self.until_it_answers(kind).await;
         if self.0.borrow().is_halted() {
             return std::future::pending().await;
         }

@@ -1,6 +1,6 @@
 //! `Logs`: the rules for the replicas of one partition: their leaders, high watermarks and ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use coreline_broker::metadata::PartitionImage;
@@ -55,14 +55,16 @@ pub(super) struct Logs {
     epochs: BTreeMap<Offset, LeaderEpoch>,
     /// How far the replica of each node id was last settled.
     settled: BTreeMap<BrokerId, Offset>,
+    /// Replicas that have returned from a snapshot and have not caught up. The controller cannot know it, so they may stay eligible.
+    rewound: BTreeSet<BrokerId>,
     /// By machine.
     last: BTreeMap<usize, Last>,
 }
 
 impl Logs {
     pub(super) fn new(name: String, newest: &PartitionImage) -> Logs {
-        let (leaders, epochs, settled, last) = Default::default();
-        Logs { name, newest: newest.clone(), leaders, committed: Offset::ZERO, epochs, settled, last }
+        let (leaders, epochs, settled, rewound, last) = Default::default();
+        Logs { name, newest: newest.clone(), leaders, committed: Offset::ZERO, epochs, settled, rewound, last }
     }
 
     pub(super) fn metadata_changed(&mut self, newest: &PartitionImage) {
@@ -115,7 +117,14 @@ impl Logs {
         } else if before.is_some_and(|before| look.end > before.end) {
             nodes.moments().note(Moment::Appended, node);
         }
-        self.settled.insert(id, look.settled);
+        if look.settled >= self.committed {
+            self.rewound.remove(&id);
+        } else if last.is_none() && nodes.is_rewound(node) && self.rewound.insert(id) {
+            nodes.count("snapshots that lack committed records");
+        }
+        if !self.rewound.contains(&id) {
+            self.settled.insert(id, look.settled);
+        }
         self.check_eligible();
         if before.is_none_or(|before| before.high_watermark != look.high_watermark) {
             self.check_agreement(id, partition, look);

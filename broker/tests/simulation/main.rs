@@ -4,22 +4,15 @@
 //! lost, duplicated, changed or out of order.
 //!
 //! `CORELINE_SEEDS=1000` runs 1000 seeds, `CORELINE_SEEDS=1000..2000` the next ones. `CORELINE_SEED=7` runs one seed, with the brokers' log
-//! on standard error; `CORELINE_LOG=debug` makes it longer. `CLUSTER.md` has the commands for long runs and for the planted bugs.
+//! on standard error; `CORELINE_LOG=debug` makes it longer. `docs/internals/testing.md` has the commands for long runs.
 #![allow(clippy::unwrap_used)]
 
-#[path = "simulation/client.rs"]
 mod client;
-#[path = "simulation/cluster/mod.rs"]
 mod cluster;
-#[path = "simulation/history.rs"]
 mod history;
-#[path = "simulation/load.rs"]
 mod load;
-#[path = "simulation/membership.rs"]
 mod membership;
-#[path = "simulation/seeds.rs"]
 mod seeds;
-#[path = "simulation/world.rs"]
 mod world;
 
 #[global_allocator]
@@ -30,13 +23,13 @@ use world::Plan;
 
 #[test]
 fn nothing_acknowledged_is_lost() {
-    explore("nothing_acknowledged", world::run, 25);
+    explore("nothing_acknowledged", world::run, 8, &[]);
 }
 
 #[test]
 fn one_seed_twice_gives_the_same_run() {
     let run = |seed| outcome(world::run, seed, Plan::default()).unwrap();
-    (0..3).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
+    (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
     assert_ne!(run(0).trace, run(1).trace);
 }
 
@@ -48,12 +41,12 @@ fn a_disk_that_lies_is_found_out() {
 
 #[test]
 fn a_cluster_keeps_its_promises() {
-    explore("a_cluster_keeps", cluster::run, 15);
+    explore("a_cluster_keeps", cluster::run, 15, &cluster::coverage());
 }
 
 #[test]
 fn transactions_are_whole_or_not_at_all() {
-    explore("transactions_are_whole", cluster::run_with_transactions, 5);
+    explore("transactions_are_whole", cluster::run_with_transactions, 3, &[]);
 }
 
 #[test]

@@ -1,0 +1,79 @@
+//! I/O of a simulated disk that neither completes nor fails, and the counts of `in_flight` for one disk in virtual time.
+
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use super::SimDisk;
+use crate::io::in_flight::{Lanes, Work};
+use crate::io::{Disk, IoOp};
+
+/// The operations that do not end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hang {
+    /// All, as on a volume that was detached.
+    Everything,
+    /// Those that change something, as on a frozen file system.
+    Changes,
+}
+
+pub(super) struct Hanging {
+    hang: Option<Hang>,
+    waiting: Vec<Waker>,
+    lanes: Lanes,
+}
+
+impl Hanging {
+    pub(super) fn new() -> Hanging {
+        Hanging { hang: None, waiting: Vec::new(), lanes: Lanes::new() }
+    }
+}
+
+/// Work in flight, until this is dropped.
+pub(super) struct Watched<'a>(&'a SimDisk, Work);
+
+impl Drop for Watched<'_> {
+    fn drop(&mut self) {
+        self.0.0.borrow().hanging.lanes.of(self.1).end(self.0.now_ms());
+    }
+}
+
+impl SimDisk {
+    /// Holds operations back, also those in flight, until it is called with `None`.
+    pub fn set_hang(&self, hang: Option<Hang>) {
+        let hanging = &mut self.0.borrow_mut().hanging;
+        hanging.hang = hang;
+        hanging.waiting.drain(..).for_each(Waker::wake);
+    }
+
+    /// As [`in_flight::hung`](crate::io::in_flight::hung), for this disk.
+    pub fn hung(&self, limit: Duration) -> Option<(Work, Duration)> {
+        self.0.borrow().hanging.lanes.hung(self.now_ms(), limit)
+    }
+
+    pub(super) fn begin(&self, work: Work) -> Watched<'_> {
+        self.0.borrow().hanging.lanes.of(work).begin(self.now_ms());
+        Watched(self, work)
+    }
+
+    /// Waits while operations of this kind hang.
+    pub(super) async fn until_it_answers(&self, kind: IoOp) {
+        let hangs = || match self.0.borrow().hanging.hang {
+            Some(Hang::Changes) => !matches!(kind, IoOp::Read | IoOp::List | IoOp::Open),
+            other => other.is_some(),
+        };
+        // Whatever its caller has not counted as a write is noticed as late as on a real disk.
+        let _watched = hangs().then(|| self.begin(if kind == IoOp::Read { Work::Read } else { Work::FileSystem }));
+        std::future::poll_fn(|context| {
+            if !hangs() {
+                return Poll::Ready(());
+            }
+            self.0.borrow_mut().hanging.waiting.push(context.waker().clone());
+            Poll::Pending
+        })
+        .await;
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.now().as_millis() as u64
+    }
+}
