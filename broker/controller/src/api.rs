@@ -336,6 +336,12 @@ pub struct NodeRegistration {
     pub damaged: Vec<TopicPartition>,
 }
 
+impl NodeRegistration {
+    /// Among `damaged`: the directory is a copy that was made while its node ran, or after a crash. Controllers of earlier releases find
+    /// no such partition and ignore it.
+    pub const COPY: TopicPartition = TopicPartition { topic: TopicId([0; 16]), partition: -1 };
+}
+
 /// The ISR that a leader asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsrChange {

@@ -5,6 +5,7 @@
 //! | stopped cleanly | have all records |
 //! | stopped uncleanly | have them in class `durable`, and in class `replicated` unless it has booted or lost its shared memory |
 //! | is a restored copy, or calls a replica damaged | may lack records |
+//! | is a copy from its last run | may lack records; where none is eligible, the best log leads once all replicas are back |
 //! | replaces a lost one | are empty |
 //! | returns after another one had its place | may lack records; it leads again where it led last and nobody has since |
 //!
@@ -15,7 +16,7 @@ use std::collections::BTreeSet;
 
 use coreline_metadata::config::promise::CLUSTER_WIDE_KEYS;
 use coreline_metadata::disks::DAMAGED_KEY;
-use coreline_metadata::partition::directory_mark;
+use coreline_metadata::partition::{copy_mark, directory_mark};
 use coreline_metadata::planted::planted;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
@@ -151,17 +152,23 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
     // Any copy of the only replica is better than none. Among several, only the directory as it was last seen is known to be the best.
     let marks = [ANY_EPOCH, node.last_epoch].map(|epoch| directory_mark(node.facts.directory, epoch));
     let counts_on_it = |partition: &PartitionImage| {
-        partition.isr.contains(&id) || partition.elr.contains(&id) || partition.last_leader == id || marks.contains(&partition.last_leader)
+        partition.isr.contains(&id) || partition.elr.contains(&id) || [id, copy_mark(id)].contains(&partition.last_leader) || marks.contains(&partition.last_leader)
     };
     changes.edit_where(counts_on_it, |tp, state| {
+        let was_copy = state.now.last_leader == copy_mark(id);
+        let is_copy = was_copy || damaged.contains(&NodeRegistration::COPY) && state.now.origin().len() > 1;
+        let holder = if is_copy { copy_mark(id) } else { id };
+        if was_copy {
+            state.now.last_leader = id;
+        }
         if marks.contains(&state.now.last_leader) {
             let is_best = state.now.replicas.contains(&id) && (!damaged.contains(&tp) || state.now.origin().len() == 1);
-            state.now.last_leader = if is_best { id } else { BrokerId::NONE };
+            state.now.last_leader = if is_best { holder } else { BrokerId::NONE };
             return;
         }
         let former = image.former_durability.get(&tp.topic).filter(|former| previous.epoch <= former.until_epoch);
         let spoiled = replaced || restored || damaged.contains(&tp);
-        if !spoiled && survives(state.promise.class) && former.is_none_or(|former| survives(former.class())) {
+        if !spoiled && !is_copy && survives(state.promise.class) && former.is_none_or(|former| survives(former.class())) {
             return state.leave_isr(id);
         }
         state.distrust(id);
@@ -170,6 +177,8 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
             let epoch = if state.now.origin().len() == 1 { ANY_EPOCH } else { previous.epoch };
             let absent = previous.node.as_ref().filter(|_| replaced);
             state.now.last_leader = absent.map_or(BrokerId::NONE, |was| directory_mark(was.directory, epoch));
+        } else if state.now.last_leader == id {
+            state.now.last_leader = holder;
         }
     });
     changes.into_records()

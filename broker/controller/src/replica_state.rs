@@ -148,6 +148,9 @@ impl<'a> ReplicaState<'a> {
         // A node that is stopping may still be in the ISR.
         self.set_isr(&[]);
         let last = Some(self.now.last_leader).filter(|id| self.nodes.is_active(*id) && (unclean || self.now.elr.is_empty()));
+        // Any other replica may have more than a copy. The one that is elected compares the logs, so all must be there.
+        let can_compare = self.now.elr.is_empty() && self.now.replicas.iter().all(|id| self.nodes.is_active(*id));
+        let last = last.or(self.now.copy_holder().filter(|id| can_compare || unclean && self.nodes.is_active(*id)));
         // The lengths of the logs are unknown here. A replica that is being added, or is on a newer disk, probably has less.
         let active = self.now.replicas.iter().copied().filter(|id| unclean && self.nodes.is_active(*id));
         if let Some(id) = last.or_else(|| active.min_by_key(|id| (self.now.adding.contains(id), self.nodes.first_epoch(*id)))) {

@@ -43,7 +43,7 @@ pub struct PartitionImage {
     /// Leader epoch of the last unclean election; -1 if there was none.
     pub unclean_epoch: LeaderEpoch,
     /// While there is no leader: the last one, unless it has lost its copy. Otherwise -1, or the [`directory_mark`] of the last leader's
-    /// data directory while another one has its place.
+    /// data directory while another one has its place, or its [`copy_mark`].
     pub last_leader: BrokerId,
 }
 
@@ -81,6 +81,20 @@ impl PartitionImage {
         Some(self.last_leader).filter(|id| id.get() >= 0)
     }
 
+    /// The last leader of a partition without a leader, if it has returned with a copy of its data directory.
+    pub fn copy_holder(&self) -> Option<BrokerId> {
+        self.replicas.iter().copied().find(|id| copy_mark(*id) == self.last_leader)
+    }
+
+    /// The nodes of which one has to return next, so that a partition without a leader gets one. Empty if it needs an unclean election.
+    pub fn awaited(&self, is_active: impl Fn(BrokerId) -> bool) -> Vec<BrokerId> {
+        match self.copy_holder() {
+            _ if !self.elr.is_empty() => self.elr.to_vec(),
+            Some(_) => self.replicas.iter().copied().filter(|id| !is_active(*id)).take(1).collect(),
+            None => Vec::from_iter(self.last_holder()),
+        }
+    }
+
     /// True while a reassignment copies or removes replicas.
     pub fn is_moving(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
@@ -104,6 +118,11 @@ impl PartitionImage {
 pub fn directory_mark(directory: [u8; 16], epoch: i64) -> BrokerId {
     let hash = super::shared_map::fnv1a(&[&directory[..], &epoch.to_le_bytes()].concat());
     BrokerId::new(-2 - ((hash ^ hash >> 32) & 0x3fff_ffff) as i32)
+}
+
+/// A number below every [`directory_mark`] that stands for a node whose data directory is a copy of unknown age.
+pub fn copy_mark(node: BrokerId) -> BrokerId {
+    BrokerId::new(i32::MIN + node.get().rem_euclid(0x3fff_ffff))
 }
 
 /// The min ISR of a partition with this number of replicas.

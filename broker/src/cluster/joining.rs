@@ -19,14 +19,16 @@ use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 use futures_util::StreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
 
 use super::calls::{Admission, Call, Reply, exchange};
+use super::copied_log::{CopiedLog, Verdict};
 use super::finding::Leader;
 use super::founding::{self, Neighbour, Step};
 use super::lines::Lines;
 use super::node_file::NodeFile;
+use super::place_file::{self, Place};
 use super::{Member, Node, TICK, ran_alone};
 use crate::config::Config;
 use crate::controller::Controller;
@@ -74,6 +76,8 @@ pub struct Joining<D: Disk> {
     neighbours: usize,
     /// The directory has run alone and was emptied by this start.
     emptied: bool,
+    /// Whether the directory is a copy, until the controller knows.
+    place: Place,
 }
 
 impl<D: Disk> Joining<D> {
@@ -89,7 +93,8 @@ impl<D: Disk> Joining<D> {
     ) -> Result<Joining<D>, Fatal> {
         let node = Node::new(Arc::clone(config), Arc::clone(lifecycle), peers);
         let (meta, file) = (stored(dir.read_meta(disk).await)?, stored(NodeFile::read(disk, dir).await)?);
-        let mut joining = Joining { node, disk: disk.clone(), dir: dir.clone(), presence, meta: None, file, neighbours: 0, emptied: false };
+        let mut joining = Joining { node, disk: disk.clone(), dir: dir.clone(), presence, meta: None, file, neighbours: 0, emptied: false, place: Place::Unknown };
+        let mut copied_log = None;
         let has_run_alone = meta.is_some() && joining.file.is_none();
         if has_run_alone && joining.holds_nothing().await? {
             tracing::info!("the data directory has no topics, users or settings: it joins like an empty one");
@@ -103,6 +108,9 @@ impl<D: Disk> Joining<D> {
             }
             joining.format(config.chosen_node_id().unwrap_or(BrokerId::new(meta.node_id))).await?;
             joining.open_directory().await?;
+            if joining.place == Place::Copy {
+                copied_log = joining.node.close_copied_log().await;
+            }
             if !has_run_alone {
                 joining.note_start().await?;
             }
@@ -117,6 +125,9 @@ impl<D: Disk> Joining<D> {
         }
         let listening = node.peers.listen().map_err(|error| Fatal::new(format!("cluster.listen cannot be used: {error}")))?;
         node.spawn(async |_| listening.await);
+        if let Some(log) = copied_log {
+            joining.wait_as_copy(&log).await?;
+        }
         if node.image().brokers().count() == 1 {
             node.refuse_second_cluster().await?;
         }
@@ -159,6 +170,9 @@ impl<D: Disk> Joining<D> {
 
     async fn open_directory(&mut self) -> Result<(), Fatal> {
         let (disk, dir) = (&self.disk.clone(), &self.dir.clone());
+        if self.file.is_some() {
+            self.place = stored(place_file::read(disk, dir).await.map_err(StorageError::from))?;
+        }
         let opened = match log_file::owner(disk, &dir.quorum()).await {
             Ok(Some(member)) => self.open_log(member, self.file.as_ref().is_none_or(|file| file.cluster_id.is_empty())).await,
             other => other.map(drop).map_err(QuorumError::from),
@@ -185,7 +199,16 @@ impl<D: Disk> Joining<D> {
             file.cluster_id = image.cluster_id.to_string();
         }
         self.introduce();
-        let is_old_copy = self.is_old_copy(&image).await;
+        let (is_old_copy, has_lost_entries) = join(self.is_old_copy(&image), clock::within(ASKED_WITHIN, self.node.has_lost_entries())).await;
+        if has_lost_entries == Some(true) && self.place != Place::Copy {
+            self.place = Place::Copy;
+            if let Err(error) = place_file::mark_copy(disk, dir).await {
+                tracing::warn!(%error, "cannot note that the data directory is a copy");
+            }
+        }
+        if planted!(RestartedLogTrusted) {
+            self.place = Place::Unknown;
+        }
         if is_old_copy {
             tracing::warn!("the data directory is an older copy; this node will copy the metadata from the others");
             self.node.close_log().await;
@@ -195,6 +218,27 @@ impl<D: Disk> Joining<D> {
             file.epoch = 0;
         }
         Ok(())
+    }
+
+    /// Waits until it is known whether the closed log of a copy is replaced or needed, and opens it if it is needed.
+    async fn wait_as_copy(&self, log: &CopiedLog) -> Result<(), Fatal> {
+        let (mut notice, path) = (Notice::new(), place_file::path(&self.dir));
+        loop {
+            match self.node.judge_copied_log(log).await {
+                Verdict::Replace => {
+                    tracing::warn!("the data directory is a copy; this node will copy the metadata from the others");
+                    return Ok(());
+                }
+                Verdict::Wait(whom) if !matches!(place_file::read(&self.disk, &self.dir).await, Ok(Place::Unknown)) => {
+                    let how = format!("To go on now, and lose what only absent nodes know, remove {}", path.display());
+                    notice.wait(&self.node.lifecycle, &format!("the data directory is a copy and may be out of date: waiting for {whom}. {how}")).await;
+                }
+                Verdict::Keep | Verdict::Wait(_) => {
+                    tracing::warn!("the data directory is a copy, and the metadata quorum needs it: changes after the copy may be lost");
+                    return self.open_log(log.member, false).await.map_err(judge_quorum);
+                }
+            }
+        }
     }
 
     /// Moves the mark of a clean stop into the node's file. From here on the directory no longer runs alone.
@@ -318,7 +362,11 @@ impl<D: Disk> Joining<D> {
     ///
     /// # Errors
     /// When the cluster refuses the node for good, or the directory cannot be written.
-    pub async fn register(&mut self, damaged: Vec<TopicPartition>) -> Result<(), Fatal> {
+    pub async fn register(&mut self, mut damaged: Vec<TopicPartition>) -> Result<(), Fatal> {
+        // A copy of a stopped node is complete, unless the node has run since. The controller knows that by its epoch.
+        if self.place == Place::Copy && self.file.as_ref().is_some_and(|file| !file.clean) {
+            damaged.push(NodeRegistration::COPY);
+        }
         if self.file.is_none() {
             self.find_cluster().await?;
         }
@@ -351,6 +399,11 @@ impl<D: Disk> Joining<D> {
             self.set_log_aside().await?;
         }
         stored(file.write(&self.disk, &self.dir).await)?;
+        if std::mem::replace(&mut self.place, Place::Same) != Place::Same
+            && let Err(error) = place_file::settle(&self.disk, &self.dir).await
+        {
+            tracing::warn!(%error, "cannot note where the data directory is; the next start tries again");
+        }
         let (epoch, cluster) = (file.epoch, file.cluster_id.clone());
         self.file = Some(file);
         self.introduce();

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `founding`, `admission`, `sessions`, `voters`, `lease`, `readiness` | the decisions, pure |
 //! | `joining`, `ran_alone`, `node_file` | the start: finding the cluster, registering, and what the directory remembers of it |
+//! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
 //! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
 //! | `answering`, `leading` | replies to other nodes; what the quorum's leader does by itself |
 //! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
@@ -14,6 +15,7 @@
 mod admission;
 mod answering;
 mod calls;
+mod copied_log;
 mod describing;
 mod finding;
 mod forwarding;
@@ -25,6 +27,7 @@ mod lease;
 mod lines;
 mod living;
 pub mod node_file;
+mod place_file;
 mod ran_alone;
 mod readiness;
 mod sessions;

@@ -1,6 +1,6 @@
 //! `Doubt`: decides whether an elected replica whose log nobody has compared may lead, or has to hand over to a follower. Pure.
 //!
-//! The controller knows which replicas had all records, not what their disks hold after a start: a snapshot looks like a crash. So such a
+//! The controller knows which replicas had all records, not what their disks hold after a start: a snapshot can look like a crash. So a
 //! replica first listens to the subscriptions of the others, and gives the lead to one that has more. After a limited time it leads, and
 //! still gives way to a late follower until it has committed a record. Caller: `succession.rs`.
 //!

@@ -182,6 +182,11 @@ impl<D: Disk> QuorumHandle<D> {
         }
     }
 
+    /// The number of entries that this member has, committed or not, with those in its snapshot.
+    pub fn entry_count(&self) -> u64 {
+        self.log.last().map_or(0, |last| last.index).max(self.image().position.index) + 1
+    }
+
     /// The image with the registrations and unfencings of all entries in the log, committed or not. Only its brokers mean anything.
     pub fn brokers_of_whole_log(&self) -> Arc<MetadataImage> {
         use MetadataRecord::{RegisterNode, UnfenceBroker};

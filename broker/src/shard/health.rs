@@ -138,7 +138,7 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
             }
             let name = (topic.name.to_string(), index);
             if leader.is_none() {
-                facts.awaited.insert(name.clone(), if p.elr.is_empty() { numbers(p.last_holder().as_slice()) } else { numbers(&p.elr) });
+                facts.awaited.insert(name.clone(), numbers(&p.awaited(|id| image.is_active(id))));
             } else if is_short {
                 let promise = promise.get_or_insert_with(|| Promise::of(image, &topic.name));
                 facts.min_isr.insert(name.clone(), p.min_isr(promise.min_insync_replicas));

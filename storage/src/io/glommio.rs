@@ -349,6 +349,11 @@ impl Disk for GlommioDisk {
         Ok(since.and_then(|since| i64::try_from(since.as_millis()).ok()))
     }
 
+    async fn place_of(&self, file: &Path) -> IoResult<String> {
+        let owned = file.to_path_buf();
+        blocking(IoOp::List, file, move || super::place::describe(&owned)).await
+    }
+
     async fn space(&self) -> IoResult<DiskSpace> {
         let root = self.0.root.clone();
         let found = blocking(IoOp::List, &self.0.probe.root, move || {

@@ -29,6 +29,7 @@ mod lost_cpu;
 mod memory_files;
 pub mod offline;
 pub mod page_cache;
+mod place;
 pub mod poison;
 pub mod priority;
 pub mod probe;
@@ -220,6 +221,11 @@ pub trait Disk: Clone + 'static {
     /// Time of the last modification in ms since 1970; `None` if unknown.
     fn modified_ms(&self, _path: &Path) -> impl Future<Output = IoResult<Option<i64>>> {
         std::future::ready(Ok(None))
+    }
+    /// Where a file at the top of the data directory is. The text stays across renames and boots, and differs in a copy of the directory.
+    /// Empty if the disk cannot tell.
+    fn place_of(&self, _file: &Path) -> impl Future<Output = IoResult<String>> {
+        std::future::ready(Ok(String::new()))
     }
     /// Free and total space of the file system.
     fn space(&self) -> impl Future<Output = IoResult<DiskSpace>>;
