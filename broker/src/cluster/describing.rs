@@ -6,7 +6,7 @@ use std::time::Duration;
 use coreline_cli::health::Facts;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
-use coreline_wire::ids::BrokerId;
+use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_util::future::LocalBoxFuture;
 
 use super::calls::{Call, Reply};
@@ -67,6 +67,10 @@ impl<D: Disk> QuorumSource for Node<D> {
 
     fn is_confirmed(&self, partition: TopicPartition, afresh: bool) -> LocalBoxFuture<'_, bool> {
         Box::pin(self.confirm_lead(partition, afresh))
+    }
+
+    fn is_newest_epoch(&self, partition: TopicPartition, epoch: LeaderEpoch, nodes: Vec<BrokerId>) -> LocalBoxFuture<'_, bool> {
+        Box::pin(self.confirm_epoch(partition, epoch, nodes))
     }
 
     fn observe(&self, metrics: &ShardMetrics) {

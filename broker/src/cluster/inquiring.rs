@@ -8,7 +8,7 @@ use std::time::Duration;
 use coreline_cli::health::{Apart, Condition, Facts, Report, finding};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
-use coreline_wire::ids::BrokerId;
+use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_util::future::{join, join_all, join3};
 
 use super::calls::{Call, Inquiry, Reply, exchange};
@@ -133,6 +133,17 @@ impl<D: Disk> Node<D> {
         let replies = self.inquire_of_all(Inquiry::Ends).await.into_iter();
         let ends = replies.filter_map(|(_, reply)| if let Ok(Some(Reply::Ends(ends))) = reply { Some(ends) } else { None });
         ends.flatten().map(|(topic, ends)| TopicShare { topic, ends, ..TopicShare::default() }).collect()
+    }
+
+    /// The lease stands in only for a node whose release cannot answer: the lead can move without the end of a session.
+    pub(super) async fn confirm_epoch(&self, tp: TopicPartition, epoch: LeaderEpoch, nodes: Vec<BrokerId>) -> bool {
+        let image = self.image();
+        let replies = join_all(nodes.into_iter().map(|id| self.inquire(&image, id, Inquiry::LeaderEpoch(tp), PROMPTLY))).await;
+        replies.iter().all(|reply| match reply {
+            Ok(Some(Reply::LeaderEpoch(known))) => *known <= epoch,
+            Ok(None) => self.has_lease(),
+            _ => false,
+        })
     }
 
     /// A new leader comes from the ISR or the ELR, and knows its epoch before it takes a record. So this node leads if none of them knows

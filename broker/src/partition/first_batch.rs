@@ -8,7 +8,8 @@ use std::rc::Rc;
 
 use coreline_storage::io::Disk;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{ProducerEpoch, ProducerId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerEpoch, ProducerId};
+use coreline_wire::TopicPartition;
 use coreline_wire::record::ValidBatch;
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -23,6 +24,9 @@ use crate::runtime::credits;
 
 /// Takes a question to the coordinator of its transactional id, on whichever node that is.
 pub type AskCoordinator = Box<dyn Fn(Question) -> LocalBoxFuture<'static, Membership>>;
+
+/// Asks these nodes, and is true if none of them knows a later leader epoch of the partition.
+pub type AskReplicas = Box<dyn Fn(TopicPartition, LeaderEpoch, Vec<BrokerId>) -> LocalBoxFuture<'static, bool>>;
 
 /// Every client sends its batch again after this code.
 pub(super) const TRY_AGAIN: ErrorCode = ErrorCode::NotEnoughReplicas;
@@ -54,7 +58,8 @@ pub(super) async fn place_all<D: Disk>(
                 first.insert((&mut one.turn).await);
             }
         }
-        let permits = ask(partitions, &waiting, terms.claim).await;
+        let mut permits = ask(partitions, &waiting, terms.claim).await;
+        confirm_retries(partitions, &waiting, &mut permits).await;
         (firsts, permits, partitions.appends.enter().await)
     };
     let Some((_firsts, permits, _inside)) = terms.deadline.bound(asking).await else { return };
@@ -94,4 +99,22 @@ async fn ask<D: Disk>(
         }
     }
     permits
+}
+
+/// Takes the permit from each batch that looks like a retry, unless the followers confirm that this node still leads.
+///
+/// A deposed leader has not seen the marker of an abort, after which librdkafka uses the same sequences for new records. The permit may
+/// be that of the next transaction, and nothing is appended that followers would have to acknowledge.
+async fn confirm_retries<D: Disk>(partitions: &PartitionManager<D>, waiting: &[Waiting<D>], permits: &mut [Result<Option<Permit>, ErrorCode>]) {
+    let Some(ask) = partitions.ask_replicas.get() else { return };
+    let retries = waiting.iter().zip(permits).filter_map(|(Waiting { partition, batch, .. }, permit)| {
+        let epoch = permit.ok().flatten().filter(|_| partition.log.is_duplicate(batch.header()))?.leader_epoch;
+        let confirmed = ask(partition.id, epoch, partition.possible_successors());
+        Some(async move {
+            if !confirmed.await {
+                *permit = Err(TRY_AGAIN);
+            }
+        })
+    });
+    join_all(retries).await;
 }

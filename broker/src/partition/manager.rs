@@ -19,7 +19,7 @@ use coreline_wire::ids::{BrokerId, TopicId};
 use futures_util::lock::Mutex;
 use hashbrown::{HashMap, HashSet};
 
-use super::first_batch::AskCoordinator;
+use super::first_batch::{AskCoordinator, AskReplicas};
 use super::messages::CurrentLeader;
 use super::{Partition, PartitionConfig};
 use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
@@ -93,6 +93,8 @@ pub struct PartitionManager<D: Disk> {
     pub appends: AppendQueue,
     /// Set when the shard exists.
     pub ask_coordinator: OnceCell<AskCoordinator>,
+    /// Likewise.
+    pub ask_replicas: OnceCell<AskReplicas>,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
     pub frame_cost: Cell<FrameCost>,
 }
@@ -124,6 +126,7 @@ impl<D: Disk> PartitionManager<D> {
             changes: Mutex::default(),
             appends: AppendQueue::default(),
             ask_coordinator: OnceCell::new(),
+            ask_replicas: OnceCell::new(),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }
     }

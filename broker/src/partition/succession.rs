@@ -105,6 +105,13 @@ impl<D: Disk> Partition<D> {
         self.assigned.borrow().elr.contains(&self.broker).then(|| self.lead_for((self.broker, broker_epoch)))
     }
 
+    /// The other replicas that a clean election can choose, with those whose admission to the ISR this leader has asked for.
+    pub(super) fn possible_successors(&self) -> Vec<BrokerId> {
+        let assigned = self.assigned.borrow();
+        let is_eligible = |id: &BrokerId| assigned.elr.contains(id) || self.as_leader(|leader| leader.counts(*id)) != Some(false);
+        assigned.replicas.iter().copied().filter(|id| *id != self.broker && is_eligible(id)).collect()
+    }
+
     fn lead_for(&self, successor: Run) -> IsrChange {
         let PartitionImage { leader_epoch, partition_epoch, .. } = *self.assigned.borrow();
         IsrChange { partition: self.id, leader_epoch, partition_epoch, isr: vec![successor] }

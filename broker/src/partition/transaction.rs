@@ -58,7 +58,8 @@ impl<D: Disk> Partition<D> {
             (Some(Claim::Offsets(_, permit)), _) => standing.records(epoch, Some(*permit)),
             (Some(Claim::Client { adds, .. }), _) if self.log.is_duplicate(header) => {
                 // A leader that is cut off may have missed the marker, and a retry does not wait for followers that would tell.
-                let may_have_ended = !adds && self.replica_count() > 1 && !matches!(turn, Turn::First(Some(_)));
+                let is_confirmed = matches!(turn, Turn::First(Some(permit)) if permit.leader_epoch == standing.leader_epoch);
+                let may_have_ended = !adds && self.replica_count() > 1 && !is_confirmed;
                 if may_have_ended { Admission::Ask } else { Admission::Append }
             }
             (_, Turn::Arrived) if entry.is_some_and(|entry| !entry.line.is_empty()) => Admission::Ask,

@@ -2,7 +2,7 @@
 
 use coreline_cli::health::Facts;
 use coreline_wire::TopicPartition;
-use coreline_wire::ids::BrokerId;
+use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,8 @@ pub trait QuorumSource {
     fn has_lease(&self) -> bool;
     /// Asks the other replicas whether this node still leads a partition. Unless `afresh`, an answer of the last second will do.
     fn is_confirmed(&self, partition: TopicPartition, afresh: bool) -> LocalBoxFuture<'_, bool>;
+    /// True if all of these nodes answer now, and know no later leader epoch of the partition.
+    fn is_newest_epoch(&self, partition: TopicPartition, epoch: LeaderEpoch, nodes: Vec<BrokerId>) -> LocalBoxFuture<'_, bool>;
     /// Updates the metrics of the quorum before they are read.
     fn observe(&self, metrics: &ShardMetrics);
 }

@@ -188,6 +188,7 @@ impl<D: Disk> Core<D> {
         });
         let _ = known.set(Rc::downgrade(&shard));
         let _ = partitions.ask_coordinator.set(relay::asking(&shard));
+        let _ = partitions.ask_replicas.set(relay::confirming(&shard));
         let storing = run_store(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.

@@ -18,7 +18,7 @@ use crate::coordinator::transaction::record::Named;
 use crate::metadata::image::TRANSACTION_STATE_TOPIC;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::claim::{Marker, Membership, Question};
-use crate::partition::first_batch::AskCoordinator;
+use crate::partition::first_batch::{AskCoordinator, AskReplicas};
 use crate::runtime::{ShardId, clock};
 use crate::shard::{Shard, ShardReply, ShardRequest};
 
@@ -31,6 +31,8 @@ pub enum Call {
     Write(Marker, Vec<(TopicPartition, LeaderEpoch)>),
     /// For any coordinator: which of its partitions know no transaction of this producer in this partition?
     Strangers(ProducerId, TopicPartition),
+    /// Never sent to another node: is this still the newest leader epoch of the partition on all of these nodes?
+    Confirm(TopicPartition, LeaderEpoch, Vec<BrokerId>),
 }
 
 /// The reply to a [`Call`], variant by variant.
@@ -42,6 +44,8 @@ pub enum Reply {
     Written(Vec<ErrorCode>),
     /// To `Strangers`: partitions of `__transaction_state` with their leader epochs.
     Strangers(Vec<(i32, LeaderEpoch)>),
+    /// To `Confirm`.
+    Confirmed(bool),
 }
 
 /// The connections to the other nodes of a cluster.
@@ -55,7 +59,7 @@ impl Call {
     pub fn limit(&self) -> Duration {
         match self {
             Call::Ask(_) => Duration::from_millis(PARKED_MS as u64 + 1_000),
-            Call::Write(..) | Call::Strangers(..) => markers::WRITTEN_WITHIN + Duration::from_secs(1),
+            Call::Write(..) | Call::Strangers(..) | Call::Confirm(..) => markers::WRITTEN_WITHIN + Duration::from_secs(1),
         }
     }
 }
@@ -75,6 +79,18 @@ pub fn asking(shard: &Rc<Shard>) -> AskCoordinator {
     Box::new(move |question| match shard.upgrade() {
         Some(shard) => Box::pin(async move { ask(&shard, question).await }),
         None => Box::pin(std::future::pending()),
+    })
+}
+
+/// How the partitions of a shard have their lead confirmed.
+pub fn confirming(shard: &Rc<Shard>) -> AskReplicas {
+    let shard = Rc::downgrade(shard);
+    Box::new(move |id, epoch, nodes| {
+        let shard = shard.upgrade();
+        Box::pin(async move {
+            let Some(shard) = shard else { return false };
+            matches!(call(&shard, shard.node_id(), Call::Confirm(id, epoch, nodes)).await, Some(Reply::Confirmed(true)))
+        })
     })
 }
 
@@ -114,6 +130,10 @@ pub async fn serve(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
             Call::Write(marker, partitions) => {
                 Reply::Written(join_all(partitions.into_iter().map(|(id, epoch)| markers::write(shard, marker, id, epoch))).await)
             }
+            Call::Confirm(id, epoch, nodes) => Reply::Confirmed(match &shard.quorum {
+                Some(quorum) => quorum.is_newest_epoch(id, epoch, nodes).await,
+                None => true,
+            }),
             Call::Strangers(producer, id) => {
                 let strangers = named(&image, id).map(|partition| driver.inspect(|machine| machine.strangers_to(producer, &partition)));
                 Reply::Strangers(strangers.unwrap_or_default())

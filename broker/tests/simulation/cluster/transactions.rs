@@ -128,9 +128,23 @@ fn an_old_transaction_is_aborted_only_if_no_coordinator_knows_it() {
 
 #[test]
 fn the_sequences_of_an_aborted_batch_are_not_acknowledged_again_by_any_leader() {
-    play(SETTINGS, &[], async |scene| {
-        let [old, second, third] = scene.replicas;
-        let (instance, mut client, coordinator) = start(&scene, "one", false).await;
+    reuse_sequences(false);
+}
+
+#[test]
+fn a_deposed_leader_takes_no_reused_sequence_for_a_retry_although_a_coordinator_permits_it() {
+    reuse_sequences(true);
+}
+
+fn reuse_sequences(leader_coordinates: bool) {
+    play(&["transaction.state.log.num.partitions=10"], &[], async move |scene| {
+        let ([old, second, third], mut ids) = (scene.replicas, "a b c d e f g h i j".split(' '));
+        let (instance, mut client, coordinator) = loop {
+            let started = start(&scene, ids.next().expect("each node coordinates some"), false).await;
+            if (started.2 == scene.nodes.addresses()[old]) == leader_coordinates {
+                break started;
+            }
+        };
         instance.add(&mut client, &coordinator, TOPIC, 0).await.unwrap();
         for _ in 0..2 {
             assert_eq!(instance.produce(&mut client, (TOPIC, 0), 0, &[(0, 0)]).await, Ok(0));
