@@ -88,7 +88,7 @@ impl<D: Disk> Node<D> {
                 let answer = member.controller.client().submit(request).await;
                 Reply::Submitted { answer, index: member.quorum.image().position.index }
             }
-            (Call::DescribeQuorum, Some(member)) => Reply::Quorum(super::describing::view(&member.quorum.status(), &member.quorum.image())),
+            (Call::DescribeQuorum, Some(member)) => Reply::Quorum(super::describing::settled_view(&member.quorum).await),
         }
     }
 

@@ -12,11 +12,11 @@ use futures_util::future::LocalBoxFuture;
 use super::calls::{Call, Reply};
 use super::finding::REPLY_WITHIN;
 use super::readiness::{self, Readiness};
-use super::{Node, TICK};
+use super::{Node, RETRY, TICK};
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::metrics::topics::TopicShare;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
-use crate::quorum::MetadataLog;
+use crate::quorum::{MetadataLog, QuorumHandle};
 use crate::quorum::member::QuorumStatus;
 use crate::runtime::clock;
 use crate::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
@@ -86,7 +86,20 @@ pub(super) fn node_of(image: &MetadataImage, member: u64) -> Option<&Arc<BrokerI
     image.brokers().find(|broker| broker.node.as_ref().is_some_and(|node| node.member == member))
 }
 
-pub(super) fn view(status: &QuorumStatus, image: &MetadataImage) -> QuorumView {
+/// The leader's view. New voters count only when their change is committed, because the quorum depends on the old ones until then. A
+/// change that is under way gets a moment to end.
+pub(super) async fn settled_view<D: Disk>(quorum: &QuorumHandle<D>) -> QuorumView {
+    let until = time::now() + REPLY_WITHIN / 2;
+    loop {
+        let (status, voters) = (quorum.status(), Vec::from_iter(quorum.settled_voters()));
+        if status.voters == voters || time::now() >= until {
+            return view(&QuorumStatus { voters, ..status }, &quorum.image());
+        }
+        clock::sleep(RETRY).await;
+    }
+}
+
+fn view(status: &QuorumStatus, image: &MetadataImage) -> QuorumView {
     let describe = |member: &u64| {
         let (broker, progress) = (node_of(image, *member), status.progress.get(member));
         QuorumMember {

@@ -182,6 +182,11 @@ impl<D: Disk> QuorumHandle<D> {
         }
     }
 
+    /// The voters as of the last change that is complete and committed.
+    pub fn settled_voters(&self) -> Option<BTreeSet<u64>> {
+        self.raft().ok()?.metrics().borrow_watched().committed_membership_config.membership().get_joint_config().first().cloned()
+    }
+
     /// The number of entries that this member has, committed or not, with those in its snapshot.
     pub fn entry_count(&self) -> u64 {
         self.log.last().map_or(0, |last| last.index).max(self.image().position.index) + 1
