@@ -41,6 +41,7 @@ impl<'a> Changes<'a> {
         let result = change(&mut state);
         let after = state.finish();
         if after != *before {
+            check(tp, before, &after);
             let after = PartitionImage { partition_epoch: before.partition_epoch + 1, ..after };
             self.records.push(record(tp, before, &after));
             self.changed.insert(tp, after);
@@ -63,6 +64,28 @@ impl<'a> Changes<'a> {
     pub(super) fn into_records(self) -> Vec<MetadataRecord> {
         self.records
     }
+}
+
+/// The standing relations of a partition. A decision must keep those that held before it, whoever has written the earlier state.
+fn check(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) {
+    let holds = |holds: bool, rule: &str| assert!(holds, "partition {tp}: {rule}, but {before:?} becomes {after:?}");
+    holds(after.leader == before.leader || after.leader_epoch != before.leader_epoch, "a leader epoch has one leader");
+    holds([before.leader_epoch, before.leader_epoch.next()].contains(&after.leader_epoch), "leader epochs are counted up");
+    if let (None, Some(rule)) = (broken_rule(before), broken_rule(after)) {
+        holds(false, rule);
+    }
+}
+
+fn broken_rule(partition: &PartitionImage) -> Option<&'static str> {
+    let PartitionImage { replicas, isr, elr, leader, .. } = partition;
+    let rules = [
+        (leader.get() < 0 || isr.contains(leader), "the leader is in the ISR"),
+        (isr.iter().chain(&**elr).all(|id| replicas.contains(id)), "the ISR and the ELR are within the replicas"),
+        (elr.iter().all(|id| !isr.contains(id)), "no replica is in both the ISR and the ELR"),
+        (partition.adding.iter().chain(&*partition.removing).all(|id| replicas.contains(id)), "only replicas are added or removed"),
+        (partition.unclean_epoch <= partition.leader_epoch, "the last unclean election is not in the future"),
+    ];
+    rules.into_iter().find(|(holds, _)| !holds).map(|(_, rule)| rule)
 }
 
 /// The short record if it can express the change. It always can for a node that runs alone.

@@ -152,7 +152,10 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
     // Any copy of the only replica is better than none. Among several, only the directory as it was last seen is known to be the best.
     let marks = [ANY_EPOCH, node.last_epoch].map(|epoch| directory_mark(node.facts.directory, epoch));
     let counts_on_it = |partition: &PartitionImage| {
-        partition.isr.contains(&id) || partition.elr.contains(&id) || [id, copy_mark(id)].contains(&partition.last_leader) || marks.contains(&partition.last_leader)
+        partition.isr.contains(&id)
+            || partition.elr.contains(&id)
+            || [id, copy_mark(id)].contains(&partition.last_leader)
+            || marks.contains(&partition.last_leader)
     };
     changes.edit_where(counts_on_it, |tp, state| {
         let was_copy = state.now.last_leader == copy_mark(id);

@@ -10,10 +10,10 @@ use coreline_storage::io::Disk;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
+use super::Node;
 use super::calls::{Call, Reply, exchange};
 use super::describing::node_of;
 use super::finding::REPLY_WITHIN;
-use super::Node;
 use crate::metadata::MetadataImage;
 use crate::peer::{Hello, Purpose};
 

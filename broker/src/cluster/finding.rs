@@ -41,6 +41,7 @@ impl<D: Disk> Node<D> {
                 addresses.clear();
             }
             addresses.insert(member, other.address.clone());
+            assert!(addresses.len() <= ADDRESSES_MAX, "{} addresses are remembered", addresses.len());
         }
     }
 

@@ -93,7 +93,17 @@ impl<D: Disk> Joining<D> {
     ) -> Result<Joining<D>, Fatal> {
         let node = Node::new(Arc::clone(config), Arc::clone(lifecycle), peers);
         let (meta, file) = (stored(dir.read_meta(disk).await)?, stored(NodeFile::read(disk, dir).await)?);
-        let mut joining = Joining { node, disk: disk.clone(), dir: dir.clone(), presence, meta: None, file, neighbours: 0, emptied: false, place: Place::Unknown };
+        let mut joining = Joining {
+            node,
+            disk: disk.clone(),
+            dir: dir.clone(),
+            presence,
+            meta: None,
+            file,
+            neighbours: 0,
+            emptied: false,
+            place: Place::Unknown,
+        };
         let mut copied_log = None;
         let has_run_alone = meta.is_some() && joining.file.is_none();
         if has_run_alone && joining.holds_nothing().await? {
@@ -199,7 +209,8 @@ impl<D: Disk> Joining<D> {
             file.cluster_id = image.cluster_id.to_string();
         }
         self.introduce();
-        let (is_old_copy, has_lost_entries) = join(self.is_old_copy(&image), clock::within(ASKED_WITHIN, self.node.has_lost_entries())).await;
+        let (is_old_copy, has_lost_entries) =
+            join(self.is_old_copy(&image), clock::within(ASKED_WITHIN, self.node.has_lost_entries())).await;
         if has_lost_entries == Some(true) && self.place != Place::Copy {
             self.place = Place::Copy;
             if let Err(error) = place_file::mark_copy(disk, dir).await {
@@ -231,7 +242,12 @@ impl<D: Disk> Joining<D> {
                 }
                 Verdict::Wait(whom) if !matches!(place_file::read(&self.disk, &self.dir).await, Ok(Place::Unknown)) => {
                     let how = format!("To go on now, and lose what only absent nodes know, remove {}", path.display());
-                    notice.wait(&self.node.lifecycle, &format!("the data directory is a copy and may be out of date: waiting for {whom}. {how}")).await;
+                    notice
+                        .wait(
+                            &self.node.lifecycle,
+                            &format!("the data directory is a copy and may be out of date: waiting for {whom}. {how}"),
+                        )
+                        .await;
                 }
                 Verdict::Keep | Verdict::Wait(_) => {
                     tracing::warn!("the data directory is a copy, and the metadata quorum needs it: changes after the copy may be lost");
@@ -291,6 +307,7 @@ impl<D: Disk> Joining<D> {
 
     async fn open_log(&self, member: u64, founds: bool) -> Result<(), QuorumError> {
         let node = &self.node;
+        assert!(node.member().is_none(), "the metadata log of member {member} is opened while another one is open");
         let id = node.peers.identity().get().node_id;
         let settings = QuorumConfig::new(id, random::number().map_err(|error| QuorumError::Failed(error.to_string()))?);
         let settings = if crate::runtime::simulation::is_running() { settings.shrunk() } else { settings };
@@ -310,6 +327,7 @@ impl<D: Disk> Joining<D> {
     }
 
     async fn set_log_aside(&self) -> Result<(), Fatal> {
+        assert!(self.node.member().is_none(), "the metadata log is moved while it is open");
         stored(member::set_aside(&self.disk, &self.dir.quorum(), &self.dir.root().join(OLD_LOG)).await)
     }
 
@@ -410,6 +428,8 @@ impl<D: Disk> Joining<D> {
         if node.member().is_none() {
             self.open_log(new_member, false).await.map_err(judge_quorum)?;
         }
+        let own = node.peers.identity().get();
+        assert_eq!((own.broker_epoch, own.member), (epoch, node.quorum().map(|log| log.member())), "the Hello names another run or log");
         node.registered_at.set(index);
         if is_first {
             node.spawn(async |node| node.send_heartbeats().await);

@@ -18,6 +18,7 @@ impl Lease {
     #[must_use]
     pub(super) fn answered(self, sent_at: Instant, index: u64, published: u64) -> Lease {
         let before = self.settled(published);
+        assert!(before.since <= Some(sent_at), "a heartbeat from {sent_at:?} is answered after a later one: {before:?}");
         Lease { pending: before.pending.or(Some((sent_at, index))), ..before }.settled(published)
     }
 

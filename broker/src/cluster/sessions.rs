@@ -55,6 +55,9 @@ impl Sessions {
         if late {
             self.live.values_mut().for_each(|session| session.heard_at = now);
         }
+        for (run, session) in &self.live {
+            assert!([session.since, session.heard_at, now].is_sorted(), "the session of {run:?} is {session:?} at {now:?}");
+        }
         self.live.iter().filter(|(_, session)| now - session.heard_at >= timeout).map(|(run, _)| *run).collect()
     }
 

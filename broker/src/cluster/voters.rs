@@ -58,6 +58,9 @@ pub(super) fn next_change(status: &QuorumStatus, nodes: &[Candidate], wanted: us
     // While five are wanted and not ready, three are kept complete.
     let three = || choose(status, voters, nodes, VOTERS).filter(|_| count > VOTERS && voters.len() <= VOTERS);
     let chosen = choose(status, voters, nodes, count).or_else(three)?;
+    assert!([count, VOTERS].contains(&chosen.len()), "{chosen:?} are chosen where {count} voters are due");
+    assert!(chosen.is_subset(&status.members), "the voters {chosen:?} are not all among the members {:?}", status.members);
+    assert!(chosen.difference(voters).all(|new| is_caught_up(status, *new)), "one of {chosen:?} gets a vote too early: {status:?}");
     (chosen != *voters && is_majority(status, &chosen)).then_some(MemberChange::Voters(chosen))
 }
 

@@ -264,9 +264,15 @@ pub(super) async fn place<D: Disk>(
             }
         }
         let context = AppendContext { now_ms: time::now_ms(), leader_epoch: partition.leader_epoch(), origin };
+        let committed = partition.high_watermark.get();
         match partition.log.append(batch, context) {
             Ok(appended) => {
                 if !appended.duplicate {
+                    assert!(
+                        appended.base_offset >= committed,
+                        "partition {}: {appended:?} is below the high watermark {committed}",
+                        partition.id
+                    );
                     if is_transactional {
                         partition.admitted(batch.header(), claim, turn);
                     }

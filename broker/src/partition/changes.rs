@@ -23,18 +23,24 @@ impl NumberQueue {
         if self.members.insert(number) {
             self.order.push_back(number);
         }
+        self.check();
     }
 
     /// Takes the oldest number.
     pub fn pop(&mut self) -> Option<Number> {
         let number = self.order.pop_front()?;
         self.members.remove(&number);
+        self.check();
         Some(number)
     }
 
     /// True if no number waits.
     pub fn is_empty(&self) -> bool {
         self.order.is_empty()
+    }
+
+    fn check(&self) {
+        assert_eq!(self.order.len(), self.members.len(), "each waiting subscription is queued exactly once");
     }
 }
 

@@ -10,6 +10,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::divergence::LogPosition;
 use super::leader::Subscriber;
+use super::relations::are_distinct;
 use crate::metadata::PartitionImage;
 
 /// Most epochs in a [`History`]. A leader that is further behind is known by the committed records that it lacks.
@@ -102,6 +103,7 @@ impl Doubt {
         }
         self.heard.retain(|((id, _), _)| *id != who.replica);
         self.heard.push(report);
+        assert!(are_distinct(&self.heard, |((id, _), _)| *id), "a replica is heard twice: {self:?}");
         self.stop_waiting_if_best(image);
         is_better
     }
@@ -117,6 +119,7 @@ impl Doubt {
         let is_awaited = |id| image.unclean_epoch != image.leader_epoch || (around.able)(id).is_some();
         let has_reason = self.unheard(image).any(is_awaited) || self.better().next().is_some();
         self.waits_since_us.take_if(|since_us| !has_reason || around.now_us.saturating_sub(*since_us) >= around.patience_us);
+        assert!(self.proposal.is_none_or(|(_, epoch)| epoch == image.partition_epoch), "{self:?} repeats a settled handover: {image:?}");
         self.proposal.map(|(run, _)| run)
     }
 

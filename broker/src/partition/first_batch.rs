@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerEpoch, ProducerId};
-use coreline_wire::TopicPartition;
 use coreline_wire::record::ValidBatch;
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -105,7 +105,11 @@ async fn ask<D: Disk>(
 ///
 /// A deposed leader has not seen the marker of an abort, after which librdkafka uses the same sequences for new records. The permit may
 /// be that of the next transaction, and nothing is appended that followers would have to acknowledge.
-async fn confirm_retries<D: Disk>(partitions: &PartitionManager<D>, waiting: &[Waiting<D>], permits: &mut [Result<Option<Permit>, ErrorCode>]) {
+async fn confirm_retries<D: Disk>(
+    partitions: &PartitionManager<D>,
+    waiting: &[Waiting<D>],
+    permits: &mut [Result<Option<Permit>, ErrorCode>],
+) {
     let Some(ask) = partitions.ask_replicas.get() else { return };
     let retries = waiting.iter().zip(permits).filter_map(|(Waiting { partition, batch, .. }, permit)| {
         let epoch = permit.ok().flatten().filter(|_| partition.log.is_duplicate(batch.header()))?.leader_epoch;

@@ -127,6 +127,7 @@ impl<D: Disk> Partition<D> {
 
     /// Truncates or empties the log as the leader of `epoch` requires, unless there is a newer one. Must not be cancelled.
     pub async fn repair(&self, epoch: LeaderEpoch, mismatch: Mismatch) -> Result<(), RepairError> {
+        assert!(self.repairing.get(), "partition {}: its log is repaired while it is in use", self.id);
         let is_current = self.leader_to_follow().is_some_and(|(_, current)| current == epoch);
         let repaired = if is_current { self.change_log(epoch, mismatch).await } else { Ok(()) };
         self.repairing.set(false);
@@ -163,6 +164,7 @@ impl<D: Disk> Partition<D> {
             Repair::Reset(start) => self.log.reset(start).await,
         };
         let now = self.log.position();
+        assert!(now.end <= own.end.max(end), "partition {partition}: {repair:?} has made {now:?} of {own:?}");
         let high_watermark = high_watermark.min(now.ack_end).max(now.start);
         self.log.set_high_watermark(high_watermark);
         self.high_watermark.reset(high_watermark);

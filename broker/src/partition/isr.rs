@@ -44,6 +44,8 @@ impl LeaderState {
             let isr = self.propose(log_end, limit, registration)?;
             let shrinks = self.isr.iter().any(|id| isr.iter().all(|(member, _)| member != id));
             (self.proposal, self.shrinking_since_us) = (Some(isr), shrinks.then_some(limit.now_us));
+            self.check();
+            self.check_newcomers();
         }
         let isr = self.proposal.clone()?;
         Some(IsrChange { partition, leader_epoch: self.epoch(), partition_epoch: self.partition_epoch, isr })

@@ -124,6 +124,7 @@ impl LeaderState {
             }
         }
         self.advance();
+        self.check();
     }
 
     /// The leader epoch.
@@ -159,6 +160,7 @@ impl LeaderState {
 
     /// Notes that the log has grown from `before` to `end`.
     pub fn appended(&mut self, before: Offset, end: Offset, now_us: u64) {
+        self.check_append(before, end);
         for follower in self.followers.iter_mut().filter(|follower| follower.is_level(before)) {
             (follower.caught_up_us, follower.target) = (Some(now_us), (end, now_us));
         }
@@ -183,6 +185,7 @@ impl LeaderState {
             (follower.subscriber, follower.start_needed, follower.target) = (Some(who), own.start, (own.end, now_us));
             self.progress(who, position.ack_end.min(position.end), position.start, own.end, now_us);
         }
+        self.check();
         compared.map_err(Refusal::Mismatch)
     }
 

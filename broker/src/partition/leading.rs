@@ -62,6 +62,8 @@ impl<D: Disk> Partition<D> {
             watchers.swap_remove(at).tell();
         }
         watchers.push(Watcher { node: who.replica, number: who.number, changes: Rc::clone(changes) });
+        drop(watchers);
+        self.check_role();
         Ok(from)
     }
 

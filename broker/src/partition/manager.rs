@@ -313,6 +313,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     pub(super) async fn open(&self, id: TopicPartition, topic: &Arc<TopicImage>, config: Rc<PartitionConfig>) -> Result<(), StorageError> {
+        assert_eq!(owner_shard(id, self.shards), self.shard, "partition {id} is opened on a shard that does not own it");
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
         let log = match self.store.open_log_unloaded(id, config.log.clone()).await {
             Ok(log) => log,

@@ -21,6 +21,7 @@ pub mod manager;
 pub mod messages;
 mod moves;
 pub mod recode;
+mod relations;
 pub mod role;
 pub mod serve;
 mod stalled;
@@ -229,7 +230,6 @@ impl<D: Disk> Partition<D> {
                 false => role.apply(self.broker, &assigned, min_isr, self.log.position(), high_watermark, time::monotonic_us()),
             }
         }
-        assert!(role.leader().is_none() || assigned.leader == self.broker, "partition {}: it leads against {assigned:?}", self.id);
         // Followers hold them too, because any of them may be the leader when the absent replica returns.
         self.log.hold_deletions(assigned.isr.len() < assigned.replicas.len());
         if assigned.isr.contains(&self.broker) && !self.repairing.get() {
@@ -246,6 +246,7 @@ impl<D: Disk> Partition<D> {
         if is_new {
             self.watchers.borrow_mut().clear();
         }
+        self.check_role();
         self.move_high_watermark();
         if ends_waits {
             self.high_watermark.interrupt();
@@ -287,23 +288,12 @@ impl<D: Disk> Partition<D> {
                 }
             }
         }
-        self.check_order();
+        self.check_offsets(&role);
     }
 
     /// Makes the replica connections of this partition look at it.
     pub fn tell_watchers(&self) {
         self.watchers.borrow().iter().for_each(Watcher::tell);
-    }
-
-    /// Asserts log start <= high watermark <= acknowledged end <= log end.
-    fn check_order(&self) {
-        let (start, high_watermark) = (self.log.log_start_offset(), self.high_watermark.get());
-        let (ack_end, end) = (self.ack_end.get(), self.log.log_end_offset());
-        debug_assert!(
-            start <= high_watermark && high_watermark <= ack_end && ack_end <= end,
-            "partition {}: log start {start}, high watermark {high_watermark}, acknowledged end {ack_end}, log end {end}",
-            self.id
-        );
     }
 
     /// The leader epoch.

@@ -137,6 +137,7 @@ impl<D: Disk> Partition<D> {
     /// Brings `stable` to the last stable offset, which wakes the readers that wait for it.
     pub(super) fn move_stable(&self) {
         let stable = self.last_stable_offset();
+        assert!(stable <= self.high_watermark.get(), "{self:?}: the last stable offset is {stable}");
         if stable >= self.stable.get() { self.stable.advance(stable) } else { self.stable.reset(stable) }
     }
 }

@@ -94,7 +94,8 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>, leader: LeaderShard,
         }
     };
     replicas.unless_stopped(connections).await;
-    replicas.fetchers.borrow_mut().remove(&leader);
+    let removed = replicas.fetchers.borrow_mut().remove(&leader);
+    assert!(removed.is_some_and(|removed| Rc::ptr_eq(&removed, &state)), "{leader:?} has had two fetchers at once");
 }
 
 async fn connect<D: Disk>(replicas: &Replicas<D>, leader: LeaderShard) -> io::Result<Link> {

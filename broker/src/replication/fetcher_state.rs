@@ -90,6 +90,7 @@ impl FetcherState {
             }
             None => {}
         }
+        self.check();
     }
 
     /// The partition and the leader epoch of a subscription that has not ended.
@@ -156,6 +157,7 @@ impl FetcherState {
         }
         self.forgotten.clear();
         (self.taken, self.unconfirmed) = (0, (0, 0));
+        self.check();
     }
 
     /// When to call [`FetcherState::fetch`].
@@ -179,13 +181,22 @@ impl FetcherState {
                 break;
             }
         }
-        let (all, waiting, subscribed) = (self.partitions.len(), self.waiting.len(), self.subscribed.len());
-        assert_eq!(all, waiting + subscribed, "each partition waits ({waiting}) or is subscribed ({subscribed})");
+        self.check();
+        assert!(changes.len() <= ENTRIES_MAX, "a fetch has {} entries", changes.len());
         if changes.is_empty() && !self.must_confirm() && now_us < self.heartbeat_us {
             return None;
         }
         (self.unconfirmed, self.heartbeat_us) = ((0, 0), now_us + HEARTBEAT_US);
         Some(Fetch { taken: self.taken, pause_us, changes })
+    }
+
+    /// The standing relations. None depends on what the leader sends.
+    fn check(&self) {
+        let (all, waiting, subscribed) = (self.partitions.len(), self.waiting.len(), self.subscribed.len());
+        assert_eq!(all, waiting + subscribed, "each partition waits ({waiting}) or is subscribed ({subscribed})");
+        let newest = self.subscribed.last_key_value().map_or(0, |(number, _)| *number);
+        assert!(newest <= self.last_number, "subscription {newest} exists, and the next one follows {}", self.last_number);
+        assert!(self.unconfirmed.0 <= self.taken, "{} of {} answers are unconfirmed", self.unconfirmed.0, self.taken);
     }
 
     fn must_confirm(&self) -> bool {
@@ -230,6 +241,7 @@ impl FetcherState {
     fn wait(&mut self, id: TopicPartition, epoch: LeaderEpoch, failures: u32, until_us: u64) {
         self.partitions.insert(id, Followed { epoch, phase: Phase::Waiting { until_us }, failures, copied_to: None });
         self.waiting.insert((until_us, id));
+        self.check();
         self.changes.task.wake();
     }
 }

@@ -198,6 +198,7 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
     fn assigned(&self, partition: &Partition<D>) {
         let id = partition.id;
         let wanted = partition.leader_to_follow().and_then(|(node, epoch)| Some((self.leader_shard(partition, node)?, epoch)));
+        assert!(wanted.is_none() || partition.as_leader(|_| ()).is_none(), "partition {id}: it leads and follows {wanted:?}");
         let before = match wanted {
             Some((leader, _)) => self.followed.borrow_mut().insert(id, leader).filter(|before| *before != leader),
             None => self.followed.borrow_mut().remove(&id),

@@ -97,6 +97,7 @@ impl Rate {
             }
             _ => self.level = RATE.0,
         }
+        assert!((RATE.1 / 4.0..=RATE.2).contains(&self.level), "replicas catch up at {} bytes per second", self.level);
         self.changed = Some((now_us, requests));
         if self.level > RATE.1 {
             self.above_least_us = now_us;
@@ -124,6 +125,7 @@ impl Allowance {
     pub(super) fn set_rate(&mut self, rate: Option<u64>, now_us: u64) {
         let earned = self.rate.map_or(0, |rate| rate * (now_us - self.at_us).min(1_000_000) / 1_000_000) as i64;
         (self.rate, self.bytes, self.at_us) = (rate, (self.bytes + earned).min(self.bytes.max(SAVED_MAX.0)), now_us);
+        assert!(self.bytes <= SAVED_MAX.1, "a connection has saved up {} bytes", self.bytes);
     }
 
     /// Counts bytes that were sent, and those by which their log has grown meanwhile. So a copy ends, however much is produced.

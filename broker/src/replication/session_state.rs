@@ -132,6 +132,7 @@ impl SessionState {
         }
         let before = self.answer_due_us(0);
         (self.taken, self.paused_until_us) = (taken, if pause_us == 0 { 0 } else { now_us.saturating_add(pause_us) });
+        self.check();
         if self.answer_due_us(0) != before {
             self.changes.task.wake();
         }
@@ -173,6 +174,7 @@ impl SessionState {
             },
             Change::Forget { number } => self.end(number, leader),
         }
+        self.check();
         Ok(())
     }
 
@@ -183,6 +185,7 @@ impl SessionState {
         }
         self.refused.push_back(News::Ended { number, why: Refusal::NotLeader });
         self.changes.task.wake();
+        self.check();
         Ok(())
     }
 
@@ -284,9 +287,19 @@ impl SessionState {
     pub(super) fn end_answer(&mut self) -> bool {
         let is_sent = self.draft.entries > 0 || self.draft.is_heartbeat;
         self.sent += u64::from(is_sent);
-        assert!(self.taken <= self.sent, "{} answers are confirmed and {} sent", self.taken, self.sent);
+        self.check();
         self.new_subscriptions = 0;
         is_sent
+    }
+
+    /// The standing relations. A message that would break one is refused before, as a violation of the protocol.
+    fn check(&self) {
+        let SessionState { taken, sent, ref draft, .. } = *self;
+        assert!((taken..=taken + ANSWERS_AHEAD_MAX).contains(&sent), "{taken} answers are confirmed and {sent} sent");
+        assert!(draft.entries <= ENTRIES_MAX, "an answer has {} entries", draft.entries);
+        assert!(draft.bytes_left <= ANSWER_BYTES, "an answer has room for {} bytes", draft.bytes_left);
+        let (open, refused) = (self.subscriptions.len(), self.refused.len());
+        assert!(open.max(refused) <= SUBSCRIPTIONS_MAX + 1, "{open} subscriptions are open and {refused} refused");
     }
 
     fn look_at(&mut self, number: Number, leader: &impl LedPartitions) -> Option<Step> {

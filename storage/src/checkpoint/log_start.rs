@@ -25,6 +25,7 @@ pub(crate) async fn delete_before<D: Disk>(
     moves: &[(Rc<LogInner<D>>, Offset)],
 ) -> Result<Vec<Result<Offset, ReadError>>, StorageError> {
     let store = &checkpoints.logs;
+    let cuts: Vec<Cuts> = moves.iter().map(|(log, _)| log.state.borrow().cuts).collect();
     // Readable in a class below durable: a log must not start after what a crash leaves of it.
     let unflushed = moves.iter().filter_map(|(log, before)| {
         let state = log.state.borrow();
@@ -40,7 +41,9 @@ pub(crate) async fn delete_before<D: Disk>(
     for (index, (log, before)) in moves.iter().enumerate() {
         store.give_way(index).await;
         let (state, before) = (log.state.borrow(), *before);
-        answers.push(if before > state.durable_end || before < Offset::ZERO {
+        // After a cut, other records may have these offsets, and may not be committed.
+        let is_overtaken = !state.cuts.none_since(cuts[index]) && before > state.high_watermark;
+        answers.push(if is_overtaken || before > state.durable_end || before < Offset::ZERO {
             Err(ReadError::OffsetOutOfRange { offset: before, log_start: state.log_start, log_end: state.durable_end })
         } else if before > state.log_start && state.closed {
             Err(StorageError::Closed.into())

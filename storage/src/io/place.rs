@@ -20,7 +20,8 @@ pub(super) fn describe(file: &Path) -> io::Result<String> {
     let device = format!("/sys/dev/block/{}:{}", libc::major(found.dev()), libc::minor(found.dev()));
     let volume = VOLUME_NAMES.iter().find_map(|name| fs::read_to_string(Path::new(&device).join(name)).ok()).unwrap_or_default();
     let born = found.created().ok();
-    let is_mixed = born.is_some_and(|born| ["journal", "checkpoint", "quorum"].iter().any(|dir| was_put_back(&file.with_file_name(dir), born, 1)));
+    let is_mixed =
+        born.is_some_and(|born| ["journal", "checkpoint", "quorum"].iter().any(|dir| was_put_back(&file.with_file_name(dir), born, 1)));
     let born_ns = born.and_then(|born| born.duration_since(SystemTime::UNIX_EPOCH).ok()).unwrap_or_default().as_nanos();
     Ok(format!("inode {}, born {born_ns}, volume {:?}{}\n", found.ino(), volume.trim(), if is_mixed { ", among copies" } else { "" }))
 }
@@ -29,9 +30,11 @@ pub(super) fn describe(file: &Path) -> io::Result<String> {
 fn was_put_back(dir: &Path, since: SystemTime, depth: u8) -> bool {
     fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| match entry.metadata() {
         Ok(found) if found.is_dir() => depth > 0 && was_put_back(&entry.path(), since, depth - 1),
-        Ok(found) => found.created().ok().zip(found.modified().ok()).is_some_and(|(born, changed)| {
-            born > since && born.duration_since(changed).is_ok_and(|later| later > CLOCKS_APART)
-        }),
+        Ok(found) => found
+            .created()
+            .ok()
+            .zip(found.modified().ok())
+            .is_some_and(|(born, changed)| born > since && born.duration_since(changed).is_ok_and(|later| later > CLOCKS_APART)),
         Err(_) => false,
     })
 }
