@@ -119,3 +119,21 @@ fn among_several_replicas_only_the_last_leader_as_it_was_returns_by_itself() {
         assert_eq!(state(&world).0, leader, "{is_older_copy} {is_given_up}");
     }
 }
+
+#[test]
+fn a_copy_of_the_last_leader_waits_for_all_replicas_or_for_the_operator() {
+    for (replicas, is_given_up) in [(vec![1], false), (vec![1, 2], false), (vec![1, 2], true)] {
+        let mut world = World::cluster(3);
+        world.create_with_assignment("t", vec![replicas.clone()]);
+        world.fence(2);
+        let copy = NodeRegistration { clean: false, damaged: vec![NodeRegistration::COPY], ..world.registration(1) };
+        assert_eq!(world.start(copy), Ok(1));
+        world.join(1);
+        assert_eq!(state(&world).0, if replicas.len() == 1 { 1 } else { -1 });
+        match is_given_up {
+            true => drop(world.submit(&ControllerRequest::ElectLeaders { kind: ElectionType::Unclean, topics: None })),
+            false => world.join(2),
+        }
+        assert_eq!(state(&world).0, 1);
+    }
+}

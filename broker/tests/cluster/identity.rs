@@ -130,3 +130,64 @@ fn one_voter_of_three_is_recovered_and_the_others_join_it() {
     cluster.coreline(&["log", "verify", cluster.data_dir(1).to_str().unwrap()]);
     wait_for_records(&mut cluster, 20);
 }
+
+/// Copies the directory of a running node as a snapshot would.
+fn take_snapshot(cluster: &Cluster, node: usize) {
+    let dir = cluster.data_dir(node);
+    cluster.signal(node, Signal::SIGSTOP);
+    // A call that was under way may still rename a file.
+    let is_copied = |_| Command::new("cp").arg("-aT").args([&dir, &dir.with_extension("copy")]).status().unwrap().success();
+    assert!((0..3).any(is_copied));
+    cluster.signal(node, Signal::SIGCONT);
+}
+
+fn restore_snapshot(cluster: &Cluster, node: usize) {
+    cluster.wipe(node);
+    fs::rename(cluster.data_dir(node).with_extension("copy"), cluster.data_dir(node)).unwrap();
+}
+
+#[test]
+fn a_snapshot_and_a_node_that_was_away_wait_for_the_node_that_knows_more() {
+    let mut cluster = with_records();
+    take_snapshot(&cluster, 0);
+    cluster.stop(1);
+    cluster.wait_for("a new topic", |cluster| cluster.try_coreline(0, &["topic", "create", "u", "--if-not-exists"], ""));
+    produce(&cluster, 10..20);
+    let complete = cluster.id(2);
+    cluster.kill(&[0, 2]);
+    restore_snapshot(&cluster, 0);
+    [1, 0].into_iter().for_each(|node| cluster.spawn(node));
+    wait_for_line(&mut cluster, 0, &format!("is a copy and may be out of date: waiting for node {complete} "));
+    cluster.spawn(2);
+    cluster.wait_until_whole();
+    wait_for_records(&mut cluster, 20);
+    cluster.coreline(&["topic", "describe", "u"]);
+
+    // After an ordinary crash any two nodes go on.
+    cluster.kill(&[0, 1, 2]);
+    (0..2).for_each(|node| cluster.spawn(node));
+    wait_for_records(&mut cluster, 20);
+}
+
+#[test]
+fn snapshots_of_all_nodes_start_together_and_fewer_start_when_the_operator_says_so() {
+    let mut cluster = with_records();
+    for started in [3, 2] {
+        (0..3).for_each(|node| take_snapshot(&cluster, node));
+        cluster.kill(&[0, 1, 2]);
+        (0..3).for_each(|node| restore_snapshot(&cluster, node));
+        let logged = [0, 1].map(|node| cluster.log(node).len());
+        (0..started).for_each(|node| cluster.spawn(node));
+        if started == 3 {
+            cluster.wait_until_whole();
+        } else {
+            for (node, logged) in logged.into_iter().enumerate() {
+                cluster.wait_for("the way out", |cluster| cluster.log(node)[logged..].find("To go on now").ok_or_else(String::new));
+                fs::remove_file(cluster.data_dir(node).join("place")).unwrap();
+            }
+            crate::signs::wait_for_problem(&mut cluster, 0, "no leader for t:0");
+            cluster.wait_for("an election", |cluster| cluster.try_coreline(0, &["cluster", "elect", "--unclean", "--execute"], ""));
+        }
+        wait_for_records(&mut cluster, 10);
+    }
+}

@@ -38,3 +38,26 @@ fn was_put_back(dir: &Path, since: SystemTime, depth: u8) -> bool {
         Err(_) => false,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rename_keeps_the_place_and_a_copy_or_a_file_that_was_put_back_does_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let [first, renamed, copy] = ["first", "renamed", "copy"].map(|name| dir.path().join(name));
+        fs::write(&first, "").unwrap();
+        let place = describe(&first).unwrap();
+        fs::write(&first, &place).unwrap();
+        fs::rename(&first, &renamed).unwrap();
+        fs::copy(&renamed, &copy).unwrap();
+        assert_eq!([&renamed, &copy].map(|file| describe(file).unwrap() == place), [true, false]);
+
+        assert!(!was_put_back(dir.path(), SystemTime::UNIX_EPOCH, 0));
+        fs::File::open(&copy).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        let born = fs::metadata(&copy).unwrap().created();
+        assert_eq!(was_put_back(dir.path(), SystemTime::UNIX_EPOCH, 0), born.is_ok());
+        assert!(!born.is_ok_and(|born| was_put_back(dir.path(), born, 0)), "it was there when the place was noted");
+    }
+}

@@ -55,7 +55,9 @@ async fn return_from_snapshot(scene: &Scene, has_new_epoch: bool, alone_ms: u64)
         }
     }
     let end = write(scene, 5).await;
-    kill_in_turn(scene, &[third, second, short]).await;
+    // The quorum's leader forgets how far the metadata log was, so only the records can tell.
+    kill_in_turn(scene, &[third, second, short, scene.outsider]).await;
+    start_and_wait(scene, scene.outsider).await;
     scene.nodes.restore(short, copy);
     start_and_wait(scene, short).await;
     sleep_ms(alone_ms).await;
@@ -73,6 +75,37 @@ fn a_snapshot_of_the_last_run_gives_way_to_a_complete_replica_that_comes_soon_or
             return_from_snapshot(&scene, has_new_epoch, alone_ms).await;
         }
     });
+}
+
+/// The snapshot returns long before the only complete replica, beside one that has a little more than itself.
+async fn wait_for_the_complete_replica(scene: Scene) {
+    let [short, complete, behind] = scene.replicas;
+    write(&scene, 3).await;
+    let copy = snapshot(&scene, short);
+    write(&scene, 1).await;
+    kill_in_turn(&scene, &[behind]).await;
+    let end = scene.produce(short, ALL, 10).await.unwrap() + 1;
+    kill_in_turn(&scene, &[complete, short]).await;
+    scene.nodes.restore(short, copy);
+    start_and_wait(&scene, behind).await;
+    // The second start finds nothing wrong with the directory.
+    for _ in 0..2 {
+        kill_in_turn(&scene, &[short]).await;
+        start_and_wait(&scene, short).await;
+        sleep_ms(10_000).await;
+        let image = newest_image(&scene.nodes).unwrap();
+        let partition = &image.topic_by_name(TOPIC).unwrap().partitions[0];
+        assert_eq!((partition.leader.get(), partition.awaited(|id| image.is_active(id))), (-1, vec![(complete as i32).into()]));
+    }
+    scene.nodes.start(complete);
+    assert_eq!(write(&scene, 1).await, end + 1);
+    scene.come_to_rest().await;
+}
+
+#[test]
+fn a_disk_that_was_rolled_back_is_known_by_its_metadata_log_and_waits_for_the_complete_replica() {
+    play(&[], &[], wait_for_the_complete_replica);
+    play(&[], &[("min.insync.replicas", "1")], wait_for_the_complete_replica);
 }
 
 #[test]
