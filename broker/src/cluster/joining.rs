@@ -9,6 +9,7 @@
 //! A node registers before it is a member of the quorum: the leader adds the members that the metadata name. A metadata log that is damaged
 //! or outdated is moved to `quorum.old/` only after a leader has accepted a new one.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,6 +38,7 @@ use crate::error::{Fatal, judge_metadata_log, judge_storage};
 use crate::metadata::{Endpoint, MetadataImage, NodeFacts};
 use crate::peer::{Peers, Purpose};
 use crate::planted::planted;
+use crate::quorum::types::LogId;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
 use crate::random;
 use crate::runtime::clock;
@@ -78,6 +80,8 @@ pub struct Joining<D: Disk> {
     emptied: bool,
     /// Whether the directory is a copy, until the controller knows.
     place: Place,
+    /// The entries that create topics, as the metadata log had them at the start.
+    topic_entries: BTreeMap<[u8; 16], LogId>,
 }
 
 impl<D: Disk> Joining<D> {
@@ -103,6 +107,7 @@ impl<D: Disk> Joining<D> {
             neighbours: 0,
             emptied: false,
             place: Place::Unknown,
+            topic_entries: BTreeMap::new(),
         };
         let mut copied_log = None;
         let has_run_alone = meta.is_some() && joining.file.is_none();
@@ -118,6 +123,7 @@ impl<D: Disk> Joining<D> {
             }
             joining.format(config.chosen_node_id().unwrap_or(BrokerId::new(meta.node_id))).await?;
             joining.open_directory().await?;
+            joining.topic_entries = joining.node.quorum().map(|log| log.topic_entries()).unwrap_or_default();
             if joining.place == Place::Copy {
                 copied_log = joining.node.close_copied_log().await;
             }
@@ -474,6 +480,11 @@ impl<D: Disk> Joining<D> {
             Ok(_) => Admission::Later("waiting for the cluster: the leader of the metadata quorum is changing".to_owned()),
             Err(error) => Admission::Later(format!("waiting for the cluster: {error}")),
         }
+    }
+
+    /// After the registration: true if the cluster has lost the creation of this partition's topic, because a voter has forgotten it.
+    pub fn is_forgotten(&self, partition: TopicPartition) -> bool {
+        self.topic_entries.get(&partition.topic.0).zip(self.node.quorum()).is_some_and(|(entry, log)| log.has_dropped(*entry))
     }
 
     /// The node.

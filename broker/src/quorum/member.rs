@@ -192,6 +192,26 @@ impl<D: Disk> QuorumHandle<D> {
         self.log.last().map_or(0, |last| last.index).max(self.image().position.index) + 1
     }
 
+    /// The entries of the log that create topics, committed or not.
+    pub fn topic_entries(&self) -> BTreeMap<[u8; 16], LogId> {
+        let mut found = BTreeMap::new();
+        self.log.with(|content| {
+            for entry in content.entries.values() {
+                let EntryPayload::Normal(batch) = &entry.payload else { continue };
+                let created =
+                    batch.0.iter().filter_map(|record| if let MetadataRecord::Topic { id, .. } = record { Some(*id) } else { None });
+                found.extend(created.map(|id| (id, entry.log_id)));
+            }
+        });
+        found
+    }
+
+    /// True if the log has gone on without an entry that it once had. False if a snapshot covers its place.
+    pub fn has_dropped(&self, entry: LogId) -> bool {
+        let now = self.log.with(|content| content.entries.get(&entry.index).map(|now| now.log_id));
+        now.map_or(entry.index > self.image().position.index, |now| now != entry)
+    }
+
     /// The image with the registrations and unfencings of all entries in the log, committed or not. Only its brokers mean anything.
     pub fn brokers_of_whole_log(&self) -> Arc<MetadataImage> {
         use MetadataRecord::{RegisterNode, UnfenceBroker};

@@ -54,7 +54,12 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disk: &D
     for partition in present {
         match fate(&image, own.node_id, partition, (generation_before, own.generation)) {
             Fate::Open => {}
-            Fate::Remove => removed.push(partition),
+            Fate::Remove => {
+                if joining.is_forgotten(partition) {
+                    rescue(disk, dir, partition).await.map_err(|error| judge_storage(&error))?;
+                }
+                removed.push(partition);
+            }
             Fate::Keep => {
                 let path = dir.partition(partition);
                 tracing::warn!(%partition, path = %path.display(), "kept the files of a partition that the recovered metadata do not place here");
@@ -65,6 +70,23 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disk: &D
         tracing::info!(partitions = removed.len(), "removing partitions that were deleted or moved away");
     }
     Ok((Boot::new(config, image, report, removed, own.directory, own.shards)?, joining))
+}
+
+/// Moves the files of a partition to `lost/`, where nothing removes them.
+async fn rescue<D: Disk>(disk: &D, dir: &DataDir, partition: TopicPartition) -> Result<(), coreline_storage::StorageError> {
+    if !dir.list_partitions(disk).await?.contains(&partition) {
+        return Ok(());
+    }
+    let (from, lost) = (dir.partition(partition), dir.root().join("lost"));
+    let to = lost.join(from.file_name().unwrap_or_default());
+    disk.create_dir(&lost).await?;
+    disk.sync_dir(dir.root()).await?;
+    disk.rename(&from, &to).await?;
+    tracing::error!(
+        %partition, path = %to.display(),
+        "the cluster has lost a topic: a voter's disk was rolled back while this node was down. The records are kept; `coreline log dump` reads them"
+    );
+    Ok(disk.sync_dir(&lost).await?)
 }
 
 /// What happens to the files of a partition.

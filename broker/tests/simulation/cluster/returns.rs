@@ -2,9 +2,13 @@
 
 use coreline_broker::metrics::Counter;
 use coreline_storage::data_dir::DataDir;
-use coreline_storage::io::SimDisk;
 use coreline_storage::io::sim::CrashMode;
+use coreline_storage::io::{Disk, SimDisk};
+use coreline_wire::record::BatchBuilder;
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
+use super::client::text;
 use super::nodes::{Loss, State};
 use super::replicas::newest_image;
 use super::scene::{Scene, TOPIC, play, produced, sleep_ms};
@@ -255,5 +259,32 @@ fn no_checkpoint_misses_the_files_of_a_replica_that_has_moved_away_while_its_nod
             scene.reassign(&scene.replicas).await;
             scene.come_to_rest().await;
         }
+    });
+}
+
+#[test]
+fn the_records_of_a_topic_that_a_rolled_back_voter_has_forgotten_are_kept() {
+    play(&[], &[], async |scene| {
+        let (nodes, keeper, behind) = (&scene.nodes, scene.outsider, scene.replicas[2]);
+        let restored = nodes.all().find(|node| *node != keeper && !scene.replicas.contains(node)).unwrap();
+        kill_in_turn(&scene, &scene.replicas).await;
+        let copy = snapshot(&scene, restored);
+        let replicas = vec![CreatableReplicaAssignment::default().with_broker_ids(vec![(keeper as i32).into()])];
+        let topic = CreatableTopic::default().with_name(text("late").into()).with_assignments(replicas);
+        let topics = vec![topic.with_num_partitions(-1).with_replication_factor(-1)];
+        assert_eq!(scene.call(keeper, 5, CreateTopicsRequest::default().with_topics(topics)).await.topics[0].error_code, 0);
+        let mut batch = BatchBuilder::new();
+        batch.push(coreline_broker::time::now_ms(), None, None, &[]);
+        let data = vec![PartitionProduceData::default().with_records(Some(batch.build().unwrap()))];
+        let data = vec![TopicProduceData::default().with_name(text("late").into()).with_partition_data(data)];
+        assert_eq!(produced(&scene.call(keeper, 11, ProduceRequest::default().with_acks(ALL).with_topic_data(data)).await), Ok(0));
+        sleep_ms(3_000).await;
+        kill_in_turn(&scene, &[restored, keeper]).await;
+        nodes.restore(restored, copy);
+        nodes.start(behind);
+        start_and_wait(&scene, restored).await;
+        nodes.start_all();
+        sleep_ms(10_000).await;
+        assert_eq!(nodes.disk(keeper).list_dir("/data/lost".as_ref()).await.unwrap().len(), 1);
     });
 }
