@@ -46,9 +46,9 @@ gzip -9n "$root"/usr/share/man/man1/*
 put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright
-put 644 "$here/README.md" usr/share/doc/coreline/README.md
-for page in CLI CLUSTER CONFIG KAFKA SECURITY TRANSACTIONS; do
-	put 644 "broker/$page.md" "usr/share/doc/coreline/$page.md"
+# The pages keep their paths, so that the links between them work.
+for page in README.md {broker,broker/tests/clients,bench-harness,bench-harness/baseline,tuning}/README.md broker/docs/*/*.md storage/FORMAT.md; do
+	put 644 "$page" "usr/share/doc/coreline/$page"
 done
 gzip -9n <"$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" | put 644 /dev/stdin usr/share/doc/coreline/rust-library.html.gz
 "$here/notices.sh" | gzip -9n | put 644 /dev/stdin usr/share/doc/coreline/notices.gz

@@ -95,7 +95,7 @@ sed -i 's/^#message.max.bytes.*/message.max.bytes = 2000000/' "$root/etc/corelin
 run apt-get install -qq --no-install-recommends --reinstall --allow-downgrades -o Dpkg::Options::=--force-confold /new.deb
 expect 'message.max.bytes = 2000000' grep '^message.max.bytes' /etc/coreline/coreline.toml
 expect root:coreline:640 stat -c %U:%G:%a /etc/coreline/coreline.toml
-run ls /usr/share/doc/coreline/{SECURITY.md,CLUSTER.md,notices.gz,rust-library.html.gz}
+run ls /usr/share/doc/coreline/{broker/README.md,broker/docs/operate/security.md,notices.gz,rust-library.html.gz}
 stop
 start
 expect '10 from the older package' coreline consume payments -e

@@ -1,7 +1,7 @@
 //! `coreline topic|group|config|quota|cluster|produce|consume|offsets|profile`: commands for any cluster that speaks the Kafka protocol.
 //!
 //! Exit codes: 0 success, 1 the cluster is unreachable or returned an error, or the requested thing does not exist, 2 wrong usage. Every
-//! command prints a table, or JSON with `--json`; `broker/CLI.md` documents fields and formats.
+//! command prints a table, or JSON with `--json`; `cli.md` documents fields and formats.
 //!
 //! | file | owns |
 //! |---|---|

@@ -1,6 +1,6 @@
 //! The error messages that are part of the protocol, because programs match on Apache Kafka's wording of them.
 //!
-//! All other messages are this project's own. A text belongs here only if `KAFKA.md` names who matches on it; a test checks that.
+//! All other messages are this project's own. A text belongs here only if `kafka.md` names who matches on it; a test checks that.
 
 use std::fmt::Display;
 
@@ -45,8 +45,10 @@ texts! {
 mod tests {
     #[test]
     fn the_manual_lists_exactly_these_texts() {
-        let section =
-            include_str!("../../KAFKA.md").split("\n## ").find(|section| section.starts_with("Error messages")).expect("a section");
+        let section = include_str!("../../docs/reference/kafka.md")
+            .split("\n## ")
+            .find(|section| section.starts_with("Error messages"))
+            .expect("a section");
         let listed: Vec<&str> = section.lines().filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` | ")?.0)).collect();
         assert_eq!(listed, super::ALL);
     }

@@ -478,14 +478,19 @@ pub fn all() -> Vec<MetricSpec> {
     all
 }
 
+/// Every metric that `/metrics` can show: [`all`], and those of topics, clients, ports and the cluster.
+pub fn declared() -> Vec<MetricSpec> {
+    let of_clients = [CLIENT_METRIC, CLIENT_METRIC_TOTAL, CLIENT_METRIC_CLIENTS, CLIENT_METRIC_PUSHES, CLIENT_METRIC_LEFT_OUT];
+    [&all()[..], &OF_TOPICS, &of_clients, &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH]].concat()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn names_are_unique_and_say_their_type() {
-        let all: Vec<MetricSpec> =
-            all().into_iter().chain(OF_TOPICS).chain([CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH]).collect();
+        let all = declared();
         for metric in &all {
             assert_eq!(all.iter().filter(|m| m.name == metric.name).count(), 1, "{} is declared twice", metric.name);
             assert!(metric.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_'), "{}", metric.name);

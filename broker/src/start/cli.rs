@@ -331,14 +331,14 @@ mod tests {
 
     #[test]
     fn every_command_for_people_is_documented() {
-        let document = include_str!("../../CLI.md");
+        let document = include_str!("../../docs/reference/cli.md");
         let mut open = vec![("coreline".to_string(), command())];
         let mut commands = 0;
         while let Some((path, command)) = open.pop() {
             let own = ["coreline serve", "coreline log verify", "coreline log dump"].contains(&path.as_str());
             if command.get_subcommands().next().is_none() && !own {
                 commands += 1;
-                assert!(document.contains(&format!("`{path}")), "broker/CLI.md says nothing of `{path}`");
+                assert!(document.contains(&format!("`{path}")), "broker/docs/reference/cli.md says nothing of `{path}`");
                 assert!(command.get_about().is_some(), "`{path}` has no help");
             }
             if command.get_subcommands().next().is_none() {

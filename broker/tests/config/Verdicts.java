@@ -1,9 +1,9 @@
-// Asks Apache Kafka which values it takes for the settings that `broker/CONFIG.md` lists, at their edges, and writes a line for each setting: where it
+// Asks Apache Kafka which values it takes for the settings that `config.md` lists, at their edges, and writes a line for each setting: where it
 // is set, its name, and for each value `VALUE => READ`, what Kafka reads, or `VALUE => !` when it refuses. A static value is given to the classes that
 // read server.properties; a dynamic one is asked of a broker that this program starts in the same process, with IncrementalAlterConfigs on trial.
 // `brokers`, what holds for all brokers, is left out where it is as for one `broker`.
 //
-//   java -cp "LIBS/*" broker/tests/config/Verdicts.java broker/CONFIG.md broker/tests/config/kafka-4.3-values.tsv
+//   java -cp "LIBS/*" broker/tests/config/Verdicts.java broker/docs/reference/config.md broker/tests/config/kafka-4.3-values.tsv
 //
 // LIBS has the jars of org.apache.kafka:kafka_2.13:4.3.1 and org.apache.kafka:kafka-tools:4.3.1 with what they depend on.
 

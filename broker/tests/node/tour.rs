@@ -1,4 +1,4 @@
-//! Runs the tours in the README and in `broker/CLI.md` exactly as they are written, each with a broker of its own.
+//! Runs the tours in the README and in `cli.md` exactly as they are written, each with a broker of its own.
 //!
 //! The convention, by the info string of a fenced block:
 //!
@@ -40,7 +40,7 @@ fn the_tours_work_as_written() {
         return coreline_testkit::machine::missing("kcat", &reason);
     }
     // One after the other: both use the default ports.
-    for page in ["README.md", "broker/CLI.md"] {
+    for page in ["README.md", "broker/docs/reference/cli.md"] {
         run_page(page);
     }
 }

@@ -1,9 +1,10 @@
-//! Documents that repeat what the code says: the README's test command, the table of APIs in `broker/KAFKA.md`, and `broker/CONFIG.md`.
+//! Documents that repeat what the code says: the README's test command, and the tables of APIs, settings and metrics.
 
 use coreline_broker::config::print;
+use coreline_broker::metrics::registry;
 use coreline_wire::api;
 
-use crate::source::root;
+use crate::source::{documents, root};
 
 pub(crate) const RULE: &str = "What a document says twice is generated from the code. Run `CORELINE_UPDATE_DOCS=1 cargo test --test tidy`, read the \
 difference, and commit it. Think: does the change belong into the notes of the next version?";
@@ -22,10 +23,13 @@ pub(crate) fn check() -> Vec<String> {
             Ok(wanted) => complaints.push(format!("{name}: {}", first_difference(&present, &wanted))),
         }
     };
-    document("broker/KAFKA.md", &|text| replaced(text, "api-table", &api_table()));
-    document("broker/CONFIG.md", &|_| Ok(config_document()));
+    document("broker/README.md", &|text| replaced(text, "api-table", &api_table()));
+    document("broker/docs/reference/config.md", &|text| replaced(text, "settings", &print::docs()));
+    document("broker/docs/reference/metrics.md", &|text| replaced(text, "metrics", &metric_table()));
     let read = |name: &str| std::fs::read_to_string(root().join(name)).unwrap_or_default();
     complaints.extend(test_command(&read("README.md"), &read(".ci/run")));
+    complaints.extend(unlisted_metrics("metrics/registry.rs", &read("broker/src/metrics/registry.rs")));
+    complaints.extend(documents().iter().flat_map(|(path, text)| unlisted_metrics(path, text)));
     complaints
 }
 
@@ -39,38 +43,22 @@ fn api_table() -> String {
     out
 }
 
-/// What stands above the generated tables of settings.
-const CONFIG_INTRODUCTION: &str = "\
-# Settings
+fn metric_table() -> String {
+    let mut all = registry::declared();
+    all.sort_by_key(|metric| metric.name);
+    let rows = all.iter().map(|metric| format!("| `{}` | {} | {} |\n", metric.name, metric.kind.name(), metric.help.trim()));
+    std::iter::once("| metric | type | meaning |\n|---|---|---|\n".to_owned()).chain(rows).collect()
+}
 
-Settings come from a file (`--config FILE`), from `--set KEY=VALUE` and from dedicated flags such as `--data-dir`. The file is TOML or Kafka's `server.properties`.
-`coreline config --example` writes a TOML file with all settings. A setting that Kafka has keeps Kafka's name, unit and limits; see [`KAFKA.md`](KAFKA.md) for
-the differences. Unknown keys and invalid values are refused with file, line and reason.
-
-Settings marked \"at once\" can also be changed while the broker runs, with `coreline config set` or Kafka's tools. Those changes are stored. The first of these that
-has a value applies:
-
-1. the setting of the topic or group
-2. the stored setting of this broker, then of all brokers
-3. the dedicated flag, then `--set`, then variables with `--kafka-env`, then the file
-4. the default
-
-The broker logs at its start which stored settings override given ones. `coreline config` prints what a start would use and where each value comes from;
-`coreline config list broker ID` prints what is in force. Add `--data-dir DIR` to read or change the stored settings of a stopped broker.
-
-`coreline config` also checks what a start checks: stores and other files, identity providers, addresses, the data directory and the host. It exits with 2 if
-a start by this user on this host would fail; `--no-check` only prints. It can run beside a broker, so it neither tries the ports nor reads the stored data.
-
-With `--kafka-env`, variables are settings as in Kafka's container images: `KAFKA_NUM_PARTITIONS` or `KAFKA_CFG_NUM_PARTITIONS` is `num.partitions`, `__` is an
-underscore and `___` a dash. Without the flag a warning names them.
-
-`Accepted, has no effect` marks settings that Kafka's tools may set and that Coreline only stores. The tables are generated from `src/config/broker_keys.rs` and
-`src/config/topic_keys.rs`; `coreline config --docs` prints them.
-
-";
-
-fn config_document() -> String {
-    format!("{CONFIG_INTRODUCTION}{}", print::docs())
+/// Names of metrics that the table lacks: a wrong one in an alert, or a declaration that `registry::declared` has missed.
+fn unlisted_metrics(path: &str, text: &str) -> Vec<String> {
+    let all = registry::declared();
+    // With the colons, which tell a module's path from a metric.
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"_:".contains(c));
+    let named = words.filter(|word| word.strip_prefix("coreline_").is_some_and(|rest| rest.contains('_') && !rest.contains(':')));
+    let declared = text.split(" name: \"").skip(1).filter_map(|rest| rest.split('"').next());
+    let unlisted = named.chain(declared).filter(|name| all.iter().all(|metric| metric.name != *name));
+    unlisted.map(|name| format!("{path}: {name} is not among the metrics of `registry::declared`")).collect()
 }
 
 /// The text with the block between `<!-- NAME -->` and `<!-- /NAME -->` replaced.
@@ -115,6 +103,12 @@ mod tests {
         assert!(test_command(readme, "set -e\ncargo test --workspace\n").is_empty());
         assert_eq!(test_command(readme, "cargo test --workspace --quiet\n").len(), 1);
         assert_eq!(test_command("run the tests", "cargo test\n").len(), 1);
+    }
+
+    #[test]
+    fn a_metric_that_the_table_lacks_is_found() {
+        assert!(unlisted_metrics("a", "`coreline_open_listeners > 0`, coreline_broker::log_level, coreline_*.deb").is_empty());
+        assert_eq!(unlisted_metrics("a", "increase(coreline_gone_total[1m]) MetricSpec { name: \"kafka_new\" }").len(), 2);
     }
 
     #[test]

@@ -90,6 +90,11 @@ fn files_that_are_named_exist() {
 }
 
 #[test]
+fn links_lead_to_files_and_headings() {
+    check(paths::RULE, source::documents().iter().flat_map(|(page, text)| paths::broken_links(&source::root(), page, text)).collect());
+}
+
+#[test]
 fn metric_names_are_unique() {
     let all = coreline_broker::metrics::registry::all();
     let doubled = all.iter().filter(|m| all.iter().filter(|other| other.name == m.name).count() > 1);

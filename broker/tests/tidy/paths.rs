@@ -1,6 +1,7 @@
-//! Files that comments and documents name exist.
+//! Files that comments and documents name exist, and so do the targets of links.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use crate::source::Source;
 
@@ -9,7 +10,8 @@ Think: where has it gone, and does the sentence still hold?";
 
 /// Checks the names in `texts` (path and text) against the paths of all files.
 pub(crate) fn check(sources: &[Source], documents: &[(String, String)]) -> Vec<String> {
-    let known: BTreeSet<String> = sources.iter().flat_map(|source| ends(&source.path)).collect();
+    let known: BTreeSet<String> =
+        sources.iter().map(|source| &source.path).chain(documents.iter().map(|(path, _)| path)).flat_map(|path| ends(path)).collect();
     // The rule's own examples are here.
     let others = sources.iter().filter(|source| !source.path.ends_with("tests/tidy/paths.rs"));
     let comments = others.flat_map(|source| {
@@ -25,15 +27,51 @@ fn ends(path: &str) -> impl Iterator<Item = String> {
     std::iter::once(0).chain(path.match_indices('/').map(|(at, _)| at + 1)).map(|at| path[at..].to_owned())
 }
 
-/// Names of Rust files in backquotes, without what follows a colon.
+/// Names of Rust files and pages in backquotes, without what follows a colon.
 fn files(line: &str) -> impl Iterator<Item = &str> {
     let quoted = line.split('`').skip(1).step_by(2).map(|text| text.split(':').next().unwrap_or(text));
-    quoted.filter(|text| text.ends_with(".rs") && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c)))
+    quoted.filter(|text| {
+        (text.ends_with(".rs") || text.ends_with(".md")) && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c))
+    })
+}
+
+/// The links of a page that lead to no file, or to no heading in it.
+pub(crate) fn broken_links(root: &Path, page: &str, text: &str) -> Vec<String> {
+    let is_sound = |link: &str| {
+        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let target = if file.is_empty() { root.join(page) } else { root.join(page).with_file_name(file) };
+        let has_heading = |text: String| prose(&text).filter_map(anchor_of).any(|found| found == anchor);
+        if anchor.is_empty() { target.exists() } else { std::fs::read_to_string(target).is_ok_and(has_heading) }
+    };
+    let links = prose(text).flat_map(|line| line.split("](").skip(1)).filter_map(|rest| Some(rest.split_once(')')?.0));
+    links.filter(|link| !link.contains("://") && !is_sound(link)).map(|link| format!("{page}: the link to {link} is broken")).collect()
+}
+
+/// The lines outside of code blocks.
+fn prose(text: &str) -> impl Iterator<Item = &str> {
+    text.split("```").step_by(2).flat_map(str::lines)
+}
+
+/// The anchor that a Markdown viewer gives a heading.
+fn anchor_of(line: &str) -> Option<String> {
+    let title = line.strip_prefix('#')?.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    Some(title.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_link_to_a_missing_file_or_heading_is_found() {
+        let root = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(root.path().join("in")).expect("created");
+        std::fs::write(root.path().join("a.md"), "## `slo`: One, two\n```sh\n# comment\n```\n").expect("written");
+        let broken = |page, text| broken_links(root.path(), page, text).len();
+        assert_eq!(broken("in/b.md", "[a](../a.md) [b](../a.md#slo-one-two) [c](https://example.com)"), 0);
+        assert_eq!(broken("a.md", "[a](#slo-one-two) [b](#one)"), 1);
+        assert_eq!(broken("in/b.md", "[a](a.md) [b](../a.md#comment)"), 2);
+    }
 
     #[test]
     fn a_file_that_is_gone_is_found_in_comments_and_documents() {

@@ -50,8 +50,8 @@ const BANNED: &[(&str, &str)] = &[
     ("hw", "high_watermark"),
     ("hwm", "high_watermark"),
     ("msg_bus", "mesh"),
-    ("TODO", "it in DESIGN.md with the reason why not now, or do it"),
-    ("FIXME", "it in DESIGN.md with the reason why not now, or fix it"),
+    ("TODO", "it in docs/internals with the reason why not now, or do it"),
+    ("FIXME", "it in docs/internals with the reason why not now, or fix it"),
     ("XXX", "a sentence"),
     ("HACK", "a sentence that says why"),
 ];

@@ -243,8 +243,9 @@ fn the_readme_has_a_row_for_every_knob() {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md");
     let readme = std::fs::read_to_string(&path).expect("the README is there");
     let (before, table) = readme.split_once(HEAD).expect("the README has the table");
+    let (table, after) = table.split_at(table.find("<!-- /knobs -->").expect("the table's end is marked"));
     if std::env::var_os("CORELINE_UPDATE_DOCS").is_some() {
-        return std::fs::write(&path, format!("{before}{HEAD}{}", rows())).expect("the README is writable");
+        return std::fs::write(&path, format!("{before}{HEAD}{}{after}", rows())).expect("the README is writable");
     }
     for (row, wanted) in table.lines().zip(rows().lines()) {
         assert_eq!(row, wanted);

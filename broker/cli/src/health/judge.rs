@@ -104,7 +104,7 @@ fn is_below_min_isr(facts: &Facts, p: &Placed) -> bool {
 fn of_open(facts: &Facts) -> Option<Finding> {
     let open = facts.reports.keys().filter_map(|id| Some((id, &condition(facts, *id)?.open))).filter(|(_, names)| !names.is_empty());
     let nodes: Vec<String> = open.map(|(id, names)| format!("{} of node {id}", names.join(","))).collect();
-    let next = "protect them (SECURITY.md), or name them in insecure.listeners if that is intended";
+    let next = "protect them (docs/operate/security.md), or name them in insecure.listeners if that is intended";
     (!nodes.is_empty()).then(|| finding(format!("other hosts can use these listeners without authentication: {}", nodes.join("; ")), next))
 }
 

@@ -247,7 +247,10 @@ mod tests {
     #[test]
     fn every_field_is_documented() {
         for (letter, _, what) in FIELDS {
-            assert!(include_str!("../../../CLI.md").contains(&format!("`%{letter}`")), "broker/CLI.md says nothing of %{letter}, {what}");
+            assert!(
+                include_str!("../../../docs/reference/cli.md").contains(&format!("`%{letter}`")),
+                "broker/docs/reference/cli.md says nothing of %{letter}, {what}"
+            );
             assert!(HELP.contains(&format!("%{letter}")), "--help says nothing of %{letter}, {what}");
         }
     }

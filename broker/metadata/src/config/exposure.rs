@@ -55,7 +55,7 @@ impl Config {
     pub fn open_ports(&self) -> Vec<OpenPort> {
         let port = |name: &str, what: String| OpenPort {
             name: name.to_owned(),
-            warning: format!("{what}; protect it (SECURITY.md), or add {name} to insecure.listeners if that is intended"),
+            warning: format!("{what}; protect it (docs/operate/security.md), or add {name} to insecure.listeners if that is intended"),
         };
         let listener = |listener: &Listener| {
             let (name, address) = (&listener.name, listener.bind_address());

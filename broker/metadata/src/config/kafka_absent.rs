@@ -1,7 +1,7 @@
 //! Settings of Kafka that this broker does not have, each with the reason. In a configuration file they are ignored and named at the start;
 //! those that protect data are refused, because the broker would be less protected than the file says.
 //!
-//! `broker/KAFKA.md` is generated from here. Admin tools change some of these settings while a broker runs: those are accepted, stored and
+//! `kafka.md` is generated from here. Admin tools change some of these settings while a broker runs: those are accepted, stored and
 //! listed, see [`CARRIED_KEYS`].
 
 use super::key::{Key, Kind, Spec};

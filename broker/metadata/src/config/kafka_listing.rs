@@ -1,4 +1,4 @@
-//! Holds our settings and `broker/KAFKA.md` to what Apache Kafka 4.3.1 lists: every name of Kafka is ours, alike, or explained there. Test
+//! Holds our settings and `kafka.md` to what Apache Kafka 4.3.1 lists: every name of Kafka is ours, alike, or explained there. Test
 //! only.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use super::{Applies, BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, Key, TOPIC_KE
 
 /// Output of DescribeConfigs: resource type, name, type, whether it is dynamic, and `=` with the default or `-` for none.
 const KAFKA: &str = include_str!("../../../tests/config/kafka-4.3.tsv");
-const PAGE: &str = include_str!("../../../KAFKA.md");
+const PAGE: &str = include_str!("../../../docs/reference/kafka.md");
 
 /// The names or patterns in the first cell of the rows of a section.
 fn patterns(section: &str) -> Vec<String> {
@@ -51,6 +51,6 @@ fn every_setting_of_kafka_is_ours_or_explained() {
             complaints.push(format!("{kind} {name}: default {:?}, in Kafka {default:?}", key.default_text()));
         }
     }
-    assert!(complaints.is_empty(), "see broker/KAFKA.md\n{}", complaints.join("\n"));
+    assert!(complaints.is_empty(), "see broker/docs/reference/kafka.md\n{}", complaints.join("\n"));
     assert!(ours > 80, "the tables are compared: {ours}");
 }

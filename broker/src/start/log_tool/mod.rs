@@ -1,7 +1,7 @@
 //! `coreline log verify|dump DATA_DIR`: checks or prints the data directory of a stopped broker, or a single segment file, as text or JSON.
 //!
 //! Nothing is changed. It fails while a broker uses the directory, because the files are inconsistent then. Exit codes: 0 no problems, 1
-//! damaged or repairable files or an output error, 2 wrong usage. `broker/CLI.md` documents the JSON fields.
+//! damaged or repairable files or an output error, 2 wrong usage. `cli.md` documents the JSON fields.
 
 mod choice;
 mod json;

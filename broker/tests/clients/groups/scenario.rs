@@ -222,7 +222,7 @@ pub(crate) fn storm(programs: &Programs, name: &str, kinds: &[Kind]) -> Result<S
         for kind in kinds {
             members.push(group.join(programs, &broker, *kind, &feed)?);
             // A member that was given partitions and has not taken them says that it owns none, and the next one gets them: for that moment
-            // two of them read the same, with Kafka too (DESIGN.md).
+            // two of them read the same, with Kafka too (`internals/transactions.md`).
             if kind.protocol == "consumer" {
                 group.settle(&members)?;
             }

@@ -1,4 +1,4 @@
-//! Setting values that Kafka and this broker treat differently, each with the reason, for `CONFIG-KAFKA.md`.
+//! Setting values that Kafka and this broker treat differently, each with the reason, for `kafka.md`.
 
 use super::Verdict;
 use coreline_broker::config::kafka_absent::matches;

@@ -1,4 +1,4 @@
-//! Which values settings take, value by value, against what Apache Kafka 4.3.1 said to the same; and `broker/KAFKA.md`, which has the
+//! Which values settings take, value by value, against what Apache Kafka 4.3.1 said to the same; and `kafka.md`, which has the
 //! differences.
 //!
 //! Kafka's verdicts are in `config/kafka-4.3-values.tsv`, written by `config/Verdicts.java`, whose first lines say how it runs. A value

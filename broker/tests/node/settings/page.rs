@@ -1,4 +1,4 @@
-//! The generated parts of `broker/KAFKA.md`: missing settings, settings without effect, values that differ.
+//! The generated parts of `kafka.md`: missing settings, settings without effect, values that differ.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -46,7 +46,7 @@ fn values() -> String {
 
 /// Compares the page with the code, or rewrites it when `CORELINE_UPDATE_DOCS` is set.
 pub(crate) fn check() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("KAFKA.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/kafka.md");
     let present = std::fs::read_to_string(&path).unwrap();
     let mut wanted = present.clone();
     for (name, block) in [
