@@ -18,6 +18,9 @@ use super::chain::{self, Purpose, Search};
 use super::pem::Pem;
 use super::signature::{has_short_key, has_signed, has_signed_by_pss_key, pss_key_schemes};
 
+/// Most host names of a certificate in an error.
+const NAMES_SHOWN_MAX: usize = 4;
+
 /// The authorities of a truststore.
 #[derive(Clone, Debug)]
 pub struct Trust {
@@ -28,6 +31,8 @@ pub struct Trust {
     /// `None` without an authority.
     of_clients: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
+    /// See [`Trust::only_nodes`].
+    nodes: Option<Vec<ServerName<'static>>>,
     /// As a client: the certificate must name the host that was dialled.
     pub checks_host: bool,
     /// As a server: a client without a certificate is refused.
@@ -50,7 +55,30 @@ impl Trust {
         }
         let (roots, algorithms) = (Arc::new(roots), provider.signature_verification_algorithms);
         let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build().ok();
-        Ok(Trust { certificates, roots, issuers, of_clients, algorithms, checks_host: true, is_required: true, checks_key_usage: true })
+        Ok(Trust {
+            certificates,
+            roots,
+            issuers,
+            of_clients,
+            algorithms,
+            nodes: None,
+            checks_host: true,
+            is_required: true,
+            checks_key_usage: true,
+        })
+    }
+
+    /// Accepts only server certificates for one of these hosts, also from the end that has dialled. The authority may then sign other
+    /// people's certificates too, and need not grant clientAuth.
+    pub fn only_nodes(&mut self, hosts: Vec<ServerName<'static>>) {
+        (self.nodes, self.checks_host) = (Some(hosts), false);
+    }
+
+    fn verify_server(&self, own: &CertificateDer<'_>, shown: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
+        self.verify((own, shown), chain::SERVER, now, || {
+            verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(own)?, &self.roots, shown, now, self.algorithms.all)
+        })?;
+        self.nodes.as_ref().map_or(Ok(()), |nodes| names_node(own, nodes))
     }
 
     /// Whether both trust some authority.
@@ -132,6 +160,22 @@ pub fn names_host(der: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(),
     }
 }
 
+/// Stricter than [`names_host`]: many hosts share a wildcard, and neither authorities nor their name constraints always check a CN.
+fn names_node(der: &CertificateDer<'_>, nodes: &[ServerName<'_>]) -> Result<(), Error> {
+    let own = parse(der)?;
+    let is_named = |node: &ServerName<'_>| match node {
+        ServerName::DnsName(node) => own.host_names().any(|name| name.eq_ignore_ascii_case(node.as_ref())),
+        address => names_host(der, address).is_ok(),
+    };
+    if nodes.iter().any(is_named) {
+        return Ok(());
+    }
+    let (holder, names) = (own.holder().unwrap_or_default(), own.host_names().take(NAMES_SHOWN_MAX).collect::<Vec<_>>());
+    let found = if names.is_empty() { "no host name".to_owned() } else { format!("{names:?}") };
+    let rule = "a node needs one of cluster.ssl.nodes there, without a wildcard";
+    Err(chain::refused(format!("{holder:?} has {found} in its subjectAltName, and {rule}")).into())
+}
+
 fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<Certificate<'a>, Error> {
     Certificate::parse(der).ok_or_else(|| CertificateError::BadEncoding.into())
 }
@@ -145,9 +189,7 @@ impl ServerCertVerifier for Trust {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify((own, chain), chain::SERVER, now, || {
-            verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(own)?, &self.roots, chain, now, self.algorithms.all)
-        })?;
+        self.verify_server(own, chain, now)?;
         if self.checks_host {
             names_host(own, host)?;
         }
@@ -192,6 +234,9 @@ impl ClientCertVerifier for Trust {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        if self.nodes.is_some() {
+            return self.verify_server(own, chain, now).map(|()| ClientCertVerified::assertion());
+        }
         let strictly = || self.of_clients.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(own, chain, now).map(drop);
         self.verify((own, chain), chain::CLIENT, now, strictly).map(|()| ClientCertVerified::assertion())
     }

@@ -59,13 +59,19 @@ pub fn frame_head<M: Serialize>(kind: u16, request: u32, body: &M, raw_bytes: us
 pub struct Link {
     stream: Stream,
     other: Hello,
+    /// Nodes are known by the host names in their certificates, not by ids.
+    by_name: bool,
     /// Counts this connection among the accepted ones of its shard.
     _counted: Option<Rc<()>>,
 }
 
 impl Link {
     pub(super) fn new(stream: Stream, other: Hello, counted: Option<Rc<()>>) -> Link {
-        Link { stream, other, _counted: counted }
+        Link { stream, other, by_name: false, _counted: counted }
+    }
+
+    pub(super) fn known_by_name(self, by_name: bool) -> Link {
+        Link { by_name, ..self }
     }
 
     /// The other node, as it was when the connection was made.
@@ -73,9 +79,9 @@ impl Link {
         &self.other
     }
 
-    /// Whether the other end may speak for this node: with TLS, only if its certificate names it.
+    /// Whether the other end may speak for this node: if certificates have ids, only with that of this node.
     pub fn may_be(&self, node: BrokerId) -> bool {
-        secure::may_be(&self.stream.transport, node)
+        secure::may_be(&self.stream.transport, self.by_name, node)
     }
 
     /// Sends a frame. If the future is dropped in the middle of the frame, later calls fail.

@@ -149,9 +149,10 @@ impl Peers {
         let dialling = async {
             let stream = Stream::new(secure::dial(self.network.connect(address).await?, self.network.tls()).await?);
             send_first(&stream, &Hello { purpose, shard: self.shard.0, wanted_shard: shard, ..self.identity.get() }).await?;
-            let other = receive_first::<Result<Hello, String>>(&stream).await?.map_err(PeerError::Refused)?;
-            secure::check(&stream.transport, &other).map_err(PeerError::Refused)?;
-            Ok(Link::new(stream, other, None))
+            let answer = receive_first::<Result<Hello, String>>(&stream).await.map_err(secure::explain_first_read)?;
+            let other = answer.map_err(PeerError::Refused)?;
+            secure::check(&stream.transport, self.by_name(), &other).map_err(PeerError::Refused)?;
+            Ok(Link::new(stream, other, None).known_by_name(self.by_name()))
         };
         clock::within(HELLO_WITHIN, dialling).await.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
     }
@@ -219,11 +220,15 @@ impl Peers {
             Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => return self.log_refusal(&error.to_string()),
             Some(Err(_)) | None => return,
         };
-        match secure::check(&stream.transport, &hello).and_then(|()| self.identity.get().accepts(&hello)) {
+        match secure::check(&stream.transport, self.by_name(), &hello).and_then(|()| self.identity.get().accepts(&hello)) {
             // The other end sends nothing more before the answer, so no received byte is left behind.
             Ok(()) => self.network.hand_over(hello.wanted_shard, stream.transport, hello),
             Err(why) => self.refuse(&stream, why).await,
         }
+    }
+
+    fn by_name(&self) -> bool {
+        self.network.tls().is_some_and(TlsContext::knows_nodes_by_name)
     }
 
     async fn refuse(&self, stream: &Stream, why: String) {
@@ -243,7 +248,7 @@ impl Peers {
             Some(_) => Ok(ours),
         };
         if let (Ok(()), Ok(_), Some(serve)) = (send_first(&stream, &answer).await, &answer, serve) {
-            serve(Link::new(stream, other, Some(Rc::clone(&self.links))));
+            serve(Link::new(stream, other, Some(Rc::clone(&self.links))).known_by_name(self.by_name()));
         }
     }
 

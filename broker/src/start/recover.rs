@@ -3,7 +3,7 @@
 //! The new log begins with this node's metadata, which may lack the last changes. Epochs and ids therefore jump beyond anything that those
 //! can have used. The log gets a new generation, by which the other nodes know that they must give up theirs.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -57,6 +57,9 @@ pub struct RecoverCommand {
     /// With TLS between nodes: its cluster.ssl.truststore.location.
     #[arg(long, value_name = "FILE", requires = "keystore")]
     truststore: Option<String>,
+    /// With TLS between nodes: its cluster.ssl.nodes, if that is set.
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', requires = "keystore")]
+    nodes: Option<Vec<String>>,
     /// Do it; without this option the command only shows what it would do.
     #[arg(long)]
     execute: bool,
@@ -64,13 +67,14 @@ pub struct RecoverCommand {
 
 /// Runs the command and returns its exit code.
 pub fn run(command: &RecoverCommand) -> i32 {
-    match recover(&command.data_dir, command.keystore.as_deref().zip(command.truststore.as_deref()), command.execute) {
+    match recover(command) {
         Ok(report) => coreline_cli::print(&report),
         Err(failure) => coreline_cli::exit_code(Err(failure)),
     }
 }
 
-fn recover(path: &Path, stores: Option<(&str, &str)>, execute: bool) -> Result<String, Failure> {
+fn recover(command: &RecoverCommand) -> Result<String, Failure> {
+    let RecoverCommand { data_dir: path, keystore, truststore, nodes, execute } = command;
     let (dir, shown) = (DataDir::new(path), path.display());
     let node = BrokerId::new(node_of(&dir)?);
     check_owner(path)?;
@@ -86,7 +90,13 @@ fn recover(path: &Path, stores: Option<(&str, &str)>, execute: bool) -> Result<S
     if found.image.broker(node).is_none_or(|broker| broker.node.is_none()) {
         return Err(Failure::Failed(format!("the metadata in {shown} end before this node has joined; recover another node")));
     }
-    let tls = stores.map(|(keystore, truststore)| TlsContext::of_node(keystore, truststore, node)).transpose().map_err(Failure::Usage)?;
+    let tls = keystore.as_ref().zip(truststore.as_ref()).map(|(keystore, truststore)| match nodes {
+        Some(nodes) => TlsContext::of_named_node(keystore, truststore, nodes),
+        None => {
+            TlsContext::of_node(keystore, truststore, node).map_err(|why| format!("{why}; if the node has cluster.ssl.nodes, add --nodes"))
+        }
+    });
+    let tls = tls.transpose().map_err(Failure::Usage)?;
     refuse_if_led(&dir, &found.image, tls).map_err(|fatal| Failure::Failed(fatal.sentence))?;
     let (entry, topics) = (found.image.position.index, found.image.topic_count());
     let loss = format!(

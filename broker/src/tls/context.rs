@@ -20,7 +20,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 
 use super::kernel::KernelTls;
-use super::sources::{Passwords, Source, Sources};
+use super::sources::{NodeRule, Passwords, Source, Sources};
 use crate::time;
 
 /// From this many days before its end a certificate is warned of when it is loaded.
@@ -85,7 +85,17 @@ impl TlsContext {
 
     /// For a tool that speaks to the nodes with the certificate of one of them.
     pub fn of_node(keystore: &str, truststore: &str, node: BrokerId) -> Result<Arc<TlsContext>, String> {
-        TlsContext::load("CLUSTER", Sources::of_node(keystore, truststore, node))
+        TlsContext::load("CLUSTER", Sources::of_node(keystore, truststore, NodeRule::ById(node)))
+    }
+
+    /// The same in a cluster with `cluster.ssl.nodes`.
+    pub fn of_named_node(keystore: &str, truststore: &str, nodes: &[String]) -> Result<Arc<TlsContext>, String> {
+        TlsContext::load("CLUSTER", Sources::of_node(keystore, truststore, NodeRule::by_name(nodes)?))
+    }
+
+    /// Whether the handshake itself admits only nodes, by their host names. Their certificates then have no id.
+    pub fn knows_nodes_by_name(&self) -> bool {
+        matches!(self.sources.node, Some(NodeRule::ByName(_)))
     }
 
     /// The name of its listener.
@@ -197,11 +207,14 @@ impl Loaded {
         let mut trust = texts.truststore.as_ref().map(Trust::new).transpose()?;
         let mut client = None;
         if let Some(trust) = &mut trust {
-            // Nodes are known by their id, whatever address they have.
+            // Nodes are known by their certificate, whatever address they have.
             (trust.is_required, trust.checks_host) = (sources.requires_certificate, false);
-            if let Some(node) = sources.node {
-                // Their authority issues certificates for this one use.
-                trust.checks_key_usage = false;
+            if let Some(node) = &sources.node {
+                match node {
+                    // Their authority issues certificates for this one use.
+                    NodeRule::ById(_) => trust.checks_key_usage = false,
+                    NodeRule::ByName(hosts) => trust.only_nodes(hosts.clone()),
+                }
                 check_node(&identity.cert, trust, node).map_err(|why| format!("{}: {why}", texts.key.place()))?;
                 let config = client.insert(client_config(trust.clone(), Some(Arc::clone(&identity)))?);
                 Arc::make_mut(config).enable_secret_extraction = true;
@@ -259,13 +272,23 @@ impl Loaded {
 }
 
 /// Checks a node's certificate as the other nodes will.
-fn check_node(chain: &[CertificateDer<'_>], trust: &Trust, node: BrokerId) -> Result<(), String> {
-    let Some((own, rest)) = chain.split_first().filter(|(own, _)| super::node_of(own) == Some(node)) else {
-        return Err(format!("the certificate of node {node} must have CN=node-{node}"));
-    };
+fn check_node(chain: &[CertificateDer<'_>], trust: &Trust, rule: &NodeRule) -> Result<(), String> {
+    let (own, rest) = chain.split_first().ok_or("there is no certificate")?;
+    if let NodeRule::ById(node) = rule
+        && super::node_of(own) != Some(*node)
+    {
+        return Err(format!(
+            "the certificate of node {node} must have CN=node-{node}, unless cluster.ssl.nodes lists the nodes' host names"
+        ));
+    }
     let now = UnixTime::now();
     let verified = trust.verify_client_cert(own, rest, now).and_then(|_| trust.verify_server_cert(own, rest, &any_host(), &[], now));
-    verified.map(drop).map_err(|error| explain(&error, "this node"))
+    verified.map(drop).map_err(|error| {
+        let is_unknown = error == rustls::CertificateError::UnknownIssuer.into();
+        let advice =
+            if is_unknown { ": add the intermediate certificates to this file, or check cluster.ssl.truststore.location" } else { "" };
+        explain(&error, "this node") + advice
+    })
 }
 
 fn any_host() -> ServerName<'static> {

@@ -51,8 +51,10 @@ impl Certificates {
             cluster: cluster.map(|sources| TlsContext::load("CLUSTER", sources)).transpose()?,
             admin: admin.map(|sources| TlsContext::load("ADMIN", sources)).transpose()?,
         };
-        for listener in all.listeners.iter().filter(|listener| all.cluster.as_ref().is_some_and(|nodes| nodes.shares_authority(listener))) {
-            let harm = "a client with a certificate for CN=node-1 is a node; give the nodes an authority of their own";
+        let by_id = all.cluster.as_ref().filter(|nodes| !nodes.knows_nodes_by_name());
+        for listener in all.listeners.iter().filter(|listener| by_id.is_some_and(|nodes| nodes.shares_authority(listener))) {
+            let harm =
+                "a client with a certificate for CN=node-1 is a node; give the nodes an authority of their own, or set cluster.ssl.nodes";
             tracing::warn!("listener {} and the port between nodes trust the same authority: {harm}", listener.name());
         }
         config.client_listeners().iter().filter_map(|listener| all.missing_name(listener)).for_each(|note| tracing::warn!("{note}"));

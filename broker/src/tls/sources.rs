@@ -3,6 +3,7 @@
 use coreline_auth::pem::Pem;
 use coreline_auth::provider;
 use coreline_wire::ids::BrokerId;
+use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
@@ -41,10 +42,29 @@ pub(super) struct Sources {
     pub(super) suites: Vec<SupportedCipherSuite>,
     /// `None` if certificates do not say who a client is.
     pub(super) rules: Option<MappingRules>,
-    /// On the port between nodes: the node that the certificate must name.
-    pub(super) node: Option<BrokerId>,
+    /// On the port between nodes: which certificates are those of nodes.
+    pub(super) node: Option<NodeRule>,
     /// Set if the kernel may encrypt.
     pub(super) kernel: Option<KernelTls>,
+}
+
+/// Which certificates of the trusted authorities are those of nodes.
+pub(super) enum NodeRule {
+    /// Those with `CN=node-ID`. This node has this id.
+    ById(BrokerId),
+    /// Server certificates for one of these hosts.
+    ByName(Vec<ServerName<'static>>),
+}
+
+impl NodeRule {
+    pub(super) fn by_name(names: &[String]) -> Result<NodeRule, String> {
+        let wanted = "cluster.ssl.nodes takes the host names or IP addresses of all nodes, without ports or wildcards";
+        let parse = |name: &String| ServerName::try_from(name.clone()).map_err(|_| format!("{wanted}; found {name:?}"));
+        if names.is_empty() {
+            return Err(format!("{wanted}; it is empty"));
+        }
+        names.iter().map(parse).collect::<Result<_, _>>().map(NodeRule::ByName)
+    }
 }
 
 /// The passwords of the files.
@@ -121,15 +141,25 @@ impl Sources {
     }
 
     pub(super) fn of_cluster(config: &Config) -> Result<Option<Sources>, String> {
-        match (&config.cluster_ssl_keystore_location, &config.cluster_ssl_truststore_location, config.chosen_node_id()) {
-            (None, None, _) => Ok(None),
-            (Some(keystore), Some(truststore), Some(node)) => Ok(Some(Sources::of_node(keystore, truststore, node).with_passwords(config))),
-            (Some(_), Some(_), None) => Err("with TLS between nodes a node needs --node-id, the id in its certificate's CN=node-ID".into()),
-            _ => Err("TLS between nodes needs both cluster.ssl.keystore.location and cluster.ssl.truststore.location".into()),
-        }
+        let (keystore, truststore) = match (&config.cluster_ssl_keystore_location, &config.cluster_ssl_truststore_location) {
+            (None, None) if config.cluster_ssl_nodes.is_none() => return Ok(None),
+            (Some(keystore), Some(truststore)) => (keystore, truststore),
+            _ => return Err("TLS between nodes needs both cluster.ssl.keystore.location and cluster.ssl.truststore.location".into()),
+        };
+        let rule = match &config.cluster_ssl_nodes {
+            Some(_) if !config.is_clustered() => {
+                return Err("cluster.ssl.nodes is set, but without cluster.join this node would run alone".into());
+            }
+            Some(names) => NodeRule::by_name(names)?,
+            None => NodeRule::ById(config.chosen_node_id().ok_or(
+                "TLS between nodes needs cluster.ssl.nodes, the host names in the nodes' certificates; with certificates for CN=node-ID \
+                 a node needs --node-id instead",
+            )?),
+        };
+        Ok(Some(Sources::of_node(keystore, truststore, rule).with_passwords(config)))
     }
 
-    pub(super) fn of_node(keystore: &str, truststore: &str, node: BrokerId) -> Sources {
+    pub(super) fn of_node(keystore: &str, truststore: &str, node: NodeRule) -> Sources {
         let (truststore, node) = (Some(Source::File(truststore.to_owned())), Some(node));
         Sources { truststore, node, versions: vec![&TLS13], ..Sources::of_keystore(Source::File(keystore.to_owned())) }
     }

@@ -14,6 +14,8 @@
 //! may take them. Processes named in `*.pid` files are killed at the end.
 //! Only these: `cargo test -p coreline-broker --test node tour::`. Without kcat it is a printed skip, with `CI=true` a failure.
 
+mod secured_cluster;
+
 use coreline_testkit::process::Ended;
 use coreline_testkit::{probe, process};
 use nix::sys::signal::{Signal, kill};

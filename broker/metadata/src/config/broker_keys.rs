@@ -153,11 +153,15 @@ settings! {
         /// Time for one round of an election in the metadata quorum. It must be above three round trips between nodes, and above one round
         /// trip and a flush. Give all nodes the same value. Coreline's own.
         cluster_election_timeout_ms: i32 = "cluster.election.timeout.ms" => Spec::new("300").range(300, 1200).unit(Unit::Ms);
-        /// Keystore with this node's key and its certificate for `CN=node-ID`. It turns on mutual TLS between nodes, and needs `node.id`.
-        /// Coreline's own.
+        /// Keystore with this node's key and certificate chain. It turns on mutual TLS between nodes. The certificate is for a name in
+        /// `cluster.ssl.nodes`; without that setting it has `CN=node-ID`, and `node.id` must be set. Coreline's own.
         cluster_ssl_keystore_location: Option<String> = "cluster.ssl.keystore.location" => Spec::unset();
-        /// Truststore with the authority that issues the certificates of nodes, and no others. Coreline's own.
+        /// Truststore with the authority that issues the certificates of nodes. Without `cluster.ssl.nodes` it must issue no others.
+        /// Coreline's own.
         cluster_ssl_truststore_location: Option<String> = "cluster.ssl.truststore.location" => Spec::unset();
+        /// Host names or IP addresses of all nodes. Only a server certificate with one of them in its subjectAltName is accepted as a node;
+        /// wildcards do not count. Coreline's own.
+        cluster_ssl_nodes: Option<Vec<String>> = "cluster.ssl.nodes" => Spec::unset();
         /// A node that sends no heartbeat for this long is fenced, and other nodes lead its partitions. A process that has ended is noticed
         /// at once. Diverges: Kafka's default is 9000.
         broker_session_timeout_ms: i32 = "broker.session.timeout.ms" => Spec::new("3000").at_least(1).unit(Unit::Ms);
