@@ -93,7 +93,11 @@ impl Pem {
     }
 
     fn some(&self, found: Vec<CertificateDer<'static>>) -> Result<Vec<CertificateDer<'static>>, String> {
-        if found.is_empty() { Err(format!("{} has no certificate (BEGIN CERTIFICATE)", self.place)) } else { Ok(found) }
+        if found.is_empty() {
+            Err(format!("{} has no certificate (BEGIN CERTIFICATE); convert DER or PKCS #7 to PEM first", self.place))
+        } else {
+            Ok(found)
+        }
     }
 
     /// `setting` is that of the store's password.

@@ -61,6 +61,9 @@ impl From<ClientError> for Failure {
                 let named = word(topic).unwrap_or_else(|| "NAME".into());
                 format!("{error}; create it with `coreline topic create {named}`, or list topics with `coreline topic list`")
             }
+            ClientError::Unreachable { tried } if tried.iter().any(|why| why.contains("no response to ApiVersions")) => {
+                format!("{error}; a node that still waits for its cluster says so in its log; otherwise check --brokers HOST:PORT")
+            }
             ClientError::Unreachable { .. } => format!("{error}; start a broker there, or set its address with --brokers HOST:PORT"),
             ClientError::Kafka { code, what, .. } => match advice(*code) {
                 None => error.to_string(),

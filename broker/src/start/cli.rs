@@ -94,6 +94,9 @@ where
             let config = options.load()?;
             let printed = if json { print::json(&config) } else { print::toml(&config) };
             let reasons = if no_check { Vec::new() } else { [trial::of_files(&config), trial::of_host(&config)].concat() };
+            if !no_check && let Ok(certificates) = crate::tls::Certificates::load(&config) {
+                certificates.missing_names(&config).iter().for_each(|warning| eprintln!("coreline: warning: {warning}"));
+            }
             if reasons.is_empty() { Ok(Command::Print(printed)) } else { Err(CliError::NoStart { printed, reasons }) }
         }
     }

@@ -57,8 +57,13 @@ impl Certificates {
                 "a client with a certificate for CN=node-1 is a node; give the nodes an authority of their own, or set cluster.ssl.nodes";
             tracing::warn!("listener {} and the port between nodes trust the same authority: {harm}", listener.name());
         }
-        config.client_listeners().iter().filter_map(|listener| all.missing_name(listener)).for_each(|note| tracing::warn!("{note}"));
+        all.missing_names(config).iter().for_each(|note| tracing::warn!("{note}"));
         Ok(all)
+    }
+
+    /// A warning for each listener whose certificate clients would refuse for its name.
+    pub fn missing_names(&self, config: &Config) -> Vec<String> {
+        config.client_listeners().iter().filter_map(|listener| self.missing_name(listener)).collect()
     }
 
     /// The warning for a listener whose certificate is not for the host that clients are told.

@@ -56,6 +56,8 @@ fn ten_steps_give_a_cluster_that_admits_only_its_nodes_and_users() {
     ] {
         hosts.fails(3, &format!("sed '{edit}' /etc/coreline/coreline.toml >wrong.toml; coreline config --config wrong.toml"), part);
     }
+    let elsewhere = "coreline config --config /etc/coreline/coreline.toml --set advertised.listeners=SASL_SSL://other:9092 2>&1 >/dev/null";
+    assert!(hosts.ok(3, elsewhere).contains("is not for other"));
     let only_own = format!("openssl x509 -in node.crt >own.crt; mv own.crt node.crt\n{}{}", commands(steps[4]), commands(steps[5]));
     hosts.fails(3, &only_own, "add the intermediate certificates");
 }
