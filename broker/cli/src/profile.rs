@@ -106,6 +106,9 @@ enum ProfileCommand {
         /// Setting of TLS or SASL, such as -X security.protocol=SSL; repeatable.
         #[arg(short = 'X', long = "command-property", value_name = "NAME=VALUE")]
         properties: Vec<String>,
+        /// Log in as this user.
+        #[arg(short = 'U', long, value_name = "NAME")]
+        user: Option<String>,
         /// A client.properties file with such settings; it is read at each use.
         #[arg(short = 'F', long, value_name = "FILE")]
         command_config: Option<PathBuf>,
@@ -163,9 +166,11 @@ pub(crate) fn run(args: &ProfileArgs) -> Result<(), Failure> {
     let mut file = read(&path)?;
     let mut out = Out::stdout(args.json, Colour::Auto);
     match &args.command {
-        ProfileCommand::Create { name, brokers, timeout, properties, command_config, force } => {
+        ProfileCommand::Create { name, brokers, timeout, properties, user, command_config, force } => {
+            let properties: Vec<String> =
+                properties.iter().cloned().chain(user.iter().map(|user| format!("sasl.username={user}"))).collect();
             let created = create(&mut file, name, brokers, timeout.as_deref(), *force)?;
-            *created = created.clone().with_security(command_config.as_deref(), properties)?;
+            *created = created.clone().with_security(command_config.as_deref(), &properties)?;
             write(&path, &file)?;
         }
         ProfileCommand::List => {

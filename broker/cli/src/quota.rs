@@ -16,6 +16,8 @@ use crate::remote::Remote;
 
 /// Manage client quotas.
 #[derive(Args, Debug)]
+// Here --user says whose quota is meant, so only -U logs in.
+#[command(mut_arg("login", |login| login.long(None)))]
 pub struct QuotaArgs {
     #[command(flatten)]
     remote: Remote,

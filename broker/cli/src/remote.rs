@@ -46,6 +46,9 @@ pub struct Remote {
     /// Connect with TLS; -X ssl.truststore.location=FILE names an authority other than the system's.
     #[arg(long, global = true, help_heading = HEADING)]
     tls: bool,
+    /// Log in as this user; the password is asked for, or read from -X sasl.password.location=FILE.
+    #[arg(short = 'U', long = "user", value_name = "NAME", global = true, help_heading = HEADING)]
+    login: Option<String>,
     /// See `local.rs`.
     #[arg(skip)]
     local: Option<PathBuf>,
@@ -80,7 +83,9 @@ impl Remote {
     /// The settings from -X and --command-config.
     pub(crate) fn client_config(&self) -> Result<ClientConfig, Failure> {
         sasl::refuse_passwords(&self.properties).map_err(Failure::Usage)?;
-        let (config, note) = ClientConfig::read(self.command_config.as_deref(), &self.properties)?;
+        let login = self.login.iter().map(|user| format!("sasl.username={user}"));
+        let properties: Vec<String> = self.properties.iter().cloned().chain(login).collect();
+        let (config, note) = ClientConfig::read(self.command_config.as_deref(), &properties)?;
         if let Some(note) = note {
             eprintln!("coreline: {note}");
         }
