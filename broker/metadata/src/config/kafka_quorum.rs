@@ -32,6 +32,12 @@ impl KafkaQuorum {
     }
 }
 
+/// The setting that was probably meant by an unknown name with several addresses. Without it each node would run alone.
+pub(super) fn misspelled(name: &str, value: &FileValue) -> Option<String> {
+    let meant = coreline_text::nearest::nearest(name, [VOTERS, SERVERS].into_iter())?;
+    (meant != name && value.text().contains(',')).then(|| meant.to_owned())
+}
+
 impl ConfigBuilder {
     /// Applies the table above. Returns the warning.
     pub(super) fn follow_kafka_quorum(&mut self) -> Option<String> {
@@ -136,6 +142,8 @@ mod tests {
             ("controller.quorum.voters=2@kafka:7", "is silent"),
             ("controller.quorum.bootstrap.servers=localhost:7", "is silent"),
             ("controller.quorum.bootstrap.servers=elsewhere:7", "warns"),
+            ("controller.quorum.voter=1@a:7,2@b:7", "did you mean controller.quorum.voters?"),
+            ("controller.quorum.bootstrap.server=a:7,b:7", "did you mean controller.quorum.bootstrap.servers?"),
             ("zookeeper.connect=z:2181", "warns"),
             ("zookeeper.connect=z:2181\nmin.insync.replicas=2", ":3: zookeeper.connect: does not name the other brokers"),
             ("process.roles=broker\ncontroller.quorum.voters=9@k:7", ADD_JOIN),

@@ -28,6 +28,25 @@ const LOOKALIKES: [&str; 12] = [
     "connections.max.idle.ms",
 ];
 
+/// Settings without which the broker starts and lets more in. A name with one word more or less is taken for a misspelling too.
+const RESTRICTIONS: [&str; 9] = [
+    "admin.ssl.keystore.location",
+    "admin.token.file",
+    "authorizer.class.name",
+    "cluster.ssl.keystore.location",
+    "cluster.ssl.truststore.location",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+    "ssl.client.auth",
+    "ssl.principal.mapping.rules",
+];
+
+/// Whether `long` is `short` with one more word. Another first word is the prefix of a plug-in.
+fn has_one_more_word(long: &str, short: &str) -> bool {
+    let without = |index| long.split('.').enumerate().filter(move |(at, _)| *at != index).map(|(_, word)| word);
+    (1..=short.split('.').count()).any(|index| long != short && without(index).eq(short.split('.')))
+}
+
 /// The security setting that was probably meant by a name which is none of ours.
 pub(super) fn misspelled_security_key(name: &str) -> Option<String> {
     let of_kafka = || {
@@ -49,6 +68,9 @@ pub(super) fn misspelled_security_key(name: &str) -> Option<String> {
     let meant = tails.iter().find_map(|tail| {
         let ours = BROKER_KEYS.iter().filter(|key| is_security(key)).map(|key| key.name);
         let near = nearest(tail, ours.chain(of_kafka())).or(tail.starts_with("ssl.client.").then_some("ssl.client.auth"));
+        let near = near
+            .or(tail.starts_with("ssl.cipher").then_some("ssl.cipher.suites"))
+            .or_else(|| RESTRICTIONS.into_iter().find(|key| has_one_more_word(key, tail) || has_one_more_word(tail, key)));
         near.filter(|near| registry::broker_key(near).is_none_or(has_effect))
     })?;
     Some(if tails.len() > 1 { format!("listener.name.<name>.{meant}") } else { meant.to_owned() })
@@ -146,6 +168,12 @@ mod tests {
             ("ssl.client.aut=required", "mean ssl.client.auth?"),
             ("ssl.client_auth=required", "mean ssl.client.auth?"),
             ("ssl.client.authentication=required", "mean ssl.client.auth?"),
+            ("ssl.require.client.auth=true", "mean ssl.client.auth?"),
+            ("authorizer.class=a.B", "mean authorizer.class.name?"),
+            ("admin.token=a", "mean admin.token.file?"),
+            ("cluster.ssl.keystore=a", "mean cluster.ssl.keystore.location?"),
+            ("listener.name.out.sasl.oauthbearer.audience=a", "<name>.sasl.oauthbearer.expected.audience?"),
+            ("ssl.ciphers=a", "mean ssl.cipher.suites?"),
             ("ssl.cipher.suite=a", "mean ssl.cipher.suites?"),
             ("sasl.enabled.mechanism=PLAIN", "mean sasl.enabled.mechanisms?"),
             ("delegation.token.enabled=false", "mean delegation.token.enable?"),

@@ -393,7 +393,7 @@ impl ConfigBuilder {
                 }
             };
         }
-        if let Some(meant) = mistakes::misspelled_security_key(name) {
+        if let Some(meant) = mistakes::misspelled_security_key(name).or_else(|| kafka_quorum::misspelled(name, value)) {
             return self.problem(source.to_string(), name, format!("unknown key; did you mean {meant}?"));
         }
         if name == exposure::INTER_BROKER_PROTOCOL {
