@@ -43,6 +43,7 @@ for program in coreline coreline-bench coreline-tune; do
 	done
 done
 gzip -9n "$root"/usr/share/man/man1/*
+put 644 "$here/seccomp.json" usr/share/coreline/seccomp.json
 put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright

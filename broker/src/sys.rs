@@ -141,6 +141,13 @@ pub fn probe_io_uring() -> io::Result<()> {
     Ok(())
 }
 
+/// Unlocks the buffers that are registered with an io_uring. The kernel refuses any other descriptor, and nothing happens.
+pub(crate) fn unregister_ring_buffers(descriptor: i32) {
+    const IORING_UNREGISTER_BUFFERS: u32 = 1;
+    // SAFETY: no memory is passed, and the kernel keeps a buffer as long as an operation uses it.
+    unsafe { libc::syscall(libc::SYS_io_uring_register, descriptor, IORING_UNREGISTER_BUFFERS, 0usize, 0u32) };
+}
+
 /// Sets the scheduler time slice of the calling thread. With a short slice, a thread that wakes up preempts threads with longer slices
 /// (Linux 6.12 and later, sched(7); earlier kernels ignore it). Its share of the CPU does not change. Threads that it starts inherit the
 /// slice, including the kernel's I/O workers. Threads with another scheduling policy are not changed. The kernel accepts 0.1 to 100 ms.

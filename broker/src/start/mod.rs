@@ -8,6 +8,7 @@ pub mod cli;
 pub mod config_stored;
 mod core;
 mod first_user;
+mod locked_memory;
 pub mod log_tool;
 pub mod logging;
 pub mod maintenance;

@@ -188,8 +188,18 @@ fn io_uring_disabled() -> Option<i32> {
     fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok()?.trim().parse().ok()
 }
 
-const ALLOW_IO_URING: &str = "add io_uring_setup, io_uring_enter and io_uring_register to the calls that the seccomp profile allows \
+const ALLOW_IO_URING: &str = "add io_uring_setup, io_uring_enter and io_uring_register to the calls that the seccomp profile allows, \
+    or use the package's /usr/share/coreline/seccomp.json \
     (Docker: --security-opt seccomp=FILE; Kubernetes: a seccompProfile of type Localhost; systemd: SystemCallFilter=)";
+
+const RAISE_LOCKED_MEMORY: &str = "raise the locked memory limit, which all processes of this user share (`ulimit -l unlimited`, \
+    LimitMEMLOCK=infinity in the unit file)";
+
+/// The error for an executor that does not start after all checks.
+pub(super) fn no_executor(shard: u16, cpu: usize, error: &io::Error) -> Fatal {
+    let sentence = format!("cannot start the executor of shard {shard} on CPU {cpu}: {error}");
+    Fatal::new(if error.kind() == io::ErrorKind::OutOfMemory { format!("{sentence}: {RAISE_LOCKED_MEMORY}") } else { sentence })
+}
 
 /// Decides whether io_uring can be used; `probe` is the result of a trial set-up, or its error number.
 fn judge_io_uring(probe: Result<(), i32>, disabled: Option<i32>) -> Result<(), Fatal> {
@@ -213,8 +223,7 @@ fn judge_io_uring(probe: Result<(), i32>, disabled: Option<i32>) -> Result<(), F
         }
         (Errno::EPERM | Errno::EACCES, _) => format!("io_uring is blocked for this process, most likely by a container: {ALLOW_IO_URING}"),
         (Errno::ENOMEM, _) => {
-            "not enough memory for io_uring: raise the locked memory limit (`ulimit -l unlimited`, LimitMEMLOCK=infinity in the unit file)"
-                .to_string()
+            format!("not enough memory for io_uring: {RAISE_LOCKED_MEMORY}")
         }
         (Errno::EMFILE | Errno::ENFILE, _) => {
             "no file descriptor is left for io_uring: raise the limit (`ulimit -n 65536`, LimitNOFILE=65536 in the unit file)".to_string()

@@ -345,7 +345,9 @@ fn thread_main(setup: Setup) {
             spin: Duration::from_micros(config.runtime_spin_us.unsigned_abs().into()),
             busy_max: Duration::from_millis(config.runtime_preempt_timer_ms.unsigned_abs()),
         };
+        let turn = super::locked_memory::Turn::take();
         let ran = executor.run(async {
+            drop(turn);
             name_this_thread(&shard_name(id));
             // After the pool threads have started, because they keep the kernel's default slice.
             match config.runtime_shard_slice_us {
@@ -355,7 +357,7 @@ fn thread_main(setup: Setup) {
             // Reported before the tasks are dropped, or another shard could report first that this one is gone.
             Box::pin(shard_main(setup)).await.map_err(|fatal| lifecycle.fail(fatal))
         });
-        ran.map_err(|error| lifecycle.fail(Fatal::new(format!("cannot start the executor of shard {id} on CPU {cpu}: {error}"))))?
+        ran.map_err(|error| lifecycle.fail(super::preflight::no_executor(id.0, cpu, &error)))?
     }));
     task_queue::forget();
     pulse.end();
