@@ -149,8 +149,21 @@ pub enum ControllerRequest {
         /// The client.
         caller: Caller,
         /// Its request.
+        #[serde(deserialize_with = "not_nested")]
         request: Box<ControllerRequest>,
     },
+}
+
+/// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.
+fn not_nested<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Box<ControllerRequest>, D::Error> {
+    // serde has no argument that could carry the depth.
+    thread_local!(static IS_INSIDE: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
+    if IS_INSIDE.replace(true) {
+        return Err(serde::de::Error::custom("a client's request holds another one"));
+    }
+    let request = Box::deserialize(deserializer);
+    IS_INSIDE.set(false);
+    request
 }
 
 /// The answer to a [`ControllerRequest`].

@@ -138,7 +138,8 @@ impl<D: Disk> Node<D> {
 }
 
 /// True for the requests that the leader makes after its own checks. No node forwards them.
-fn is_leaders_own(request: &ControllerRequest) -> bool {
-    use ControllerRequest::{FenceBroker, Maintain, RegisterBroker, RegisterNode, ReportRoom};
+pub(super) fn is_leaders_own(request: &ControllerRequest) -> bool {
+    use ControllerRequest::{FenceBroker, Maintain, OnBehalf, RegisterBroker, RegisterNode, ReportRoom};
     matches!(request, RegisterBroker(_) | RegisterNode(_) | FenceBroker { .. } | Maintain { .. } | ReportRoom { .. })
+        || matches!(request, OnBehalf { request, .. } if is_leaders_own(request))
 }

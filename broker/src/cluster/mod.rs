@@ -20,6 +20,8 @@ mod describing;
 mod finding;
 mod forwarding;
 mod founding;
+#[cfg(any(test, debug_assertions))]
+pub mod fuzz;
 mod inquiring;
 pub mod joining;
 mod leading;

@@ -2,6 +2,8 @@
 
 pub mod accept;
 pub mod connection;
+#[cfg(any(test, debug_assertions))]
+pub(crate) mod fuzz_input;
 pub mod handshake;
 pub mod memory;
 pub mod operator;

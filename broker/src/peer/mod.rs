@@ -4,6 +4,8 @@
 //! 1 to 99 belong to `peer` and `cluster`, 100 to 199 to `replication`, 200 to `transaction_lines`. A node that runs alone has
 //! none of this.
 
+#[cfg(any(test, debug_assertions))]
+pub mod fuzz;
 pub mod hello;
 pub mod link;
 pub mod memory;

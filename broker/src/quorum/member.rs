@@ -20,11 +20,10 @@ use openraft_rt::{Instant, WatchReceiver};
 
 use super::driver::{MetadataLog, QuorumConfig, QuorumError, QuorumHandle, Writer, check_together, fatal, library_config};
 use super::mark::{Mark, shorter_than_mark};
-use super::network::{Answer, Members, Message, QuorumNetwork};
+use super::network::{Answer, Members, Message, QuorumNetwork, entries_after};
 use super::snapshot::CONTENT_BYTES_MAX;
 use super::state_machine::{self, StateMachine};
 use super::store::LogStore;
-use super::stored::StoredEntry;
 use super::types::{LogId, QuorumTypes, RecordBatch, Vote};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay;
@@ -272,7 +271,7 @@ impl<D: Disk> QuorumHandle<D> {
         let raft = self.raft().map_err(|error| text(&error))?;
         Ok(match message {
             Message::Append { vote, previous, entries, committed } => {
-                let entries = entries.iter().map(StoredEntry::to_entry).collect::<Result<_, _>>()?;
+                let entries = entries_after(previous, &entries, vote)?;
                 let (prev_log_id, leader_commit) = (previous.map(Into::into), committed.map(Into::into));
                 let rpc = AppendEntriesRequest { vote: vote.into(), prev_log_id, entries, leader_commit };
                 match raft.append_entries(rpc).await.map_err(|error| text(&error))? {

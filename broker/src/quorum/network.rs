@@ -17,7 +17,7 @@ use openraft::raft::{
 use serde::{Deserialize, Serialize};
 
 use super::stored::{Blob, StoredEntry, StoredLogId, StoredVote};
-use super::types::{MetadataSnapshot, QuorumTypes, Vote};
+use super::types::{Entry, MetadataSnapshot, QuorumTypes, Vote};
 
 /// Bytes of a snapshot in one message.
 const PIECE_BYTES: usize = 1024 * 1024;
@@ -52,6 +52,18 @@ pub enum Answer {
     Vote(StoredVote),
     /// To `Vote`.
     Voted { vote: StoredVote, granted: bool, last: Option<StoredLogId> },
+}
+
+/// The entries of an `Append`. The library would write any, and a log with a gap cannot be opened again.
+pub(crate) fn entries_after(mut previous: Option<StoredLogId>, entries: &[StoredEntry], vote: StoredVote) -> Result<Vec<Entry>, String> {
+    for StoredEntry { id, .. } in entries {
+        let (term, index) = previous.map_or((0, Some(0)), |previous| (previous.term, previous.index.checked_add(1)));
+        if Some(id.index) != index || !(term..=vote.term).contains(&id.term) {
+            return Err(format!("entry {id:?} cannot follow {previous:?} in quorum epoch {}", vote.term));
+        }
+        previous = Some(*id);
+    }
+    entries.iter().map(StoredEntry::to_entry).collect()
 }
 
 /// Connections to other members.

@@ -14,6 +14,8 @@
 mod damage;
 mod fetcher;
 mod fetcher_state;
+#[cfg(any(test, debug_assertions))]
+pub mod fuzz;
 mod isr_keeper;
 mod messages;
 mod pace;

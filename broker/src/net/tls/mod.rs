@@ -2,6 +2,8 @@
 //! `cipher` encrypts and decrypts them, and [`TlsSocket`] moves the bytes. `offload` leaves encrypting to the kernel.
 
 mod cipher;
+#[cfg(any(test, debug_assertions))]
+pub mod fuzz;
 mod keys;
 mod negotiation;
 mod offload;
@@ -11,6 +13,8 @@ mod records;
 #[cfg(test)]
 mod records_tests;
 mod socket;
+#[cfg(any(test, debug_assertions))]
+mod testing;
 
 pub use negotiation::Negotiation;
 pub use socket::{Session, TlsSocket};

@@ -12,7 +12,8 @@ use rustls::{AlertDescription, ClientConnection, ContentType, Error, SupportedCi
 
 use super::Session;
 use super::offload::{self, Offload};
-use super::records_tests::{open, read, seal, suites, with_rustls, written};
+use super::records_tests::{open, seal};
+use super::testing::{read, suites, with_rustls, written};
 use crate::tls::kernel::KernelTls;
 
 struct Ends {

@@ -1,0 +1,6 @@
+//! Any messages of a follower to its leader.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    coreline_broker::replication::fuzz::session(input);
+});
