@@ -1,7 +1,7 @@
 //! Maps API keys and versions to handlers, adds response headers, and rejects unsupported APIs and versions.
 //!
-//! `coreline_wire::api` declares the versions; a test checks that every API there has a handler here. `security/rules.rs` has the
-//! rights that each needs.
+//! `coreline_wire::api` declares the versions; a test checks that every API there has a handler here. `metadata/src/access/rules.rs` has
+//! the rights that each needs.
 
 use std::rc::Rc;
 

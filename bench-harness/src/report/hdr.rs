@@ -4,6 +4,8 @@
 
 use std::io::{self, Write};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use crate::latency::{Latency, MAX_VALUE_POWER};
 use crate::result::{Metric, RunResult};
 

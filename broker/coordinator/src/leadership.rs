@@ -8,7 +8,8 @@ use coreline_metadata::Publication;
 /// A change of the partitions that this node coordinates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Leadership {
-    /// The topic exists. Its partition count never changes (`controller/partitions.rs`), and it is never deleted (`controller/topic.rs`).
+    /// The topic exists. Its partition count never changes (`controller/src/partitions.rs`), and it is never deleted
+    /// (`controller/src/topic.rs`).
     TopicFound {
         /// Its partition count.
         partitions: i32,

@@ -1,7 +1,7 @@
 //! Client quotas in the metadata: their entities and keys.
 //!
 //! An entity is a user, a client id, both, or an address, each with a name or as the default for entities without their own quota. Written
-//! by `metadata/replay.rs`, read by the quota handlers and `quota/`.
+//! by `metadata/src/replay.rs`, read by the quota handlers and `quota/`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,6 +1,6 @@
 //! The changes between two metadata images, so that a shard can create, change and delete its partitions without visiting all of them.
 //!
-//! Built by `metadata/replay.rs`; consecutive deltas can be merged. Read together with the later image.
+//! Built by `metadata/src/replay.rs`; consecutive deltas can be merged. Read together with the later image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The immutable image of the cluster's metadata: brokers, topics, partitions, configurations, features.
 //!
-//! `metadata/replay.rs` creates each image from the previous one and a batch of records; unchanged parts are shared. Nodes that applied the
-//! same records have equal images. Every shard reads the current one through an `Arc`.
+//! `metadata/src/replay.rs` creates each image from the previous one and a batch of records; unchanged parts are shared. Nodes that applied
+//! the same records have equal images. Every shard reads the current one through an `Arc`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

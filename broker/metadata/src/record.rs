@@ -1,4 +1,4 @@
-//! The records of the metadata log. `metadata/replay.rs` defines their effect.
+//! The records of the metadata log. `metadata/src/replay.rs` defines their effect.
 //!
 //! A batch of records is one log entry and takes effect as a whole. It is encoded as one byte of format version followed by postcard. To
 //! keep logs readable, variants are only added at the end, and a record whose fields change becomes a new variant. A reader rejects a log

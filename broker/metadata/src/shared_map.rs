@@ -1,7 +1,7 @@
 //! A map whose clones share unchanged parts: 256 buckets, each a sorted map behind an `Arc`.
 //!
 //! A clone costs 256 reference counts; a change copies one bucket (1/256 of the entries) if an older clone still uses it. Iteration is in
-//! the order of the buckets, so callers that need another order must sort. Callers: `metadata/image.rs`.
+//! the order of the buckets, so callers that need another order must sort. Callers: `metadata/src/image.rs`.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Validates topic names, with Kafka's rules and messages.
 //!
 //! A name has 1 to 249 characters of `[a-zA-Z0-9._-]` and is not `.` or `..`. Two names must not differ only by `.` and `_`, because metric
-//! names replace one with the other. Callers: `controller/topic.rs`, the image, the metadata handler.
+//! names replace one with the other. Callers: `controller/src/topic.rs`, the image, the metadata handler.
 
 /// Longest name, in characters.
 pub const NAME_LEN_MAX: usize = 249;

@@ -234,8 +234,7 @@ impl Controller {
         })?;
         let image = self.0.log.image();
         debug_assert!(
-            image.position.quorum_epoch != decided.position.quorum_epoch
-                || decided.content() == image.content(),
+            image.position.quorum_epoch != decided.position.quorum_epoch || decided.content() == image.content(),
             "the applied image differs from the decided one"
         );
         self.0.publishing.reached(image.position.index).await;

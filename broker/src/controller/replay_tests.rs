@@ -1,6 +1,6 @@
 //! Seeded histories of requests: their records, deltas and snapshots all give the live image.
 
-use coreline_wire::ids::{BrokerId, TopicId};
+use coreline_wire::ids::BrokerId;
 
 use super::testing::{Seeded, World};
 use crate::controller::api::*;

@@ -2,7 +2,7 @@
 //!
 //! - v1: flexible
 //!
-//! `controller/client_quota.rs` decides; `quota/` enforces the quotas by the time of the response.
+//! `controller/src/client_quota.rs` decides; `quota/` enforces the quotas by the time of the response.
 
 use std::rc::Rc;
 

@@ -1,6 +1,6 @@
 //! AlterUserScramCredentials (key 51, v0, KIP-554): sets and removes the SCRAM credentials of users.
 //!
-//! The salted passwords, with which one could log in, stay on this shard: `controller/security_users.rs` gets only the keys.
+//! The salted passwords, with which one could log in, stay on this shard: `controller/src/security_users.rs` gets only the keys.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

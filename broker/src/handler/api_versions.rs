@@ -3,7 +3,7 @@
 //! - v3: flexible; name and version of the client software (KIP-511), which are validated and stored per connection; features (KIP-584)
 //! - v4: includes supported features with a minimum level of 0
 //!
-//! The versions come from `coreline_wire::api::ALL`, the features from `controller/features.rs`. `dispatch` responds to unsupported
+//! The versions come from `coreline_wire::api::ALL`, the features from `controller/src/features.rs`. `dispatch` responds to unsupported
 //! versions in v0 (KIP-511).
 
 use std::rc::Rc;

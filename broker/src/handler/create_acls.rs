@@ -1,4 +1,4 @@
-//! CreateAcls (key 30, v1-3): adds access rules; `controller/security_acls.rs` decides on each one separately.
+//! CreateAcls (key 30, v1-3): adds access rules; `controller/src/security_acls.rs` decides on each one separately.
 //!
 //! - v2: flexible
 //! - v3: the resource type User (KIP-373)

@@ -1,4 +1,4 @@
-//! CreateTopics (key 19, v2-7): creates topics; `controller/topic.rs` decides on each one separately.
+//! CreateTopics (key 19, v2-7): creates topics; `controller/src/topic.rs` decides on each one separately.
 //!
 //! - v4: -1 means the broker's default number of partitions and replicas (KIP-464)
 //! - v5: flexible; the response has the number of partitions and replicas and all settings (KIP-525)

@@ -1,7 +1,7 @@
 //! Tells the controller which replicas of this shard cannot be read completely, and gives them up when the others can do without them.
 //!
 //! The order keeps a replica that has lost its records out of every ISR: the metadata list it as damaged, which bars its return; it leaves
-//! the ISR; it is emptied; it is taken off the list in a new leader epoch (`controller/disks.rs`).
+//! the ISR; it is emptied; it is taken off the list in a new leader epoch (`controller/src/disks.rs`).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! Asks for the lead of partitions whose leader is below its minimum of replicas in sync and cannot be reached from here.
 //!
 //! Such a leader may still send heartbeats, so the controller does not replace it. The follower asks and not the leader, because only that
-//! shows that the follower runs. `controller/isr.rs` decides.
+//! shows that the follower runs. `controller/src/isr.rs` decides.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -3,8 +3,6 @@
 //!
 //! What each request answers to bad input is held by `differential/mod.rs`.
 
-use std::io::Write;
-
 use bytes::Bytes;
 use coreline_testkit::frames::ask;
 use coreline_testkit::{Broker, dir};
@@ -14,7 +12,7 @@ use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ProduceRequest, TopicName, create_topics_request as ct,
     describe_configs_request as dc, describe_quorum_request as dq, incremental_alter_configs_request as ia, produce_request as pr,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Request, StrBytes};
 
 use crate::CORELINE;
 

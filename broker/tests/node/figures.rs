@@ -2,7 +2,6 @@
 //! to forge them.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
 use coreline_testkit::{Broker, cli, dir};
 

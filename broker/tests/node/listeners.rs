@@ -1,6 +1,5 @@
 //! A broker with two listeners: a client is told the address of the one that it came in by.
 
-use std::io::Write;
 use std::net::SocketAddr;
 
 use coreline_testkit::frames::ask;
@@ -8,7 +7,7 @@ use coreline_testkit::{self as testkit, command, connect, dir, spawn, wait};
 use kafka_protocol::messages::{
     DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest, TopicName, metadata_request::MetadataRequestTopic,
 };
-use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

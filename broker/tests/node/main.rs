@@ -19,6 +19,7 @@ mod releases;
 mod requests;
 mod retention;
 mod security;
+mod service;
 mod settings;
 mod stored_settings;
 mod tool;

@@ -2,7 +2,6 @@
 //! is left, the offsets of a deleted topic are gone, on a full disk who commits is answered in time, and groups go on whatever is done to
 //! the topic.
 
-use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
@@ -18,7 +17,7 @@ use kafka_protocol::messages::{
     SyncGroupRequest, TopicName, create_partitions_request as cp, create_topics_request as ct, incremental_alter_configs_request as ia,
     join_group_request as jg, offset_commit_request as oc, offset_fetch_request as of, produce_request as pr, sync_group_request as sg,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 
 use crate::CORELINE;
 

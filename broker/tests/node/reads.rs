@@ -5,7 +5,6 @@
 //! The figures on a quiet machine with a release build come from `bench-harness/clients/storage.py`.
 
 use std::fs::File;
-use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};

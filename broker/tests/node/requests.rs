@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use coreline_testkit::frames::{ask, receive, send};
-use coreline_testkit::{self as testkit, Broker, dir, frame, read_frame};
+use coreline_testkit::{self as testkit, Broker, dir, read_frame};
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::record::attributes::Compression;
@@ -23,7 +23,7 @@ use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FindCoordinatorRequest, GroupId, ListOffsetsRequest, MetadataRequest,
     OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, TopicName,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
 
 use crate::CORELINE;

@@ -20,7 +20,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("cli", &["wire", "text", "auth", "tuning"]),
     ("broker", &["wire", "text", "auth", "tuning", "reactor", "storage", "metadata", "controller", "coordinator", "cli"]),
     ("bench-harness", &["wire", "text", "tuning"]),
-    ("testkit", &["wire", "text", "auth"]),
+    ("testkit", &["wire", "storage"]),
 ];
 
 fn allowed(krate: &str) -> &'static [&'static str] {

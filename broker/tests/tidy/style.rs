@@ -98,6 +98,7 @@ const UNSAFE_HOMES: &[&str] = &[
     "broker/src/net/sendfile.rs",
     "broker/src/sys.rs",
     "broker/tests/node/process.rs",
+    "broker/tests/node/service.rs",
     "broker/tests/clients/rust-rdkafka/src/member.rs",
 ];
 

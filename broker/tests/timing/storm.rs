@@ -8,7 +8,6 @@
 //! for all its members, then reads for all.
 #![allow(clippy::print_stdout)]
 
-use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
@@ -20,7 +19,7 @@ use kafka_protocol::messages::{
     JoinGroupResponse, ListGroupsRequest, SyncGroupRequest, TopicName, consumer_group_heartbeat_request as hb, create_topics_request as ct,
     join_group_request as jg, join_group_response as jr, sync_group_request as sg,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Request, StrBytes};
 
 use crate::CORELINE;
 

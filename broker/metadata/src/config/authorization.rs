@@ -1,6 +1,6 @@
 //! Whether access rules are enforced: `authorization.mode`, which the metadata log holds for the whole cluster.
 //!
-//! A node's own settings count only as long as the cluster has none stored. `controller/security_acls.rs` stores the first one.
+//! A node's own settings count only as long as the cluster has none stored. `controller/src/security_acls.rs` stores the first one.
 
 use super::Config;
 use super::exposure::PROTECT_NODES;

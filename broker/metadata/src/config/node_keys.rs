@@ -4,7 +4,7 @@ use super::key::{Key, Kind, Spec};
 use crate::disks::{DAMAGED_KEY, FULL_KEY};
 use crate::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
 
-/// The declarations. The controller reads the values through `metadata/node.rs`.
+/// The declarations. The controller reads the values through `metadata/src/node.rs`.
 pub static NODE_KEYS: &[Key] = &[
     switch(DRAINED_KEY, "The node leads only partitions that have no other replica in sync. Set by `coreline cluster drain`."),
     switch(

@@ -59,7 +59,7 @@ fn rights_sessions_and_quotas_belong_to_the_user_who_has_logged_in() {
 
     let password = logs.path().join("password");
     std::fs::write(&password, "root").unwrap();
-    let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=root -X sasl.password.location";
+    let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -U root -X sasl.password.location";
     ok(to, &format!("quota set --user alice producer_byte_rate=1 {login}={}", password.display()));
     let throttle = |client: &mut Client| client.call(9, &produce("t", id, BatchBuilder::new())).throttle_time_ms;
     assert!(throttle(&mut root) == 0 && throttle(&mut alice) > 0);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use coreline_cli::scram::Hash;
 use coreline_testkit::{self as testkit, frames};
 use kafka_protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
-use kafka_protocol::protocol::{Decodable, Request};
+use kafka_protocol::protocol::Request;
 
 use crate::CORELINE;
 

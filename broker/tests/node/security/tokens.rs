@@ -108,8 +108,7 @@ fn no_default_and_no_mode_gives_away_the_tokens_of_others_and_a_setting_ends_all
     assert!(sh("coreline acl add bbo --admin --local d 2>&1").unwrap().contains("did you mean bob?"));
     assert!(!sh("coreline acl add bob --admin --local d 2>&1").unwrap().contains("no user"));
     // A user's name is enough to ask for a login.
-    sh(&format!("echo bob-secret >pw; coreline token create --owner root -b {address} -X sasl.username=bob -X sasl.password.location=pw"))
-        .unwrap();
+    sh(&format!("echo bob-secret >pw; coreline token create --owner root -b {address} --user bob -X sasl.password.location=pw")).unwrap();
     sh("coreline topic create t -F root.properties && coreline acl add '*' --allow describe --topic t --local d").unwrap();
     let refusal = sh("coreline produce t -v x -F bob.properties").unwrap_err();
     assert!(refusal.contains("TOPIC_AUTHORIZATION_FAILED") && refusal.ends_with("nothing was sent\n"), "{refusal}");

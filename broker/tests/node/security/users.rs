@@ -31,7 +31,7 @@ fn the_first_administrator_comes_through_the_operator_socket_and_back_after_a_lo
         sh(&format!("printf '{saved}' > password && coreline user create {user} -F alice.properties < password")).unwrap();
         assert_eq!([Sha256, Sha512].map(|hash| Talker::to(address).scram(hash, user, "pä ss")), [Ok(0); 2], "{saved}");
     }
-    let as_c = format!("-b SASL_PLAINTEXT://{address} -X sasl.username=c -X sasl.password.location=password");
+    let as_c = format!("-b SASL_PLAINTEXT://{address} --user c -X sasl.password.location=password");
     sh(&format!("coreline profile create c {as_c} && mkdir elsewhere && cd elsewhere && coreline topic list")).unwrap();
     sh("coreline user delete a b -F alice.properties").unwrap();
     let listed: serde_json::Value = serde_json::from_str(&sh("coreline user list --json --local d").unwrap()).unwrap();

@@ -1,7 +1,7 @@
 //! The invariant of health: while the cluster says "healthy", every partition takes a write and serves all that was acknowledged.
 //!
-//! A node is asked as `coreline cluster health` asks it. After "healthy" all partitions are probed. A fault may begin right after a verdict,
-//! so the node is asked again while a probe does not pass, and has to take its word back.
+//! A node is asked as `coreline cluster health` asks it. After "healthy" all partitions are probed. A fault may begin right after a
+//! verdict, so the node is asked again while a probe does not pass, and has to take its word back.
 
 use std::time::Duration;
 
