@@ -25,7 +25,10 @@ async function main() {
   async function copy(topic, partition, records) {
     const transaction = await producer.transaction();
     const messages = records.map(({ value }) => ({ value: `copy of ${value}`, partition: Number(value) % 3 }));
-    await transaction.send({ topic: `${name}-out`, messages });
+    // One partition in each send: KafkaJS drops or repeats parts of a wider one when a leader changes.
+    for (const to of new Set(messages.map((message) => message.partition))) {
+      await transaction.send({ topic: `${name}-out`, messages: messages.filter((message) => message.partition === to) });
+    }
     const offset = String(Number(records.at(-1).offset) + 1);
     await transaction.sendOffsets({ consumerGroupId: name, topics: [{ topic, partitions: [{ partition, offset }] }] });
     if (++number === Number(hold)) {

@@ -172,9 +172,7 @@ fn side_by_side<'a, T: Send, R: Send>(
 /// All libraries side by side on one broker or cluster. Returns a line for each.
 pub(crate) fn copy(nodes: usize) -> Result<Vec<String>, String> {
     let names = ["java", "librdkafka", "franz-go", "aiokafka", "kafkajs"];
-    // KafkaJS loses or repeats batches when a leader changes: see the limits in docs/operate/transactions.md.
-    let names = names.into_iter().filter(|name| nodes == 1 || *name != "kafkajs");
-    let commands: Vec<_> = names.filter_map(|name| Some((name, command(name)?))).collect();
+    let commands: Vec<_> = names.into_iter().filter_map(|name| Some((name, command(name)?))).collect();
     let settings = ["group.min.session.timeout.ms=3000", "transaction.state.log.num.partitions=4", "offsets.topic.num.partitions=4"];
     let mut broker = Broker::start_nodes(CORELINE, Target::from_env(), nodes, 2, &settings)?;
     let bootstrap = &broker.all_addresses();

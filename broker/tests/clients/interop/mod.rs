@@ -15,7 +15,6 @@
 //! | `CORELINE_INTEROP_KEEP=1` | keeps data folder and log of the broker |
 //! | `CI=true` | a missing toolchain is a failure instead of a printed skip |
 
-mod base64;
 mod client;
 mod exactly_once;
 mod kcat;
@@ -197,8 +196,17 @@ fn every_client_reads_what_every_other_wrote() {
 
 #[test]
 fn every_client_copies_records_exactly_once() {
-    let (test, start) = ("every_client_copies_records_exactly_once", Instant::now());
-    match exactly_once::copy(harness::nodes_from_env()) {
+    copy_exactly_once("every_client_copies_records_exactly_once", harness::nodes_from_env());
+}
+
+#[test]
+fn every_client_copies_records_exactly_once_on_three_nodes() {
+    copy_exactly_once("every_client_copies_records_exactly_once_on_three_nodes", 3);
+}
+
+fn copy_exactly_once(test: &str, nodes: usize) {
+    let start = Instant::now();
+    match exactly_once::copy(nodes) {
         Ok(log) => tell(test, start, &log),
         Err(reason) => fail(test, Seed::from_env(), &reason),
     }

@@ -1,6 +1,6 @@
 //! Record sets: what is produced, generated from a seed, and the byte-by-byte comparison with what came back.
 
-use super::base64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use super::client::Abilities;
 use coreline_testkit::harness::PARTITIONS;
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) fn to_json(&self) -> Value {
-        let text = |bytes: &Option<Vec<u8>>| bytes.as_deref().map(base64::encode);
+        let text = |bytes: &Option<Vec<u8>>| bytes.as_deref().map(|bytes| BASE64_STANDARD.encode(bytes));
         let headers: Vec<Value> = self.headers.iter().map(|(name, value)| json!([name, text(value)])).collect();
         json!({"i": self.i, "partition": self.partition, "key": text(&self.key), "value": text(&self.value),
             "headers": headers, "timestamp": self.timestamp})
@@ -59,7 +59,7 @@ pub(crate) enum GotHeaders {
 
 impl Got {
     pub(crate) fn from_json(line: &Value, grouped: bool) -> Result<Got, String> {
-        let bytes = |value: &Value| value.as_str().map(base64::decode).transpose();
+        let bytes = |value: &Value| value.as_str().map(|text| BASE64_STANDARD.decode(text).map_err(|error| error.to_string())).transpose();
         let number = |name: &str| line[name].as_i64().ok_or_else(|| format!("a record without {name}: {line}"));
         let mut headers = Vec::new();
         for header in line["headers"].as_array().ok_or_else(|| format!("a record without headers: {line}"))? {
