@@ -185,7 +185,7 @@ fn snapshots_of_all_nodes_start_together_and_fewer_start_when_the_operator_says_
                 cluster.wait_for("the way out", |cluster| cluster.log(node)[logged..].find("To go on now").ok_or_else(String::new));
                 fs::remove_file(cluster.data_dir(node).join("place")).unwrap();
             }
-            crate::signs::wait_for_problem(&mut cluster, 0, "no leader for t:0");
+            crate::signs::wait_for_problem(&mut cluster, 0, "no leader for 1 partition (t:0)");
             cluster.wait_for("an election", |cluster| cluster.try_coreline(0, &["cluster", "elect", "--unclean", "--execute"], ""));
         }
         wait_for_records(&mut cluster, 10);

@@ -104,6 +104,7 @@ fn a_user_gets_the_whole_verdict_or_none_and_does_not_wait_for_rights() {
     cluster.wait_for("the verdict", |cluster| fails_with(run(cluster, 0, "cluster health"), "no leader for 1 partition ((hidden):"));
     assert!(!run(&cluster, 0, "cluster health --json").unwrap_err().contains("secret"));
     fails_with(run(&cluster, 0, "cluster drain 1"), "may not describe all topics").unwrap();
+    assert!(run(&cluster, 0, "cluster elect --unclean").unwrap().contains("every partition that this user may describe"));
     fails_with(run(&cluster, 0, &format!("cluster health {local}")), "no leader for 1 partition (secret:").unwrap();
 }
 

@@ -339,7 +339,9 @@ async fn replay_journal<D: Disk>(
     match &replayed.end {
         ReplayEnd::Empty | ReplayEnd::End => Ok(replayed),
         ReplayEnd::Torn { file, position } => {
-            report.notes.push(format!("{}: the process stopped while writing a frame at byte {position}", file.display()));
+            let dropped =
+                "its records and later ones are dropped; they were not acknowledged as durable, unless the disk has damaged the frame";
+            report.notes.push(format!("{}: the process stopped while writing a frame at byte {position}: {dropped}", file.display()));
             Ok(replayed)
         }
         ReplayEnd::Corrupt { file, position, expected, .. } if coverage.is_drained(id, replayed.generation) => {

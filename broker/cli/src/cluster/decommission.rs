@@ -62,6 +62,11 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     let id = args.node;
     let state = State::read(&mut session.cluster)?;
     let was_leaving = state.node(id)?.leaving;
+    if State::hides_topics(&mut session.cluster)? {
+        eprintln!(
+            "coreline: this user may not describe all topics, so node {id} may hold more than is shown; keep it running until it is out"
+        );
+    }
     if !was_leaving && !args.cancel {
         check_room(&state, &state.disks(&mut session.cluster, true), id)?;
     }

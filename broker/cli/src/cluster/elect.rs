@@ -82,7 +82,9 @@ pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failu
     });
     let rows: Vec<ElectionRow> = rows.collect();
     if rows.is_empty() && !session.out.json {
-        return session.out.line(if args.unclean { "every partition has a leader" } else { "every partition has its preferred leader" });
+        let seen = if State::hides_topics(&mut session.cluster)? { " that this user may describe" } else { "" };
+        let leader = if args.unclean { "a leader" } else { "its preferred leader" };
+        return session.out.line(&format!("every partition{seen} has {leader}"));
     }
     session.out.rows(&rows)?;
     session.out.flush()?;

@@ -141,10 +141,16 @@ impl State {
 
     /// The same for a plan or a verdict that would be wrong without some of the partitions.
     pub(crate) fn read_whole(cluster: &mut Cluster) -> Result<State, Failure> {
-        if let Some((_, Some(Answer { hides_topics: true, .. }))) = cluster.retry(|cluster| ask_coreline(cluster, &To::Any, ASK_NODE))? {
+        if State::hides_topics(cluster)? {
             return Err(Failure::Failed("this command must see every partition, but this user may not describe all topics".into()));
         }
         Ok(State::read(cluster)?)
+    }
+
+    /// True if a state lacks the topics that this user may not describe.
+    pub(crate) fn hides_topics(cluster: &mut Cluster) -> Result<bool, ClientError> {
+        let answer = cluster.retry(|cluster| ask_coreline(cluster, &To::Any, ASK_NODE))?;
+        Ok(matches!(answer, Some((_, Some(Answer { hides_topics: true, .. })))))
     }
 
     pub(crate) fn find(&self, id: i32) -> Option<&Node> {

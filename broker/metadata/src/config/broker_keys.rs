@@ -28,7 +28,7 @@ settings! {
         /// The data directory. Exactly one; created if it does not exist.
         log_dirs: String = "log.dirs" => Spec::new("./coreline-data").check(check_not_empty);
         /// Addresses of the Kafka listeners: `HOST:PORT`, or `NAME://HOST:PORT,...` for several, each with its own name and port. Port 0
-        /// takes a free port; without a host a listener binds all IPv4 addresses.
+        /// takes a free port; without a host a listener binds all addresses.
         listeners: String = "listeners" => Spec::new("PLAINTEXT://127.0.0.1:9092").check(check_listeners);
         /// Addresses that clients connect to, in the form of `listeners`; by default the listeners' own, or this host's name for one that
         /// binds all addresses (0.0.0.0 or [::]). Clients see the address of the listener that they are connected to.
@@ -36,7 +36,7 @@ settings! {
         /// Protocols of listeners, `NAME:PROTOCOL,...`. The protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.
         listener_security_protocol_map: String = "listener.security.protocol.map" =>
             Spec::new("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT");
-        /// Listeners of Kafka's controllers, by default `CONTROLLER`. They are ignored in `listeners` and `advertised.listeners`.
+        /// Listeners of Kafka's controllers, by default `CONTROLLER`. They serve no clients; one can become the port between nodes.
         controller_listener_names: Option<Vec<String>> = "controller.listener.names" => Spec::unset();
         /// Listener for other brokers. With several listeners it must be an advertised one.
         inter_broker_listener_name: Option<String> = "inter.broker.listener.name" => Spec::unset();

@@ -1,7 +1,7 @@
 //! Record sets: what is produced, generated from a seed, and the byte-by-byte comparison with what came back.
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use super::client::Abilities;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use coreline_testkit::harness::PARTITIONS;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
