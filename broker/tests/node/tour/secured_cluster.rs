@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
+use coreline_testkit::needs;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rustls::client::danger::ServerCertVerifier;
@@ -22,6 +23,7 @@ const NODES: &str = "n1.example.com,n2.example.com,n3.example.com";
 
 #[test]
 fn ten_steps_give_a_cluster_that_admits_only_its_nodes_and_users() {
+    needs!("openssl");
     let hosts = Hosts::new();
     let steps: Vec<&str> = PAGE.split("\n**").skip(1).collect();
     assert_eq!(steps.len(), 10);
@@ -32,7 +34,7 @@ fn ten_steps_give_a_cluster_that_admits_only_its_nodes_and_users() {
     let read = hosts.ok(1, &format!("echo book | coreline produce orders {shop} >&2; coreline consume orders -g shop -n 1 {shop}"));
     assert_eq!(read, "book\n");
     hosts.fails(1, &format!("coreline topic create other {shop}"), "TOPIC_AUTHORIZATION_FAILED");
-    hosts.fails(1, "coreline topic list -X sasl.password.location=shop.password", "password");
+    hosts.fails(1, "coreline topic list -X sasl.password.location=shop.password", "invalid credentials");
     hosts.fails(2, "coreline topic list --timeout 2s -b SSL://n1.example.com:9092 -X ssl.ca.location=ca.pem", "sasl");
 
     // Another host has a certificate of the same authority, and lists itself.
@@ -64,6 +66,7 @@ fn ten_steps_give_a_cluster_that_admits_only_its_nodes_and_users() {
 
 #[test]
 fn only_a_server_certificate_with_a_listed_name_is_a_node() {
+    needs!("openssl");
     let hosts = Hosts::new();
     let read = |file: &str| Pem::read(&hosts.root(1).join(file).to_string_lossy()).expect("it was written");
     let listed = ServerName::try_from("a.shop.test").expect("a name");
