@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use coreline_storage::io::ReadThrottle;
+use coreline_storage::io::in_flight::{Watched, Work};
 use coreline_storage::limits::READ_PIECE_BYTES;
 use futures_channel::oneshot;
 use hashbrown::HashMap;
@@ -227,6 +228,7 @@ fn read_in(file: BorrowedFd<'_>, from: u64, to: u64, null: Option<&File>, thrott
     while at < to {
         let end = to.min(at + READ_PIECE_BYTES);
         throttle.give_way(end - at);
+        let _watched = Watched::begin(Work::Read);
         if !read_piece(file, at, end, null)? {
             break;
         }

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
+use super::in_flight::{Watched, Work};
 use super::{Chunk, JournalIo, ReadThrottle, page_cache};
 use crate::limits::READ_PIECE_BYTES;
 
@@ -33,6 +34,7 @@ pub(super) fn read(
         let want = (range.end - at).min(u64::from(block)) as usize;
         let mut have = 0;
         while have < want {
+            let _watched = Watched::begin(Work::Read);
             match nix::sys::uio::pread(file, &mut buffer[have..want], (at + have as u64) as libc::off_t) {
                 Ok(0) => return Ok((sums, at + have as u64 - range.start)),
                 Ok(read) => have += read,
@@ -58,6 +60,7 @@ pub(super) fn read_direct(
     while memory.len() < len {
         let piece = (len - memory.len()).next_multiple_of(alignment).min(throttle.piece_bytes(JournalIo::begun(), Instant::now()));
         throttle.give_way(piece as u64);
+        let _watched = Watched::begin(Work::Read);
         match memory.append_from(file.as_fd(), range.start + memory.len() as u64, piece) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),

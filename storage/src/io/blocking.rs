@@ -15,7 +15,17 @@ pub(super) async fn blocking<T: Send + 'static>(
     path: &Path,
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> IoResult<T> {
-    let _watched = Watched::begin(Work::FileSystem);
+    blocking_as(Work::of_call(op), op, path, call).await
+}
+
+/// The same, counted as this kind of work.
+pub(super) async fn blocking_as<T: Send + 'static>(
+    work: Work,
+    op: IoOp,
+    path: &Path,
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> IoResult<T> {
+    let _watched = Watched::begin(work);
     let outcome = coreline_reactor::spawn_blocking(move || std::panic::catch_unwind(AssertUnwindSafe(call))).await;
     outcome.unwrap_or_else(|_| Err(io::Error::other("the blocking call panicked"))).map_err(|e| IoError::new(op, path, None, e))
 }

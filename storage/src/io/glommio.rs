@@ -23,7 +23,7 @@ use nix::fcntl::{OFlag, PosixFadviseAdvice, posix_fadvise};
 use crate::io::DiskSpace;
 
 use super::block_sums;
-use super::blocking::{blocking, fine_if_absent, too_long, write_small};
+use super::blocking::{blocking, blocking_as, fine_if_absent, too_long, write_small};
 use super::check_threads::CheckThreads;
 use super::disk_stats::DiskStats;
 use super::in_flight::{Watched, Work};
@@ -199,6 +199,7 @@ impl Disk for GlommioDisk {
             OpenMode::CreateNew => OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL,
             OpenMode::ReadWriteDsync => OFlag::O_RDWR | OFlag::O_DSYNC,
         };
+        let _watched = Watched::begin(if mode == OpenMode::CreateNew { Work::FileSystem } else { Work::Lookup });
         let opened = DirectFile::open(path, flags, super::blocking::mode_of_new(path)).await;
         let opened = opened.map_err(|e| IoError::new(IoOp::Open, path, None, e));
         let file = self.count(opened, 0)?;
@@ -328,7 +329,7 @@ impl Disk for GlommioDisk {
 
     async fn sync_all(&self) -> IoResult<()> {
         let (root, flush_file) = (self.0.root.clone(), self.0.flush_file.clone());
-        let result = blocking(IoOp::Sync, &self.0.probe.root, move || {
+        let result = blocking_as(Work::SyncAll, IoOp::Sync, &self.0.probe.root, move || {
             nix::unistd::syncfs(&*root)?;
             // If direct overwrites changed no metadata, XFS considers its log clean and `syncfs` sends no flush to the device. `fdatasync`
             // of a regular file always sends one, also on ext4.
@@ -352,6 +353,10 @@ impl Disk for GlommioDisk {
     async fn place_of(&self, file: &Path) -> IoResult<String> {
         let owned = file.to_path_buf();
         blocking(IoOp::List, file, move || super::place::describe(&owned)).await
+    }
+
+    fn note_full_journal(&self) {
+        super::in_flight::note_full_journal();
     }
 
     async fn space(&self) -> IoResult<DiskSpace> {
@@ -563,6 +568,7 @@ impl DiskFile for GlommioFile {
     }
 
     async fn truncate(&self, size: u64) -> IoResult<()> {
+        let _watched = Watched::begin(Work::Write);
         let result = self.0.file.truncate(size).await;
         let result = result.map_err(|e| self.0.error(IoOp::Truncate, Some(size), e));
         self.0.disk.count(result, |_, _| ())

@@ -6,6 +6,8 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use super::IoOp;
+
 /// Threads with counts of their own. Further ones share them.
 const THREADS_MAX: usize = 256;
 
@@ -55,12 +57,21 @@ pub enum Work {
     Write,
     /// A read.
     Read,
-    /// A change of a directory or a small file, or a flush of the whole file system.
+    /// A change of a directory or a small file.
     FileSystem,
+    /// A flush of the whole file system.
+    SyncAll,
+    /// A look at a directory, a small file or the free space.
+    Lookup,
 }
 
 impl Work {
-    const ALL: [Work; 4] = [Work::Journal, Work::Write, Work::Read, Work::FileSystem];
+    const ALL: [Work; 6] = [Work::Journal, Work::Write, Work::Read, Work::FileSystem, Work::SyncAll, Work::Lookup];
+
+    /// The kind of a call that is no I/O on an open file.
+    pub(super) fn of_call(op: IoOp) -> Work {
+        if matches!(op, IoOp::Read | IoOp::List | IoOp::Open) { Work::Lookup } else { Work::FileSystem }
+    }
 
     /// Its name in a sentence.
     pub fn name(self) -> &'static str {
@@ -68,15 +79,18 @@ impl Work {
             Work::Journal => "a write of the journal",
             Work::Write => "a write",
             Work::Read => "a read",
-            Work::FileSystem => "a call of the file system",
+            Work::FileSystem | Work::Lookup => "a call of the file system",
+            Work::SyncAll => "a flush of the file system",
         }
     }
 
     /// How many times the limit it may take. Reads give way to writes, and `syncfs` waits for other programs too.
-    fn patience(self) -> u32 {
+    fn patience(self, holds_up_appends: bool) -> u32 {
         match self {
             Work::Journal | Work::Write => 1,
-            Work::Read | Work::FileSystem => 12,
+            Work::Read => 2,
+            Work::FileSystem | Work::SyncAll if holds_up_appends => 2,
+            Work::FileSystem | Work::SyncAll | Work::Lookup => 12,
         }
     }
 }
@@ -88,8 +102,7 @@ pub struct Watched(&'static Lane);
 impl Watched {
     /// Counts work of the calling thread.
     pub fn begin(work: Work) -> Watched {
-        thread_local!(static OWN: &'static Lanes = &LANES[THREADS.fetch_add(1, Ordering::Relaxed) % THREADS_MAX]);
-        let lane = OWN.with(|own| *own).of(work);
+        let lane = own_lanes().of(work);
         lane.begin(now_ms());
         Watched(lane)
     }
@@ -107,17 +120,31 @@ pub fn hung(limit: Duration) -> Option<(Work, Duration)> {
     LANES.iter().take(THREADS.load(Ordering::Relaxed)).find_map(|lanes| lanes.hung(now_ms, limit))
 }
 
+/// Notes that an append of the calling thread waits for a checkpoint.
+pub(super) fn note_full_journal() {
+    own_lanes().note_full_journal(now_ms());
+}
+
+fn own_lanes() -> &'static Lanes {
+    thread_local!(static OWN: &'static Lanes = &LANES[THREADS.fetch_add(1, Ordering::Relaxed) % THREADS_MAX]);
+    OWN.with(|own| *own)
+}
+
 fn now_ms() -> u64 {
     START.elapsed().as_millis() as u64
 }
 
-/// The counts of one thread, in a cache line of their own.
+/// The counts of one thread and when its journal was last full, in cache lines of their own.
 #[repr(align(64))]
-pub(super) struct Lanes([Lane; Work::ALL.len()]);
+pub(super) struct Lanes([Lane; Work::ALL.len()], AtomicU64);
 
 impl Lanes {
     pub(super) const fn new() -> Lanes {
-        Lanes([const { Lane { open: AtomicUsize::new(0), moved_at_ms: AtomicU64::new(0) } }; Work::ALL.len()])
+        Lanes([const { Lane { open: AtomicUsize::new(0), moved_at_ms: AtomicU64::new(0) } }; Work::ALL.len()], AtomicU64::new(0))
+    }
+
+    pub(super) fn note_full_journal(&self, now_ms: u64) {
+        self.1.store(now_ms, Ordering::Relaxed);
     }
 
     pub(super) fn of(&self, work: Work) -> &Lane {
@@ -127,7 +154,8 @@ impl Lanes {
     pub(super) fn hung(&self, now_ms: u64, limit: Duration) -> Option<(Work, Duration)> {
         let busy = Work::ALL.into_iter().zip(&self.0).filter(|(_, lane)| lane.open.load(Ordering::Acquire) > 0);
         let silence = |lane: &Lane| Duration::from_millis(now_ms.saturating_sub(lane.moved_at_ms.load(Ordering::Relaxed)));
-        busy.map(|(work, lane)| (work, silence(lane))).find(|(work, silence)| *silence >= limit * work.patience())
+        let since_full = Duration::from_millis(now_ms.saturating_sub(self.1.load(Ordering::Relaxed)));
+        busy.map(|(work, lane)| (work, silence(lane))).find(|(work, silence)| *silence >= limit * work.patience(since_full < *silence))
     }
 }
 
@@ -169,7 +197,7 @@ mod tests {
     #[test]
     fn work_hangs_if_none_of_its_kind_ends() {
         let lanes = Lanes::new();
-        let ([_, writes, reads, _], hung) = (&lanes.0, |now_ms| lanes.hung(now_ms, Duration::from_millis(5)).map(|(work, _)| work));
+        let ([_, writes, reads, ..], hung) = (&lanes.0, |now_ms| lanes.hung(now_ms, Duration::from_millis(5)).map(|(work, _)| work));
         writes.begin(100);
         writes.begin(104);
         reads.begin(104);
@@ -177,8 +205,21 @@ mod tests {
         writes.end(106);
         assert_eq!((hung(110), hung(111)), (None, Some(Work::Write)));
         writes.end(112);
-        assert_eq!((hung(163), hung(164)), (None, Some(Work::Read)));
+        assert_eq!((hung(113), hung(114)), (None, Some(Work::Read)));
         reads.end(165);
         assert_eq!(hung(1_000), None);
+    }
+
+    #[test]
+    fn a_flush_of_everything_has_less_time_once_appends_wait_for_it() {
+        let lanes = Lanes::new();
+        let hangs = |now_ms| lanes.hung(now_ms, Duration::from_millis(5)).is_some();
+        lanes.note_full_journal(99);
+        lanes.of(Work::SyncAll).begin(100);
+        lanes.of(Work::of_call(IoOp::List)).begin(101);
+        lanes.of(Work::of_call(IoOp::List)).end(102);
+        assert_eq!([159, 160].map(hangs), [false, true]);
+        lanes.note_full_journal(103);
+        assert_eq!([109, 110].map(hangs), [false, true]);
     }
 }

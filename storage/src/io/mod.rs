@@ -227,6 +227,8 @@ pub trait Disk: Clone + 'static {
     fn place_of(&self, _file: &Path) -> impl Future<Output = IoResult<String>> {
         std::future::ready(Ok(String::new()))
     }
+    /// Notes that an append waits for a checkpoint, so that the calls of that checkpoint count as hung sooner.
+    fn note_full_journal(&self) {}
     /// Free and total space of the file system.
     fn space(&self) -> impl Future<Output = IoResult<DiskSpace>>;
     /// Waits. With a duration of zero, lets the reactor and all other tasks of the shard run. Simulated disks may use virtual time.

@@ -268,6 +268,7 @@ impl<D: Disk> ShardLogs<D> {
             }
             if !self.journal.try_reserve(journal_bytes) {
                 self.work.notify();
+                self.disk.note_full_journal();
                 // Nothing reports free space on the device either: poll it.
                 let wait = pin!(self.journal.wait_space(journal_bytes));
                 if let Either::Left((waited, _)) = select(wait, pin!(self.disk.sleep(JOURNAL_CHECK_EVERY))).await {

@@ -115,11 +115,10 @@ impl Disk for SimDisk {
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         self.check_parent(to, IoOp::Rename)?;
         match self.node(from) {
-            Some(Node::File(_)) => {}
-            Some(Node::Dir) => {
-                let why = io::Error::new(io::ErrorKind::Unsupported, "the simulated disk renames files only");
-                return Err(IoError::new(IoOp::Rename, from, None, why));
+            Some(Node::Dir) if self.node(to).is_some() => {
+                return Err(IoError::new(IoOp::Rename, from, None, io::Error::from_raw_os_error(libc::ENOTEMPTY)));
             }
+            Some(_) => {}
             None => return Err(not_found(IoOp::Rename, from)),
         }
         let op = Op::Rename { from: from.to_path_buf(), to: to.to_path_buf() };
@@ -176,6 +175,16 @@ impl Disk for SimDisk {
 
     async fn sync_all(&self) -> IoResult<()> {
         self.perform(Op::SyncAll, IoOp::Sync, Path::new("/"), None).await
+    }
+
+    async fn place_of(&self, file: &Path) -> IoResult<String> {
+        self.read_only(IoOp::List, file, None).await?;
+        let Some(Node::File(inode)) = self.node(file) else { return Err(not_found(IoOp::List, file)) };
+        Ok(format!("inode {inode}, volume {}\n", self.0.borrow().model.volume))
+    }
+
+    fn note_full_journal(&self) {
+        self.0.borrow().hanging.lanes.note_full_journal(self.now_ms());
     }
 
     async fn space(&self) -> IoResult<DiskSpace> {
@@ -265,6 +274,7 @@ impl DiskFile for SimFile {
     }
 
     async fn read_at(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
+        let _watched = self.disk.begin(Work::Read);
         self.disk.read_only(IoOp::Read, &self.path, Some(position)).await?;
         let state = self.disk.0.borrow();
         Ok(state.model.content(self.inode).map(|c| c.read(position, len)).unwrap_or_default())
@@ -290,6 +300,7 @@ impl DiskFile for SimFile {
 
     async fn truncate(&self, size: u64) -> IoResult<()> {
         self.check_writable(IoOp::Truncate, size)?;
+        let _watched = self.disk.begin(Work::Write);
         let op = Op::SetSize { inode: self.inode, size };
         self.disk.perform(op, IoOp::Truncate, &self.path, Some(size)).await
     }

@@ -14,12 +14,14 @@ pub enum Hang {
     Everything,
     /// Those that change something, as on a frozen file system.
     Changes,
+    /// Reads, as from a bad part of the device.
+    Reads,
 }
 
 pub(super) struct Hanging {
     hang: Option<Hang>,
     waiting: Vec<Waker>,
-    lanes: Lanes,
+    pub(super) lanes: Lanes,
 }
 
 impl Hanging {
@@ -59,10 +61,11 @@ impl SimDisk {
     pub(super) async fn until_it_answers(&self, kind: IoOp) {
         let hangs = || match self.0.borrow().hanging.hang {
             Some(Hang::Changes) => !matches!(kind, IoOp::Read | IoOp::List | IoOp::Open),
+            Some(Hang::Reads) => kind == IoOp::Read,
             other => other.is_some(),
         };
-        // Whatever its caller has not counted as a write is noticed as late as on a real disk.
-        let _watched = hangs().then(|| self.begin(if kind == IoOp::Read { Work::Read } else { Work::FileSystem }));
+        // Whatever its caller has not counted as a read or write is noticed as late as on a real disk.
+        let _watched = hangs().then(|| self.begin(Work::of_call(kind)));
         std::future::poll_fn(|context| {
             if !hangs() {
                 return Poll::Ready(());
@@ -73,7 +76,7 @@ impl SimDisk {
         .await;
     }
 
-    fn now_ms(&self) -> u64 {
+    pub(super) fn now_ms(&self) -> u64 {
         self.now().as_millis() as u64
     }
 }

@@ -297,6 +297,11 @@ impl SimDisk {
         SimDisk::from_model(self.model(), seed)
     }
 
+    /// Gives the volume another serial number, as if it had been made from a snapshot.
+    pub fn become_copy(&self) {
+        self.0.borrow_mut().model.volume += 1;
+    }
+
     /// The disk after a crash of the current state.
     pub fn crash(&self, seed: u64, mode: CrashMode) -> SimDisk {
         recording::crash(&self.0.borrow().model, seed, mode)

@@ -149,6 +149,8 @@ pub struct Model {
     in_flight: BTreeMap<OpId, InFlight>,
     /// Pages of shared memory by the directory that it is for.
     pub(super) memory: BTreeMap<PathBuf, super::memory::Content>,
+    /// The serial number of the volume.
+    pub(super) volume: u64,
 }
 
 impl Model {
@@ -365,7 +367,7 @@ impl Model {
             }
         }
         inodes.retain(|inode, _| names.values().any(|n| *n == Node::File(*inode)));
-        Model { inodes, live: names.clone(), durable: names, entries: Vec::new(), in_flight: BTreeMap::new(), memory: BTreeMap::new() }
+        Model { inodes, live: names.clone(), durable: names, volume: self.volume, ..Model::default() }
     }
 
     /// The disk after only the process has died. Shared memory and completed changes are kept, but do not become durable; `choose` returns
@@ -531,6 +533,10 @@ fn apply_entry(names: &mut BTreeMap<PathBuf, Node>, op: &Op, moved: Option<&Node
             if let Some(node) = moved {
                 names.remove(from);
                 names.insert(to.clone(), node.clone());
+            }
+            if moved == Some(&Node::Dir) {
+                let renamed = |name: PathBuf| name.strip_prefix(from).map(|rest| to.join(rest)).unwrap_or(name);
+                *names = std::mem::take(names).into_iter().map(|(name, node)| (renamed(name), node)).collect();
             }
         }
         Op::Remove { path } => {
