@@ -39,6 +39,8 @@ struct Inner<D: Disk> {
     fails: Cell<bool>,
     /// True while a task waits to write the mark.
     waits: Cell<bool>,
+    /// A committed entry in whose place a leader has another one, and whether it was applied in this run.
+    lost: Cell<Option<(u64, bool)>>,
 }
 
 impl<D: Disk> Clone for Mark<D> {
@@ -83,8 +85,25 @@ impl<D: Disk> Mark<D> {
             written: Cell::new(index),
             fails: Cell::new(false),
             waits: Cell::new(false),
+            lost: Cell::new(None),
         };
         Ok((Mark(Rc::new(inner)), index))
+    }
+
+    /// Notes that the leader has another entry at `index`. If this one was committed, a voter has forgotten it.
+    pub(super) fn note_other_entry(&self, index: u64, applied: Option<LogId>) {
+        let is_applied = applied.is_some_and(|last| index <= last.index);
+        if (is_applied || index <= self.0.reached.get())
+            && self.lost_applied().is_none()
+            && self.0.lost.replace(Some((index, is_applied))).is_none()
+        {
+            tracing::error!(entry = index, "the cluster has lost committed changes of the metadata: a voter's disk was rolled back");
+        }
+    }
+
+    /// An entry that the quorum has lost and that is part of this member's image, which therefore cannot follow the leader.
+    pub(super) fn lost_applied(&self) -> Option<u64> {
+        self.0.lost.get().and_then(|(index, is_applied)| is_applied.then_some(index))
     }
 
     /// Notes the last applied entry and schedules a write of the mark.

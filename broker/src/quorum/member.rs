@@ -233,10 +233,36 @@ impl<D: Disk> QuorumHandle<D> {
     /// When the quorum has failed, as after a disk error: the process must end.
     pub fn check(&self) -> Result<(), QuorumError> {
         self.mark.reached(self.state.last_applied());
+        self.check_history()?;
         match &self.writer {
             Writer::Alone(alone) => alone.check(),
-            Writer::Member(raft) => raft.metrics().borrow_watched().running_state.clone().map_err(fatal),
+            Writer::Member(raft) => {
+                let metrics = raft.metrics();
+                metrics.borrow_watched().running_state.clone().map_err(fatal)?;
+                // A task that panics reports no last state.
+                if metrics.is_closed() { Err(QuorumError::Failed("its task has panicked".to_owned())) } else { Ok(()) }
+            }
         }
+    }
+
+    fn check_history(&self) -> Result<(), QuorumError> {
+        let Some(index) = self.mark.lost_applied() else { return Ok(()) };
+        Err(QuorumError::Failed(format!(
+            "the other nodes have lost entry {index} of the metadata. To go on with this node's metadata, stop all nodes and run \
+             `coreline cluster recover` here. To go on with theirs, keep this data directory and use a new --data-dir"
+        )))
+    }
+
+    /// Compares the entries that the leader of `term` names with this log. The library takes committed ones for equal without a look.
+    fn compare_history(&self, term: u64, mut named: impl Iterator<Item = LogId>) -> Result<(), QuorumError> {
+        let other = self.log.with(|content| {
+            content.vote.filter(|own| own.leader_id.term <= term)?;
+            named.find(|id| content.entries.get(&id.index).is_some_and(|own| own.log_id != *id))
+        });
+        if let Some(other) = other {
+            self.mark.note_other_entry(other.index, self.state.last_applied());
+        }
+        self.check_history()
     }
 
     /// Changes the members, if they still are those of `status`.
@@ -274,6 +300,8 @@ impl<D: Disk> QuorumHandle<D> {
             Message::Append { vote, previous, entries, committed } => {
                 let entries = entries_after(previous, &entries, vote)?;
                 let (prev_log_id, leader_commit) = (previous.map(Into::into), committed.map(Into::into));
+                let named = previous.map(LogId::from).into_iter().chain(entries.iter().map(|entry| entry.log_id));
+                self.compare_history(vote.term, named).map_err(|error| text(&error))?;
                 let rpc = AppendEntriesRequest { vote: vote.into(), prev_log_id, entries, leader_commit };
                 match raft.append_entries(rpc).await.map_err(|error| text(&error))? {
                     AppendEntriesResponse::Success => Answer::Done,

@@ -117,6 +117,11 @@ pub struct Receiver<T> {
 }
 
 impl<T> Receiver<T> {
+    /// True once all senders are gone.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.shared.state.borrow().senders == 0
+    }
+
     fn new(shared: &Rc<Shared<T>>, seen: u64) -> Self {
         let mut state = shared.state.borrow_mut();
         state.receivers += 1;
