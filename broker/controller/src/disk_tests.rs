@@ -45,6 +45,15 @@ fn full_disks_leave_one_after_the_other_and_the_last_one_stays() {
 }
 
 #[test]
+fn a_full_leader_that_is_alone_in_sync_gives_way_to_an_eligible_replica() {
+    let mut world = three();
+    assert_eq!((set_isr(&mut world, &[1, 3]), set_isr(&mut world, &[1])), (Ok(()), Ok(())));
+    set_full(&mut world, 1, true);
+    assert_eq!(state(&world), (3, vec![3], vec![1]));
+    assert_at_rest(&mut world);
+}
+
+#[test]
 fn a_damaged_replica_leaves_when_the_others_suffice_and_returns_in_a_new_epoch() {
     let mut world = three();
     assert_eq!(set_isr(&mut world, &[1, 2]), Ok(()));

@@ -5,6 +5,7 @@
 //! | is on a full disk | only if all others in sync are too | the same; for `__consumer_offsets` also while min ISR needs it |
 //! | is damaged | only if no intact one with room is in sync | while min ISR needs it. Once out, it is emptied before it may return |
 //!
+//! A full leader also gives way to a member of the ELR, if the others are enough for min ISR.
 //! A lead only ever moves to a replica that is better off, so nothing moves when all disks are full.
 
 use std::collections::BTreeSet;
@@ -18,6 +19,7 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::changes::Changes;
 use super::decision::Decision;
+use super::isr::may_take_over;
 use super::liveness::current;
 use super::replica_state::{Nodes, ReplicaState};
 use crate::api::ControllerResponse;
@@ -112,5 +114,11 @@ fn avoid(state: &mut ReplicaState<'_>, uses_reserve: bool) {
     }
     if let Some(better) = nodes.relief(tp, &state.now) {
         state.lead(better);
+    }
+    // A leader that cannot store the metadata never admits a follower to the ISR.
+    if nodes.disks.full.contains(&state.now.leader)
+        && let Some(eligible) = state.now.elr.iter().copied().find(|id| may_take_over(state, *id))
+    {
+        state.set_isr(&[eligible]);
     }
 }

@@ -30,7 +30,13 @@ pub(super) fn alter_partitions(
             if change.partition_epoch == state.now.partition_epoch {
                 state.now.partition_epoch += 1;
             }
-            checked.map(|isr| state.set_isr(&isr))
+            let isr = checked?;
+            // After an unclean election, nothing says that a leader that hands over has the committed records of its successor.
+            if !isr.contains(&broker) && state.now.unclean_epoch == state.now.leader_epoch {
+                state.distrust(broker);
+            }
+            state.set_isr(&isr);
+            Ok(())
         });
         result.unwrap_or_else(|| Err(ApiError::new(ErrorCode::UnknownTopicId, format!("Partition {} does not exist.", change.partition))))
     };
@@ -69,7 +75,7 @@ fn check(image: &MetadataImage, state: &ReplicaState<'_>, sender: (BrokerId, i64
 }
 
 /// True if a follower has all committed records, and enough replicas are live to take writes without the leader.
-fn may_take_over(state: &ReplicaState<'_>, id: BrokerId) -> bool {
+pub(super) fn may_take_over(state: &ReplicaState<'_>, id: BrokerId) -> bool {
     let (now, nodes) = (&state.now, state.nodes);
     let is_able = |id: BrokerId| nodes.is_active(id) && nodes.fitness(state.id, id) <= Fitness::Drained;
     let others = now.replicas.iter().filter(|id| **id != now.leader && is_able(**id)).count();

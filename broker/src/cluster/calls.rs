@@ -49,6 +49,7 @@ pub(super) enum Inquiry {
     Condition,
     Ends,
     LeaderEpoch(TopicPartition),
+    Reaches(BrokerId),
 }
 
 /// The reply to a [`Call`].
@@ -72,6 +73,8 @@ pub(super) enum Reply {
     Ends(Vec<(TopicId, Vec<(i32, Offset)>)>),
     /// The leader epoch of a partition in the node's metadata.
     LeaderEpoch(LeaderEpoch),
+    /// Whether the node can connect to that other one.
+    Reaches(bool),
 }
 
 /// What a node knows of the way to its cluster's leader.

@@ -40,6 +40,7 @@ impl<D: Disk> Node<D> {
                 Reply::Condition(serde_json::to_string(&Condition { lacks_metadata, ..own }).ok()?)
             }
             Inquiry::LeaderEpoch(partition) => Reply::LeaderEpoch(self.image().partition(partition)?.leader_epoch),
+            Inquiry::Reaches(id) => Reply::Reaches(self.reaches(id).await),
             Inquiry::Ends => {
                 let (shares, image) = (topics::of_node(&shard).await?, shard.image());
                 let led = shares.into_iter().filter_map(|TopicShare { topic, mut ends, .. }| {
@@ -59,7 +60,13 @@ impl<D: Disk> Node<D> {
     }
 
     /// `None` if the node's release knows no such questions. The error is a few words.
-    async fn inquire(&self, image: &MetadataImage, id: BrokerId, inquiry: Inquiry, limit: Duration) -> Result<Option<Reply>, String> {
+    pub(super) async fn inquire(
+        &self,
+        image: &MetadataImage,
+        id: BrokerId,
+        inquiry: Inquiry,
+        limit: Duration,
+    ) -> Result<Option<Reply>, String> {
         let counted = Rc::clone(&self.inquiries);
         if Rc::strong_count(&counted) > OPEN_MAX {
             return Err("too many questions are open".to_owned());
@@ -138,7 +145,7 @@ impl<D: Disk> Node<D> {
     /// The lease stands in only for a node whose release cannot answer: the lead can move without the end of a session.
     pub(super) async fn confirm_epoch(&self, tp: TopicPartition, epoch: LeaderEpoch, nodes: Vec<BrokerId>) -> bool {
         let image = self.image();
-        let replies = join_all(nodes.into_iter().map(|id| self.inquire(&image, id, Inquiry::LeaderEpoch(tp), PROMPTLY))).await;
+        let replies = join_all(nodes.into_iter().map(|id| self.inquire(&image, id, Inquiry::LeaderEpoch(tp), ANSWERED_WITHIN))).await;
         replies.iter().all(|reply| match reply {
             Ok(Some(Reply::LeaderEpoch(known))) => *known <= epoch,
             Ok(None) => self.has_lease(),

@@ -29,10 +29,11 @@ impl<D: Disk> Node<D> {
         self.spawn(async |node| node.watch().await);
         self.spawn(async |node| node.change_members().await);
         self.spawn(async |node| node.maintain().await);
+        self.spawn(async |node| node.lead_from_best_place().await);
     }
 
     /// The log and its state, if this node leads with a majority.
-    fn leading(&self) -> Option<(Rc<Member<D>>, QuorumStatus)> {
+    pub(super) fn leading(&self) -> Option<(Rc<Member<D>>, QuorumStatus)> {
         let member = self.member().filter(|member| member.quorum.leader().is_some_and(|(_, is_here)| is_here))?;
         let status = member.quorum.status();
         voters::has_majority(&status).then_some((member, status))

@@ -1,10 +1,11 @@
 //! The quorum's connections: a line to each other member, and the answering of their lines.
 //!
 //! The library makes a new line for each request for a vote, and drops it after the election timeout. Connecting may take longer than
-//! that, so such a line leaves its connection, finished or not, to the next line to that member.
+//! that, so such a line leaves its connection, finished or not, to the next line to that member. A candidate makes two, because as the
+//! leader it needs one for entries and one for heartbeats before the next election timeout.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
@@ -35,9 +36,9 @@ pub(super) struct Lines<D: Disk> {
     left: Rc<Left>,
 }
 
-/// The connections that requests for votes have left, at most one for each member.
+/// The connections that requests for votes have left, at most two for each member.
 struct Left {
-    connections: RefCell<BTreeMap<u64, Connection>>,
+    connections: RefCell<BTreeMap<u64, VecDeque<Connection>>>,
     kept_for: Duration,
 }
 
@@ -51,8 +52,19 @@ impl<D: Disk> Lines<D> {
 impl Left {
     fn take(&self, member: u64) -> Option<Connection> {
         let mut connections = self.connections.borrow_mut();
-        connections.retain(|_, connection| time::now() - connection.alive_at < self.kept_for);
-        connections.remove(&member)
+        connections.values_mut().for_each(|left| left.retain(|connection| time::now() - connection.alive_at < self.kept_for));
+        let taken = connections.get_mut(&member).and_then(VecDeque::pop_front);
+        connections.retain(|_, left| !left.is_empty());
+        taken
+    }
+
+    fn put(&self, member: u64, connection: Connection) {
+        let mut connections = self.connections.borrow_mut();
+        let left = connections.entry(member).or_default();
+        left.push_back(connection);
+        if left.len() > 2 || planted!(VoteDialsAnew) {
+            left.pop_front();
+        }
     }
 }
 
@@ -78,14 +90,22 @@ impl<D: Disk> Line<D> {
         if let Some(connection) = &mut self.connection {
             return connection.exchange(message).await;
         }
+        let left = self.left.take(self.member);
+        if self.asks_for_vote && !self.left.connections.borrow().contains_key(&self.member) {
+            self.left.put(self.member, self.dial()?);
+        }
         // The failure of a connection that was left says nothing about the member: it may have started since.
-        if let Some(left) = self.left.take(self.member)
+        if let Some(left) = left
             && let Ok(answer) = self.connection.insert(left).exchange(message).await
         {
             return Ok(answer);
         }
-        let connection = Connection::dial(&self.node.upgrade().ok_or(io::ErrorKind::NotConnected)?, self.member);
+        let connection = self.dial()?;
         self.connection.insert(connection).exchange(message).await
+    }
+
+    fn dial(&self) -> io::Result<Connection> {
+        Ok(Connection::dial(&self.node.upgrade().ok_or(io::ErrorKind::NotConnected)?, self.member))
     }
 }
 
@@ -108,8 +128,8 @@ impl<D: Disk> QuorumLine for Line<D> {
 
 impl<D: Disk> Drop for Line<D> {
     fn drop(&mut self) {
-        if let Some(connection) = self.connection.take().filter(|_| self.asks_for_vote && !planted!(VoteDialsAnew)) {
-            self.left.connections.borrow_mut().insert(self.member, connection);
+        if let Some(connection) = self.connection.take().filter(|_| self.asks_for_vote) {
+            self.left.put(self.member, connection);
         }
     }
 }

@@ -6,7 +6,7 @@
 //! | `joining`, `ran_alone`, `node_file` | the start: finding the cluster, registering, and what the directory remembers of it |
 //! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
 //! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
-//! | `answering`, `leading` | replies to other nodes; what the quorum's leader does by itself |
+//! | `answering`, `leading`, `reach` | replies to other nodes; what the quorum's leader does by itself |
 //! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
 //! | `forwarding`, `living`, `describing` | requests to the controller; heartbeats and the controlled stop; state of the quorum |
 //!
@@ -31,6 +31,7 @@ mod living;
 pub mod node_file;
 mod place_file;
 mod ran_alone;
+mod reach;
 mod readiness;
 mod sessions;
 mod voters;

@@ -95,11 +95,11 @@ fn is_majority(status: &QuorumStatus, voters: &BTreeSet<u64>) -> bool {
     2 * voters.iter().filter(|member| is_present(status, **member)).count() > voters.len()
 }
 
-fn is_present(status: &QuorumStatus, member: u64) -> bool {
+pub(super) fn is_present(status: &QuorumStatus, member: u64) -> bool {
     status.progress.get(&member).and_then(|progress| progress.silent_for).is_some_and(|silence| silence < SILENCE_MAX)
 }
 
-fn is_caught_up(status: &QuorumStatus, member: u64) -> bool {
+pub(super) fn is_caught_up(status: &QuorumStatus, member: u64) -> bool {
     let lacks_little = |entries: u64| entries > 0 && entries + LAG_MAX >= status.committed;
     is_present(status, member) && status.progress.get(&member).is_some_and(|progress| lacks_little(progress.entries))
 }

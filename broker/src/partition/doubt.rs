@@ -4,7 +4,7 @@
 //! replica first listens to the subscriptions of the others, and gives the lead to one that has more. After a limited time it leads, and
 //! still gives way to a late follower until it has committed a record. Caller: `succession.rs`.
 //!
-//! A later leader epoch alone is no reason: its records may never have been committed, while older ones at the same offsets were.
+//! Outside the ELR, a later leader epoch is no reason: its records may never have been committed, while older ones at their offsets were.
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
@@ -94,8 +94,11 @@ impl Doubt {
         history: Option<&History>,
         now_us: u64,
     ) -> bool {
-        let is_better =
-            at.last_epoch < self.epoch && !image.isr.contains(&who.replica) && has_more(self.own, at, history, image.unclean_epoch);
+        // An eligible replica may lead anyway, and this log may be a snapshot from before its end was cut off.
+        let is_later = image.elr.contains(&who.replica) && at.last_epoch > self.own.last_epoch && at.start >= self.own.start;
+        let is_better = at.last_epoch < self.epoch
+            && !image.isr.contains(&who.replica)
+            && (is_later || has_more(self.own, at, history, image.unclean_epoch));
         let report = ((who.replica, who.broker_epoch), is_better.then_some((at.last_epoch, at.ack_end)));
         if is_better && !self.heard.contains(&report) {
             // A node subscribes before it is unfenced. A commit in between would make the loss final.
@@ -177,6 +180,13 @@ mod tests {
             let history = History { committed: (LeaderEpoch::new(epoch), Offset::new(committed)), epochs };
             assert_eq!(has_more(own, other.position(), Some(&history), LeaderEpoch::NONE), expected, "{why}");
         }
+    }
+
+    #[test]
+    fn a_later_epoch_is_enough_for_an_eligible_replica() {
+        let (own, other) = (Shape(0, 24, &[(1, 0)]).position(), Shape(0, 43, &[(1, 0), (2, 19)]).position());
+        let image = PartitionImage { elr: [BrokerId::new(2)].into(), ..image(&[1], 0) };
+        assert_eq!([2, 3].map(|node| Doubt::new(own, 5.into(), 0).hear(&image, who(node), other, None, 0)), [true, false]);
     }
 
     #[test]

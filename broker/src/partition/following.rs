@@ -142,7 +142,14 @@ impl<D: Disk> Partition<D> {
         assert!(self.as_leader(|_| ()).is_none(), "partition {}: the log of a leader is cut after {mismatch:?}", self.id);
         let repair = Repair::of(&self.log, epoch, high_watermark, mismatch);
         let (partition, topic, end) = (self.id, &self.topic, repair.end());
-        if !repair.loses_records(own, high_watermark) {
+        let loses_records = repair.loses_records(own, high_watermark);
+        if !loses_records && end.max(own.start) < own.end && !self.assigned.borrow().isr.contains(&self.broker) {
+            // The stored high watermark lags, so a replica that returns cannot know what was committed.
+            tracing::warn!(
+                %partition, %topic, from = %end, to = %own.end,
+                "removing records that the leader lacks; they were not committed, unless its disk was rolled back or its election unclean"
+            );
+        } else if !loses_records {
             tracing::debug!(%partition, %topic, log_end = %own.end, ?repair, "adjusting the log to the leader's");
         } else if self.absence.get() == Absence::TooLong && matches!(mismatch, Mismatch::StartAt(_)) {
             tracing::info!(%partition, %topic, "copying a compacted log again: this replica is older than delete.retention.ms");

@@ -3,7 +3,7 @@
 //! Such a leader may still send heartbeats, so the controller does not replace it. The follower asks and not the leader, because only that
 //! shows that the follower runs. `controller/src/isr.rs` decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,14 +24,18 @@ const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until it is cancelled.
 pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
-    let mut asked = BTreeMap::new();
+    let (mut asked, mut unreachable) = (BTreeMap::new(), BTreeSet::new());
     loop {
         clock::sleep(EVERY).await;
         asked.retain(|_, at| time::now() - *at < AGAIN_AFTER);
         let mut changes = Vec::new();
-        for (_, fetcher) in replicas.fetchers.borrow().iter().filter(|(leader, _)| leader.catches_up) {
+        // A replica that leaves the ISR gets another fetcher, which need not count again.
+        let before = std::mem::take(&mut unreachable);
+        for (leader, fetcher) in replicas.fetchers.borrow().iter() {
             let mut fetcher = fetcher.borrow_mut();
-            if fetcher.count_look() >= LOOKS && !planted!(UnreachableLeaderKept) {
+            let needed = if before.contains(&(leader.node, leader.shard)) { 1 } else { LOOKS };
+            if fetcher.count_look() >= needed && !planted!(UnreachableLeaderKept) {
+                unreachable.insert((leader.node, leader.shard));
                 let (due, epoch) =
                     (fetcher.partitions().filter(|id| !asked.contains_key(id)), replicas.peers.identity().get().broker_epoch);
                 changes.extend(due.filter_map(|id| replicas.partitions.get(id).ok()?.takeover(epoch)));

@@ -1,0 +1,66 @@
+//! Moves the lead of the quorum away from a node that has lost its link to another one, to a voter that reaches both.
+//!
+//! Otherwise the node behind that link stays fenced, although it could serve with all others. The successor must reach more nodes than
+//! the leader, so the lead does not go round.
+
+use std::time::Duration;
+
+use coreline_storage::io::Disk;
+use coreline_wire::ids::BrokerId;
+use futures_util::future::{join, join_all};
+
+use super::calls::{Inquiry, Reply};
+use super::describing::node_of;
+use super::{Node, voters};
+use crate::metadata::{BrokerImage, MetadataImage};
+use crate::peer::Purpose;
+use crate::quorum::member::QuorumStatus;
+use crate::runtime::clock;
+
+/// Pause between two searches. Nothing is sent unless a fenced node is silent.
+const EVERY: Duration = Duration::from_millis(500);
+/// Time for two connections, one after the other.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(4);
+
+impl<D: Disk> Node<D> {
+    pub(super) async fn lead_from_best_place(&self) {
+        loop {
+            clock::sleep(EVERY).await;
+            let Some((member, status)) = self.leading() else { continue };
+            if let Some((voter, lost)) = self.better_placed(&status, &self.image()).await
+                && member.quorum.status().term == status.term
+            {
+                tracing::warn!("node {lost} runs, but cannot be reached from here: a voter that reaches it takes over the metadata quorum");
+                member.quorum.hand_over(voter).await;
+            }
+        }
+    }
+
+    /// A voter that reaches all live nodes and one that this node does not reach, and that node.
+    async fn better_placed(&self, status: &QuorumStatus, image: &MetadataImage) -> Option<(u64, BrokerId)> {
+        let is_silent = |broker: &BrokerImage| broker.node.as_ref().is_some_and(|node| !voters::is_present(status, node.member));
+        let others = status.voters.last()?.iter().filter(|voter| Some(**voter) != status.leader && voters::is_caught_up(status, **voter));
+        let able = others.filter_map(|voter| Some((*voter, node_of(image, *voter)?.id)));
+        let able = able.filter(|(_, id)| image.is_active(*id) && !image.is_full(*id));
+        let lost = || image.brokers().filter(|broker| broker.fenced && is_silent(broker)).map(|broker| broker.id);
+        let try_out = async |((voter, id), lost): ((u64, BrokerId), BrokerId)| {
+            let reaches = async |other| {
+                matches!(self.inquire(image, id, Inquiry::Reaches(other), ANSWERED_WITHIN).await, Ok(Some(Reply::Reaches(true))))
+            };
+            // In this order, a node that has just started is not taken for one behind a broken link.
+            if !reaches(lost).await {
+                return None;
+            }
+            let live = join_all(image.live_brokers().filter(|broker| broker.id != id).map(|broker| reaches(broker.id)));
+            let (from_here, from_there) = join(self.reaches(lost), live).await;
+            (!from_here && !from_there.contains(&false)).then_some((voter, lost))
+        };
+        join_all(able.flat_map(|voter| lost().map(move |lost| (voter, lost))).map(try_out)).await.into_iter().flatten().next()
+    }
+
+    /// True if a node answers at its registered address.
+    pub(super) async fn reaches(&self, id: BrokerId) -> bool {
+        let Some(address) = self.image().broker(id).and_then(|broker| Some(broker.node.as_ref()?.address.clone())) else { return false };
+        self.dial(&address, Purpose::Control).await.is_ok_and(|link| link.other().node_id == id)
+    }
+}
