@@ -84,7 +84,7 @@ pub(crate) fn explore(test: &str, run: fn(u64, Plan) -> Ran, default: u64, cover
                     ran.counts.into_iter().for_each(|(what, count)| *summary.counts.entry(what).or_default() += count);
                 }
                 Err(error) => {
-                    eprintln!("FAILED {error:.400}");
+                    eprintln!("FAILED {error:.600}");
                     let again = format!("CORELINE_SEED={seed} cargo test -p coreline-broker --test simulation {test}");
                     summary.failures.push(format!("{error:.1000}\nrepeat it with {again}"));
                 }

@@ -50,6 +50,8 @@ kinds! {
     StaleFollower = "followers with old metadata",
     /// A leader reaches the controller, but not its followers.
     LeaderApart = "leaders cut off from their followers",
+    /// The controller loses its link to one node.
+    ControllerApart = "controllers cut off from one node",
     /// One node or all take long to make a connection.
     SlowDialling = "slow dialling",
     /// 80 ms there and back.
@@ -328,6 +330,12 @@ impl Faults {
                 }
                 self.useless = Some(leader);
             }
+            Kind::ControllerApart => {
+                let Some((leader, _, controller)) = self.apart() else { return false };
+                self.cut(controller, leader, None);
+                self.cut(leader, controller, None);
+                self.useless = Some(controller);
+            }
             Kind::SlowDialling => {
                 let (hits_all, delay) = (self.rng.percent(60), Duration::from_millis(pick(&mut self.rng, &[100, 400, 600, 1_000])));
                 tracing::info!(hits_all, ?delay, "FAULT: dialling is slow");
@@ -336,7 +344,9 @@ impl Faults {
             Kind::Distance => nodes.network().set_latency(Duration::from_millis(40)),
             Kind::Absence if self.shape.keyed == Some(keys::Cleanup::HastyCompaction) => return self.stay_away(loss).await.is_some(),
             Kind::HungDisk => {
-                nodes.impaired_disk(node).set_hang(Some(pick(&mut self.rng, &[Hang::Everything, Hang::Changes])));
+                nodes
+                    .impaired_disk(node)
+                    .set_hang(Some(pick(&mut self.rng, &[Hang::Everything, Hang::Everything, Hang::Changes, Hang::Changes, Hang::Reads])));
                 self.useless = Some(node);
             }
             Kind::Snapshot if self.may_spoil && nodes.state(node) == State::Ready => return self.rewind(node).await,
@@ -388,6 +398,9 @@ impl Faults {
                 };
                 self.spoil(node);
                 self.kill(node, Loss::Disk);
+                if self.rng.percent(50) {
+                    disk.become_copy();
+                }
                 nodes.restore(node, disk);
             }
             Kind::Decommission if self.may_decommission => {
@@ -410,8 +423,8 @@ impl Faults {
         Some(())
     }
 
-    /// Takes a snapshot of a disk and returns to it a while later. False if the quorum depends on what the node would forget: no consensus
-    /// survives that.
+    /// Takes a snapshot of a disk and returns to it a while later, on a new volume or in place. In place it looks like a power cut, so
+    /// that is done only if the other nodes have all that this one forgets, and return with it. `returns.rs` has the other cases.
     async fn rewind(&mut self, node: usize) -> bool {
         let nodes = self.nodes.clone();
         let (snapshot, life, then) =
@@ -419,8 +432,13 @@ impl Faults {
         self.wait(self.shape.calm / 2).await;
         let now = nodes.quorum_log(node);
         let is_harmless = now == then || nodes.all().all(|other| nodes.quorum_log(other) == now);
-        if !is_harmless || nodes.life(node) != life || nodes.state(node) != State::Ready {
+        if nodes.life(node) != life || nodes.state(node) != State::Ready {
             return false;
+        }
+        let is_prompt = !nodes.has_faults() && self.shape.latency <= Duration::from_millis(5);
+        let is_in_place = is_harmless && is_prompt && replicas::are_in_sync(&nodes).is_ok() && self.rng.percent(60);
+        if !is_in_place {
+            snapshot.become_copy();
         }
         self.spoil(node);
         self.kill(node, Loss::Power);
@@ -428,7 +446,11 @@ impl Faults {
         if self.rng.percent(70) {
             nodes.all().filter(|other| *other != node).for_each(|other| self.kill(other, Loss::Process));
         }
-        if self.rng.percent(40) {
+        if is_in_place {
+            nodes.count("snapshots restored in place");
+            nodes.network().set_latency(self.shape.latency);
+            self.wait_until_whole().await;
+        } else if self.rng.percent(40) {
             // One node, which may have the only complete replica, returns after a leader's wait for it.
             let late = self.any();
             nodes.all().filter(|each| *each != late && nodes.state(*each) == State::Down).for_each(|each| nodes.start(each));

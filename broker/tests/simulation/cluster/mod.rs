@@ -68,6 +68,7 @@ pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
         ("reused sequences refused", 100),
         ("shared memory lost in class replicated", 200),
         ("shared memory lost in class memory", 400),
+        ("snapshots restored in place", 200),
         ("snapshots that lack committed records", 200),
     ];
     faults::NAMES.iter().map(|name| (*name, 200)).chain(checks).collect()

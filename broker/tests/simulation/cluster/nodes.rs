@@ -60,7 +60,7 @@ struct Machine {
     ails: Cell<bool>,
     /// It is paused, or its disk is slow, full, failing or hung.
     is_impaired: Cell<bool>,
-    /// Its disk is a snapshot of its last run, which the cluster cannot tell from a power cut.
+    /// Its disk is a snapshot of its last run, so it may be eligible without having all records.
     is_rewound: Cell<bool>,
     /// Its decommission was asked for, so the process may end or be refused.
     may_be_removed: Cell<bool>,
@@ -280,10 +280,6 @@ impl Nodes {
     /// True while a link, a disk or a process has a fault.
     pub(super) fn has_faults(&self) -> bool {
         !self.network().is_sound() || self.0.machines.iter().any(|machine| machine.is_impaired.get() || machine.state.get() != State::Ready)
-    }
-
-    pub(super) fn are_linked(&self, one: usize, other: usize) -> bool {
-        !self.network().is_cut(&address(one), &address(other)) && !self.network().is_cut(&address(other), &address(one))
     }
 
     pub(super) fn pause(&self, node: usize) {

@@ -262,29 +262,41 @@ fn no_checkpoint_misses_the_files_of_a_replica_that_has_moved_away_while_its_nod
     });
 }
 
+/// A voter is rolled back in place and forms a majority with one that was down. The third has created a topic and changed settings.
+async fn forget_metadata(scene: Scene, settings: &[&str]) {
+    let (nodes, keeper, behind) = (&scene.nodes, scene.outsider, scene.replicas[2]);
+    let restored = nodes.all().find(|node| *node != keeper && !scene.replicas.contains(node)).unwrap();
+    kill_in_turn(&scene, &scene.replicas).await;
+    let copy = snapshot(&scene, restored);
+    let replicas = vec![CreatableReplicaAssignment::default().with_broker_ids(vec![(keeper as i32).into()])];
+    let topic = CreatableTopic::default().with_name(text("late").into()).with_assignments(replicas);
+    let topics = vec![topic.with_num_partitions(-1).with_replication_factor(-1)];
+    assert_eq!(scene.call(keeper, 5, CreateTopicsRequest::default().with_topics(topics)).await.topics[0].error_code, 0);
+    let mut batch = BatchBuilder::new();
+    batch.push(coreline_broker::time::now_ms(), None, None, &[]);
+    let data = vec![PartitionProduceData::default().with_records(Some(batch.build().unwrap()))];
+    let data = vec![TopicProduceData::default().with_name(text("late").into()).with_partition_data(data)];
+    assert_eq!(produced(&scene.call(keeper, 11, ProduceRequest::default().with_acks(ALL).with_topic_data(data)).await), Ok(0));
+    for name in settings {
+        scene.set_config(None, name, "1000000").await;
+    }
+    sleep_ms(3_000).await;
+    kill_in_turn(&scene, &[keeper, restored]).await;
+    nodes.restore(restored, copy);
+    nodes.start(behind);
+    start_and_wait(&scene, restored).await;
+    nodes.start_all();
+    sleep_ms(10_000).await;
+    assert_eq!(nodes.disk(keeper).list_dir("/data/lost".as_ref()).await.unwrap().len(), 1);
+}
+
 #[test]
 fn the_records_of_a_topic_that_a_rolled_back_voter_has_forgotten_are_kept() {
-    play(&[], &[], async |scene| {
-        let (nodes, keeper, behind) = (&scene.nodes, scene.outsider, scene.replicas[2]);
-        let restored = nodes.all().find(|node| *node != keeper && !scene.replicas.contains(node)).unwrap();
-        kill_in_turn(&scene, &scene.replicas).await;
-        let copy = snapshot(&scene, restored);
-        let replicas = vec![CreatableReplicaAssignment::default().with_broker_ids(vec![(keeper as i32).into()])];
-        let topic = CreatableTopic::default().with_name(text("late").into()).with_assignments(replicas);
-        let topics = vec![topic.with_num_partitions(-1).with_replication_factor(-1)];
-        assert_eq!(scene.call(keeper, 5, CreateTopicsRequest::default().with_topics(topics)).await.topics[0].error_code, 0);
-        let mut batch = BatchBuilder::new();
-        batch.push(coreline_broker::time::now_ms(), None, None, &[]);
-        let data = vec![PartitionProduceData::default().with_records(Some(batch.build().unwrap()))];
-        let data = vec![TopicProduceData::default().with_name(text("late").into()).with_partition_data(data)];
-        assert_eq!(produced(&scene.call(keeper, 11, ProduceRequest::default().with_acks(ALL).with_topic_data(data)).await), Ok(0));
-        sleep_ms(3_000).await;
-        kill_in_turn(&scene, &[restored, keeper]).await;
-        nodes.restore(restored, copy);
-        nodes.start(behind);
-        start_and_wait(&scene, restored).await;
-        nodes.start_all();
-        sleep_ms(10_000).await;
-        assert_eq!(nodes.disk(keeper).list_dir("/data/lost".as_ref()).await.unwrap().len(), 1);
-    });
+    play(&[], &[], async |scene| forget_metadata(scene, &[]).await);
+}
+
+#[test]
+#[should_panic(expected = "the other nodes have lost entry")]
+fn a_node_that_has_applied_what_a_rolled_back_voter_has_forgotten_ends_and_says_so() {
+    play(&[], &[], async |scene| forget_metadata(scene, &["retention.ms", "segment.ms"]).await);
 }

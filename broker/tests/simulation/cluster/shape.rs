@@ -12,7 +12,7 @@ use super::keys::Cleanup;
 use super::transactional::Transactions;
 
 /// One of so many seeds is a long one.
-const LONG_EVERY: u64 = 100;
+const LONG_EVERY: u64 = 200;
 
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
@@ -63,7 +63,7 @@ impl Shape {
             is_long,
             nodes: pick(rng, if needs_fourth { &[3, 4, 4, 5] } else { &[3, 3, 3, 3, 4, 5] }),
             shards_max: pick(rng, &[1, 1, 2, 3]),
-            settings: settings(rng, is_long, keyed),
+            settings: settings(rng, is_long, keyed, &kinds),
             latency: Duration::from_micros(pick(rng, &[100, 1_000, 1_000, 5_000, 5_000, 20_000])),
             drift: pick(rng, &[0, 0, 10, 100]),
             partitions: pick(rng, &[1, 1, 1, 2]),
@@ -108,7 +108,10 @@ impl Shape {
     }
 }
 
-fn settings(rng: &mut Rng, is_long: bool, keyed: Option<Cleanup>) -> Vec<String> {
+fn settings(rng: &mut Rng, is_long: bool, keyed: Option<Cleanup>, kinds: &[Kind]) -> Vec<String> {
+    // No follower can stay in sync if a connection takes longer than the lag time.
+    let lag_min =
+        [(Kind::SlowDialling, 1_500), (Kind::Distance, 600)].iter().find(|(kind, _)| kinds.contains(kind)).map_or(0, |(_, ms)| *ms);
     let mut settings = vec![
         "cluster.join=n1,n2,n3".to_owned(),
         "group.initial.rebalance.delay.ms=0".to_owned(),
@@ -117,7 +120,7 @@ fn settings(rng: &mut Rng, is_long: bool, keyed: Option<Cleanup>) -> Vec<String>
         format!("journal.memory.bytes={}", pick(rng, &[0, 131_072])),
         format!("journal.max.bytes={}", pick(rng, &[196_608, 262_144])),
         // With a short lag time the leader shrinks the ISR before the controller fences a node.
-        format!("replica.lag.time.max.ms={}", pick(rng, if is_long { &[1_500, 10_000] } else { &[300, 600, 2_000] })),
+        format!("replica.lag.time.max.ms={}", pick(rng, if is_long { &[1_500, 10_000] } else { &[300, 600, 2_000] }).max(lag_min)),
     ];
     if !is_long {
         settings.push(format!("broker.session.timeout.ms={}", pick(rng, &[700, 1_200])));

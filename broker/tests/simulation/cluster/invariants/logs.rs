@@ -105,7 +105,8 @@ impl Logs {
                     }
                 }
             }
-            if look.epoch >= self.newest.unclean_epoch {
+            // After an unclean election the lead may pass through replicas with ever more records. These count once min ISR have them.
+            if look.epoch >= self.newest.unclean_epoch && !(is_below_min && self.newest.unclean_epoch != LeaderEpoch::NONE) {
                 self.committed = self.committed.max(look.high_watermark);
             }
         }
