@@ -329,6 +329,8 @@ impl Faults {
                     self.cut(other, leader, None);
                 }
                 self.useless = Some(leader);
+                // The controller reaches all nodes, so only the leader's report can keep it from saying "healthy".
+                health::check(&self.probe, controller).await;
             }
             Kind::ControllerApart => {
                 let Some((leader, _, controller)) = self.apart() else { return false };

@@ -112,6 +112,8 @@ fn settings(rng: &mut Rng, is_long: bool, keyed: Option<Cleanup>, kinds: &[Kind]
     // No follower can stay in sync if a connection takes longer than the lag time.
     let lag_min =
         [(Kind::SlowDialling, 1_500), (Kind::Distance, 600)].iter().find(|(kind, _)| kinds.contains(kind)).map_or(0, |(_, ms)| *ms);
+    // A stall that lasts long enough to prove a verdict wrong.
+    let lag_min = if kinds.contains(&Kind::LeaderApart) && rng.percent(30) { 3_000 } else { lag_min };
     let mut settings = vec![
         "cluster.join=n1,n2,n3".to_owned(),
         "group.initial.rebalance.delay.ms=0".to_owned(),
