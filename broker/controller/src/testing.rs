@@ -18,6 +18,7 @@ use crate::api::{
 pub struct Seeded(pub u64);
 
 impl Seeded {
+    #[expect(clippy::should_implement_trait, reason = "it never ends")]
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -66,6 +67,12 @@ pub struct World {
     pub limits: ControllerLimits,
     pub random: Seeded,
     pub history: Vec<Vec<MetadataRecord>>,
+}
+
+impl Default for World {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl World {
