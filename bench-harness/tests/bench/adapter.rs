@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use coreline_bench::adapter::{Server, Spec, Surroundings};
+use coreline_testkit::needs;
 
 /// Longest wait for anything that must happen.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -46,6 +47,7 @@ const WEB: &str = "cmd:echo begun >> {dir}/begun; python3 -m http.server {port} 
 
 #[test]
 fn a_command_is_started_stopped_and_wiped() {
+    needs!("python3");
     let root = tempfile::tempdir().expect("a directory");
     let mut server = prepare(WEB, root.path());
     server.start_fresh().unwrap_or_else(|error| panic!("{error}"));
@@ -111,6 +113,7 @@ fn nothing_outlives_the_harness() {
 /// Even when it is the supervisor that somebody kills, the server is gone with the harness's handle on it.
 #[test]
 fn a_killed_supervisor_leaves_no_server_behind() {
+    needs!("python3");
     let root = tempfile::tempdir().expect("a directory");
     let mut server = prepare(WEB, root.path());
     server.start_fresh().unwrap_or_else(|error| panic!("{error}"));

@@ -114,6 +114,7 @@ fn wrong_input_ends_with_2_and_an_unreachable_target_with_3() {
 /// never does is told before anything is measured.
 #[test]
 fn a_comparison_whose_target_fails_keeps_what_it_has_and_one_that_never_served_measures_nothing() {
+    needs!("python3");
     let _turn = turn::shared();
     let dir = tempfile::tempdir().expect("a directory");
     let fake = fake::Fake::start(fake::Fault::None);

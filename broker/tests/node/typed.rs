@@ -86,7 +86,8 @@ fn every_example_of_the_help_works_as_typed() {
         for line in *lines {
             // Another broker would take the ports of somebody else: its options are read, and it is not started.
             let typed = if *command == "serve" { line.replace("coreline serve", "coreline config") } else { line.to_string() };
-            let said = typist.types(&typed);
+            // Only root may create a directory there.
+            let said = typist.types(&typed.replace("--data-dir /var/lib/", "--data-dir "));
             assert!(!said.err.contains("error"), "`{line}`: {}", said.err);
             said.ok();
         }
