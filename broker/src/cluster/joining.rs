@@ -25,7 +25,7 @@ use futures_util::stream::FuturesUnordered;
 
 use super::calls::{Admission, Call, Reply, exchange};
 use super::copied_log::{CopiedLog, Verdict};
-use super::finding::Leader;
+use super::finding::{Leader, REPLY_WITHIN};
 use super::founding::{self, Neighbour, Step};
 use super::lines::Lines;
 use super::node_file::NodeFile;
@@ -472,13 +472,27 @@ impl<D: Disk> Joining<D> {
         let call = Call::Register { registration: Box::new(registration), old_log: own.member.map(|_| own.generation) };
         let reply = match leader {
             Leader::Here => Ok(self.node.reply(call, &self.node.peers.identity().get()).await),
-            Leader::There(link) => exchange(&link, &call, REGISTERED_WITHIN).await,
+            Leader::There(link) => {
+                futures_lite::future::or(exchange(&link, &call, REGISTERED_WITHIN), self.until_deposed(link.other().member)).await
+            }
         };
         match reply {
             Ok(Reply::Admission(Admission::Later(why))) => Admission::Later(format!("waiting to register: {why}")),
             Ok(Reply::Admission(admission)) => admission,
             Ok(_) => Admission::Later("waiting for the cluster: the leader of the metadata quorum is changing".to_owned()),
             Err(error) => Admission::Later(format!("waiting for the cluster: {error}")),
+        }
+    }
+
+    /// Stands in for the reply of a leader that has been replaced. It may hang, or be cut off.
+    async fn until_deposed(&self, leader: Option<u64>) -> std::io::Result<Reply> {
+        loop {
+            clock::sleep(REPLY_WITHIN).await;
+            match self.node.find_leader().await {
+                Ok(Leader::There(link)) if link.other().member == leader => {}
+                Ok(_) => return Ok(Reply::NotLeader),
+                Err(_) => {}
+            }
         }
     }
 

@@ -83,7 +83,9 @@ impl<D: Disk> Node<D> {
 
     /// True while the disk hangs. `looks` counts how often in a row it has seemed to.
     fn watch_disk(self: &Rc<Self>, looks: &mut u32) -> bool {
-        let (hung, did_hang) = (health::hung_disk(&self.config).filter(|_| !planted!(HungDiskUnreported)), *looks >= HUNG_LOOKS);
+        let is_behind = self.lease.get().is_behind(self.published());
+        let hung = health::hung_disk(&self.config).or_else(|| health::hung_files(&self.config).filter(|_| is_behind));
+        let (hung, did_hang) = (hung.filter(|_| !planted!(HungDiskUnreported)), *looks >= HUNG_LOOKS);
         *looks = if hung.is_some() { looks.saturating_add(1) } else { 0 };
         match hung {
             Some(why) if *looks == HUNG_LOOKS => {
@@ -95,7 +97,7 @@ impl<D: Disk> Node<D> {
         }
         // Such a node cannot store the metadata that depose it. Its clients would wait for their timeouts, and then be sent here again.
         let hangs = *looks >= HUNG_LOOKS;
-        self.lifecycle.shut_out_clients(hangs && self.lease.get().is_behind(self.published()));
+        self.lifecycle.shut_out_clients(hangs && is_behind);
         hangs
     }
 

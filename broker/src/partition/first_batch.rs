@@ -101,7 +101,7 @@ async fn ask<D: Disk>(
     permits
 }
 
-/// Takes the permit from each batch that looks like a retry, unless the followers confirm that this node still leads.
+/// Takes the permit from each batch that looks like a retry or meets an earlier transaction, unless the followers confirm the lead.
 ///
 /// A deposed leader has not seen the marker of an abort, after which librdkafka uses the same sequences for new records. The permit may
 /// be that of the next transaction, and nothing is appended that followers would have to acknowledge.
@@ -112,7 +112,10 @@ async fn confirm_retries<D: Disk>(
 ) {
     let Some(ask) = partitions.ask_replicas.get() else { return };
     let retries = waiting.iter().zip(permits).filter_map(|(Waiting { partition, batch, .. }, permit)| {
-        let epoch = permit.ok().flatten().filter(|_| partition.log.is_duplicate(batch.header()))?.leader_epoch;
+        let header = batch.header();
+        let open = || partition.log.producer(ProducerId::new(header.producer_id))?.transaction;
+        let meets_earlier = || open().is_some_and(|open| open.epoch < ProducerEpoch::new(header.producer_epoch));
+        let epoch = permit.ok().flatten().filter(|_| partition.log.is_duplicate(header) || meets_earlier())?.leader_epoch;
         let confirmed = ask(partition.id, epoch, partition.possible_successors());
         Some(async move {
             if !confirmed.await {

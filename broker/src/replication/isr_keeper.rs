@@ -113,7 +113,10 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
 
 fn hand_over<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>) -> Option<IsrChange> {
     let (image, disks) = (replicas.partitions.image(), replicas.disks.borrow());
-    let able = |id| image.broker(id).filter(|node| node.is_active() && !disks.damaged.contains(&(id, partition.id))).map(|node| node.epoch);
+    // After a clean election the controller would take the lead back from a disk that is full or hangs.
+    let is_clean = image.partition(partition.id).is_some_and(|known| known.unclean_epoch != known.leader_epoch);
+    let is_unfit = |id| disks.damaged.contains(&(id, partition.id)) || is_clean && disks.full.contains(&id);
+    let able = |id| image.broker(id).filter(|node| node.is_active() && !is_unfit(id)).map(|node| node.epoch);
     let patience_us = u64::from(replicas.shard.config.broker_session_timeout_ms.unsigned_abs().min(PATIENCE_MAX_MS)) * 1000;
     let change = partition.handover(&Surroundings { able: &able, now_us: monotonic_us(), patience_us })?;
     if partition.should_log_error() {

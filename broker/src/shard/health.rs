@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_cli::health::{self, Condition, Facts, Health, Node, Placed, Report};
-use coreline_storage::io::in_flight;
+use coreline_storage::io::in_flight::{self, Work};
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 use futures_util::future::{join, join_all};
@@ -28,15 +28,36 @@ const SHARD_WITHIN: Duration = Duration::from_secs(2);
 pub const STALLED_AFTER: Duration = Duration::from_millis(1_500);
 /// No shorter silence of a disk is a hang.
 const HUNG_AFTER_MIN: Duration = Duration::from_secs(3);
+/// No kind of work may take more times as long as a write.
+const PATIENCE_MAX: u32 = 12;
 /// Most damaged replicas that a shard names.
 const DAMAGED_MAX: usize = 1_000;
 
 /// A sentence, if the disk has neither completed nor failed its work for too long.
 pub fn hung_disk(config: &Config) -> Option<String> {
+    silent_work(hung_after(config)).map(describe_silence)
+}
+
+/// The same for a node whose metadata stand still. They may wait for a small file or a directory, so these get no more time than a write.
+pub fn hung_files(config: &Config) -> Option<String> {
+    silent_for(hung_after(config), [Work::FileSystem, Work::Lookup])
+}
+
+fn hung_after(config: &Config) -> Duration {
     // A leader has to report its disk before it blames its followers and drops them from the ISR.
-    let limit = Duration::from_millis(u64::try_from(config.replica_lag_time_max_ms / 2).unwrap_or(0)).max(HUNG_AFTER_MIN);
-    let (work, silence) = if simulation::is_running() { simulation::disk()?.hung(limit) } else { in_flight::hung(limit) }?;
-    Some(format!("the disk has not answered {} for {} s", work.name(), silence.as_secs()))
+    Duration::from_millis(u64::try_from(config.replica_lag_time_max_ms / 2).unwrap_or(0)).max(HUNG_AFTER_MIN)
+}
+
+fn silent_for(time: Duration, kinds: [Work; 2]) -> Option<String> {
+    silent_work(time / PATIENCE_MAX).filter(|(work, silence)| kinds.contains(work) && *silence >= time).map(describe_silence)
+}
+
+fn silent_work(limit: Duration) -> Option<(Work, Duration)> {
+    if simulation::is_running() { simulation::disk()?.hung(limit) } else { in_flight::hung(limit) }
+}
+
+fn describe_silence((work, silence): (Work, Duration)) -> String {
+    format!("the disk has not answered {} for {} s", work.name(), silence.as_secs())
 }
 
 /// One shard's part of [`condition`].
@@ -59,7 +80,8 @@ pub async fn condition(shard: &Shard) -> Condition {
     let (own, replies) = join(of_shard(shard), join_all(shard.mesh.shards().filter(|id| *id != shard.id).map(ask))).await;
     let mut all = Condition {
         is_not_serving: shard.lifecycle.phase() != Phase::Serving,
-        failure: hung_disk(&shard.config),
+        // Writes that stand still show as stalled partitions; reads show only here.
+        failure: hung_disk(&shard.config).or_else(|| silent_for(STALLED_AFTER, [Work::Read, Work::Lookup])),
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
         ..*own
