@@ -14,7 +14,7 @@ use coreline_storage::io::{IoOp, SimDisk};
 use super::client::OFFSETS_TOPIC;
 use super::load::Load;
 use super::moments::Moment;
-use super::nodes::{Loss, Nodes, State, address, number};
+use super::nodes::{Loss, Nodes, SLOW_POLLS, State, address, number};
 use super::probe::Probe;
 use super::shape::{Shape, pick};
 use super::{DURABLE, WEAK, health, keys, ledger, liveness, operator, replicas, wait_until_whole};
@@ -197,7 +197,10 @@ impl Faults {
         let faulty = self.spoiled.or(useless).unwrap_or(last_victim);
         tracing::info!("FAULT: everything heals but n{}", number(faulty));
         self.nodes.heal_all_but(faulty);
+        // Each leader that the operator chooses waits a whole lag time for the faulty node, and by default two of them exceed 15 s.
+        self.nodes.operator_rests().set(self.shape.is_long);
         liveness::check(&self.probe, faulty).await;
+        self.nodes.operator_rests().set(false);
         if self.rng.percent(40) {
             let asked = self.any();
             health::check(&self.probe, asked).await;
@@ -352,7 +355,7 @@ impl Faults {
                 self.useless = Some(node);
             }
             Kind::Snapshot if self.may_spoil && nodes.state(node) == State::Ready => return self.rewind(node).await,
-            Kind::SlowDisk => nodes.impaired_disk(node).set_delay(pick(&mut self.rng, &[200, 2_000, 10_000])),
+            Kind::SlowDisk => nodes.slow_down(node, pick(&mut self.rng, &[200, SLOW_POLLS, 10_000])),
             Kind::FullDisk => {
                 // A node that cannot write may end.
                 if self.shape.weak == Some("memory") {

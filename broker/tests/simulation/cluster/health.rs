@@ -50,7 +50,7 @@ pub(super) async fn check(probe: &Probe, node: usize) -> bool {
         let insists = async {
             for _ in 0..VERDICTS_MAX {
                 clock::sleep(ASKED_EVERY).await;
-                if !says_healthy(&mut asker, node).await {
+                if !says_healthy(&mut asker, node).await || nodes.has_crawling_disk() {
                     return false;
                 }
             }

@@ -1,7 +1,7 @@
 //! `Nodes`: the machines of a simulated cluster with their disks and processes, and the way of clients to them.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,6 +26,9 @@ use crate::world::SETTINGS;
 
 /// How long a client's request is on its way.
 const LATENCY: Duration = Duration::from_micros(200);
+
+/// The longest operation of a disk that is slow and does not crawl: 40 ms.
+pub(super) const SLOW_POLLS: u64 = 2_000;
 
 /// What a process is doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,6 +88,9 @@ struct Shared {
     shards_max: u64,
     rng: RefCell<Rng>,
     moments: Moments,
+    /// The machines whose disks take tenths of a second for each operation, so that a request may outlast the timeout of a probe.
+    crawling: RefCell<BTreeSet<usize>>,
+    operator_rests: Cell<bool>,
     counts: RefCell<BTreeMap<&'static str, u64>>,
 }
 
@@ -126,9 +132,20 @@ impl Nodes {
         let key = |setting: &str| setting.split('=').next().map(str::to_owned);
         let common: Vec<_> = SETTINGS.iter().filter(|common| settings.iter().all(|own| key(own) != key(common))).collect();
         settings.extend(common.into_iter().map(|setting| (*setting).to_owned()));
-        let (mut rng, network, (moments, counts)) = (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
+        let (mut rng, network, (moments, crawling, operator_rests, counts)) =
+            (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
         let machines = (0..count).map(|_| Machine::new(&mut rng)).collect();
-        Nodes(Rc::new(Shared { machines, network, settings, shards_max, rng: RefCell::new(rng), moments, counts }))
+        Nodes(Rc::new(Shared {
+            machines,
+            network,
+            settings,
+            shards_max,
+            rng: RefCell::new(rng),
+            moments,
+            crawling,
+            operator_rests,
+            counts,
+        }))
     }
 
     pub(super) fn all(&self) -> std::ops::Range<usize> {
@@ -255,9 +272,12 @@ impl Nodes {
         self.all().for_each(|node| self.heal_machine(node));
     }
 
-    /// The same, but the faults of one node and its links last, and so does slow dialling.
+    /// The same, but the faults of one node and its links last, and so does slow dialling. A disk that crawls becomes merely slow.
     pub(super) fn heal_all_but(&self, faulty: usize) {
         let others = || self.all().filter(|node| *node != faulty);
+        if self.0.crawling.borrow().contains(&faulty) {
+            self.slow_down(faulty, SLOW_POLLS);
+        }
         for node in others() {
             others().for_each(|other| self.network().mend(&address(node), &address(other)));
             self.heal_machine(node);
@@ -271,6 +291,7 @@ impl Nodes {
         disk.clear_faults();
         disk.set_capacity(None);
         disk.set_delay(3);
+        self.0.crawling.borrow_mut().remove(&node);
         disk.set_hang(None);
         if self.state(node) == State::Down {
             self.start(node);
@@ -280,6 +301,20 @@ impl Nodes {
     /// True while a link, a disk or a process has a fault.
     pub(super) fn has_faults(&self) -> bool {
         !self.network().is_sound() || self.0.machines.iter().any(|machine| machine.is_impaired.get() || machine.state.get() != State::Ready)
+    }
+
+    pub(super) fn slow_down(&self, node: usize, polls: u64) {
+        self.impaired_disk(node).set_delay(polls);
+        self.0.crawling.borrow_mut().extend((polls > SLOW_POLLS).then_some(node));
+    }
+
+    pub(super) fn has_crawling_disk(&self) -> bool {
+        !self.0.crawling.borrow().is_empty()
+    }
+
+    /// Whether the operator sends no requests for now.
+    pub(super) fn operator_rests(&self) -> &Cell<bool> {
+        &self.0.operator_rests
     }
 
     pub(super) fn pause(&self, node: usize) {

@@ -31,6 +31,7 @@ pub(super) struct Probe {
     loads: [Arc<Load>; 2],
     /// Each record is sent once, and counts in the history as the only one of its producer.
     next_producer: Rc<Cell<u32>>,
+    reads: bool,
 }
 
 /// The partitions that have not passed yet, each with its name and last failure.
@@ -38,7 +39,12 @@ pub(super) type Open = Vec<(TopicPartition, String)>;
 
 impl Probe {
     pub(super) fn new(nodes: &Nodes, loads: [&Arc<Load>; 2]) -> Probe {
-        Probe { nodes: nodes.clone(), loads: loads.map(Arc::clone), next_producer: Rc::new(Cell::new(1_000)) }
+        Probe { nodes: nodes.clone(), loads: loads.map(Arc::clone), next_producer: Rc::new(Cell::new(1_000)), reads: true }
+    }
+
+    /// A probe that passes with the acknowledgement of its write.
+    pub(super) fn of_writes(&self) -> Probe {
+        Probe { reads: false, ..self.clone() }
     }
 
     pub(super) fn all_partitions(&self) -> Open {
@@ -91,10 +97,17 @@ impl Probe {
         checked(written.error_code)?;
         let (offset, keep) = (written.base_offset, |verdict: Verdict| verdict.unwrap_or_else(|broken| panic!("topic {topic}: {broken}")));
         let Some(load) = load else {
-            return if client.fetch(topic, partition, offset).await?.high_watermark > offset { Ok(()) } else { Err(Failed::Closed) };
+            return if !self.reads || client.fetch(topic, partition, offset).await?.high_watermark > offset {
+                Ok(())
+            } else {
+                Err(Failed::Closed)
+            };
         };
         keep(load.history().latest(partition, end, offset));
         keep(load.history().read(partition, offset, offset + 1, &[(offset, record.into())]));
+        if !self.reads {
+            return Ok(());
+        }
         let mut next = client.offset_of(topic, partition, EARLIEST).await?;
         keep(load.history().start(partition, next));
         while next <= offset {

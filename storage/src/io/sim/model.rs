@@ -328,6 +328,11 @@ impl Model {
         if let Some(at) = self.entries.iter().position(|e| e.id == id) {
             let entry = self.entries.remove(at);
             apply_entry(&mut self.durable, &entry.op, entry.moved.as_ref());
+            // A name has one entry, so an earlier creation that has failed cannot replace this one.
+            if let Op::Create { path: name, .. } | Op::Rename { to: name, .. } = &entry.op {
+                self.entries
+                    .retain(|older| older.id > id || !older.doomed || !matches!(&older.op, Op::Create { path, .. } if path == name));
+            }
         }
     }
 
