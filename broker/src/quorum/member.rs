@@ -98,7 +98,6 @@ impl<D: Disk> QuorumHandle<D> {
         let alone = members.as_ref().is_some_and(|members| members.nodes().map(|(id, _)| *id).eq([member]));
         check_together(dir, &log, &machine, alone)?;
         store.set_sole_voter(alone);
-        store.append_at_once();
         let (mark, durable) = Mark::open(disk, dir).await?;
         if log.last().max(machine.snapshot_last()).map_or(0, |last| last.index) < durable {
             return Err(StorageError::corrupt(dir, None, shorter_than_mark(log.last(), durable)).into());
@@ -361,15 +360,14 @@ impl<D: Disk> QuorumHandle<D> {
 
     /// Commits a batch that was decided in `term`. In a later term the image may have changed, even if this member leads again.
     pub(super) async fn write_in(&self, term: u64, batch: RecordBatch) -> Result<(), QuorumError> {
-        let written = || (self.log.appends(), self.bytes_written.get());
-        let written_before = written();
+        let written_before = self.bytes_written.get();
         let (responder, outcome) = ProgressResponder::complete_only();
         self.raft()?.write(batch).with_leader(LogId::new_term_index(term, 0).leader_id).responder(responder).await.map_err(fatal)?;
         let writing = async {
             match outcome.await {
                 Ok(Ok(_)) => Ok(()),
                 // The library refuses in the same way before and after it has appended the entry.
-                Ok(Err(_)) if written() == written_before => Err(QuorumError::NotLeader),
+                Ok(Err(_)) if self.bytes_written.get() == written_before => Err(QuorumError::NotLeader),
                 Ok(Err(_)) | Err(_) => Err(QuorumError::Unknown),
             }
         };

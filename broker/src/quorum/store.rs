@@ -1,9 +1,6 @@
 //! The consensus library's log storage on top of `log_file`: every vote and entry is flushed before it is acknowledged.
 //!
 //! Writes run one at a time, as the library requires; reads use the content in memory. An error stops the library, which ends the process.
-//!
-//! In a cluster `append` returns before its flush, so that heartbeats go on and the flushes of all members overlap. The next change waits
-//! for it, and so does the commit position: an applied entry is on this disk (`mark.rs`), and a leader whose disk hangs falls silent.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Debug;
@@ -14,9 +11,6 @@ use std::rc::Rc;
 
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
-use futures_util::FutureExt;
-use futures_util::future::{LocalBoxFuture, Shared};
-use futures_util::lock::Mutex;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 
@@ -26,7 +20,6 @@ use super::log_file::{LogFileConfig, LogFiles};
 use super::stored::{FrameBody, StoredEntry};
 use super::types::{Entry, LogId, QuorumTypes, Vote};
 use crate::planted::planted;
-use crate::runtime::task_queue;
 
 /// A message to another member with this many records takes no further entry.
 const RECORDS_PER_MESSAGE: usize = 20_000;
@@ -34,10 +27,7 @@ const RECORDS_PER_MESSAGE: usize = 20_000;
 /// The log on disk and its content in memory. One writer; readers are [`LogReader`]s.
 pub struct LogStore<D: Disk> {
     content: Rc<RefCell<LogContent>>,
-    /// Locked during a write.
-    files: Rc<Mutex<LogFiles<D>>>,
-    appends: Rc<Appends>,
-    appends_at_once: bool,
+    files: LogFiles<D>,
     sole_voter: bool,
     bytes_written: Rc<Cell<u64>>,
 }
@@ -46,14 +36,6 @@ pub struct LogStore<D: Disk> {
 #[derive(Clone)]
 pub struct LogReader {
     content: Rc<RefCell<LogContent>>,
-    appends: Rc<Appends>,
-}
-
-/// The appends that have returned before their flush. Only the last one can be unfinished.
-#[derive(Default)]
-struct Appends {
-    count: Cell<u64>,
-    last: RefCell<Option<Shared<LocalBoxFuture<'static, Result<(), String>>>>>,
 }
 
 impl<D: Disk> LogStore<D> {
@@ -63,14 +45,7 @@ impl<D: Disk> LogStore<D> {
     /// As [`LogFiles::open`].
     pub async fn open(disk: D, dir: &Path, node: u64, salt: u64, config: LogFileConfig) -> StorageResult<LogStore<D>> {
         let (files, content) = LogFiles::open(disk, dir, node, salt, config).await?;
-        Ok(LogStore {
-            content: Rc::new(RefCell::new(content)),
-            files: Rc::new(Mutex::new(files)),
-            appends: Rc::default(),
-            appends_at_once: false,
-            sole_voter: false,
-            bytes_written: Rc::default(),
-        })
+        Ok(LogStore { content: Rc::new(RefCell::new(content)), files, sole_voter: false, bytes_written: Rc::default() })
     }
 
     /// Sets whether this node is the only voter. If it is, every flushed entry is committed, and start-up applies them all.
@@ -78,19 +53,14 @@ impl<D: Disk> LogStore<D> {
         self.sole_voter = sole;
     }
 
-    /// From now on only the callback of an append tells that it is durable.
-    pub(super) fn append_at_once(&mut self) {
-        self.appends_at_once = true;
-    }
-
     /// Sets the object that repeats writes on a full disk.
     pub fn set_disk_full_retry(&mut self, retry: DiskFullRetry) {
-        self.files.try_lock().expect("no write runs").retry = retry;
+        self.files.retry = retry;
     }
 
     /// A reader of the content.
     pub fn reader(&self) -> LogReader {
-        LogReader { content: Rc::clone(&self.content), appends: Rc::clone(&self.appends) }
+        LogReader { content: Rc::clone(&self.content) }
     }
 
     /// Counter of frame bytes written since the log was opened.
@@ -100,39 +70,19 @@ impl<D: Disk> LogStore<D> {
 
     /// Number of files on disk.
     pub fn file_count(&self) -> usize {
-        self.files.try_lock().expect("no write runs").file_count()
+        self.files.file_count()
     }
 
     async fn write(&mut self, body: FrameBody) -> io::Result<()> {
-        self.reader().flushed().await?;
-        self.writing(body).await.map_err(io_error)
-    }
-
-    fn writing(&self, body: FrameBody) -> impl Future<Output = StorageResult<()>> + use<D> {
         // Copy the small part, so that nothing is borrowed during the write.
         let before = { self.content.borrow().marks() };
-        let (files, bytes_written) = (Rc::clone(&self.files), self.bytes_written());
-        async move {
-            let mut files = files.lock().await;
-            let written = files.append(&[body], &before).await;
-            bytes_written.set(files.bytes_written());
-            written
-        }
+        let written = self.files.append(&[body], &before).await;
+        self.bytes_written.set(self.files.bytes_written());
+        written.map_err(io_error)
     }
 }
 
 impl LogReader {
-    /// Waits until all entries of the content are durable.
-    pub(super) async fn flushed(&self) -> io::Result<()> {
-        let Some(last) = self.appends.last.borrow().clone() else { return Ok(()) };
-        last.await.map_err(io::Error::other)
-    }
-
-    /// Number of appends that have returned before their flush.
-    pub(super) fn appends(&self) -> u64 {
-        self.appends.count.get()
-    }
-
     /// The last entry's id.
     pub fn last(&self) -> Option<LogId> {
         self.content.borrow().last()
@@ -192,7 +142,6 @@ impl<D: Disk> RaftLogStorage<QuorumTypes> for LogStore<D> {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.reader().flushed().await?;
         // The next entries write it to disk. The library allows a restart to find an older value.
         self.content.borrow_mut().committed = committed;
         Ok(())
@@ -213,19 +162,6 @@ impl<D: Disk> RaftLogStorage<QuorumTypes> for LogStore<D> {
             committed: self.content.borrow().stored_committed(),
             entries: entries.iter().map(StoredEntry::from).collect(),
         };
-        if self.appends_at_once {
-            self.reader().flushed().await?;
-            let writing = self.writing(body);
-            self.content.borrow_mut().append(entries);
-            let task = task_queue::spawn_beside("quorum", async move {
-                let written = writing.await.map_err(|error| error.to_string());
-                callback.io_completed(written.clone().map_err(io::Error::other));
-                written
-            });
-            self.appends.count.update(|count| count + 1);
-            self.appends.last.replace(Some(task.boxed_local().shared()));
-            return Ok(());
-        }
         match self.write(body).await {
             Ok(()) => {
                 self.content.borrow_mut().append(entries);
@@ -248,7 +184,7 @@ impl<D: Disk> RaftLogStorage<QuorumTypes> for LogStore<D> {
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.write(FrameBody::Purge { upto: upto.into() }).await?;
         self.content.borrow_mut().purge(upto);
-        self.files.lock().await.remove_through(upto.index).await.map_err(io_error)
+        self.files.remove_through(upto.index).await.map_err(io_error)
     }
 }
 

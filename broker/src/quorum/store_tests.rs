@@ -52,9 +52,7 @@ fn content(store: &LogStore<SimDisk>) -> LogContent {
     store.reader().with(LogContent::clone)
 }
 
-struct OnDisk {
-    appends_at_once: bool,
-}
+struct OnDisk;
 
 impl StoreBuilder<QuorumTypes, LogStore<GlommioDisk>, StateMachine<GlommioDisk>, tempfile::TempDir> for OnDisk {
     async fn build(
@@ -63,10 +61,7 @@ impl StoreBuilder<QuorumTypes, LogStore<GlommioDisk>, StateMachine<GlommioDisk>,
         let root = tempfile::tempdir().expect("a temporary directory");
         let disk = GlommioDisk::open(root.path()).await.expect("the disk opens");
         let dir = root.path().join("quorum");
-        let mut store = LogStore::open(disk.clone(), &dir, 0, 1, LogFileConfig::default()).await.expect("an empty log opens");
-        if self.appends_at_once {
-            store.append_at_once();
-        }
+        let store = LogStore::open(disk.clone(), &dir, 0, 1, LogFileConfig::default()).await.expect("an empty log opens");
         let machine = StateMachine::open(disk, &dir).await.expect("no snapshot yet");
         Ok((root, store, machine))
     }
@@ -74,30 +69,7 @@ impl StoreBuilder<QuorumTypes, LogStore<GlommioDisk>, StateMachine<GlommioDisk>,
 
 #[test]
 fn the_library_s_storage_suite_passes() {
-    for appends_at_once in [false, true] {
-        QuorumRuntime::run(async { Suite::test_all(OnDisk { appends_at_once }).await }).expect("the suite passes");
-    }
-}
-
-#[test]
-fn a_members_entry_is_readable_at_once_and_committed_only_when_it_is_on_disk() {
-    QuorumRuntime::run(async {
-        let disk = sim(1);
-        let mut store = open(&disk).await.expect("opens");
-        store.append_at_once();
-        let on_disk = async || open(&disk.fork(2)).await.expect("opens").reader().last();
-        let events = disk.stats().events;
-        store.append([entry(1, 0, 1)], IOFlushed::noop()).await.expect("appended");
-        assert_eq!((store.reader().last(), disk.stats().events), (Some(id(1, 0)), events));
-        store.append([entry(1, 1, 1)], IOFlushed::noop()).await.expect("appended");
-        store.truncate_after(Some(id(1, 0))).await.expect("truncated");
-        store.append([entry(2, 1, 1)], IOFlushed::noop()).await.expect("appended");
-        store.save_committed(Some(id(2, 1))).await.expect("flushed");
-        assert_eq!(on_disk().await, Some(id(2, 1)));
-        disk.fail_write(0, libc::EIO);
-        store.append([entry(2, 2, 1)], IOFlushed::noop()).await.expect("the failure comes later");
-        assert!(store.save_committed(Some(id(2, 2))).await.is_err());
-    });
+    QuorumRuntime::run(async { Suite::test_all(OnDisk).await }).expect("the suite passes");
 }
 
 #[test]
