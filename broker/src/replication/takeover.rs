@@ -3,7 +3,7 @@
 //! Such a leader may still send heartbeats, so the controller does not replace it. The follower asks and not the leader, because only that
 //! shows that the follower runs. `controller/src/isr.rs` decides.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,21 +24,24 @@ const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until it is cancelled.
 pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
-    let (mut asked, mut unreachable) = (BTreeMap::new(), BTreeSet::new());
+    let (mut asked, mut looks) = (BTreeMap::new(), BTreeMap::<_, u32>::new());
     loop {
         clock::sleep(EVERY).await;
         asked.retain(|_, at| time::now() - *at < AGAIN_AFTER);
         let mut changes = Vec::new();
-        // A replica that leaves the ISR gets another fetcher, which need not count again.
-        let before = std::mem::take(&mut unreachable);
-        for (leader, fetcher) in replicas.fetchers.borrow().iter() {
-            let mut fetcher = fetcher.borrow_mut();
-            let needed = if before.contains(&(leader.node, leader.shard)) { 1 } else { LOOKS };
-            if fetcher.count_look() >= needed && !planted!(UnreachableLeaderKept) {
-                unreachable.insert((leader.node, leader.shard));
-                let (due, epoch) =
-                    (fetcher.partitions().filter(|id| !asked.contains_key(id)), replicas.peers.identity().get().broker_epoch);
-                changes.extend(due.filter_map(|id| replicas.partitions.get(id).ok()?.takeover(epoch)));
+        // Counted by leader epoch: across the change of fetcher when a replica leaves the ISR, but anew for a leader that has taken over.
+        let (before, broker_epoch) = (std::mem::take(&mut looks), replicas.peers.identity().get().broker_epoch);
+        for fetcher in replicas.fetchers.borrow().values() {
+            if fetcher.borrow_mut().count_look() == 0 || planted!(UnreachableLeaderKept) {
+                continue;
+            }
+            for partition in fetcher.borrow().partitions().filter_map(|id| replicas.partitions.get(id).ok()) {
+                let key = (partition.id, partition.leader_epoch());
+                let count = before.get(&key).map_or(1, |count| LOOKS.min(count + 1));
+                looks.insert(key, count);
+                if count == LOOKS && !asked.contains_key(&partition.id) {
+                    changes.extend(partition.takeover(broker_epoch));
+                }
             }
         }
         asked.extend(changes.iter().map(|change| (change.partition, time::now())));

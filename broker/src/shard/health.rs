@@ -35,7 +35,9 @@ const DAMAGED_MAX: usize = 1_000;
 
 /// A sentence, if the disk has neither completed nor failed its work for too long.
 pub fn hung_disk(config: &Config) -> Option<String> {
-    silent_work(hung_after(config)).map(describe_silence)
+    let limit = hung_after(config);
+    // A read of records may wait for an index or checksums, which are small files.
+    silent_work(limit).map(describe_silence).or_else(|| silent_for(2 * limit, [Work::Read, Work::Lookup]))
 }
 
 /// The same for a node whose metadata stand still. They may wait for a small file or a directory, so these get no more time than a write.
