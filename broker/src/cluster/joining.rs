@@ -78,6 +78,8 @@ pub struct Joining<D: Disk> {
     neighbours: usize,
     /// The directory has run alone and was emptied by this start.
     emptied: bool,
+    /// The port between nodes is open. Before that, nobody could reach a controller here.
+    listens: bool,
     /// Whether the directory is a copy, until the controller knows.
     place: Place,
     /// The entries that create topics, as the metadata log had them at the start.
@@ -106,6 +108,7 @@ impl<D: Disk> Joining<D> {
             file,
             neighbours: 0,
             emptied: false,
+            listens: false,
             place: Place::Unknown,
             topic_entries: BTreeMap::new(),
         };
@@ -141,6 +144,10 @@ impl<D: Disk> Joining<D> {
         }
         let listening = node.peers.listen().map_err(|error| Fatal::new(format!("cluster.listen cannot be used: {error}")))?;
         node.spawn(async |_| listening.await);
+        joining.listens = true;
+        if let Some(quorum) = node.quorum() {
+            quorum.allow_elections(true);
+        }
         if let Some(log) = copied_log {
             joining.wait_as_copy(&log).await?;
         }
@@ -320,6 +327,7 @@ impl<D: Disk> Joining<D> {
         let settings = QuorumConfig { election_timeout_ms: node.config.cluster_election_timeout_ms as u64, ..settings };
         let network = Rc::new(Lines::new(node, Duration::from_millis(settings.election_timeout_ms)));
         let quorum = QuorumHandle::open_member(self.disk.clone(), &self.dir.quorum(), (member, founds), settings, network).await?;
+        quorum.allow_elections(self.listens);
         let controller = Controller::of_config(Rc::new(quorum.clone()), &Arc::new(node.config.with_node_id(id)));
         let (run, lifecycle) = (controller.clone(), Arc::clone(&node.lifecycle));
         let running = task_queue::spawn(Queue::Net, "metadata", async move {

@@ -41,6 +41,10 @@ pub(super) fn candidates(image: &MetadataImage) -> Vec<Candidate> {
 /// The next change, if one is due and possible. `status` is the leader's, `wanted` is 3 or 5.
 pub(super) fn next_change(status: &QuorumStatus, nodes: &[Candidate], wanted: usize) -> Option<MemberChange> {
     let voters = status.voters.last().filter(|_| !nodes.is_empty())?;
+    // A leader that has removed itself is about to step down, and the library takes no change from it.
+    if status.leader.is_some_and(|leader| !status.members.contains(&leader)) {
+        return None;
+    }
     if status.voters.len() > 1 {
         // An earlier leader has made half of a change.
         return Some(MemberChange::Voters(voters.clone()));

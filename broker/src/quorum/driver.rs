@@ -334,7 +334,8 @@ pub(super) fn library_config(config: &QuorumConfig) -> Result<openraft::Config, 
         quorum_loss_probe_interval: Some(config.election_timeout_ms * 5),
         // The commit position reaches the disk late, so a leader that restarts must be elected again.
         enable_leader_restore: Some(false),
-        // A member that was restored from a copy must not stop the leader. It gets a new id when it registers.
+        // A member that was restored from a copy must not stop the leader. It gets a new id when it registers. The leader
+        // learns of a copy from the member's last run only by the shorter log, so it cannot allow single reversions beforehand.
         allow_log_reversion: Some(true),
         // A node that was away for a moment gets entries, not a snapshot.
         max_in_snapshot_log_to_keep: config.snapshot_entries,

@@ -280,6 +280,13 @@ impl<D: Disk> QuorumHandle<D> {
         futures_lite::future::or(changing, self.lead_lost(status.term)).await
     }
 
+    /// Sets whether this member stands for election when it hears no leader. It does at first.
+    pub fn allow_elections(&self, allowed: bool) {
+        if let Ok(raft) = self.raft() {
+            raft.runtime_config().elect(allowed);
+        }
+    }
+
     /// Asks a voter to take the lead. Returns at once.
     pub async fn hand_over(&self, to: u64) {
         // A failure of the quorum is reported by `check`.
