@@ -71,10 +71,10 @@ impl<D: Disk> Node<D> {
             (Call::Inquire(inquiry), _) => Box::pin(self.answer_inquiry(inquiry)).await.unwrap_or(Reply::NotLeader),
             (_, None) => Reply::NotLeader,
             (Call::Register { registration, old_log }, Some(member)) => {
-                let (address, incarnation) = (registration.facts.address.clone(), registration.incarnation);
-                self.registering.borrow_mut().insert(address.clone(), incarnation);
-                let admission = self.admit(&member, *registration, old_log).await;
-                if self.is_registering(&address, incarnation) {
+                let (address, call) = (registration.facts.address.clone(), Rc::new(()));
+                self.registering.borrow_mut().insert(address.clone(), Rc::clone(&call));
+                let admission = self.admit(&member, *registration, old_log, &call).await;
+                if self.is_registering(&address, &call) {
                     self.registering.borrow_mut().remove(&address);
                 }
                 Reply::Admission(admission)
@@ -92,11 +92,11 @@ impl<D: Disk> Node<D> {
         }
     }
 
-    fn is_registering(&self, address: &str, incarnation: [u8; 16]) -> bool {
-        self.registering.borrow().get(address) == Some(&incarnation)
+    fn is_registering(&self, address: &str, call: &Rc<()>) -> bool {
+        self.registering.borrow().get(address).is_some_and(|latest| Rc::ptr_eq(latest, call))
     }
 
-    async fn admit(&self, leader: &Member<D>, node: NodeRegistration, old_log: Option<u64>) -> Admission {
+    async fn admit(&self, leader: &Member<D>, node: NodeRegistration, old_log: Option<u64>, call: &Rc<()>) -> Admission {
         let own = self.peers.identity().get();
         let later = |why: &str| Admission::Later(why.to_owned());
         if node.incarnation != own.incarnation {
@@ -112,8 +112,8 @@ impl<D: Disk> Node<D> {
             if !leader.quorum.is_up_to_date().await || !leader.quorum.image().is_cluster() {
                 return later("the leader of the metadata quorum is starting");
             }
-            // The process may have ended during these waits. Its registration must not follow that of its successor, and end that one.
-            if !self.is_registering(&node.facts.address, node.incarnation) {
+            // The process may have ended or asked again during these waits. This registration must not follow the later one, and end it.
+            if !self.is_registering(&node.facts.address, call) {
                 return later("another registration has come from this address");
             }
             let outdated = old_log.and_then(|old| admission::log_is_outdated(&leader.quorum.image(), &node, (old, own.generation)));

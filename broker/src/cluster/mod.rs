@@ -96,8 +96,8 @@ pub struct Node<D: Disk> {
     room: OnceCell<Claims>,
     /// Only on the leader.
     sessions: RefCell<Sessions>,
-    /// On the leader: the process that has last asked to register from each address, until it is answered.
-    registering: RefCell<BTreeMap<String, [u8; 16]>>,
+    /// By address: the latest call to register that is being answered.
+    registering: RefCell<BTreeMap<String, Rc<()>>>,
     /// Connections to the leader that no request uses.
     idle: RefCell<Vec<Link>>,
     /// Each request that waits for the leader holds a clone.
