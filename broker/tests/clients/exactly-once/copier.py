@@ -52,18 +52,33 @@ def librdkafka():
 
 
 async def aiokafka():
-    from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+    from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener
     from aiokafka.errors import KafkaError
+
+    between_transactions = asyncio.Event()
+    between_transactions.set()
+
+    class Listener(ConsumerRebalanceListener):
+        """aiokafka rejoins in the background, and would then read the records of the open transaction again."""
+
+        async def on_partitions_revoked(self, revoked: object) -> None:
+            await between_transactions.wait()
+
+        async def on_partitions_assigned(self, assigned: object) -> None:
+            pass
 
     producer = AIOKafkaProducer(bootstrap_servers=bootstrap, transactional_id=name)
     await producer.start()
-    consumer = AIOKafkaConsumer(f"{name}-in", bootstrap_servers=bootstrap, group_id=name, group_instance_id=name,
+    consumer = AIOKafkaConsumer(bootstrap_servers=bootstrap, group_id=name, group_instance_id=name,
                                 isolation_level="read_committed", enable_auto_commit=False, auto_offset_reset="earliest", fetch_max_wait_ms=50)
+    consumer.subscribe([f"{name}-in"], listener=Listener())
     await consumer.start()
     for number in itertools.count(1):
+        between_transactions.set()
         batches = {}
         while not batches:
             batches = await consumer.getmany(timeout_ms=100, max_records=10)
+        between_transactions.clear()
         await producer.begin_transaction()
         records = [record for batch in batches.values() for record in batch]
         sent = [await producer.send(f"{name}-out", b"copy of " + record.value, partition=int(record.value) % 3) for record in records]
