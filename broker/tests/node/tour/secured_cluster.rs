@@ -35,7 +35,7 @@ fn ten_steps_give_a_cluster_that_admits_only_its_nodes_and_users() {
     assert_eq!(read, "book\n");
     hosts.fails(1, &format!("coreline topic create other {shop}"), "TOPIC_AUTHORIZATION_FAILED");
     hosts.fails(1, "coreline topic list -X sasl.password.location=shop.password", "invalid credentials");
-    hosts.fails(2, "coreline topic list --timeout 2s -b SSL://n1.example.com:9092 -X ssl.ca.location=ca.pem", "sasl");
+    hosts.fails(2, "coreline topic list --timeout 2s -b SSL://n1.example.com:9092 -X ssl.ca.location=ca.pem", "SASL");
 
     // Another host has a certificate of the same authority, and lists itself.
     steps[1..5].iter().for_each(|step| hosts.follow(step, &[4]));
