@@ -88,15 +88,16 @@ impl<D: Disk> Node<D> {
         let (hung, did_hang) = (hung.filter(|_| !planted!(HungDiskUnreported)), *looks >= HUNG_LOOKS);
         *looks = if hung.is_some() { looks.saturating_add(1) } else { 0 };
         match hung {
-            Some(why) if *looks == HUNG_LOOKS => {
-                tracing::error!("{why}: other replicas take over until it does");
-                self.spawn(async |node| node.pass_lead().await);
-            }
+            Some(why) if *looks == HUNG_LOOKS => tracing::error!("{why}: other replicas take over until it does"),
             None if did_hang => tracing::info!("the disk answers again"),
             _ => {}
         }
-        // Such a node cannot store the metadata that depose it. Its clients would wait for their timeouts, and then be sent here again.
         let hangs = *looks >= HUNG_LOOKS;
+        // A controller that waits for the file of its snapshot decides nothing, so its own node never falls behind.
+        if self.leads() && (hangs || health::hung_files(&self.config).is_some()) {
+            self.spawn(async |node| node.pass_lead().await);
+        }
+        // Such a node cannot store the metadata that depose it. Its clients would wait for their timeouts, and then be sent here again.
         self.lifecycle.shut_out_clients(hangs && is_behind);
         hangs
     }

@@ -3,17 +3,18 @@
 //! Otherwise the node behind that link stays fenced, although it could serve with all others. The successor must reach more nodes than
 //! the leader, so the lead does not go round.
 
+use std::io;
 use std::time::Duration;
 
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, try_join};
 
 use super::calls::{Inquiry, Reply};
 use super::describing::node_of;
 use super::{Node, voters};
 use crate::metadata::{BrokerImage, MetadataImage};
-use crate::peer::Purpose;
+use crate::peer::{PeerError, Purpose};
 use crate::quorum::member::QuorumStatus;
 use crate::runtime::clock;
 
@@ -43,16 +44,26 @@ impl<D: Disk> Node<D> {
         let able = others.filter_map(|voter| Some((*voter, node_of(image, *voter)?.id)));
         let able = able.filter(|(_, id)| image.is_active(*id) && !image.is_full(*id));
         let lost = || image.brokers().filter(|broker| broker.fenced && is_silent(broker)).map(|broker| broker.id);
+        let own = self.peers.identity().get().node_id;
         let try_out = async |((voter, id), lost): ((u64, BrokerId), BrokerId)| {
             let reaches = async |other| {
                 matches!(self.inquire(image, id, Inquiry::Reaches(other), ANSWERED_WITHIN).await, Ok(Some(Reply::Reaches(true))))
             };
-            // In this order, a node that has just started is not taken for one behind a broken link.
-            if !reaches(lost).await {
-                return None;
-            }
-            let live = join_all(image.live_brokers().filter(|broker| broker.id != id).map(|broker| reaches(broker.id)));
-            let (from_here, from_there) = join(self.reaches(lost), live).await;
+            let asking = async {
+                if !reaches(lost).await {
+                    return Err(());
+                }
+                // Its heartbeats show that it reaches this node.
+                let live = image.live_brokers().filter(|broker| ![id, own].contains(&broker.id));
+                Ok(join_all(live.map(|broker| reaches(broker.id))).await)
+            };
+            let (first, from_there) = try_join(async { Ok(self.probe(lost).await) }, asking).await.ok()?;
+            // A node that has refused the connection may just have started.
+            let from_here = match first {
+                Err(PeerError::Io(error)) if error.kind() == io::ErrorKind::TimedOut => false,
+                Err(_) => self.reaches(lost).await,
+                Ok(is_it) => is_it,
+            };
             (!from_here && !from_there.contains(&false)).then_some((voter, lost))
         };
         join_all(able.flat_map(|voter| lost().map(move |lost| (voter, lost))).map(try_out)).await.into_iter().flatten().next()
@@ -60,7 +71,13 @@ impl<D: Disk> Node<D> {
 
     /// True if a node answers at its registered address.
     pub(super) async fn reaches(&self, id: BrokerId) -> bool {
-        let Some(address) = self.image().broker(id).and_then(|broker| Some(broker.node.as_ref()?.address.clone())) else { return false };
-        self.dial(&address, Purpose::Control).await.is_ok_and(|link| link.other().node_id == id)
+        matches!(self.probe(id).await, Ok(true))
+    }
+
+    async fn probe(&self, id: BrokerId) -> Result<bool, PeerError> {
+        let Some(address) = self.image().broker(id).and_then(|broker| Some(broker.node.as_ref()?.address.clone())) else {
+            return Ok(false);
+        };
+        Ok(self.dial(&address, Purpose::Control).await?.other().node_id == id)
     }
 }

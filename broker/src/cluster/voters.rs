@@ -150,6 +150,13 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_that_is_no_member_any_more_changes_nothing() {
+        let (removed, nodes) = (status(&[2, 3, 4], &[2, 3, 4]), nodes(&[2, 3, 4, 5]));
+        assert_eq!(next_change(&removed, &nodes), None);
+        assert_eq!(next_change(&QuorumStatus { leader: Some(2), ..removed }, &nodes), Some(MemberChange::Add([5].into())));
+    }
+
+    #[test]
     fn new_voters_come_from_other_racks() {
         let mut nodes = nodes(&[1, 2, 3, 4]);
         nodes.iter_mut().zip(["a", "a", "b", "c"]).for_each(|(node, rack)| node.rack = Some(rack.into()));

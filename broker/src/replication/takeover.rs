@@ -21,13 +21,16 @@ const EVERY: Duration = Duration::from_millis(500);
 const LOOKS: u32 = 5;
 /// Time between two requests for one partition. It limits how often the lead moves among nodes that all cannot reach each other.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// The same after a first request that was not granted: another replica may be about to return. It doubles up to `AGAIN_AFTER`.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// Runs until it is cancelled.
 pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
     let (mut asked, mut looks) = (BTreeMap::new(), BTreeMap::<_, u32>::new());
+    let mut retry_after = RETRY_AFTER;
     loop {
         clock::sleep(EVERY).await;
-        asked.retain(|_, at| time::now() - *at < AGAIN_AFTER);
+        asked.retain(|_, again_at| time::now() < *again_at);
         let mut changes = Vec::new();
         // Counted by leader epoch: across the change of fetcher when a replica leaves the ISR, but anew for a leader that has taken over.
         let (before, broker_epoch) = (std::mem::take(&mut looks), replicas.peers.identity().get().broker_epoch);
@@ -44,11 +47,18 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
                 }
             }
         }
-        asked.extend(changes.iter().map(|change| (change.partition, time::now())));
         for some in changes.chunks(CHANGES_MAX) {
-            if submit(&replicas, some.to_vec()).await {
+            let is_granted = submit(&replicas, some.to_vec()).await;
+            if is_granted {
                 tracing::warn!(partitions = some.len(), "took the lead from a node that its followers cannot reach");
             }
+            let again_at = time::now() + if is_granted { AGAIN_AFTER } else { retry_after };
+            asked.extend(some.iter().map(|change| (change.partition, again_at)));
+        }
+        if !changes.is_empty() {
+            retry_after = AGAIN_AFTER.min(retry_after * 2);
+        } else if asked.is_empty() {
+            retry_after = RETRY_AFTER;
         }
     }
 }
