@@ -111,14 +111,18 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
     }
 }
 
+/// How long a leader in doubt waits for the other replicas.
+pub(super) fn patience_us<D: Disk>(replicas: &Replicas<D>) -> u64 {
+    u64::from(replicas.shard.config.broker_session_timeout_ms.unsigned_abs().min(PATIENCE_MAX_MS)) * 1000
+}
+
 fn hand_over<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>) -> Option<IsrChange> {
     let (image, disks) = (replicas.partitions.image(), replicas.disks.borrow());
     // After a clean election the controller would take the lead back from a disk that is full or hangs.
     let is_clean = image.partition(partition.id).is_some_and(|known| known.unclean_epoch != known.leader_epoch);
     let is_unfit = |id| disks.damaged.contains(&(id, partition.id)) || is_clean && disks.full.contains(&id);
     let able = |id| image.broker(id).filter(|node| node.is_active() && !is_unfit(id)).map(|node| node.epoch);
-    let patience_us = u64::from(replicas.shard.config.broker_session_timeout_ms.unsigned_abs().min(PATIENCE_MAX_MS)) * 1000;
-    let change = partition.handover(&Surroundings { able: &able, now_us: monotonic_us(), patience_us })?;
+    let change = partition.handover(&Surroundings { able: &able, now_us: monotonic_us(), patience_us: patience_us(replicas) })?;
     if partition.should_log_error() {
         let (node, log_end) = (change.isr[0].0, partition.log.log_end_offset());
         tracing::warn!(partition = %partition.id, topic = %partition.topic, %log_end, "node {node} has more records: handing the lead to it");

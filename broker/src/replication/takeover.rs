@@ -10,7 +10,7 @@ use std::time::Duration;
 use coreline_storage::io::Disk;
 
 use super::Replicas;
-use super::isr_keeper::{CHANGES_MAX, submit};
+use super::isr_keeper::{CHANGES_MAX, patience_us, submit};
 use crate::planted::planted;
 use crate::runtime::clock;
 use crate::time;
@@ -39,6 +39,10 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
                 continue;
             }
             for partition in fetcher.borrow().partitions().filter_map(|id| replicas.partitions.get(id).ok()) {
+                // A successor in doubt waits for this replica before it admits the others.
+                if partition.was_just_replaced(patience_us(&replicas)) {
+                    continue;
+                }
                 let key = (partition.id, partition.leader_epoch());
                 let count = before.get(&key).map_or(1, |count| LOOKS.min(count + 1));
                 looks.insert(key, count);

@@ -11,6 +11,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceReq
 use super::client::text;
 use super::nodes::{Loss, State};
 use super::replicas::newest_image;
+use super::replication::cut;
 use super::scene::{Scene, TOPIC, play, produced, sleep_ms};
 use super::transactions::start;
 
@@ -299,4 +300,19 @@ fn the_records_of_a_topic_that_a_rolled_back_voter_has_forgotten_are_kept() {
 #[should_panic(expected = "the other nodes have lost entry")]
 fn a_node_that_has_applied_what_a_rolled_back_voter_has_forgotten_ends_and_says_so() {
     play(&[], &[], async |scene| forget_metadata(scene, &["retention.ms", "segment.ms"]).await);
+}
+
+#[test]
+fn a_leader_that_is_cut_off_leaves_its_restarted_successor_time_to_compare_logs() {
+    play(&["broker.session.timeout.ms=3000"], &[], async |scene| {
+        let [leader, eligible, other] = scene.replicas;
+        let end = write(&scene, 3).await;
+        kill_in_turn(&scene, &[other, eligible]).await;
+        cut(&scene, leader, &[other, eligible]);
+        for follower in [other, eligible] {
+            start_and_wait(&scene, follower).await;
+        }
+        sleep_ms(9_000).await;
+        assert_eq!(scene.produce(eligible, ALL, 10).await, Ok(end));
+    });
 }
