@@ -7,7 +7,7 @@
 //! | [`client`] | the protocol from the client's side |
 //! | [`load`] | producers and readers on load threads |
 //! | [`schedule`], [`payload`], [`delivery`], [`steady`], [`quiet`] | due times, delivery check, steady state, windows without steal |
-//! | [`result`](mod@result), [`latency`] | the result of a run; histograms |
+//! | [`result`](mod@result), [`latency`], [`merge`] | the result of a run; histograms; the sum of several load hosts |
 //! | [`target`] | the interface of a server under test |
 //! | [`adapter`] | servers that this program starts |
 //! | [`cost`], [`stages`], [`probe`] | cost for server and host; stages of slow requests; the host and its disk |
@@ -29,6 +29,7 @@ pub mod history;
 pub mod interrupt;
 pub mod latency;
 pub mod load;
+pub mod merge;
 pub mod objective;
 pub mod pacing;
 pub mod payload;

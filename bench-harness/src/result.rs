@@ -30,6 +30,9 @@ pub struct RunResult {
     pub overrides: BTreeMap<String, String>,
     /// When the run started, milliseconds since 1970.
     pub started_unix_ms: i64,
+    /// When second 0 of the time line began, by the same clock. Not in a merged result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule_unix_ms: Option<i64>,
     /// Id of the run in every payload.
     pub run_id: u32,
     /// The server.

@@ -99,7 +99,7 @@ pub fn measure(
     });
     let mut result = match (outcome, &mut *server) {
         (Ok(result), _) => result,
-        (Err(error), Server::Remote(_)) => return Err(error),
+        (Err(error), Server::Remote(_) | Server::Secured(_)) => return Err(error),
         (Err(error), Server::Local(local)) => return Err(with_its_end(error, local.unasked_end(), &local.log_end())),
     };
     observer.fill(&mut result);

@@ -12,7 +12,7 @@ pub trait Target {
     /// `HOST:PORT` of the Kafka listener. Stays the same across restarts.
     fn bootstrap(&self) -> String;
 
-    /// How it is reached, if the listener has TLS.
+    /// How it is reached, if the listener has TLS or SASL.
     fn tls(&self) -> Option<&Tls> {
         None
     }

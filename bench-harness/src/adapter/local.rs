@@ -131,7 +131,9 @@ impl Local {
                 bootstrap = address.clone().unwrap_or(bootstrap);
                 shell(command, &place, &around.flag)
             }
-            Spec::Address(address) => return Err(BenchError::target(address, "this program does not start a running server")),
+            Spec::Address(address) | Spec::Secured { address, .. } => {
+                return Err(BenchError::target(address, "this program does not start a running server"));
+            }
         };
         // These are not settings of the server but belong to the report.
         let cpus: Vec<String> = around.server_cpus.iter().map(usize::to_string).collect();

@@ -11,6 +11,7 @@
 //! | `cmd:COMMAND` | any command for `/bin/sh`; `{port}` and `{dir}` in it are replaced by a free port and an empty directory |
 //! | `cmd@HOST:PORT:COMMAND` | the same for a server with a fixed port |
 //! | `HOST:PORT` | a running server; never started, stopped or wiped, and without figures of its cost |
+//! | `HOST:PORT,config=FILE` | the same with the TLS and SASL of a `client.properties` |
 //!
 //! A server that this program starts has its data in a temporary directory and always ends with this program (`supervise.rs`).
 
@@ -18,6 +19,7 @@ mod cluster;
 mod fetch;
 mod kafka;
 mod local;
+mod secured;
 mod spec;
 pub mod supervise;
 mod tls;
@@ -26,6 +28,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use local::{Local, Place, Watch};
+pub use secured::Secured;
 pub use spec::{Spec, SpecError};
 
 use crate::error::BenchError;
@@ -70,6 +73,8 @@ pub enum Server {
     Local(Box<Local>),
     /// An address.
     Remote(Address),
+    /// An address with client settings.
+    Secured(Secured),
 }
 
 impl Server {
@@ -77,6 +82,7 @@ impl Server {
     pub fn prepare(spec: &Spec, around: &Surroundings) -> Result<Server, BenchError> {
         match spec {
             Spec::Address(address) => Ok(Server::Remote(Address(address.clone()))),
+            Spec::Secured { address, config } => Secured::prepare(address, config).map(Server::Secured),
             _ => Ok(Server::Local(Box::new(Local::prepare(spec, around)?))),
         }
     }
@@ -86,6 +92,7 @@ impl Server {
         match self {
             Server::Local(local) => local.as_mut(),
             Server::Remote(address) => address,
+            Server::Secured(secured) => secured,
         }
     }
 
@@ -93,14 +100,14 @@ impl Server {
     pub fn local(&self) -> Option<&Local> {
         match self {
             Server::Local(local) => Some(local),
-            Server::Remote(_) => None,
+            Server::Remote(_) | Server::Secured(_) => None,
         }
     }
 
     /// Starts it on an empty directory and waits until it accepts connections; does nothing for an address.
     pub fn start_fresh(&mut self) -> Result<(), BenchError> {
         match self {
-            Server::Remote(_) => Ok(()),
+            Server::Remote(_) | Server::Secured(_) => Ok(()),
             Server::Local(local) => {
                 local.wipe()?;
                 local.start()?;
@@ -113,7 +120,7 @@ impl Server {
     pub fn try_out(&mut self, flag: &Flag) -> Result<(), BenchError> {
         match self {
             Server::Local(_) => self.start_fresh().and_then(|()| self.stop()),
-            Server::Remote(address) => crate::run::greet(address, flag),
+            Server::Remote(_) | Server::Secured(_) => crate::run::greet(self.target(), flag),
         }
     }
 

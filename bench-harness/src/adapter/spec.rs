@@ -37,6 +37,13 @@ pub enum Spec {
     },
     /// A running server, `HOST:PORT`.
     Address(String),
+    /// A running server with TLS or SASL.
+    Secured {
+        /// `HOST:PORT`.
+        address: String,
+        /// A `client.properties`.
+        config: PathBuf,
+    },
 }
 
 /// An invalid target.
@@ -63,6 +70,11 @@ impl Spec {
             };
             return command_of(command, Some(address(&format!("{host}:{port}")).map_err(fail)?)).map_err(fail);
         }
+        if let Some((head, config)) = text.split_once(",config=")
+            && let Ok(Spec::Address(address)) = Spec::parse(head)
+        {
+            return Ok(Spec::Secured { address, config: config.into() });
+        }
         let (head, options) = text.split_once(',').map_or((text, None), |(head, options)| (head, Some(options)));
         let (kind, path) = head.split_once(':').map_or((head, None), |(kind, path)| (kind, Some(PathBuf::from(path))));
         if path.as_ref().is_some_and(|path| path.as_os_str().is_empty()) && (kind == "coreline" || kind == "kafka") {
@@ -81,7 +93,16 @@ impl Spec {
             },
             "kafka" => kafka(path, options).map_err(fail),
             _ if options.is_empty() => address(text).map(Spec::Address).map_err(fail),
+            _ if options.iter().all(|(other, _)| address(other).is_ok()) => Err(fail("name one broker; it tells of the others".into())),
             _ => Err(fail(format!("only coreline and kafka accept settings; {FORMS}"))),
+        }
+    }
+
+    /// `HOST:PORT`, if it is a running server.
+    pub fn running_at(&self) -> Option<&str> {
+        match self {
+            Spec::Address(address) | Spec::Secured { address, .. } => Some(address),
+            _ => None,
         }
     }
 
@@ -89,7 +110,7 @@ impl Spec {
     pub(super) fn settings(&self) -> &[(String, String)] {
         match self {
             Spec::Coreline { settings, .. } | Spec::Kafka { settings, .. } => settings,
-            Spec::Command { .. } | Spec::Address(_) => &[],
+            _ => &[],
         }
     }
 }
@@ -175,6 +196,7 @@ impl fmt::Display for Spec {
             }
             Spec::Command { command, .. } => (format!("cmd:{}", command.chars().take(40).collect::<String>()), Vec::new()),
             Spec::Address(address) => (address.clone(), Vec::new()),
+            Spec::Secured { address, config } => (address.clone(), vec![format!("config={}", config.display())]),
         };
         f.write_str(&head)?;
         settings.iter().try_for_each(|setting| write!(f, ",{setting}"))

@@ -1,7 +1,8 @@
-//! The command line: `run`, `slo`, `compare`, `history`, `list`, `host`, `schema`. Scripts depend on it. The exit codes are in `error.rs`.
+//! The command line: `run`, `slo`, `compare`, `merge`, `history` and the smaller commands. Scripts depend on it. Exit codes: `error.rs`.
 
 mod compare;
 mod history;
+mod merge;
 mod progress;
 mod run;
 mod slo;
@@ -45,6 +46,8 @@ enum Command {
     Slo(slo::Arguments),
     /// Measures two targets in turns and compares them.
     Compare(compare::Arguments),
+    /// Adds up the results of load hosts that ran at the same time.
+    Merge(merge::Arguments),
     /// Lists results over time and shows which figures changed.
     History(history::Arguments),
     /// Lists the built-in scenarios.
@@ -152,6 +155,9 @@ impl ScenarioArguments {
 /// Options for servers.
 #[derive(Args)]
 struct ServerArguments {
+    /// A client.properties with the TLS and SASL settings for targets HOST:PORT. Its other settings are not used.
+    #[arg(long, short = 'F', value_name = "FILE")]
+    command_config: Option<PathBuf>,
     /// Directory with Apache Kafka's jars for the target `kafka` [default: download with Maven].
     #[arg(long, value_name = "DIR")]
     kafka_libs: Option<PathBuf>,
@@ -211,10 +217,11 @@ impl ServerArguments {
     /// Rejects options without effect: limits for a server that this program does not start, and --admin for one that it does.
     fn check(&self, targets: &[&Spec]) -> Result<(), BenchError> {
         let refuse = |what: &str| Err(BenchError::Config(what.to_string()));
-        let elsewhere = targets.iter().filter(|target| matches!(target, Spec::Address(_))).count();
+        let elsewhere = targets.iter().filter(|target| target.running_at().is_some()).count();
         match () {
             () if self.server_memory.is_some() && elsewhere > 0 => refuse("--server-memory: not possible for a running server"),
             () if self.server_cpus.is_some() && elsewhere > 0 => refuse("--server-cpus: not possible for a running server"),
+            () if self.command_config.is_some() && elsewhere == 0 => refuse("-F is for a running server: name it as the target HOST:PORT"),
             () if self.admin.is_some() && elsewhere != 1 => {
                 refuse("--admin is for one target HOST:PORT; not needed for a server that this program starts")
             }
@@ -223,7 +230,11 @@ impl ServerArguments {
     }
 
     fn prepare(&self, target: &Spec, flag: &Flag) -> Result<Server, BenchError> {
-        Server::prepare(target, &self.surroundings(flag)?)
+        let target = match (target.clone(), self.command_config.clone()) {
+            (Spec::Address(address), Some(config)) => Spec::Secured { address, config },
+            (target, _) => target,
+        };
+        Server::prepare(&target, &self.surroundings(flag)?)
     }
 }
 
@@ -238,6 +249,7 @@ pub fn main() -> ExitCode {
         Command::Run(arguments) => run::run(&arguments),
         Command::Slo(arguments) => slo::run(&arguments),
         Command::Compare(arguments) => compare::run(&arguments),
+        Command::Merge(arguments) => merge::run(&arguments),
         Command::History(arguments) => history::run(&arguments),
         Command::List { keys: false } => list(),
         Command::List { keys: true } => print(&scenario::key_table()),
@@ -343,7 +355,7 @@ fn beside(path: &Path) -> PathBuf {
 
 /// Warns before a load without a limit against a server with other users.
 fn warn_of_sharing(target: &Spec, is_bounded: bool) {
-    if let Spec::Address(address) = target
+    if let Some(address) = target.running_at()
         && !is_bounded
         && !is_loopback(address)
     {

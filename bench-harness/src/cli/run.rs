@@ -10,6 +10,7 @@ use super::{
 };
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::report::{hdr, html, omb, openmetrics, terminal};
+use crate::result::RunResult;
 use crate::{probe, run as runs, session};
 
 #[derive(Args)]
@@ -21,6 +22,13 @@ pub(super) struct Arguments {
     target: String,
     #[command(flatten)]
     server: ServerArguments,
+    #[command(flatten)]
+    outputs: Outputs,
+}
+
+// The files for a result. A doc comment would replace the help of the command.
+#[derive(Args)]
+pub(super) struct Outputs {
     /// Writes the result as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -38,9 +46,34 @@ pub(super) struct Arguments {
     openmetrics: Option<PathBuf>,
 }
 
+impl Outputs {
+    pub(super) fn paths(&self) -> [&Option<PathBuf>; 5] {
+        [&self.json, &self.html, &self.omb, &self.hdr, &self.openmetrics]
+    }
+
+    pub(super) fn check(&self) -> Result<(), BenchError> {
+        check_writable(&self.paths())
+    }
+
+    /// Prints the result and writes the files.
+    pub(super) fn write(&self, result: &RunResult) -> Result<(), BenchError> {
+        print(&terminal::run(result))?;
+        write_files(
+            &[
+                (&self.json, &|| to_json(result)),
+                (&self.html, &|| Ok(html::run(result))),
+                (&self.omb, &|| to_json(&omb::export(result))),
+                (&self.hdr, &|| hdr::log(result).map_err(|error| BenchError::host("writing an HdrHistogram log", error))),
+                (&self.openmetrics, &|| Ok(openmetrics::text(result))),
+            ],
+            result.interrupted,
+        )
+    }
+}
+
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let scenario = arguments.scenario.load()?;
-    check_writable(&[&arguments.json, &arguments.html, &arguments.omb, &arguments.hdr, &arguments.openmetrics])?;
+    arguments.outputs.check()?;
     let target = spec(&arguments.target)?;
     arguments.server.check(&[&target])?;
     warn_of_sharing(&target, is_bounded(&scenario));
@@ -58,17 +91,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         Err(BenchError::Interrupted) => runs::interrupted(&scenario, &target.to_string()),
         outcome => outcome?,
     };
-    print(&terminal::run(&result))?;
-    write_files(
-        &[
-            (&arguments.json, &|| to_json(&result)),
-            (&arguments.html, &|| Ok(html::run(&result))),
-            (&arguments.omb, &|| to_json(&omb::export(&result))),
-            (&arguments.hdr, &|| hdr::log(&result).map_err(|error| BenchError::host("writing an HdrHistogram log", error))),
-            (&arguments.openmetrics, &|| Ok(openmetrics::text(&result))),
-        ],
-        result.interrupted,
-    )?;
+    arguments.outputs.write(&result)?;
     Ok(match (result.interrupted, &result.target.died, result.verdict.valid) {
         (true, _, _) => EXIT_INTERRUPTED,
         (false, Some(_), _) => EXIT_TARGET,

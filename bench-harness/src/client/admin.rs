@@ -20,9 +20,11 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::CLIENT_ID;
+use super::login::Login;
 use super::stream::{Stream, Tls};
 use super::topology::{Node, TopicRef, Topology};
 use super::versions::Versions;
+use crate::clock::now_ns;
 use crate::interrupt::{self, Flag, LOOK};
 
 /// Time limit for a response.
@@ -43,6 +45,7 @@ const PARTITIONS_PER_REQUEST: u32 = 2_000;
 pub struct Admin {
     stream: Stream,
     tls: Option<Tls>,
+    login: Option<Box<Login>>,
     versions: Versions,
     correlation: i32,
     flag: Flag,
@@ -100,7 +103,9 @@ fn bad(what: impl Into<String>) -> io::Error {
 }
 
 fn check(what: &str, code: i16) -> io::Result<()> {
-    if code == 0 { Ok(()) } else { Err(bad(format!("{what}: {}", ErrorCode::from_code(code).name()))) }
+    let name = ErrorCode::from_code(code).name();
+    let kind = if name.ends_with("AUTHORIZATION_FAILED") { ErrorKind::PermissionDenied } else { ErrorKind::Other };
+    if code == 0 { Ok(()) } else { Err(io::Error::new(kind, format!("{what}: {name}"))) }
 }
 
 impl Admin {
@@ -116,20 +121,49 @@ impl Admin {
 
     fn connect_with(address: SocketAddr, tls: Option<&Tls>, flag: &Flag, waits: Waits) -> io::Result<Admin> {
         let (stream, tls) = (Stream::new(connect(address, flag, waits.connect)?, address, tls)?, tls.cloned());
-        let mut admin =
-            Admin { stream, tls, versions: Versions::default(), correlation: 0, flag: Arc::clone(flag), patience: waits.greeting };
+        let mut admin = Admin {
+            stream,
+            tls,
+            login: None,
+            versions: Versions::default(),
+            correlation: 0,
+            flag: Arc::clone(flag),
+            patience: waits.greeting,
+        };
         let answer: ApiVersionsResponse = admin.call_at(0, &ApiVersionsRequest::default()).map_err(|error| match error.kind() {
             ErrorKind::TimedOut => {
                 bad(format!("no response to ApiVersions within {} s: is this a Kafka listener?", waits.greeting.as_secs_f64()))
             }
-            ErrorKind::UnexpectedEof => bad("the connection was closed without a response to ApiVersions: is this a Kafka listener?"),
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
+                bad(format!("the connection was closed without a response to ApiVersions: is this a Kafka listener? {}", admin.advice()))
+            }
             _ => error,
         })?;
         admin.patience = waits.answer;
         check("ApiVersions", answer.error_code)?;
         let ranges: Vec<_> = answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
         admin.versions = Versions::choose(&ranges);
+        admin.login = admin.tls.as_ref().and_then(Tls::login);
+        admin.log_in_if_due()?;
         Ok(admin)
+    }
+
+    fn log_in_if_due(&mut self) -> io::Result<()> {
+        let Some(mut login) = self.login.take() else { return Ok(()) };
+        let mut next = login.begin_if_due(now_ns())?;
+        while let Some(request) = next {
+            next = login.take(&self.exchange(&request)?)?;
+        }
+        self.login = Some(login);
+        Ok(())
+    }
+
+    /// What to try if the server closes the connection.
+    pub fn advice(&self) -> String {
+        match &self.tls {
+            Some(access) => format!("Check that it has security.protocol={}", access.protocol()),
+            None => "If it has TLS or SASL, name a client.properties with -F".to_owned(),
+        }
     }
 
     /// The versions in use.
@@ -149,8 +183,7 @@ impl Admin {
     fn call_at<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         self.correlation += 1;
         let frame = encode(R::KEY, version, self.correlation, request)?;
-        self.write(&frame)?;
-        let mut body = self.read_frame()?;
+        let mut body = self.exchange(&frame)?;
         let header = kafka_protocol::messages::ResponseHeader::decode(&mut body, R::Response::header_version(version))
             .map_err(|e| bad(e.to_string()))?;
         if header.correlation_id != self.correlation {
@@ -161,6 +194,7 @@ impl Admin {
 
     /// Sends a whole request and returns the answer with its header.
     pub fn exchange(&mut self, request: &[u8]) -> io::Result<Bytes> {
+        self.log_in_if_due()?;
         self.write(request)?;
         self.read_frame()
     }
@@ -203,7 +237,7 @@ impl Admin {
         let mut prefix = [0; 4];
         self.fill(&mut prefix, until)?;
         let size = usize::try_from(i32::from_be_bytes(prefix)).ok().filter(|s| *s <= FRAME_BYTES_MAX);
-        let size = size.ok_or_else(|| bad("a response with an invalid size: is this a Kafka listener?"))?;
+        let size = size.ok_or_else(|| bad(format!("a response with an invalid size: is this a Kafka listener? {}", self.advice())))?;
         let mut body = Vec::new();
         // Grows with the received data, not with the announced size.
         while body.len() < size {
@@ -272,6 +306,7 @@ impl Admin {
             leaders: vec![None; topics.len() * partitions as usize],
             versions: self.versions.clone(),
             tls: self.tls.clone(),
+            hosts: before.hosts.clone(),
         };
         let ask = |n: &String| MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(n.clone()))));
         let request = MetadataRequest::default().with_topics(Some(topics.iter().map(ask).collect())).with_allow_auto_topic_creation(false);
@@ -279,6 +314,7 @@ impl Admin {
         for broker in &answer.brokers {
             let address = resolve(&format!("{}:{}", broker.host.as_str(), broker.port), &self.flag)
                 .map_err(|e| bad(format!("broker {} advertises {}:{}: {e}", *broker.node_id, broker.host.as_str(), broker.port)))?;
+            next.hosts.insert(*broker.node_id, broker.host.to_string());
             match next.nodes.iter_mut().find(|n| n.id == *broker.node_id) {
                 Some(node) => node.address = address,
                 None => next.nodes.push(Node { id: *broker.node_id, address }),
@@ -286,6 +322,9 @@ impl Admin {
         }
         for topic in &answer.topics {
             let Some(at) = topic.name.as_ref().and_then(|n| topics.iter().position(|t| t == n.as_str())) else { continue };
+            if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+                check(&format!("describing topic {}", topics[at]), topic.error_code)?;
+            }
             next.ids[at] = TopicId(*topic.topic_id.as_bytes());
             for p in topic.partitions.iter().filter(|p| (0..partitions as i32).contains(&p.partition_index)) {
                 next.leaders[at * partitions as usize + p.partition_index as usize] =

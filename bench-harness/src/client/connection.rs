@@ -6,7 +6,9 @@ use std::ops::Range;
 
 use socket2::{Domain, Protocol, Socket, Type};
 
+use super::login::Login;
 use super::stream::{Stream, Tls};
+use crate::clock::now_ns;
 
 /// Bytes of the length before each frame.
 const SIZE_PREFIX_BYTES: usize = 4;
@@ -20,6 +22,9 @@ const FRAME_BYTES_MAX: usize = 300 << 20;
 #[derive(Debug)]
 pub struct Connection {
     stream: Stream,
+    login: Option<Box<Login>>,
+    /// Requests that wait for a login: no more than may be in flight.
+    held: Vec<u8>,
     connected: bool,
     out: Vec<u8>,
     out_at: usize,
@@ -41,6 +46,8 @@ impl Connection {
         }
         Ok(Connection {
             stream: Stream::new(socket.into(), address, tls)?,
+            login: tls.and_then(Tls::login),
+            held: Vec::new(),
             connected: false,
             out: Vec::new(),
             out_at: 0,
@@ -78,6 +85,10 @@ impl Connection {
 
     /// True if everything was written.
     pub fn is_flushed(&self) -> bool {
+        self.held.is_empty() && self.is_written()
+    }
+
+    fn is_written(&self) -> bool {
         self.out_at == self.out.len() && self.stream.is_flushed()
     }
 
@@ -89,8 +100,18 @@ impl Connection {
 
     /// Sends whole requests. Data that the kernel does not accept now is buffered for [`Connection::flush`].
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let Some(login) = &mut self.login else { return self.write(bytes) };
+        let handshake = login.begin_if_due(now_ns())?;
+        if !login.is_under_way() {
+            return self.write(bytes);
+        }
+        self.held.extend_from_slice(bytes);
+        self.write(&handshake.unwrap_or_default())
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let mut at = 0;
-        while self.is_flushed() && at < bytes.len() {
+        while self.is_written() && at < bytes.len() {
             match self.stream.write(&bytes[at..]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(n) => at += n,
@@ -107,7 +128,7 @@ impl Connection {
 
     /// Writes buffered data; true if nothing is left.
     pub fn flush(&mut self) -> io::Result<bool> {
-        while !self.is_flushed() {
+        while !self.is_written() {
             let rest = &self.out[self.out_at..];
             match if rest.is_empty() { self.stream.flush().map(|()| 0) } else { self.stream.write(rest) } {
                 Ok(0) if !rest.is_empty() => return Err(ErrorKind::WriteZero.into()),
@@ -163,6 +184,16 @@ impl Connection {
 
     /// The next complete response without its size, if there is one; read it with [`Connection::frame`] before the next `fill`.
     pub fn next_frame(&mut self) -> io::Result<Option<Range<usize>>> {
+        while let Some(range) = self.split_frame()? {
+            let frame = &self.read[range.clone()];
+            let Some(login) = self.login.as_mut().filter(|login| login.awaits(frame)) else { return Ok(Some(range)) };
+            let next = login.take(frame)?.map_or_else(|| std::mem::take(&mut self.held), Vec::from);
+            self.write(&next)?;
+        }
+        Ok(None)
+    }
+
+    fn split_frame(&mut self) -> io::Result<Option<Range<usize>>> {
         let Some(prefix) = self.read[self.head..self.tail].first_chunk::<SIZE_PREFIX_BYTES>() else { return Ok(None) };
         let size = i32::from_be_bytes(*prefix);
         let Some(size) = usize::try_from(size).ok().filter(|s| *s <= FRAME_BYTES_MAX) else {

@@ -5,13 +5,16 @@
 //! | `admin` | set-up and tear-down over one blocking connection |
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
+//! | `access`, `login` | what a server with TLS or SASL needs; logging in |
 //! | `stream` | the bytes of a connection, with or without TLS |
 //! | `poll` | epoll and the clock: when a thread sleeps, spins and wakes up |
 //! | `produce`, `fetch` | the two hot APIs in place, in their last versions before the flexible ones |
 
+pub mod access;
 pub mod admin;
 pub mod connection;
 pub mod fetch;
+mod login;
 pub mod poll;
 pub mod produce;
 pub mod stream;

@@ -2,31 +2,14 @@
 
 use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
 
-use rustls::pki_types::CertificateDer;
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::ClientConnection;
 
-/// The ciphers of TLS 1.3 that can be chosen; the first is the default.
-pub const CIPHERS: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
+use super::access;
+pub use super::access::{Access as Tls, CIPHERS};
+
 /// Encrypted bytes that are read at a time; rustls by itself would read 4 KiB.
 const READ_BYTES: usize = 128 << 10;
-
-/// How a server with TLS is reached.
-#[derive(Clone, Debug)]
-pub struct Tls(Arc<ClientConfig>);
-
-impl Tls {
-    /// Trusts one certificate and offers one of [`CIPHERS`], so that every server uses the same.
-    pub fn new(certificate: CertificateDer<'static>, cipher: &str) -> Result<Tls, rustls::Error> {
-        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
-        provider.cipher_suites.retain(|suite| suite.suite().as_str().is_some_and(|name| name.replace("TLS13_", "TLS_") == cipher));
-        let mut roots = RootCertStore::empty();
-        roots.add(certificate)?;
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&[&rustls::version::TLS13])?;
-        Ok(Tls(Arc::new(builder.with_root_certificates(roots).with_no_client_auth())))
-    }
-}
 
 /// A socket that may still be connecting.
 #[derive(Debug)]
@@ -38,8 +21,9 @@ pub struct Stream {
 impl Stream {
     /// Sends nothing yet.
     pub fn new(socket: TcpStream, address: SocketAddr, tls: Option<&Tls>) -> io::Result<Stream> {
-        let Some(Tls(config)) = tls else { return Ok(Stream { socket: BufReader::with_capacity(0, socket), tls: None }) };
-        let mut tls = ClientConnection::new(Arc::clone(config), address.ip().into()).map_err(io::Error::other)?;
+        let Some(mut tls) = tls.map_or(Ok(None), |access| access.session(address))? else {
+            return Ok(Stream { socket: BufReader::with_capacity(0, socket), tls: None });
+        };
         // `write` takes nothing while records wait, and no more requests are written than may be in flight.
         tls.set_buffer_limit(None);
         Ok(Stream { socket: BufReader::with_capacity(READ_BYTES, socket), tls: Some(Box::new(tls)) })
@@ -71,7 +55,7 @@ impl Stream {
             other => return other.map(Some),
         }
         tls.read_tls(&mut self.socket)?;
-        tls.process_new_packets().map_err(|error| io::Error::new(ErrorKind::InvalidData, format!("TLS: {error}")))?;
+        tls.process_new_packets().map_err(|error| access::failure(&error))?;
         self.push().map(|()| None)
     }
 }

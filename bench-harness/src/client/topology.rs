@@ -1,5 +1,6 @@
 //! `Topology`: the topics of a run and the leaders of their partitions. Replaced as a whole by changes; nodes keep their index.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use coreline_wire::TopicId;
@@ -43,11 +44,18 @@ pub struct Topology {
     pub leaders: Vec<Option<u16>>,
     /// API versions.
     pub versions: Versions,
-    /// How the nodes are reached, if they have TLS.
+    /// How the nodes are reached, if they have TLS or SASL.
     pub tls: Option<Tls>,
+    /// The advertised host of each node, by its id.
+    pub hosts: BTreeMap<i32, String>,
 }
 
 impl Topology {
+    /// How one node is reached, if it has TLS or SASL.
+    pub fn access(&self, node: &Node) -> Option<Tls> {
+        self.tls.as_ref().map(|access| self.hosts.get(&node.id).map_or_else(|| access.clone(), |host| access.to(host)))
+    }
+
     /// All partitions.
     pub fn count(&self) -> u32 {
         self.topics.len() as u32 * self.partitions

@@ -141,7 +141,8 @@ fn list(dir: &Path, depth: usize, out: &mut Vec<PathBuf>, skipped: &mut Vec<(Str
     Ok(())
 }
 
-fn read_one(path: &Path) -> Result<Read, String> {
+/// The JSON of a result of any command.
+pub(crate) fn document(path: &Path) -> Result<Value, String> {
     let meta = fs::metadata(path).map_err(|error| error.to_string())?;
     if !meta.is_file() || meta.len() > FILE_BYTES_MAX as u64 {
         return Err(format!("not a file, or larger than {FILE_BYTES_MAX} bytes"));
@@ -149,12 +150,16 @@ fn read_one(path: &Path) -> Result<Read, String> {
     // Output redirected on Windows may be in UTF-16.
     let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
     let value: Value = serde_json::from_str(&text).map_err(|error| format!("no JSON: {error}"))?;
-    let has = |name: &str| value.get(name).is_some();
     match value.get("schema").and_then(Value::as_u64) {
-        Some(schema) if schema == u64::from(SCHEMA) => {}
-        Some(schema) => return Err(format!("schema {schema} is not supported, only {SCHEMA}")),
-        None => return Err("not a result of run, compare or slo".into()),
+        Some(schema) if schema == u64::from(SCHEMA) => Ok(value),
+        Some(schema) => Err(format!("schema {schema} is not supported, only {SCHEMA}")),
+        None => Err("not a result of run, compare or slo".into()),
     }
+}
+
+fn read_one(path: &Path) -> Result<Read, String> {
+    let value = document(path)?;
+    let has = |name: &str| value.get(name).is_some();
     let file = path.display().to_string();
     let broken = |error: serde_json::Error| format!("not a result that this program can read: {error}");
     match () {

@@ -53,6 +53,8 @@ enum State {
 pub struct Membership {
     link: Link,
     address: SocketAddr,
+    /// How many nodes after that at `address` it has gone on, because one was down or not the coordinator.
+    hops: usize,
     group: String,
     state: State,
     member_id: StrBytes,
@@ -81,6 +83,7 @@ impl Membership {
         Membership {
             link: Link::new(token),
             address,
+            hops: 0,
             group: group.to_string(),
             state: State::Outside,
             member_id: StrBytes::default(),
@@ -118,8 +121,12 @@ impl Membership {
     pub(super) fn pump(set: &mut ReaderSet, m: usize, c: &mut Context<'_>) -> u64 {
         let session_timeout = set.config.session_timeout_ms as i32;
         let Some(group) = set.members[m].group.as_mut().filter(|g| g.state != State::Away) else { return u64::MAX };
-        let address = group.address;
-        group.link.open(address, c);
+        if group.link.ready().is_none() {
+            let (nodes, was_trying) = (&c.topology.nodes, group.link.is_open());
+            let first = nodes.iter().position(|node| node.address == group.address).unwrap_or(0);
+            group.link.open_to(&nodes[(first + group.hops) % nodes.len()], c);
+            group.hops += usize::from(was_trying && !group.link.is_open());
+        }
         if group.link.ready().is_none() {
             return group.link.wake_ns();
         }
@@ -228,6 +235,7 @@ impl Membership {
     fn disconnect(set: &mut ReaderSet, m: usize, kind: &'static str, c: &mut Context<'_>) {
         if let Some(group) = &mut set.members[m].group {
             group.link.close(kind, c);
+            group.hops += 1;
             group.in_flight.clear();
             if group.state != State::Away {
                 group.state = State::Outside;
@@ -360,6 +368,7 @@ impl Membership {
             // Normal for a group member.
             ErrorCode::RebalanceInProgress => Self::rejoin(set, m, true, c),
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => Self::rejoin(set, m, false, c),
+            ErrorCode::NotCoordinator if c.topology.nodes.len() > 1 => Self::disconnect(set, m, "", c),
             code => {
                 c.cells.error(code.name());
                 Self::rejoin(set, m, true, c);

@@ -52,7 +52,7 @@ impl IdleSet {
             let (link, greeting) = &mut self.links[i];
             if *greeting == Greeting::Closed && c.now >= link.wake_ns() {
                 // Distributed over the brokers.
-                link.open(c.topology.nodes[i % c.topology.nodes.len()].address, c);
+                link.open_to(&c.topology.nodes[i % c.topology.nodes.len()], c);
                 if link.is_open() {
                     *greeting = Greeting::Opening;
                     self.opening += 1;

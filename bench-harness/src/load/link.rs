@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use super::shared::Context;
 use crate::client::connection::Connection;
+use crate::client::topology::Node;
 
 /// Nanoseconds between two attempts to connect.
 const RETRY_NS: u64 = 20_000_000;
@@ -29,6 +30,11 @@ impl Link {
 
     /// Opens the connection if there is none and the next attempt is due. Counts errors.
     pub fn open(&mut self, address: SocketAddr, c: &mut Context<'_>) {
+        self.open_to(&Node { id: -1, address }, c);
+    }
+
+    /// The same for a node of the topology, whose certificate has to have its advertised host.
+    pub fn open_to(&mut self, node: &Node, c: &mut Context<'_>) {
         if let Some(connection) = &self.connection {
             if !connection.is_connected() && c.now >= self.at_ns + CONNECT_NS {
                 self.close("connect", c);
@@ -39,7 +45,7 @@ impl Link {
             return;
         }
         self.at_ns = c.now;
-        let opened = Connection::open(address, c.topology.tls.as_ref());
+        let opened = Connection::open(node.address, c.topology.access(node).as_ref());
         match opened.and_then(|connection| c.poll.watch(connection.socket(), self.token).map(|()| connection)) {
             Ok(connection) => self.connection = Some(connection),
             Err(_) => self.close("connect", c),

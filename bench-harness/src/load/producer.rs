@@ -148,7 +148,7 @@ impl Producer {
         self.take_due(end, c);
         self.closing = self.records_left == 0 || c.now >= end;
         for lane in 0..self.lanes.len() {
-            self.lanes[lane].link.open(c.topology.nodes[lane].address, c);
+            self.lanes[lane].link.open_to(&c.topology.nodes[lane], c);
             self.send_lane(lane, c);
         }
         self.wake_ns = self.next_wake(end, c);

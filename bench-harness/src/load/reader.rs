@@ -265,7 +265,7 @@ impl ReaderSet {
         if l.parts.is_empty() {
             return;
         }
-        l.link.open(c.topology.nodes[lane].address, c);
+        l.link.open_to(&c.topology.nodes[lane], c);
         if !l.link.can_write() || l.in_flight.is_some() || c.now < l.backoff_ns {
             return;
         }

@@ -13,7 +13,7 @@ use super::timeline::Timeline;
 use super::{Progress, SecondSeen};
 use crate::client::admin::Admin;
 use crate::client::topology::Topology;
-use crate::clock::{now_ns, own_cpu_seconds};
+use crate::clock::{now_ns, own_cpu_seconds, unix_ms};
 use crate::cost::{HostCounts, steal_ticks};
 use crate::cpus;
 use crate::error::BenchError;
@@ -40,6 +40,7 @@ const LEAD_NS: u64 = 100_000_000;
 pub(super) struct Outcome {
     pub(super) reports: Vec<Report>,
     pub(super) timeline: Timeline,
+    pub(super) schedule_unix_ms: Option<i64>,
     pub(super) phases: Vec<Phase>,
     /// First second of the measured phase and the one after its last.
     pub(super) measured: (u32, u32),
@@ -178,6 +179,7 @@ impl<'a> Conductor<'a> {
         }
         self.out.sieve.reading(steal_ticks(&self.plan.scenario.generator.cpus));
         self.shared.start_at(now_ns() + LEAD_NS);
+        self.out.schedule_unix_ms = Some(unix_ms() + (LEAD_NS / 1_000_000) as i64);
         self.shared.answered_ns.store(now_ns() + LEAD_NS, Ordering::Relaxed);
         Ok(())
     }
@@ -248,7 +250,7 @@ impl<'a> Conductor<'a> {
     fn refresh(&mut self) {
         let (before, _) = self.shared.topology();
         for node in &before.nodes {
-            let Ok(mut admin) = Admin::connect(node.address, before.tls.as_ref(), self.flag) else { continue };
+            let Ok(mut admin) = Admin::connect(node.address, before.access(node).as_ref(), self.flag) else { continue };
             if let Ok(Some(next)) = admin.topology(&before.topics, before.partitions, &before)
                 // New brokers would need new connections; the run uses only the brokers from its beginning.
                 && next.nodes.len() == before.nodes.len()

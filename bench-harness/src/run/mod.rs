@@ -323,6 +323,7 @@ fn compose(scenario: &Scenario, plan: &Plan, outcome: &mut Outcome, preload: Vec
         durability: verdict::durability(scenario),
         interrupted: outcome.interrupted,
         verdict,
+        schedule_unix_ms: outcome.schedule_unix_ms,
         phases: outcome.phases.clone(),
         measured,
         timeline: outcome.timeline.windows(scenario.window_s),

@@ -55,13 +55,18 @@ pub(super) fn connect(target: &mut dyn Target, flag: &Flag) -> Result<(Admin, So
 }
 
 /// Whether the target has responded too long with something else than the Kafka protocol. `Admin` has its own error for such responses; a
-/// missing listener is a system error. A failed TLS handshake is final.
+/// missing listener is a system error.
 fn is_no_kafka(error: &std::io::Error, since: &mut Option<Instant>) -> bool {
     if error.kind() != std::io::ErrorKind::Other {
         *since = None;
-        return error.kind() == std::io::ErrorKind::InvalidData;
+        return is_final(error);
     }
     since.get_or_insert_with(Instant::now).elapsed() > NO_KAFKA_WAIT
+}
+
+/// Waiting mends neither a failed TLS handshake, nor a refused login, nor missing rights.
+fn is_final(error: &std::io::Error) -> bool {
+    matches!(error.kind(), std::io::ErrorKind::InvalidData | std::io::ErrorKind::PermissionDenied)
 }
 
 /// Creates the topics of a run and waits until every partition has a leader. Each name is added to `created` before its request, so that
@@ -78,7 +83,12 @@ pub(super) fn create_topics(
     let t = &scenario.topic;
     let topics: Vec<String> = (0..t.count).map(|i| format!("coreline-bench-{run_id:08x}-{i}")).collect();
     created.extend_from_slice(&topics);
-    admin.create_topics(&topics, t.partitions, t.replication, &t.config).map_err(fail)?;
+    admin.create_topics(&topics, t.partitions, t.replication, &t.config).map_err(|e| match e.kind() {
+        std::io::ErrorKind::UnexpectedEof | std::io::ErrorKind::ConnectionReset => {
+            failed(name, flag, format!("the server closed the connection at the first request. {}", admin.advice()))
+        }
+        _ => fail(e),
+    })?;
     if scenario.background.partitions > 0 {
         let idle = format!("coreline-bench-{run_id:08x}-background");
         created.push(idle.clone());
@@ -102,7 +112,9 @@ pub(super) fn offsets(topology: &Topology, which: i64, flag: &Flag) -> std::io::
     let mut out = vec![0; topology.count() as usize];
     for (i, node) in topology.nodes.iter().enumerate() {
         if topology.leaders.contains(&Some(i as u16)) {
-            Admin::connect(node.address, topology.tls.as_ref(), flag)?.offsets(topology, i as u16, which, &mut out)?;
+            let named = |e: std::io::Error| std::io::Error::new(e.kind(), format!("broker {} at {}: {e}", node.id, node.address));
+            let mut admin = Admin::connect(node.address, topology.access(node).as_ref(), flag).map_err(named)?;
+            admin.offsets(topology, i as u16, which, &mut out)?;
         }
     }
     Ok(out)
@@ -114,7 +126,7 @@ pub(super) fn offsets_patiently(topology: &Topology, which: i64, name: &str, fla
     loop {
         match offsets(topology, which, flag) {
             Ok(offsets) => return Ok(offsets),
-            Err(e) if begun.elapsed() > OFFSETS_WAIT => return Err(failed(name, flag, e)),
+            Err(e) if begun.elapsed() > OFFSETS_WAIT || is_final(&e) => return Err(failed(name, flag, e)),
             Err(_) => pause(PAUSE, flag)?,
         }
     }
@@ -134,7 +146,7 @@ pub(super) fn coordinators(
         let address = loop {
             match admin.coordinator(&group_name(run_id, &consumers.name, 0)) {
                 Ok(address) => break address,
-                Err(e) if begun.elapsed() > LEADER_WAIT => return Err(failed(name, flag, e)),
+                Err(e) if begun.elapsed() > LEADER_WAIT || is_final(&e) => return Err(failed(name, flag, e)),
                 Err(_) => pause(PAUSE, flag)?,
             }
         };

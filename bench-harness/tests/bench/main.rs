@@ -10,5 +10,6 @@ mod interrupt;
 mod planted;
 mod schema;
 mod schema_check;
+mod secured;
 mod surface;
 mod tls;

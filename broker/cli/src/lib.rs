@@ -6,6 +6,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `remote`, `profile`, `client_config` | the selected cluster and the client settings |
+//! | `access` | TLS and SASL of those settings, for the load tester |
 //! | `out`, `failure` | output and errors |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
 //! | `template/`, `record_json`, `console_property` | parsing and printing of records and their formats |
@@ -17,6 +18,7 @@
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
+pub mod access;
 mod acl;
 mod client;
 mod client_config;

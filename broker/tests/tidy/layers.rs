@@ -19,7 +19,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("coordinator", &["wire", "text", "metadata"]),
     ("cli", &["wire", "text", "auth", "tuning"]),
     ("broker", &["wire", "text", "auth", "tuning", "reactor", "storage", "metadata", "controller", "coordinator", "cli"]),
-    ("bench-harness", &["wire", "text", "tuning"]),
+    ("bench-harness", &["wire", "text", "tuning", "cli"]),
     ("testkit", &["wire", "storage"]),
 ];
 

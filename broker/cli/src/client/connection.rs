@@ -109,8 +109,8 @@ impl Connection {
         let began = Instant::now();
         self.login_due = None;
         // Half of a login is of no use: without its stream the connection fails, and is opened again.
-        let lifetime = log_in(self, &sasl, wait).inspect_err(|_| self.stream.close())?;
-        self.login_due = lifetime.and_then(|lifetime| began.checked_add(lifetime / 4 * 3));
+        let again_after = log_in(self, sasl, wait).inspect_err(|_| self.stream.close())?;
+        self.login_due = again_after.and_then(|after| began.checked_add(after));
         (self.waiting, self.early) = kept;
         Ok(())
     }

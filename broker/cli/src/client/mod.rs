@@ -9,7 +9,7 @@
 //! | `address`, `versions`, `backoff` | decisions without I/O: parsing addresses, choosing versions, retry delays |
 //! | `stop` | interruption by a signal |
 //! | `security`, `stream` | the settings of TLS; a socket with or without it |
-//! | `sasl`, `login` | the settings of SASL; logging in |
+//! | `sasl`, `dialogue`, `login` | the settings of SASL; its messages; logging in |
 //! | `connection` | one socket: requests and responses |
 //! | `cluster` | all connections: routing and retries |
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
@@ -24,6 +24,7 @@ pub(crate) mod assign;
 mod backoff;
 pub(crate) mod cluster;
 mod connection;
+pub(crate) mod dialogue;
 mod error;
 pub(crate) mod fetch;
 pub(crate) mod group_survey;

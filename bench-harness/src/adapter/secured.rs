@@ -1,0 +1,63 @@
+//! `Secured`: a running server that is reached as a `client.properties` says.
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use coreline_cli::access::Protection;
+
+use crate::client::access::Access;
+use crate::error::BenchError;
+use crate::target::{Address, Target};
+
+/// An address with TLS or SASL.
+#[derive(Clone, Debug)]
+pub struct Secured {
+    address: Address,
+    access: Access,
+}
+
+impl Secured {
+    /// Reads the settings, and warns of unknown ones.
+    pub(super) fn prepare(address: &str, config: &Path) -> Result<Secured, BenchError> {
+        let (protection, warning) = Protection::read(config).map_err(BenchError::Config)?;
+        if let Some(warning) = warning {
+            let _ = writeln!(io::stderr(), "coreline-bench: {warning}");
+        }
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        Ok(Secured { address: Address(address.to_owned()), access: Access::from(protection).to(host) })
+    }
+}
+
+impl Target for Secured {
+    fn name(&self) -> String {
+        format!("{}://{}", self.access.protocol(), self.address.0)
+    }
+
+    fn bootstrap(&self) -> String {
+        self.address.bootstrap()
+    }
+
+    fn tls(&self) -> Option<&Access> {
+        Some(&self.access)
+    }
+
+    fn pid(&self) -> Option<u32> {
+        None
+    }
+
+    fn start(&mut self) -> Result<(), BenchError> {
+        self.address.start()
+    }
+
+    fn stop(&mut self) -> Result<(), BenchError> {
+        self.address.stop()
+    }
+
+    fn kill(&mut self) -> Result<(), BenchError> {
+        self.address.kill()
+    }
+
+    fn wipe(&mut self) -> Result<(), BenchError> {
+        self.address.wipe()
+    }
+}

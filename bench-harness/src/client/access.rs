@@ -1,0 +1,82 @@
+//! `Access`: how a server with TLS or SASL is reached.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use coreline_cli::access::Protection;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error, RootCertStore};
+
+use super::login::Login;
+
+/// The ciphers of TLS 1.3 that can be chosen; the first is the default.
+pub const CIPHERS: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
+
+/// TLS, a login, or both.
+#[derive(Clone, Debug)]
+pub struct Access {
+    protection: Protection,
+    /// The name that the certificate must have; without one, the address. A proxy may also choose the broker by it.
+    host: Option<String>,
+}
+
+impl Access {
+    /// Trusts one certificate and offers one of [`CIPHERS`], so that every server uses the same.
+    pub fn new(certificate: CertificateDer<'static>, cipher: &str) -> Result<Access, Error> {
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+        provider.cipher_suites.retain(|suite| suite.suite().as_str().is_some_and(|name| name.replace("TLS13_", "TLS_") == cipher));
+        let mut roots = RootCertStore::empty();
+        roots.add(certificate)?;
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&[&rustls::version::TLS13])?;
+        Ok(Protection { tls: Some(Arc::new(builder.with_root_certificates(roots).with_no_client_auth())), login: None }.into())
+    }
+
+    /// The same for the broker with this host name.
+    #[must_use]
+    pub fn to(&self, host: &str) -> Access {
+        Access { protection: self.protection.clone(), host: Some(host.trim_matches(['[', ']']).to_owned()) }
+    }
+
+    /// Its `security.protocol`.
+    pub fn protocol(&self) -> &'static str {
+        match (&self.protection.login, &self.protection.tls) {
+            (None, None) => "PLAINTEXT",
+            (None, Some(_)) => "SSL",
+            (Some(_), None) => "SASL_PLAINTEXT",
+            (Some(_), Some(_)) => "SASL_SSL",
+        }
+    }
+
+    /// The TLS of a new connection, if it has any.
+    pub(super) fn session(&self, address: SocketAddr) -> io::Result<Option<ClientConnection>> {
+        let Some(config) = &self.protection.tls else { return Ok(None) };
+        let name = self.host.as_ref().map_or(Ok(address.ip().into()), |host| {
+            let unfit = |_| io::Error::new(ErrorKind::InvalidData, format!("TLS: a certificate cannot name the host {host:?}"));
+            ServerName::try_from(host.clone()).map_err(unfit)
+        })?;
+        ClientConnection::new(Arc::clone(config), name).map(Some).map_err(io::Error::other)
+    }
+
+    /// The logins of a new connection, if it has any.
+    pub(super) fn login(&self) -> Option<Box<Login>> {
+        self.protection.login.clone().map(|dialogue| Box::new(Login::new(dialogue)))
+    }
+}
+
+impl From<Protection> for Access {
+    fn from(protection: Protection) -> Access {
+        Access { protection, host: None }
+    }
+}
+
+/// An error of TLS, with the setting that mends it.
+pub(super) fn failure(error: &Error) -> io::Error {
+    let advice = match error {
+        Error::InvalidCertificate(CertificateError::UnknownIssuer) => "; name its authority in ssl.truststore.location",
+        Error::AlertReceived(AlertDescription::CertificateRequired) => "; name your certificate in ssl.keystore.location",
+        Error::InvalidMessage(_) => "; does this listener have TLS?",
+        _ => "",
+    };
+    io::Error::new(ErrorKind::InvalidData, format!("TLS: {error}{advice}"))
+}

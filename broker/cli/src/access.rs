@@ -1,0 +1,32 @@
+//! TLS and SASL of a `client.properties`, for a program that has its own connections, such as the load tester.
+
+use std::path::Path;
+use std::sync::Arc;
+
+pub use crate::client::dialogue::{Dialogue, Step};
+use crate::client::sasl::names_user;
+use crate::client::security::{PROTOCOL, Security};
+use crate::client_config::ClientConfig;
+
+/// What a file of client settings asks of each connection.
+#[derive(Clone, Debug, Default)]
+pub struct Protection {
+    /// Set for SSL and SASL_SSL.
+    pub tls: Option<Arc<rustls::ClientConfig>>,
+    /// Set for SASL_PLAINTEXT and SASL_SSL.
+    pub login: Option<Dialogue>,
+}
+
+impl Protection {
+    /// Reads the file and those that it names. Also returns a warning about unknown settings.
+    pub fn read(path: &Path) -> Result<(Protection, Option<String>), String> {
+        let (config, warning) = ClientConfig::read(Some(path), &[]).map_err(|failure| failure.sentence().unwrap_or_default().to_owned())?;
+        let mut properties = config.security().clone();
+        if properties.get(PROTOCOL).is_none() && names_user(&properties, false) {
+            properties.0.insert(PROTOCOL.into(), "SASL_PLAINTEXT".into());
+        }
+        // The caller has no option -X.
+        let security = Security::new(&properties).map_err(|why| format!("{}: {}", path.display(), why.replace("with -X ", "with ")))?;
+        Ok((Protection { tls: security.tls, login: security.sasl.map(Dialogue::new) }, warning))
+    }
+}
