@@ -10,6 +10,7 @@
 //! | [`result`](mod@result), [`latency`], [`merge`] | the result of a run; histograms; the sum of several load hosts |
 //! | [`target`] | the interface of a server under test |
 //! | [`adapter`] | servers that this program starts |
+//! | [`floor`] | a server that stores nothing, and the distance from it |
 //! | [`cost`], [`stages`], [`probe`] | cost for server and host; stages of slow requests; the host and its disk |
 //! | [`session`] | one run with these measurements |
 //! | [`objective`], [`stats`], [`history`] | objectives; ratios with intervals; results over time |
@@ -25,6 +26,7 @@ pub mod cpus;
 pub mod delivery;
 pub mod error;
 pub mod figures;
+pub mod floor;
 pub mod history;
 pub mod interrupt;
 pub mod latency;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::floor::distance::{Distance, Limit};
 use crate::latency::Latency;
 use crate::quiet::Quiet;
 
@@ -68,6 +69,12 @@ pub struct RunResult {
     pub host: Option<serde_json::Value>,
     /// Disk probe before and after.
     pub disk: Option<serde_json::Value>,
+    /// What held the run back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<Limit>,
+    /// The same load on the floor, with `run --floor`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floor: Vec<Distance>,
 }
 
 /// The server as the harness saw it.

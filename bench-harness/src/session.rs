@@ -7,8 +7,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::adapter::{Server, Watch};
-use crate::cost::{Moment, ServerCost, SyscallCounter};
+use crate::cost::{HostCounts, Moment, ServerCost, SyscallCounter};
 use crate::error::BenchError;
+use crate::floor::distance::Limit;
 use crate::interrupt::{self, Flag};
 use crate::probe::{self, DiskProbes};
 use crate::result::RunResult;
@@ -67,6 +68,7 @@ pub fn run_fresh(
     }
     let after = if interrupt::is_raised(flag) { None } else { probe(progress) };
     result.disk = before.and_then(|before| json(&DiskProbes { before, after }));
+    result.limit = Limit::of(&result, HostCounts::read().cpus());
     result.host = Some(probe::host());
     result.tool_sha256 = probe::own_sha256();
     Ok(result)

@@ -127,6 +127,10 @@ impl Local {
             Spec::Kafka { libs, settings, heap, durable } => cluster::recipe(settings, &place, cluster::kafka, |settings, place| {
                 kafka::recipe(libs.as_deref().or(around.kafka_libs.as_deref()), settings, heap, *durable, place, &around.flag)
             })?,
+            Spec::Floor => {
+                let argv = vec![around.program.display().to_string(), "floor".into(), "--listen".into(), bootstrap.clone()];
+                Recipe { argv, sha256: probe::own_sha256(), ..Recipe::default() }
+            }
             Spec::Command { command, address } => {
                 bootstrap = address.clone().unwrap_or(bootstrap);
                 shell(command, &place, &around.flag)

@@ -28,6 +28,8 @@ pub enum Spec {
         /// Flushes every append.
         durable: bool,
     },
+    /// This program's own server, which stores nothing.
+    Floor,
     /// A command that starts a server.
     Command {
         /// For `/bin/sh -c`, with `{port}` and `{dir}` in it.
@@ -91,6 +93,7 @@ impl Spec {
                 Some((name, _)) => Err(fail(format!("`{name}` is not a setting; settings are KEY=VALUE"))),
                 None => Ok(Spec::Coreline { path, settings: with_values(options) }),
             },
+            "floor" if text == kind => Ok(Spec::Floor),
             "kafka" => kafka(path, options).map_err(fail),
             _ if options.is_empty() => address(text).map(Spec::Address).map_err(fail),
             _ if options.iter().all(|(other, _)| address(other).is_ok()) => Err(fail("name one broker; it tells of the others".into())),
@@ -194,6 +197,7 @@ impl fmt::Display for Spec {
                 all.extend(settings.iter().map(|(k, v)| format!("{k}={v}")));
                 ("kafka".into(), all)
             }
+            Spec::Floor => ("floor".into(), Vec::new()),
             Spec::Command { command, .. } => (format!("cmd:{}", command.chars().take(40).collect::<String>()), Vec::new()),
             Spec::Address(address) => (address.clone(), Vec::new()),
             Spec::Secured { address, config } => (address.clone(), vec![format!("config={}", config.display())]),

@@ -50,6 +50,12 @@ enum Command {
     Merge(merge::Arguments),
     /// Lists results over time and shows which figures changed.
     History(history::Arguments),
+    /// Runs a server that stores nothing: the floor for any client.
+    Floor {
+        /// Where it listens. Anybody who reaches it can use it.
+        #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
+        listen: String,
+    },
     /// Lists the built-in scenarios.
     List {
         /// List the keys of scenario files.
@@ -251,6 +257,7 @@ pub fn main() -> ExitCode {
         Command::Compare(arguments) => compare::run(&arguments),
         Command::Merge(arguments) => merge::run(&arguments),
         Command::History(arguments) => history::run(&arguments),
+        Command::Floor { listen } => floor(&listen),
         Command::List { keys: false } => list(),
         Command::List { keys: true } => print(&scenario::key_table()),
         Command::Host(arguments) => host(&arguments),
@@ -275,6 +282,13 @@ pub fn main() -> ExitCode {
             ExitCode::from(error.exit_code())
         }
     }
+}
+
+fn floor(listen: &str) -> Result<u8, BenchError> {
+    let failed = |error| BenchError::host(format!("--listen {listen}"), error);
+    let listener = std::net::TcpListener::bind(listen).map_err(failed)?;
+    print(&format!("listening on {}; records are acknowledged and thrown away\n", listener.local_addr().map_err(failed)?))?;
+    match crate::floor::serve(&listener).map_err(failed)? {}
 }
 
 fn list() -> Result<u8, BenchError> {

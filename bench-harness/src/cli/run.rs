@@ -8,18 +8,26 @@ use super::progress::Live;
 use super::{
     ScenarioArguments, ServerArguments, check_writable, interrupt, is_bounded, print, spec, to_json, warn_of_sharing, write_files,
 };
+use crate::adapter::Spec;
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
+use crate::floor::distance::distances;
+use crate::interrupt::Flag;
 use crate::report::{hdr, html, omb, openmetrics, terminal};
 use crate::result::RunResult;
+use crate::scenario::Scenario;
+use crate::session::Around;
 use crate::{probe, run as runs, session};
 
 #[derive(Args)]
 pub(super) struct Arguments {
     #[command(flatten)]
     scenario: ScenarioArguments,
-    /// The server: `coreline[:PATH]`, `kafka[:DIR]`, `cmd:COMMAND` or `HOST:PORT`; see README.md.
+    /// The server: `coreline[:PATH]`, `kafka[:DIR]`, `floor`, `cmd:COMMAND` or `HOST:PORT`; see README.md.
     #[arg(long, default_value = "coreline")]
     target: String,
+    /// Repeats the load on a server that stores nothing, and shows how many times worse the target is.
+    #[arg(long)]
+    floor: bool,
     #[command(flatten)]
     server: ServerArguments,
     #[command(flatten)]
@@ -71,11 +79,25 @@ impl Outputs {
     }
 }
 
+fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &Flag, live: &mut Live) -> Result<RunResult, BenchError> {
+    scenario.preload.iter_mut().for_each(|preload| preload.drop_caches = false);
+    let around = Around { probe: None, ..server.around() };
+    let result = session::run_fresh(&scenario, &mut server.prepare(&Spec::Floor, flag)?, &around, flag, &mut |event| live.show(&event))?;
+    match &result.target.died {
+        _ if result.interrupted => Err(BenchError::Interrupted),
+        Some(why) => Err(BenchError::target("floor", why.clone())),
+        None => Ok(result),
+    }
+}
+
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let scenario = arguments.scenario.load()?;
     arguments.outputs.check()?;
     let target = spec(&arguments.target)?;
     arguments.server.check(&[&target])?;
+    if (arguments.floor || target == Spec::Floor) && (scenario.restart.is_some() || scenario.start_up.is_some()) {
+        return Err(BenchError::Config(format!("{} restarts the server, and the floor forgets its topics", scenario.name)));
+    }
     warn_of_sharing(&target, is_bounded(&scenario));
     let flag = interrupt()?;
     // Read now, so that it delays neither the measurement nor the end.
@@ -87,10 +109,18 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         session::run_fresh(&scenario, server.insert(prepared), &arguments.server.around(), &flag, &mut |event| live.show(&event))
     });
     live.end();
-    let result = match outcome {
+    let mut result = match outcome {
         Err(BenchError::Interrupted) => runs::interrupted(&scenario, &target.to_string()),
         outcome => outcome?,
     };
+    if arguments.floor && !result.interrupted {
+        live.line("target floor");
+        match on_floor(scenario, &arguments.server, &flag, &mut live) {
+            Ok(floor) => result.floor = distances(&result, &floor),
+            Err(error) => result.verdict.notes.push(format!("the floor was not measured: {error}")),
+        }
+        live.end();
+    }
     arguments.outputs.write(&result)?;
     Ok(match (result.interrupted, &result.target.died, result.verdict.valid) {
         (true, _, _) => EXIT_INTERRUPTED,

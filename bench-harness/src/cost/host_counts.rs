@@ -40,6 +40,11 @@ impl HostCounts {
         HostCounts { cpus: cpu_count(&stat), idle_us, steal_us, pressure_us: ["cpu", "io", "memory"].map(pressure) }
     }
 
+    /// CPUs that are online.
+    pub fn cpus(&self) -> usize {
+        self.cpus
+    }
+
     /// The difference to `before`, `seconds` ago.
     pub fn since(&self, before: &HostCounts, seconds: f64) -> HostLoad {
         let spent = |now: Option<u64>, then: Option<u64>| Some(now?.saturating_sub(then?) as f64 / 1e6);

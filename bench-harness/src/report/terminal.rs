@@ -79,6 +79,12 @@ pub fn run(result: &RunResult) -> String {
     if let Some(disk) = result.disk.clone().and_then(|value| serde_json::from_value::<DiskProbes>(value).ok()) {
         disk_line(&mut out, &disk);
     }
+    if let Some(limit) = &result.limit {
+        let _ = writeln!(out, "limit       {}", limit.line());
+    }
+    for distance in &result.floor {
+        let _ = writeln!(out, "floor       {}: {}, distance {:.2}", distance.figure, number(distance.floor), distance.times);
+    }
     verdict(&mut out, result);
     out
 }

@@ -6,6 +6,7 @@ mod browser;
 mod command;
 mod engine;
 mod fake;
+mod floor;
 mod interrupt;
 mod planted;
 mod schema;

@@ -1,0 +1,171 @@
+//! `Client`: one connection of the floor. It reads no further while a fetch waits or an answer is not sent.
+
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::net::TcpStream;
+use std::ops::Range;
+
+use bytes::{Buf, Bytes, BytesMut};
+use coreline_wire::ApiKey;
+use coreline_wire::header::{decode_request, encode_response_header};
+use coreline_wire::message::{Chunk, FetchRequest, ProduceRequest};
+
+use super::records::Topics;
+use super::{control, invalid};
+
+/// The buffer doubles from the first size to the second while reads fill it, and further only for one large request.
+const READ_BYTES: (usize, usize) = (4 << 10, 1 << 20);
+/// A larger request ends the connection.
+const REQUEST_BYTES_MAX: usize = 100 << 20;
+/// Pieces in one write: Linux takes no more. With so many unsent, requests wait.
+const PIECES_MAX: usize = 1024;
+
+pub(super) struct Client {
+    socket: TcpStream,
+    pub(super) is_readable: bool,
+    /// No request keeps a part of it, so it is used again.
+    input: Bytes,
+    unread: Range<usize>,
+    output: VecDeque<Bytes>,
+    fetch: Option<Waiting>,
+}
+
+struct Waiting {
+    request: FetchRequest,
+    version: i16,
+    header: BytesMut,
+    until_ns: u64,
+    /// The count of batches at its last look.
+    seen: Option<u64>,
+}
+
+impl Client {
+    pub(super) fn new(socket: TcpStream) -> io::Result<Client> {
+        socket.set_nonblocking(true)?;
+        socket.set_nodelay(true)?;
+        Ok(Client { socket, is_readable: false, input: Bytes::new(), unread: 0..0, output: VecDeque::new(), fetch: None })
+    }
+
+    pub(super) fn waits_until_ns(&self) -> Option<u64> {
+        self.fetch.as_ref().map(|fetch| fetch.until_ns)
+    }
+
+    pub(super) fn has_missed(&self, topics: &Topics) -> bool {
+        self.fetch.as_ref().is_some_and(|fetch| fetch.seen != Some(topics.batches()))
+    }
+
+    /// True if it can go on without an event.
+    pub(super) fn has_work(&self) -> bool {
+        self.output.is_empty() && (self.is_readable || !matches!(self.next_request(), Ok(None)))
+    }
+
+    /// Reads at most once, so that the other connections get their turn.
+    pub(super) fn advance(&mut self, topics: &mut Topics, now_ns: u64) -> io::Result<()> {
+        if self.is_readable && self.fetch.is_none() && self.output.is_empty() && self.next_request()?.is_none() {
+            self.read()?;
+        }
+        while self.answer_fetch(topics, now_ns)
+            && self.output.len() < PIECES_MAX
+            && let Some(request) = self.next_request()?
+        {
+            self.unread.start = request.end;
+            self.take(&self.input.slice(request), topics, now_ns)?;
+        }
+        self.write()
+    }
+
+    fn next_request(&self) -> io::Result<Option<Range<usize>>> {
+        let Some((size, rest)) = self.input[self.unread.clone()].split_first_chunk::<4>() else { return Ok(None) };
+        let (size, from) = (u32::from_be_bytes(*size) as usize, self.unread.start + 4);
+        if size > REQUEST_BYTES_MAX {
+            return Err(invalid(format!("a request of {size} bytes; the floor has no TLS, and takes {REQUEST_BYTES_MAX}")));
+        }
+        Ok((size <= rest.len()).then_some(from..from + size))
+    }
+
+    fn read(&mut self) -> io::Result<()> {
+        let mut input = BytesMut::from(std::mem::take(&mut self.input));
+        let (size, kept) = (input.len(), self.unread.len());
+        if self.unread.end == size && (size < READ_BYTES.1 || kept > size / 2) {
+            input.resize(READ_BYTES.0.max(size * 2), 0);
+        }
+        if kept == 0 || self.unread.end == input.len() {
+            input.copy_within(std::mem::replace(&mut self.unread, 0..kept), 0);
+        }
+        match self.socket.read(&mut input[self.unread.end..]) {
+            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+            Ok(read) => self.unread.end += read,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
+        }
+        (self.is_readable, self.input) = (self.unread.end == input.len(), input.freeze());
+        Ok(())
+    }
+
+    fn take(&mut self, frame: &Bytes, topics: &mut Topics, now_ns: u64) -> io::Result<()> {
+        let (head, body) = decode_request(frame).map_err(invalid)?;
+        let api = ApiKey::from_code(head.api_key).ok_or_else(|| invalid(format!("API {} is not served", head.api_key)))?;
+        let (version, mut answer) = (head.api_version, BytesMut::with_capacity(128));
+        if api != ApiKey::ApiVersions && !control::serves(api, version) {
+            return Err(invalid(format!("{} v{version} is not served", api.name())));
+        }
+        answer.resize(4, 0);
+        encode_response_header(&mut answer, api, version, head.correlation_id);
+        match api {
+            ApiKey::Fetch => {
+                let request = FetchRequest::decode(&Bytes::copy_from_slice(&body), version).map_err(invalid)?;
+                let until_ns = now_ns + u64::try_from(request.max_wait_ms).unwrap_or(0) * 1_000_000;
+                self.fetch = Some(Waiting { request, version, header: answer, until_ns, seen: None });
+                return Ok(());
+            }
+            ApiKey::Produce => {
+                let request = ProduceRequest::decode(&body, version).map_err(invalid)?;
+                topics.produce(&request).encode(version, &mut answer);
+                if request.acks == 0 {
+                    return Ok(());
+                }
+            }
+            _ => control::Call { version, body, answer: &mut answer }.serve(api, topics, self.socket.local_addr()?)?,
+        }
+        self.queue(answer, Vec::new());
+        Ok(())
+    }
+
+    /// False while a fetch waits.
+    fn answer_fetch(&mut self, topics: &mut Topics, now_ns: u64) -> bool {
+        let Some(fetch) = &mut self.fetch else { return true };
+        let (has_news, is_due) = (fetch.seen.replace(topics.batches()) != Some(topics.batches()), now_ns >= fetch.until_ns);
+        let Some(response) = (has_news || is_due).then(|| topics.fetch(&fetch.request, is_due)).flatten() else { return false };
+        let pieces = response.encode(fetch.version).into_iter().map(|(Chunk::Bytes(piece) | Chunk::Span(piece))| piece).collect();
+        let header = std::mem::take(&mut fetch.header);
+        self.fetch = None;
+        self.queue(header, pieces);
+        true
+    }
+
+    fn queue(&mut self, mut first: BytesMut, rest: Vec<Bytes>) {
+        let size = first.len() - 4 + rest.iter().map(Bytes::len).sum::<usize>();
+        first[..4].copy_from_slice(&(size as u32).to_be_bytes());
+        self.output.push_back(first.freeze());
+        self.output.extend(rest);
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        while !self.output.is_empty() {
+            let pieces: Vec<_> = self.output.iter().take(PIECES_MAX).map(|piece| IoSlice::new(piece)).collect();
+            let mut written = match self.socket.write_vectored(&pieces) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                written => written?,
+            };
+            while let Some(piece) = self.output.front_mut() {
+                if piece.len() > written {
+                    piece.advance(written);
+                    break;
+                }
+                written -= piece.len();
+                self.output.pop_front();
+            }
+        }
+        Ok(())
+    }
+}
