@@ -25,8 +25,8 @@ pub(super) async fn blocking_as<T: Send + 'static>(
     path: &Path,
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> IoResult<T> {
-    let _watched = Watched::begin(work);
-    let outcome = coreline_reactor::spawn_blocking(move || std::panic::catch_unwind(AssertUnwindSafe(call))).await;
+    let calling = coreline_reactor::spawn_blocking(move || std::panic::catch_unwind(AssertUnwindSafe(call)));
+    let outcome = Watched::begin(work).during(calling).await;
     outcome.unwrap_or_else(|_| Err(io::Error::other("the blocking call panicked"))).map_err(|e| IoError::new(op, path, None, e))
 }
 

@@ -199,8 +199,8 @@ impl Disk for GlommioDisk {
             OpenMode::CreateNew => OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL,
             OpenMode::ReadWriteDsync => OFlag::O_RDWR | OFlag::O_DSYNC,
         };
-        let _watched = Watched::begin(if mode == OpenMode::CreateNew { Work::FileSystem } else { Work::Lookup });
-        let opened = DirectFile::open(path, flags, super::blocking::mode_of_new(path)).await;
+        let watched = Watched::begin(if mode == OpenMode::CreateNew { Work::FileSystem } else { Work::Lookup });
+        let opened = watched.during(DirectFile::open(path, flags, super::blocking::mode_of_new(path))).await;
         let opened = opened.map_err(|e| IoError::new(IoOp::Open, path, None, e));
         let file = self.count(opened, 0)?;
         Ok(GlommioFile(Rc::new(FileInner { file, path: Arc::from(path), disk: self.0.clone(), removed: Cell::new(false) })))
@@ -520,8 +520,7 @@ impl DiskFile for GlommioFile {
     }
 
     async fn read_at(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
-        let _watched = Watched::begin(Work::Read);
-        let read = self.0.read_some(position, len).await;
+        let read = Watched::begin(Work::Read).during(self.0.read_some(position, len)).await;
         self.0.disk.count(read, |stats, bytes| {
             stats.reads += 1;
             stats.bytes_read += bytes.len() as u64;

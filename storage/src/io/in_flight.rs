@@ -1,6 +1,7 @@
 //! Counts the I/O in flight in this process: so that less urgent reads can wait for the journal, and to notice a disk that hangs.
 //!
 //! A disk hangs if a thread has work of one kind open, and none of it has ended for too long. A long queue that moves is no hang.
+//! Work that its caller gives up has not ended.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -10,6 +11,8 @@ use super::IoOp;
 
 /// Threads with counts of their own. Further ones share them.
 const THREADS_MAX: usize = 256;
+/// Work that begins this soon after other work was given up is its next attempt: the silence goes on.
+const RETRIED_WITHIN_MS: u64 = 1_000;
 
 static LANES: [Lanes; THREADS_MAX] = [const { Lanes::new() }; THREADS_MAX];
 static THREADS: AtomicUsize = AtomicUsize::new(0);
@@ -97,20 +100,32 @@ impl Work {
 
 /// Work in flight, until this is dropped.
 #[derive(Debug)]
-pub struct Watched(&'static Lane);
+pub struct Watched(&'static Lane, Leave);
+
+/// [`Lane::end`] or [`Lane::give_up`].
+pub(super) type Leave = fn(&Lane, u64);
 
 impl Watched {
     /// Counts work of the calling thread.
     pub fn begin(work: Work) -> Watched {
         let lane = own_lanes().of(work);
         lane.begin(now_ms());
-        Watched(lane)
+        Watched(lane, Lane::end)
+    }
+
+    /// For work whose caller may stop waiting.
+    pub(super) async fn during<T>(mut self, work: impl Future<Output = T>) -> T {
+        self.1 = Lane::give_up;
+        let outcome = work.await;
+        self.1 = Lane::end;
+        drop(self);
+        outcome
     }
 }
 
 impl Drop for Watched {
     fn drop(&mut self) {
-        self.0.end(now_ms());
+        (self.1)(self.0, now_ms());
     }
 }
 
@@ -140,7 +155,11 @@ pub(super) struct Lanes([Lane; Work::ALL.len()], AtomicU64);
 
 impl Lanes {
     pub(super) const fn new() -> Lanes {
-        Lanes([const { Lane { open: AtomicUsize::new(0), moved_at_ms: AtomicU64::new(0) } }; Work::ALL.len()], AtomicU64::new(0))
+        Lanes(
+            [const { Lane { open: AtomicUsize::new(0), moved_at_ms: AtomicU64::new(0), retried_until_ms: AtomicU64::new(0) } };
+                Work::ALL.len()],
+            AtomicU64::new(0),
+        )
     }
 
     pub(super) fn note_full_journal(&self, now_ms: u64) {
@@ -164,11 +183,12 @@ pub(super) struct Lane {
     open: AtomicUsize,
     /// When work has last ended, or begun while none was open.
     moved_at_ms: AtomicU64,
+    retried_until_ms: AtomicU64,
 }
 
 impl Lane {
     pub(super) fn begin(&self, now_ms: u64) {
-        if self.open.load(Ordering::Relaxed) == 0 {
+        if self.open.load(Ordering::Relaxed) == 0 && now_ms >= self.retried_until_ms.load(Ordering::Relaxed) {
             self.moved_at_ms.store(now_ms, Ordering::Relaxed);
         }
         self.open.fetch_add(1, Ordering::Release);
@@ -176,6 +196,12 @@ impl Lane {
 
     pub(super) fn end(&self, now_ms: u64) {
         self.moved_at_ms.store(now_ms, Ordering::Relaxed);
+        self.retried_until_ms.store(0, Ordering::Relaxed);
+        self.open.fetch_sub(1, Ordering::Release);
+    }
+
+    pub(super) fn give_up(&self, now_ms: u64) {
+        self.retried_until_ms.store(now_ms + RETRIED_WITHIN_MS, Ordering::Relaxed);
         self.open.fetch_sub(1, Ordering::Release);
     }
 }
@@ -192,6 +218,19 @@ mod tests {
         drop(first);
         assert!(JournalIo::in_flight() >= 1);
         drop(second);
+    }
+
+    #[test]
+    fn a_read_that_is_given_up_and_tried_again_still_hangs() {
+        let lanes = Lanes::new();
+        let (reads, hangs) = (lanes.of(Work::Read), |now_ms| lanes.hung(now_ms, Duration::from_secs(3)).is_some());
+        reads.begin(1_000);
+        reads.give_up(6_000);
+        reads.begin(6_020);
+        assert_eq!([6_999, 7_000].map(hangs), [false, true]);
+        reads.give_up(11_000);
+        reads.begin(60_000);
+        assert!(!hangs(65_000), "a read after a pause has its own time");
     }
 
     #[test]

@@ -274,8 +274,7 @@ impl DiskFile for SimFile {
     }
 
     async fn read_at(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
-        let _watched = self.disk.begin(Work::Read);
-        self.disk.read_only(IoOp::Read, &self.path, Some(position)).await?;
+        self.disk.begin(Work::Read).during(self.disk.read_only(IoOp::Read, &self.path, Some(position))).await?;
         let state = self.disk.0.borrow();
         Ok(state.model.content(self.inode).map(|c| c.read(position, len)).unwrap_or_default())
     }

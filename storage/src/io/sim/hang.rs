@@ -4,7 +4,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use super::SimDisk;
-use crate::io::in_flight::{Lanes, Work};
+use crate::io::in_flight::{Lane, Lanes, Leave, Work};
 use crate::io::{Disk, IoOp};
 
 /// The operations that do not end.
@@ -31,11 +31,22 @@ impl Hanging {
 }
 
 /// Work in flight, until this is dropped.
-pub(super) struct Watched<'a>(&'a SimDisk, Work);
+pub(super) struct Watched<'a>(&'a SimDisk, Work, Leave);
+
+impl Watched<'_> {
+    /// For work whose caller may stop waiting.
+    pub(super) async fn during<T>(mut self, work: impl Future<Output = T>) -> T {
+        self.2 = Lane::give_up;
+        let outcome = work.await;
+        self.2 = Lane::end;
+        drop(self);
+        outcome
+    }
+}
 
 impl Drop for Watched<'_> {
     fn drop(&mut self) {
-        self.0.0.borrow().hanging.lanes.of(self.1).end(self.0.now_ms());
+        (self.2)(self.0.0.borrow().hanging.lanes.of(self.1), self.0.now_ms());
     }
 }
 
@@ -54,7 +65,7 @@ impl SimDisk {
 
     pub(super) fn begin(&self, work: Work) -> Watched<'_> {
         self.0.borrow().hanging.lanes.of(work).begin(self.now_ms());
-        Watched(self, work)
+        Watched(self, work, Lane::end)
     }
 
     /// Waits while operations of this kind hang.
@@ -64,16 +75,17 @@ impl SimDisk {
             Some(Hang::Reads) => kind == IoOp::Read,
             other => other.is_some(),
         };
-        // Whatever its caller has not counted as a read or write is noticed as late as on a real disk.
-        let _watched = hangs().then(|| self.begin(Work::of_call(kind)));
-        std::future::poll_fn(|context| {
+        let answered = std::future::poll_fn(|context| {
             if !hangs() {
                 return Poll::Ready(());
             }
             self.0.borrow_mut().hanging.waiting.push(context.waker().clone());
             Poll::Pending
-        })
-        .await;
+        });
+        // Whatever its caller has not counted as a read or write is noticed as late as on a real disk.
+        if hangs() {
+            self.begin(Work::of_call(kind)).during(answered).await;
+        }
     }
 
     pub(super) fn now_ms(&self) -> u64 {
