@@ -180,6 +180,7 @@ fn command_of(command: &str, address: Option<String>) -> Result<Spec, String> {
 fn address(text: &str) -> Result<String, String> {
     let (host, port) = text.rsplit_once(':').ok_or_else(|| FORMS.to_string())?;
     match port.parse::<u16>() {
+        _ if host.contains("://") => Err("write HOST:PORT alone; the protocol comes from -F client.properties".into()),
         _ if host.is_empty() => Err(format!("no host before `:{port}`")),
         Err(_) | Ok(0) => Err(format!("`{port}` is not a port; {FORMS}")),
         Ok(_) => Ok(text.to_string()),

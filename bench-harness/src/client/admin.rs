@@ -306,6 +306,7 @@ impl Admin {
             leaders: vec![None; topics.len() * partitions as usize],
             versions: self.versions.clone(),
             tls: self.tls.clone(),
+            changes: before.changes,
             hosts: before.hosts.clone(),
         };
         let ask = |n: &String| MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(n.clone()))));

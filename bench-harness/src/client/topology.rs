@@ -42,6 +42,8 @@ pub struct Topology {
     pub partitions: u32,
     /// Index into `nodes` of each partition's leader.
     pub leaders: Vec<Option<u16>>,
+    /// How often it was replaced in this run.
+    pub changes: u64,
     /// API versions.
     pub versions: Versions,
     /// How the nodes are reached, if they have TLS or SASL.

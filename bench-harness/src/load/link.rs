@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 
 use super::shared::Context;
 use crate::client::connection::Connection;
@@ -83,6 +84,8 @@ impl Link {
         let connected = self.connection.take().is_some_and(|c| c.is_connected());
         if !kind.is_empty() {
             c.cells.error(if connected || kind == "timeout" { kind } else { "connect" });
+            // A node that is down names no other leader.
+            c.shared.stale.fetch_or(c.topology.nodes.len() > 1, Ordering::Relaxed);
         }
         self.at_ns = c.now + RETRY_NS;
     }

@@ -148,7 +148,12 @@ impl Producer {
         self.take_due(end, c);
         self.closing = self.records_left == 0 || c.now >= end;
         for lane in 0..self.lanes.len() {
-            self.lanes[lane].link.open_to(&c.topology.nodes[lane], c);
+            let link = &mut self.lanes[lane].link;
+            let has_failed_over = || c.topology.changes > 0 && !c.topology.leaders.contains(&Some(lane as u16));
+            if !link.is_open() && c.now >= link.wake_ns() && has_failed_over() {
+                link.close("", c);
+            }
+            link.open_to(&c.topology.nodes[lane], c);
             self.send_lane(lane, c);
         }
         self.wake_ns = self.next_wake(end, c);
@@ -415,7 +420,7 @@ impl Producer {
             self.needs_id |= p.idempotent;
             return self.failed(batch, c);
         }
-        let retry = &mut self.lanes[lane].retry;
+        let retry = &mut self.lanes[c.topology.leader(batch.partition).map_or(lane, usize::from)].retry;
         let at = retry.partition_point(|b| (b.partition, b.first) < (batch.partition, batch.first));
         retry.insert(at, batch);
     }
@@ -458,7 +463,7 @@ impl Producer {
 
     /// Moves waiting batches to the lanes of new leaders.
     fn follow_leaders(&mut self, c: &mut Context<'_>) {
-        let version = c.shared.topology_version();
+        let version = c.topology.changes;
         if version == self.topology_version {
             return;
         }
@@ -470,7 +475,7 @@ impl Producer {
             let to = |partition| c.topology.leader(partition).map_or(lane, usize::from).min(last);
             order.into_iter().for_each(|o| self.lanes[to(o.0)].order.push_back(o));
             ready.into_iter().for_each(|b| self.lanes[to(b.partition)].ready.push_back(b));
-            retry.into_iter().for_each(|b| self.lanes[to(b.partition)].retry.push_back(b));
+            retry.into_iter().for_each(|b| self.again(lane, b, c));
         }
     }
 

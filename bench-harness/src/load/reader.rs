@@ -190,7 +190,7 @@ impl ReaderSet {
             self.began_ns = c.now;
             self.deal(c);
         }
-        let version = c.shared.topology_version();
+        let version = c.topology.changes;
         if version != self.topology_version {
             self.topology_version = version;
             (0..self.members.len()).for_each(|m| self.spread(m, c));
@@ -399,7 +399,7 @@ impl ReaderSet {
         c.cells.counts.fetch_responses += 1;
         let version = c.topology.versions.of(ApiKey::Fetch).unwrap_or(4);
         let before = c.cells.counts.received_bytes;
-        let (mut leaders, mut hint, topology) = (false, 0, c.topology);
+        let (mut leaders, mut is_refused, mut hint, topology) = (false, false, 0, c.topology);
         let check_order = self.config.from_start || self.config.start_at_s == 0;
         let mut taker = Taker { c, checker: &mut self.checker, latency: self.config.latency, check_order };
         let (positions, lost_place, changed) = (&mut self.positions, &mut l.lost_place, &mut l.changed);
@@ -421,6 +421,7 @@ impl ReaderSet {
                 code => {
                     taker.c.cells.error(code.name());
                     leaders |= is_leadership(code);
+                    is_refused |= code != ErrorCode::OffsetOutOfRange;
                     changed.push(number);
                     if code == ErrorCode::OffsetOutOfRange {
                         lost_place.push(number);
@@ -438,6 +439,8 @@ impl ReaderSet {
         l.changed.dedup();
         if leaders {
             c.shared.stale.store(true, Ordering::Relaxed);
+        }
+        if is_refused {
             l.backoff_ns = c.now + BACKOFF_NS;
         }
         match ErrorCode::from_code(head.error) {

@@ -256,7 +256,7 @@ impl<'a> Conductor<'a> {
                 && next.nodes.len() == before.nodes.len()
             {
                 if next.leaders != before.leaders || next.nodes != before.nodes {
-                    self.shared.set_topology(next);
+                    self.shared.set_topology(Topology { changes: before.changes + 1, ..next });
                 }
                 return;
             }

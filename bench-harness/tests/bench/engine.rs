@@ -362,3 +362,20 @@ fn a_server_stopped_for_a_tenth_of_a_second_shows_it_fully_in_response_time() {
     assert!(response.count_above(stopped_ns / 10) >= 170, "{} records waited a tenth of it", response.count_above(stopped_ns / 10));
     assert_eq!((response.count(), service.count()), (4000, 4000), "no record is left out");
 }
+
+#[test]
+fn producers_readers_and_groups_go_on_without_a_node_that_dies() {
+    let _turn = turn::alone();
+    let Some(bench) = crate::beside::bench() else { return };
+    let mut cluster = coreline_testkit::nodes::Cluster::start(&bench.with_file_name("coreline").to_string_lossy(), 3);
+    let set = ["warmup_s=0", "duration_s=3", "topic.partitions=6", "consumers.g.assignment=group", "consumers.g.copies=4"];
+    let mut target = Address(cluster.address(0));
+    let result = run(&scenario("end-to-end", "100", &set), &mut target, &Arc::default(), &mut |event| {
+        if matches!(event, Progress::Second(seen) if seen.second == 0) {
+            cluster.kill(&[2]);
+        }
+    });
+    let RunResult { delivery, errors, .. } = result.expect("measured");
+    assert!(errors.contains_key("disconnect") && delivery.acked == 300, "{delivery:?}, {errors:?}");
+    assert!(delivery.consumers.iter().all(|set| set.caught_up && set.lost == 0), "{delivery:?}, {errors:?}");
+}

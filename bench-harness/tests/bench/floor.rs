@@ -24,7 +24,7 @@ fn readers_at_the_end_get_every_record_and_the_result_has_its_distance() {
         --set consumers.tail.assignment=group";
     let out = process::run(Command::new(BENCH).args(line.split(' ')).current_dir(&dir), PATIENCE).expect("it ends");
     let said = String::from_utf8_lossy(&out.stdout);
-    assert!(out.status.success() && said.contains(" 0 lost, 0 duplicates") && said.contains("floor       e2e p50"), "{out:?}");
+    assert!(out.status.success() && said.contains(" 0 lost, 0 duplicates") && said.contains("floor       produce p50"), "{out:?}");
     let result: Value = serde_json::from_slice(&fs::read(dir.path().join("r.json")).expect("a result")).expect("JSON");
     schema_check::hold("run", &result);
     assert!(result["limit"]["cause"].is_string(), "{said}");
