@@ -17,4 +17,4 @@ if [ ! -f "$old" ]; then
 		(cd "$folder" && cargo build --locked -p coreline-broker --target-dir target)
 	fi
 fi
-CORELINE_OLD_BINARY=$old exec cargo test -p coreline-broker --test cluster upgrade:: -- --ignored
+CORELINE_OLD_BINARY=$old exec cargo test --workspace --test cluster upgrade:: -- --ignored
