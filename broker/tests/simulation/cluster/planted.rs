@@ -6,8 +6,8 @@ use coreline_storage::planted::{Bug as OfStorage, plant};
 use crate::seeds::{outcome, seeds};
 use crate::world::Plan;
 
-/// Seeds within which each bug must show.
-const SEEDS: u64 = 1000;
+/// Seeds within which each bug must show. The rarest needs a reset of a log beside an unfinished append.
+const SEEDS: u64 = 5000;
 
 const OF_BROKER: [Bug; 23] = [
     Bug::AcknowledgedBeforeFollowers,
@@ -83,7 +83,7 @@ fn search(names: Option<&str>) {
 }
 
 #[test]
-#[ignore = "long: searches up to 1,000 seeds for each bug"]
+#[ignore = "long: searches up to 5,000 seeds for each bug"]
 fn every_planted_bug_is_found() {
     search(std::env::var("CORELINE_PLANTED").ok().as_deref());
 }
