@@ -51,7 +51,11 @@ pub struct Limit {
 impl Limit {
     /// Of a run on a host with so many CPUs. `None` if it moved no records.
     pub fn of(run: &RunResult, cpus: usize) -> Option<Limit> {
-        let cost = server_cost(run).filter(|cost| cost.records > 0 && cost.seconds > 0.0)?;
+        if run.measured.counts.acked_bytes == 0 && run.measured.counts.received_bytes == 0 {
+            return None;
+        }
+        // Schedule and client can be judged also if the cost was sampled too late.
+        let cost = server_cost(run).filter(|cost| cost.seconds > 0.0).unwrap_or_default();
         let server = cost.server.as_ref();
         let allowed = run.target.settings.get("--server-cpus").map(|list| list.split(',').count());
         let busy = [cost.host.busy_cpu_s.zip(Some(cpus.max(1))), server.map(|server| server.cpu_s).zip(allowed)];
@@ -73,7 +77,7 @@ impl Limit {
         let shares = [("load thread", self.client), ("CPUs", self.cpu), ("raw disk's rate", self.disk)];
         let shares: Vec<_> =
             shares.iter().filter_map(|(name, share)| share.map(|share| format!("{:.0} % of the {name}", share * 100.0))).collect();
-        format!("{}; used were {}", self.cause, shares.join(", "))
+        if shares.is_empty() { self.cause.clone() } else { format!("{}; used were {}", self.cause, shares.join(", ")) }
     }
 }
 
@@ -112,6 +116,7 @@ mod tests {
         assert_eq!(cause(&waiting), "cpu");
         waiting.measured.counts.acked = 100;
         assert_eq!(cause(&waiting), "schedule");
+        assert_eq!(cause(&RunResult { server_cost: None, ..run(0.98, 5.0, 100) }), "client");
     }
 
     #[test]
