@@ -100,6 +100,8 @@ class Disk:
         """Takes what is clean of these files out of the page cache; without a word to the rest of the machine."""
         for path, _, files in os.walk(folder):
             for name in files:
+                if name == "operator.sock":
+                    continue
                 fd = os.open(os.path.join(path, name), os.O_RDONLY)
                 os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
                 os.close(fd)
