@@ -47,6 +47,17 @@ pub enum SyncMode {
     Flush,
 }
 
+/// Which batches are written only to their segments, and not to the journal as well.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bypass {
+    /// Those for which it is faster on this device under this load.
+    Auto,
+    /// None.
+    Never,
+    /// Those of at least so many bytes, except in class `Memory`.
+    From(usize),
+}
+
 /// Configuration of one partition's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
@@ -171,6 +182,11 @@ pub struct StoreConfig {
     /// Memory that outlives the process, for journal frames that are not written yet, bytes, a multiple of 64 KiB; 0 = none. Default 0,
     /// range 512 KiB to 1 GiB.
     pub shared_memory_bytes: usize,
+    /// More of that memory, for batches of class `Replicated` that bypass the journal, bytes, a multiple of 64 KiB. Default 0; both
+    /// together at most 1 GiB.
+    pub arena_bytes: usize,
+    /// Which batches bypass the journal. Default `Auto`.
+    pub bypass: Bypass,
     /// Memory for tail chunks of all partitions of the shard, bytes; unflushed data counts, flushed data stays cached within it. Default
     /// 256 MiB, at least 1 MiB.
     pub tail_budget_bytes: usize,
@@ -210,6 +226,8 @@ impl Default for StoreConfig {
             journal_bytes_max: 512 << 20,
             journal_sync_mode: SyncMode::Probe,
             shared_memory_bytes: 0,
+            arena_bytes: 0,
+            bypass: Bypass::Auto,
             tail_budget_bytes: 256 << 20,
             tail_chunk_bytes_max: 256 << 10,
             flush_chunk_bytes: 1 << 20,
@@ -236,6 +254,8 @@ impl StoreConfig {
         let shared_good = (SHARED_MEMORY_BYTES_MIN..=SHARED_MEMORY_BYTES_MAX).contains(&self.shared_memory_bytes);
         let shared_good = self.shared_memory_bytes == 0 || shared_good && self.shared_memory_bytes.is_multiple_of(ALIGNMENT_MAX);
         check(shared_good, "shared_memory_bytes neither 0 nor a multiple of 64 KiB within 512 KiB..1 GiB")?;
+        check(self.arena_bytes.is_multiple_of(ALIGNMENT_MAX), "arena_bytes not a multiple of 64 KiB")?;
+        check(self.arena_bytes <= SHARED_MEMORY_BYTES_MAX - self.shared_memory_bytes, "arena_bytes and shared_memory_bytes above 1 GiB")?;
         check(self.tail_budget_bytes >= 1 << 20, "tail_budget_bytes below 1 MiB")?;
         check(is_block_size(self.tail_chunk_bytes_max), "tail_chunk_bytes_max not a multiple of 4096 within 4 KiB..16 MiB")?;
         check(is_block_size(self.flush_chunk_bytes), "flush_chunk_bytes not a multiple of 4096 within 4 KiB..16 MiB")?;

@@ -101,6 +101,34 @@ bugs! {
     IndexNotCut,
     /// A cut leaves the list of segments that compaction has replaced.
     CompactionNotCut,
+/// A `Placed` entry is pushed without a flush of its segment. This bug and those up to `CutKeepsArena` need bulk data.
+PlacedBeforeSync,
+/// The same without a flush of the directories.
+PlacedBeforeDirSync,
+/// Loose batches are written before their anchor and the image of their first block are durable.
+LooseWithoutAnchor,
+/// A loose batch takes an anchor that a checkpoint has released.
+AnchorReleased,
+/// A small batch goes to the journal although earlier ones are loose.
+CopySkipsLoose,
+/// Recovery writes a placed block again.
+RedoBelowPlaced,
+/// Recovery takes the bytes after the end of an anchored log for a loss of the journal.
+LooseIsEvidence,
+/// Recovery leaves those bytes in the files.
+LeftoversKept,
+/// Producers and indexes are saved although they cover loose batches.
+SavedWhileLoose,
+/// No room is held in the journal for loose batches.
+BindingWithoutRoom,
+/// Batches leave the arena when their round begins.
+ArenaFreedEarly,
+/// A batch is acknowledged from the arena although a frame before it is neither written nor in shared memory.
+LooseAfterUnshared,
+/// Batches are placed while the table has an unfinished cut.
+BulkDuringCut,
+/// Recovery takes batches from the arena that a cut has removed.
+CutKeepsArena,
     /// Retention removes records above the high watermark. The broker's simulation of a cluster finds this one.
     RetentionAboveWatermark,
     /// A start does not notice that the shared memory of a journal is gone. Found like the one before.

@@ -25,6 +25,7 @@ use crate::data_dir::{DataDir, JournalId};
 use crate::error::StorageError;
 use crate::io::{Disk, Poison};
 use crate::journal::{FrameCost, Journal, JournalConfig, JournalCosts, JournalStats, JournalUsage, Ticket};
+use crate::log::bulk::binder;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{Log, ReadError};
 use crate::recovery::open_log::open_log;
@@ -54,6 +55,8 @@ pub struct StoreStats {
     pub checkpoints: u64,
     /// Bytes written to segments, padding included.
     pub segment_bytes_written: u64,
+    /// Bytes of batches that have bypassed the journal.
+    pub placed_bytes: u64,
     /// Open segment files.
     pub open_files: usize,
     /// Appends refused because the journal or the tail budget was full.
@@ -223,7 +226,7 @@ impl<D: Disk> Store<D> {
         self.0.logs.wait_durable(ticket).await
     }
 
-    /// The journal's writer: spawn it once. Ends after `shutdown`, or with the device's error.
+    /// The journal's writer and the binder: spawn it once. Ends after `shutdown`, or with the device's error.
     pub async fn run_journal(&self) -> Result<(), StorageError> {
         let logs = self.0.logs.clone();
         let weak = Rc::downgrade(&logs);
@@ -233,7 +236,16 @@ impl<D: Disk> Store<D> {
             }
         });
         let writing = pin!(logs.journal.run(|ticket| logs.acks.frame_durable(ticket)));
-        let reporting = pin!(logs.acks.report_the_rest(&logs.disk));
+        let binding = async {
+            let Err(error) = binder::run(&logs).await;
+            // The writer ends by itself: it is closed, or finds the poison.
+            if !matches!(error, StorageError::Closed) {
+                logs.poison.set(&error);
+                logs.journal.close();
+            }
+            std::future::pending().await
+        };
+        let reporting = pin!(futures_lite::future::or(logs.acks.report_the_rest(&logs.disk), binding));
         let result = match select(writing, reporting).await {
             Either::Left((result, _)) => result,
             Either::Right((never, _)) => match never {},
@@ -331,6 +343,7 @@ impl<D: Disk> Store<D> {
             journal_costs: logs.journal.costs(),
             checkpoints: self.0.checkpoints.written(),
             segment_bytes_written: logs.segment_bytes_written(),
+            placed_bytes: logs.bulk.placed_bytes(),
             open_files: logs.open.files().len(),
             backpressure: logs.refused_appends(),
             free_bytes: logs.space.free_bytes(),

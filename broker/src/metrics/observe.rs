@@ -17,6 +17,7 @@ impl ShardMetrics {
         self.total(Counter::AppendWaits, stats.backpressure);
         self.total(Counter::Checkpoints, stats.checkpoints);
         self.total(Counter::SegmentBytes, stats.segment_bytes_written);
+        self.total(Counter::BypassedBytes, stats.placed_bytes);
         self.total(Counter::DamagedBlocks, stats.damaged_blocks);
         self.total(Counter::CheckedBytes, stats.checked_bytes);
         self.total(Counter::ChecksumsRebuilt, stats.sidecars_rebuilt);

@@ -132,6 +132,8 @@ metrics! {
         Checkpoints = "coreline_checkpoints_total",
         /// Bytes written to segments, including padding.
         SegmentBytes = "coreline_segment_written_bytes_total",
+        /// Bytes of records that were written only to segments.
+        BypassedBytes = "coreline_journal_bypassed_bytes_total",
         /// Appends that waited because the journal or the tail memory was full.
         AppendWaits = "coreline_append_waits_total",
         /// Tasks that ran for 2 ms or longer without yielding the shard.

@@ -29,12 +29,14 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         }
         store.poison.check()?;
         store.refresh_space().await;
+        store.observe_device();
         let usage = store.journal.usage();
         let journal_pressed = usage.bytes_used.saturating_mul(2) >= usage.bytes_limit;
         let memory_pressed = store.memory.unflushed().saturating_mul(2) >= store.config.tail_budget_bytes as u64;
         let since_last = store.disk.now().saturating_sub(last_cycle);
         // What a start has to read is bounded by bytes too: where much is written, cycles come sooner.
         let JournalStats { bytes, frames_awaited, .. } = store.journal.stats();
+        let bytes = bytes + store.bulk.placed_bytes();
         let written = bytes - last_bytes;
         let much = written >= RESTART_BYTES;
         let is_soon = since_last < store.config.flush_interval / 8 && store.memory.held_back().is_none();
@@ -114,7 +116,7 @@ async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
     store.disk.sleep(FULL_RETRY).await;
 }
 
-/// Bytes of journal written since the last cycle that make the next one due.
+/// Bytes written to the journal or placed since the last cycle that make the next one due.
 const RESTART_BYTES: u64 = 32 << 20;
 /// Largest write to a segment while no acknowledgement waits for the device, in chunks.
 const UNAWAITED_CHUNKS: usize = 2;

@@ -30,7 +30,7 @@ use crate::segment::sums::SumMarks;
 pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
     let store = &checkpoints.logs;
     let file = checkpoints.lock().await;
-    let newest = store.journal.usage().newest;
+    let newest = unless_full(store, store.wait_bound()).await??;
     unless_full(store, store.wait_durable(newest)).await??;
     cycle(checkpoints, file, newest, store.config.flush_chunk_bytes, true).await
 }
@@ -67,6 +67,7 @@ pub(super) async fn cycle<D: Disk>(
     }
     for _ in 0..TABLES_PER_CYCLE {
         let before = checkpoints.covered.replace(needless(store));
+        store.bulk.covered.set(store.bulk.covered.get().max(checkpoints.covered.get()));
         if let Err(error) = write_table(checkpoints, &mut file, &BTreeMap::new()).await {
             // No table says so: there is still something to do.
             checkpoints.covered.set(before);
@@ -82,6 +83,7 @@ pub(super) async fn cycle<D: Disk>(
     }
     for (index, log) in logs.iter().enumerate() {
         store.give_way(index).await;
+        log.inner().state.borrow_mut().loose.is_barred = false;
         bound_idle_index(store, log.inner());
     }
     // Of what is flushed a quarter of the budget stays in memory for readers. More would only be memory that is touched for the first time,
@@ -458,7 +460,7 @@ fn is_full_before_rename(error: &StorageError) -> bool {
 /// Up to where no log needs the journal any more for its recovery, when the table says what is saved of each.
 pub(super) fn needless<D: Disk>(store: &ShardLogs<D>) -> Ticket {
     let logs = store.dirty_logs();
-    let first_live = logs.iter().filter_map(|log| log.inner().state.borrow().first_live().map(|batch| batch.ticket_first)).min();
+    let first_live = logs.iter().filter_map(|log| log.inner().state.borrow().first_live_frame()).min();
     let completed = store.journal.completed();
     let first_live = if planted!(JournalReleasedTooEarly) { None } else { first_live };
     first_live.map_or(completed, |ticket| Ticket(ticket.0.saturating_sub(1)).min(completed))

@@ -29,6 +29,7 @@ impl<D: Disk> Cleaner<D> {
             };
             // A cycle that has begun might still write into it; no later one does.
             drop(self.checkpoints.lock().await);
+            store.bulk.wait_for_files().await;
             if store.log(tp).is_some() {
                 continue;
             }

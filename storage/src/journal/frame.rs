@@ -201,7 +201,8 @@ pub(super) fn entries<'a>(
     })
 }
 
-fn take_entry<'a>(rest: &mut &'a [u8]) -> Result<(EntryHeader, Fragment, &'a [u8]), String> {
+/// Reads the entry at the front of `rest`, and moves on.
+pub(super) fn take_entry<'a>(rest: &mut &'a [u8]) -> Result<(EntryHeader, Fragment, &'a [u8]), String> {
     let (head, body) = rest.split_first_chunk::<ENTRY_HEADER_BYTES>().ok_or("an entry is cut short")?;
     let len = u32_at(head, 56) as usize;
     let fragment = Fragment { at: u32_at(head, 60), total: u32_at(head, 64) };
@@ -214,6 +215,9 @@ fn take_entry<'a>(rest: &mut &'a [u8]) -> Result<(EntryHeader, Fragment, &'a [u8
     let kind = match head[68] {
         1 => EntryKind::Batch,
         2 => EntryKind::BlockImage,
+        3 => EntryKind::Placed,
+        4 => EntryKind::Anchor,
+        5 => EntryKind::Loose,
         other => return Err(format!("entry kind {other}")),
     };
     let header = EntryHeader {

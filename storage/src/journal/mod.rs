@@ -15,10 +15,12 @@ use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, IoError, IoOp, Poison};
 use crate::snapshot_file::SnapshotFile;
 
+mod arena;
 mod builder;
 mod costs;
 mod entry_data;
 mod frame;
+mod held_room;
 mod marks;
 mod read_ahead;
 mod recycle;
@@ -107,6 +109,9 @@ struct State<D: Disk> {
     frames: FrameQueue<D>,
     files: Files<D>,
     marks: Marks,
+    /// Room in the files that `try_reserve` does not give away.
+    held_bytes: usize,
+    arena: Option<arena::Arena>,
     /// Frames up to here must become durable, whether or not they hold a durable entry.
     durable_wanted: u64,
     flush_running: bool,
@@ -140,6 +145,8 @@ impl<D: Disk> Journal<D> {
             frames: FrameQueue::new(space, config.pending_bytes_max),
             files: opened.files,
             marks: Marks::default(),
+            held_bytes: 0,
+            arena: None,
             durable_wanted: 0,
             flush_running: false,
             table: 0,
@@ -212,7 +219,7 @@ impl<D: Disk> Journal<D> {
 
     /// Whether a push of `bytes` bytes of data would succeed at this moment. Reserves nothing.
     pub fn try_reserve(&self, bytes: usize) -> bool {
-        self.0.check_room(&mut self.0.state.borrow_mut(), bytes).is_ok()
+        self.0.check_free_room(&mut self.0.state.borrow_mut(), bytes).is_ok()
     }
 
     /// Raises the journal's bound, until it is opened again, if an entry of `bytes` bytes could never fit. True if it has done so.
@@ -225,7 +232,7 @@ impl<D: Disk> Journal<D> {
     /// Waits until `try_reserve(bytes)` returns true. Fails with `Poisoned`, `Closed` or `EntryTooLarge`.
     pub async fn wait_space(&self, bytes: usize) -> StorageResult<()> {
         let inner = &*self.0;
-        let look = || match inner.check_room(&mut inner.state.borrow_mut(), bytes) {
+        let look = || match inner.check_free_room(&mut inner.state.borrow_mut(), bytes) {
             Err(StorageError::Full) => None,
             other => Some(other),
         };
@@ -251,6 +258,7 @@ impl<D: Disk> Journal<D> {
 
     /// Asks for what was pushed under `ticket` to become durable, if nothing else makes it so; does not wait.
     pub fn want_durable(&self, ticket: Ticket) {
+        debug_assert_ne!(ticket, Ticket::LOOSE);
         let mut state = self.0.state.borrow_mut();
         if ticket.0 > state.durable_wanted {
             state.durable_wanted = ticket.0;
@@ -376,6 +384,11 @@ impl<D: Disk> Journal<D> {
         self.0.identity.generation
     }
 
+    /// Fails if no more tickets complete.
+    pub(crate) fn check_alive(&self) -> StorageResult<()> {
+        self.0.check_alive(&self.0.state.borrow())
+    }
+
     /// Waits until `run` has ended.
     pub async fn wait_ended(&self) {
         self.0.progress.until(|| self.0.state.borrow().ended.then_some(())).await;
@@ -400,10 +413,7 @@ impl<D: Disk> Inner<D> {
         if bytes as u64 > bytes_max {
             return Err(StorageError::EntryTooLarge { bytes: bytes as u64, bytes_max });
         }
-        while !state.frames.has_files_for(bytes) && state.files.claim_another() {
-            state.frames.space.set_files_now(state.files.countable());
-        }
-        if !state.frames.has_files_for(bytes) {
+        if !state.find_files_for(bytes) {
             if !state.space_refused {
                 state.space_refused = true;
                 self.progress.notify();
@@ -426,6 +436,14 @@ impl<D: Disk> Inner<D> {
 }
 
 impl<D: Disk> State<D> {
+    /// Whether the files have room for `bytes`, after more were claimed if necessary.
+    fn find_files_for(&mut self, bytes: usize) -> bool {
+        while !self.frames.has_files_for(bytes) && self.files.claim_another() {
+            self.frames.space.set_files_now(self.files.countable());
+        }
+        self.frames.has_files_for(bytes)
+    }
+
     /// Releases the files of released slots for reuse.
     fn retire_files(&mut self) {
         while let Some(slot) = self.frames.space.retire() {

@@ -205,6 +205,11 @@ impl Replay<'_> {
             self.take_frame(Path::new("shared memory"), 0, &header, &bytes)?;
             self.report.end = ReplayEnd::End;
         }
+        // Each counts as an entry of its anchor's frame: what covers or voids that does the same to it.
+        for (anchor, header, data) in super::arena::left(&memory).filter(|(anchor, ..)| anchor.0 > self.released) {
+            let sequence = if planted!(CutKeepsArena) { Ticket::LOOSE } else { anchor };
+            (self.visit)(FrameId { generation: state.generation, sequence }, header, &data)?;
+        }
         Ok(())
     }
 

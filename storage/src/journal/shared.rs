@@ -37,6 +37,8 @@ const ROOM_MIN: usize = 256 * 1024;
 /// The frames of a running journal.
 pub(super) struct SharedFrames {
     memory: SharedMemory,
+    /// Frames lie below this.
+    len: usize,
     /// Frames that are not written yet, or were not when the newest one began.
     frames: VecDeque<InUse>,
 }
@@ -53,7 +55,12 @@ impl SharedFrames {
         memory.word(WORD_JOURNAL).store(identity.journal, Ordering::Relaxed);
         memory.word(WORD_GENERATION).store(identity.generation, Ordering::Relaxed);
         memory.word(WORD_MAGIC).store(MAGIC, Ordering::Release);
-        SharedFrames { memory, frames: VecDeque::new() }
+        SharedFrames { len: memory.len(), memory, frames: VecDeque::new() }
+    }
+
+    /// Leaves the memory from `len` on to the arena.
+    pub(super) fn below(self, len: usize) -> SharedFrames {
+        SharedFrames { len, ..self }
     }
 
     /// Room for the next frame, `len_min` to `len_max` bytes; `None` when there is none. `written`: all frames up to this one are.
@@ -66,7 +73,7 @@ impl SharedFrames {
         if self.frames.front().is_some_and(|oldest| sequence - oldest.sequence >= FRAMES_MAX) {
             return None;
         }
-        let all = first_place()..self.memory.len();
+        let all = first_place()..self.len;
         let (after, before) = match (self.frames.front(), self.frames.back()) {
             // From the front, where the memory is in the CPU's caches.
             (None, _) | (_, None) => (all, 0..0),
@@ -169,7 +176,7 @@ pub(super) async fn forget_left<D: Disk>(disk: &D, dir: &Path) -> StorageResult<
     Ok(())
 }
 
-/// The same memory with nothing in it but the frames that may be needed; `None` when there are none.
+/// The same memory with nothing in it but the frames and loose batches that may be needed; `None` when there are none.
 fn packed(memory: &Bytes) -> Option<Vec<u8>> {
     let freed = word(memory, WORD_FREED)?;
     let mut packed = memory.get(..WORDS_BYTES)?.to_vec();
@@ -184,10 +191,11 @@ fn packed(memory: &Bytes) -> Option<Vec<u8>> {
         }
         packed.extend_from_slice(&bytes);
     }
+    super::arena::pack(memory, &mut packed);
     (word(memory, WORD_MAGIC)? == MAGIC && packed.len() > WORDS_BYTES).then_some(packed)
 }
 
-fn word(memory: &Bytes, index: usize) -> Option<u64> {
+pub(super) fn word(memory: &Bytes, index: usize) -> Option<u64> {
     let bytes = memory.get(index * 8..index * 8 + 8)?;
     Some(u64::from_ne_bytes(bytes.try_into().ok()?))
 }

@@ -18,6 +18,11 @@ use crate::space::budget::Claims;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
+impl Ticket {
+    /// Of a batch that has no entry yet. `Store::wait_durable` waits for everything that was appended before the call.
+    pub const LOOSE: Ticket = Ticket(u64::MAX);
+}
+
 /// A frame among all that a journal ever had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameId {
@@ -35,6 +40,12 @@ pub enum EntryKind {
     Batch = 1,
     /// The image of a segment's last, partly filled block, taken before that block is overwritten in place.
     BlockImage = 2,
+    /// The description of batches that are durable in their segment, from its position on. Also an anchor.
+    Placed = 3,
+    /// Nothing: says that the log's files may have bytes of which the journal does not know.
+    Anchor = 4,
+    /// A record batch in shared memory, of which the journal's files may have an entry too.
+    Loose = 5,
 }
 
 /// Where an entry's bytes belong.
@@ -71,6 +82,8 @@ pub struct JournalConfig {
     /// Bytes of memory that outlives the process, in which frames are built: 0 for none, or 512 KiB to 1 GiB, a multiple of 64 KiB. Default
     /// 0.
     pub shared_memory_bytes: usize,
+    /// Bytes of such memory for batches without an entry, a multiple of 64 KiB. Default 0.
+    pub arena_bytes: usize,
     /// How frames are made durable.
     pub sync_mode: SyncMode,
     /// The flag that remembers device errors; share one per data directory.
@@ -91,6 +104,7 @@ impl Default for JournalConfig {
             in_flight_max: 2,
             pending_bytes_max: 16 << 20,
             shared_memory_bytes: 0,
+            arena_bytes: 0,
             sync_mode: SyncMode::Probe,
             poison: Poison::new(),
             claims: Claims::default(),
@@ -108,6 +122,7 @@ impl JournalConfig {
             journal_bytes_max: config.journal_bytes_max.max(3 * file_bytes),
             sync_mode: config.journal_sync_mode,
             shared_memory_bytes: config.shared_memory_bytes,
+            arena_bytes: config.arena_bytes,
             poison,
             claims,
             ..JournalConfig::default()

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use futures_util::future::{select, try_join, try_join_all, try_join4};
 
+use super::arena::Arena;
 use super::builder::{FrameBuffer, Sealed};
 use super::recycle::JournalFile;
 use super::shared::{SharedFrames, mark_in_use};
@@ -270,15 +271,16 @@ impl<D: Disk> Inner<D> {
             return Ok(());
         }
         let marked = async {
-            let Some(memory) = self.disk.shared_memory(&self.dir, bytes).await? else { return Ok(None) };
-            let frames = SharedFrames::new(memory, self.identity);
+            let Some(memory) = self.disk.shared_memory(&self.dir, bytes + self.config.arena_bytes).await? else { return Ok(None) };
+            let frames = SharedFrames::new(memory.clone(), self.identity).below(bytes);
             mark_in_use(&self.disk, &self.dir, true).await?;
-            self.disk.sync_dir(&self.dir).await.map(|()| Some(frames))
+            self.disk.sync_dir(&self.dir).await.map(|()| Some((frames, Arena::new(memory, bytes))))
         };
         match marked.await {
-            Ok(Some(frames)) => {
+            Ok(Some((frames, arena))) => {
                 tracing::debug!(journal = %self.dir.display(), bytes, "replicated records are acknowledged from shared memory");
                 self.state.borrow_mut().frames.shared = Some(frames);
+                self.state.borrow_mut().arena = arena;
             }
             Ok(None) => return Ok(()),
             Err(error) => {
@@ -289,7 +291,9 @@ impl<D: Disk> Inner<D> {
             let state = self.state.borrow();
             if state.ended { Some(false) } else { state.drained.then_some(true) }
         });
-        if drained.await {
+        // A stop on a full disk may leave loose batches.
+        if drained.await && self.state.borrow().held_bytes == 0 {
+            self.state.borrow_mut().arena = None;
             self.state.borrow_mut().frames.shared = None;
             let removed = async {
                 mark_in_use(&self.disk, &self.dir, false).await?;

@@ -1,15 +1,17 @@
 //! Executes an append plan: pushes the batch to the journal with its offsets set, copies it into the tail, updates the log's state.
 //!
-//! Two copies of the bytes, both from where they were received. Synchronous; on an error nothing has changed.
+//! Two copies of the bytes, both from where they were received. Synchronous; on an error nothing has changed. A loose batch
+//! (`bulk/`) goes to the arena in place of the journal, or only to the tail.
 
 use std::rc::Rc;
 
-use coreline_wire::ids::{Offset, Position};
+use coreline_wire::ids::Position;
 use coreline_wire::record::batch::{HEADER_BYTES, patch_base_offset, patch_leader_epoch, patch_log_append_time};
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
+use super::bulk::loose::Run;
 use super::state::LogState;
 use super::tail::{NoRoom, TailBatch};
 use super::{AppendContext, AppendError, Appended, LogInner};
@@ -132,9 +134,21 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         DurabilityClass::Memory => AckAfter::Push,
         _ => store.memory.held_back().map_or(AckAfter::ProcessSafe, AckAfter::Write),
     };
-    let pushed = push(log, store, state, &place, (segment_base, position), data, after);
-    let (ticket_first, ticket) = match pushed {
-        Ok(tickets) => tickets,
+    let entry = EntryHeader {
+        partition: log.tp,
+        segment_base,
+        position: Position::from(position),
+        base_offset: place.base_offset,
+        last_offset: place.next_offset.previous(),
+        leader_epoch: place.leader_epoch,
+        kind: EntryKind::Batch,
+    };
+    let pushed = match is_loose(store, state, class, bytes) {
+        true => push_loose(log, store, state, entry, data, (class, after)),
+        false => push(store, state, entry, data, (class, after)),
+    };
+    let Pushed { ticket_first, ticket, class, is_safe } = match pushed {
+        Ok(pushed) => pushed,
         Err(error) => {
             state.tail.drop_empty_newest();
             return Err(match error {
@@ -170,7 +184,6 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     }
     state.last_ticket = ticket;
     state.ack_progress.appended(class, place.next_offset);
-    let is_safe = class == DurabilityClass::Replicated && !matches!(after, AckAfter::Write(_)) && store.journal.outlives_process(ticket);
     if is_safe {
         state.ack_progress.written(place.next_offset);
     }
@@ -223,41 +236,88 @@ fn stamped_header(batch: &ValidBatch, place: &Placement) -> [u8; HEADER_BYTES] {
     header
 }
 
-/// Pushes the batch, and before it the image of the block it shares with bytes that only the segment has. Returns the tickets of the first
-/// and the last entry.
+/// What the acknowledgement of a batch depends on.
+struct Pushed {
+    /// The frames of the first and the last entry that it needs.
+    ticket_first: Ticket,
+    ticket: Ticket,
+    /// The class as which it is acknowledged: its own or a stronger one.
+    class: DurabilityClass,
+    /// It is of class `Replicated` and outlives the process already.
+    is_safe: bool,
+}
+
+/// Whether a batch gets its journal entry later.
+fn is_loose<D: Disk>(store: &ShardLogs<D>, state: &LogState, class: DurabilityClass, bytes: usize) -> bool {
+    let mut pace = store.bulk.pace.borrow_mut();
+    let is_bulk = pace.is_large(class, bytes, || store.disk.now())
+        || class == DurabilityClass::Replicated && pace.suits_arena(bytes) && store.journal.has_arena();
+    let follows_loose = state.last_ticket == Ticket::LOOSE && !planted!(CopySkipsLoose);
+    follows_loose || is_bulk && !state.loose.is_barred && store.journal.can_hold(store.journal_bytes(bytes))
+}
+
+/// Pushes the batch to the journal.
 fn push<D: Disk>(
-    log: &LogInner<D>,
     store: &ShardLogs<D>,
-    state: &LogState,
-    place: &Placement,
-    (segment_base, position): (Offset, u32),
+    state: &mut LogState,
+    entry: EntryHeader,
     data: EntryData<'_>,
-    after: AckAfter,
-) -> Result<(Ticket, Ticket), StorageError> {
-    let entry = EntryHeader {
-        partition: log.tp,
-        segment_base,
-        position: Position::from(position),
-        base_offset: place.base_offset,
-        last_offset: place.next_offset.previous(),
-        leader_epoch: place.leader_epoch,
-        kind: EntryKind::Batch,
-    };
-    let mut ticket_first = None;
-    if state.image_needed
-        && !place.roll
-        && let Some(head) = &state.written_head
-    {
-        debug_assert_eq!((head.segment_base, head.end()), (segment_base, position));
-        let image = EntryHeader {
-            position: Position::from(head.start),
-            base_offset: place.base_offset,
-            last_offset: place.base_offset.previous(),
-            kind: EntryKind::BlockImage,
-            ..entry
-        };
-        ticket_first = Some(store.journal.push_as(image, &head.bytes, after)?);
-    }
+    (class, after): (DurabilityClass, AckAfter),
+) -> Result<Pushed, StorageError> {
+    let image = push_image(store, state, entry, after)?;
     let ticket = store.journal.push_as(entry, data, after)?;
-    Ok((ticket_first.unwrap_or(ticket), ticket))
+    let is_safe = class == DurabilityClass::Replicated && !matches!(after, AckAfter::Write(_)) && store.journal.outlives_process(ticket);
+    Ok(Pushed { ticket_first: image.unwrap_or(ticket), ticket, class, is_safe })
+}
+
+/// Leaves the batch to the binder. Unless the arena takes it, it is acknowledged when it is durable, whatever its class.
+fn push_loose<D: Disk>(
+    log: &Rc<LogInner<D>>,
+    store: &ShardLogs<D>,
+    state: &mut LogState,
+    entry: EntryHeader,
+    data: EntryData<'_>,
+    (class, after): (DurabilityClass, AckAfter),
+) -> Result<Pushed, StorageError> {
+    let journal = &store.journal;
+    let image = push_image(store, state, entry, after)?;
+    let anchor = match state.loose.anchor(store.bulk.covered.get(), journal.completed()) {
+        Some(anchor) => anchor,
+        None => {
+            let anchor = EntryHeader { last_offset: entry.base_offset.previous(), kind: EntryKind::Anchor, ..entry };
+            journal.push_as(anchor, b"", after).inspect(|ticket| state.loose.anchored(*ticket))?
+        }
+    };
+    let is_in_arena =
+        class == DurabilityClass::Replicated && journal.put_in_arena(anchor, &EntryHeader { kind: EntryKind::Loose, ..entry }, data);
+    if state.loose.runs.is_empty() {
+        store.bulk.enlist(log);
+    }
+    let (from, held_bytes) = (entry.position.get() as u32, journal.room_for(data.len()));
+    let run = Run { segment_base: entry.segment_base, from, to: from + data.len() as u32, after: anchor, held_bytes, is_in_arena };
+    journal.hold(state.loose.add(run, 2 * store.disk.alignment()));
+    if !is_in_arena || after == AckAfter::Flush || journal.is_arena_due() {
+        store.bulk.hasten();
+    }
+    let class = if is_in_arena { class } else { DurabilityClass::Durable };
+    Ok(Pushed { ticket_first: image.map_or(anchor, |image| image.min(anchor)), ticket: Ticket::LOOSE, class, is_safe: is_in_arena })
+}
+
+/// Pushes the image of the block that a batch shares with bytes that only the segment has, if there are such.
+fn push_image<D: Disk>(
+    store: &ShardLogs<D>,
+    state: &mut LogState,
+    batch: EntryHeader,
+    after: AckAfter,
+) -> Result<Option<Ticket>, StorageError> {
+    let Some(head) = state.written_head.as_ref().filter(|_| state.image_needed && batch.position.get() > 0) else { return Ok(None) };
+    debug_assert_eq!((head.segment_base, Position::from(head.end())), (batch.segment_base, batch.position));
+    let image = EntryHeader {
+        position: Position::from(head.start),
+        last_offset: batch.base_offset.previous(),
+        kind: EntryKind::BlockImage,
+        ..batch
+    };
+    state.loose.image = store.journal.push_as(image, &head.bytes, after)?;
+    Ok(Some(state.loose.image))
 }

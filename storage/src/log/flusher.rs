@@ -1,5 +1,5 @@
 //! Writes batches from memory to segment files: whole blocks, in aligned direct writes, in order, and only batches that are durable
-//! in the journal.
+//! in the journal. Blocks that the binder has placed are only hashed and counted as written.
 //!
 //! `next_write` decides (pure), `flush_log` executes. A partly filled last block is written only for a checkpoint and only if no batch
 //! follows it. The next append then puts the image of that block into the journal first (see `LogState::image_needed`), so a block with
@@ -175,8 +175,8 @@ async fn flush_log<D: Disk>(
     loop {
         turns.wait(&store.disk).await;
         store.poison.check()?;
-        let step = {
-            let mut state = log.state.borrow_mut();
+        let (step, placed) = {
+            let state = log.state.borrow();
             let reached = state.segments.iter().find(|s| s.written < s.size).is_none_or(|s| (s.base_offset, s.written) >= target);
             if reached {
                 return Ok(());
@@ -185,6 +185,17 @@ async fn flush_log<D: Disk>(
                 return Ok(());
             }
             let Some(step) = next_write(&state, mode, store.journal.completed(), write_bytes, alignment) else { return Ok(()) };
+            (step, state.segments.get(step.segment_base).map_or(0, |segment| segment.placed))
+        };
+        let is_placed = step.from < placed;
+        if !is_placed && log.is_written.get() {
+            store.bulk.progress.changed(store.bulk.progress.generation()).await;
+            continue;
+        }
+        let _writing = (!is_placed).then(|| store.bulk.raise(&log.is_written));
+        let step = if is_placed { SegmentWrite { to: step.to.min(placed), partial: false, ..step } } else { step };
+        let (bytes, head_before) = {
+            let mut state = log.state.borrow_mut();
             let bytes = gather(store, &state, &step);
             let head_before = state.written_head.clone();
             if step.partial {
@@ -192,16 +203,21 @@ async fn flush_log<D: Disk>(
                 state.written_head = Some(head_of(&step, bytes.buffer.bytes(), alignment));
                 state.image_needed = !planted!(BlockImageOmitted);
             }
-            (step, bytes, head_before)
+            (bytes, head_before)
         };
-        let (step, bytes, head_before) = step;
         sum_up(store, log, &step, &bytes).await;
         if log.state.borrow().deleted {
             return Ok(());
         }
         let written = bytes.buffer.len() as u64;
         turns.filled.set(turns.filled.get() + written);
-        match write_step(store, log, &step, bytes).await {
+        let done = if is_placed {
+            store.open.buffers().put(bytes.buffer);
+            Ok(())
+        } else {
+            write_step(store, log, &step, bytes).await
+        };
+        match done {
             // Nothing is lost: the bytes are in the journal and in memory, and are written again when there is space. What the block holds
             // on the disk is what it held before, and its image lies in the journal before the first batch after it.
             Err(error) if error.is_disk_full() => {
@@ -212,7 +228,6 @@ async fn flush_log<D: Disk>(
             }
             written => written?,
         }
-        store.note_segment_write(written);
         store.refresh_space().await;
         let mut state = log.state.borrow_mut();
         let whole_block = !step.partial;
@@ -233,11 +248,26 @@ async fn write_step<D: Disk>(
 ) -> Result<(), StorageError> {
     let file = segment_file(store, log, step.segment_base).await?;
     reserve_space(store, log, &file, step).await;
+    store.bulk.pace.borrow_mut().write_began(store.disk.now());
+    let written = write_to(store, &file, step.from, bytes).await;
+    store.bulk.pace.borrow_mut().write_ended(store.disk.now(), u64::from(step.to - step.from));
+    store.observe_device();
+    written
+}
+
+/// Writes to an open segment, with errors as in `write_step`.
+pub(super) async fn write_to<D: Disk>(
+    store: &ShardLogs<D>,
+    file: &D::File,
+    position: u32,
+    bytes: Gathered<D::Buffer>,
+) -> Result<(), StorageError> {
     let bytes = Rc::new(bytes);
-    match file.write_gathered(bytes.clone(), u64::from(step.from)).await {
+    match file.write_gathered(bytes.clone(), u64::from(position)).await {
         Err(error) if error.is_disk_full() => return Err(error.into()),
         written => store.poison.guard(written)?,
     }
+    store.note_segment_write(bytes.buffer.len() as u64);
     if let Some(bytes) = Rc::into_inner(bytes) {
         store.open.buffers().put(bytes.buffer);
     }
@@ -245,7 +275,7 @@ async fn write_step<D: Disk>(
 }
 
 /// The bytes of a write: what the last block held already, then batches from the tail, then padding.
-fn gather<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) -> Gathered<D::Buffer> {
+pub(super) fn gather<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) -> Gathered<D::Buffer> {
     let len = (step.to - step.from) as usize;
     let mut buffer = store.open.buffers().take(&store.disk, len.next_multiple_of(store.disk.alignment()));
     let bytes = buffer.bytes_mut();
@@ -341,7 +371,7 @@ pub(crate) async fn segment_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
 
 /// Reserves space ahead of a segment that has grown beyond a megabyte, in doubling steps. A failure is not an error: the write itself may
 /// still succeed.
-async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, step: &SegmentWrite) {
+pub(super) async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, step: &SegmentWrite) {
     let end = u64::from(step.to).next_multiple_of(store.disk.alignment() as u64);
     let (allocated, sealed) = match log.state.borrow().segments.get(step.segment_base) {
         Some(segment) => (segment.allocated, segment.sealed),

@@ -10,6 +10,7 @@ pub mod ack_progress;
 pub(crate) mod acks;
 pub mod append_plan;
 mod appender;
+pub(crate) mod bulk;
 pub(crate) mod committed;
 pub mod cut;
 mod damage;
@@ -94,7 +95,7 @@ pub struct Appended {
     pub log_start_offset: Offset,
     /// A retry of an idempotent producer whose batch is already in the log; nothing was written.
     pub duplicate: bool,
-    /// Durable when the journal has completed this ticket; `durable_end_offset` is then above `last_offset`.
+    /// Durable when `Store::wait_durable` returns for this ticket; `durable_end_offset` is then above `last_offset`.
     pub ticket: Ticket,
 }
 
@@ -295,6 +296,8 @@ pub(crate) struct LogInner<D: Disk> {
     front: Cell<Option<uncached::Front>>,
     /// See [`Log::hold_deletions`].
     pub(crate) holds_deletions: Cell<bool>,
+    /// The flusher or the binder is writing to a segment; the other one waits.
+    is_written: Cell<bool>,
 }
 
 type AckEndCallback = Rc<dyn Fn(Offset)>;
@@ -326,6 +329,7 @@ impl<D: Disk> Log<D> {
             completed_end: Cell::new(None),
             front: Cell::new(None),
             holds_deletions: Cell::new(false),
+            is_written: Cell::new(false),
         }))
     }
 
@@ -425,7 +429,7 @@ impl<D: Disk> Log<D> {
             if self.0.state.borrow().closed {
                 return Err(StorageError::Closed);
             }
-            store.journal.want_durable(self.0.state.borrow().last_ticket);
+            store.want_durable(self.0.state.borrow().last_ticket);
             self.0.durable.changed(since).await;
         }
     }
@@ -495,7 +499,7 @@ impl<D: Disk> Log<D> {
                 if self.0.config.borrow().durability < before.durability
                     && let Ok(store) = self.0.store()
                 {
-                    store.journal.want_durable(self.0.state.borrow().last_ticket);
+                    store.want_durable(self.0.state.borrow().last_ticket);
                 }
             }
             Err(why) => tracing::error!(partition = %self.0.tp, why, "invalid log configuration ignored, the previous one stays in effect"),

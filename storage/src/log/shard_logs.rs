@@ -14,6 +14,8 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::future::{Either, select};
 
 use super::acks::Acks;
+use super::bulk::Bulk;
+use super::bulk::pace::Pace;
 use super::cut::CutQueue;
 use super::damage::Damage;
 use super::open_files::OpenFiles;
@@ -41,6 +43,7 @@ pub(crate) struct ShardLogs<D: Disk> {
     pub(crate) uncached_memory: ChunkPool,
     pub(crate) open: OpenFiles<D>,
     pub(crate) acks: Acks<D>,
+    pub(crate) bulk: Bulk<D>,
     pub(crate) space: SpaceGuard,
     pub(crate) damage: Damage,
     pub(crate) cuts: CutQueue<D>,
@@ -64,6 +67,7 @@ impl<D: Disk> ShardLogs<D> {
             uncached_memory: ChunkPool::new(config.uncached_budget_bytes),
             open: OpenFiles::new(&config, disk.alignment()),
             acks: Acks::default(),
+            bulk: Bulk::new(Pace::new(config.bypass, journal.costs().durable.p50_ns)),
             space: SpaceGuard::new(claims, config.free_bytes_min == Some(0)),
             damage: Damage::default(),
             cuts: CutQueue::default(),
@@ -180,6 +184,7 @@ impl<D: Disk> ShardLogs<D> {
         self.freed.notify();
         self.work.notify();
         self.cuts.changed.notify();
+        self.bulk.progress.notify();
         for log in self.open_logs() {
             log.inner().durable.notify();
         }
@@ -192,7 +197,9 @@ impl<D: Disk> ShardLogs<D> {
             self.work.notify();
         }
         self.dirty.borrow_mut().insert(log.tp);
-        self.acks.push(ticket, log, end_offset, for_write);
+        if ticket != Ticket::LOOSE {
+            self.acks.push(ticket, log, end_offset, for_write);
+        }
     }
 
     /// Bytes were written to segments, padding included.
@@ -208,6 +215,7 @@ impl<D: Disk> ShardLogs<D> {
     /// Counts a refused append and pushes the flusher.
     pub(crate) fn note_backpressure(&self) {
         self.refused_appends.set(self.refused_appends.get() + 1);
+        self.bulk.hasten();
         self.work.notify();
     }
 
@@ -286,8 +294,37 @@ impl<D: Disk> ShardLogs<D> {
         }
     }
 
+    /// Lets the pace of bulk data follow the device.
+    pub(crate) fn observe_device(&self) {
+        self.bulk.pace.borrow_mut().observe(self.disk.now(), self.journal.stats().bytes + self.segment_bytes_written());
+    }
+
+    /// Asks for a ticket to become durable; does not wait.
+    pub(crate) fn want_durable(&self, ticket: Ticket) {
+        if ticket == Ticket::LOOSE {
+            self.bulk.hasten();
+        } else {
+            self.journal.want_durable(ticket);
+        }
+    }
+
+    /// Waits until every batch that was appended so far has its journal entry, and returns the newest frame.
+    pub(crate) async fn wait_bound(&self) -> Result<Ticket, StorageError> {
+        let round = self.bulk.hasten();
+        while !self.bulk.is_done(round) {
+            self.journal.check_alive()?;
+            self.bulk.progress.changed(self.bulk.progress.generation()).await;
+        }
+        Ok(self.journal.usage().newest)
+    }
+
     /// Waits until a ticket is durable and reported to its logs.
     pub(crate) async fn wait_durable(&self, ticket: Ticket) -> Result<(), StorageError> {
+        let ticket = match ticket {
+            Ticket::LOOSE if planted!(SavedWhileLoose) => self.journal.usage().newest,
+            Ticket::LOOSE => self.wait_bound().await?,
+            ticket => ticket,
+        };
         self.journal.wait(ticket).await?;
         self.acks.report_all(&self.disk).await;
         Ok(())

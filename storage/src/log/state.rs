@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
 use super::ack_progress::AckProgress;
+use super::bulk::loose::Loose;
 use super::cut::Cuts;
 use super::saved::{CheckpointEntry, RecoveryPoint};
 use super::tail::{Tail, TailBatch};
@@ -76,6 +77,8 @@ pub struct LogState {
     pub high_watermark: Offset,
     /// Ticket of the newest batch.
     pub last_ticket: Ticket,
+    /// Batches without a journal entry.
+    pub(crate) loose: Loose,
     /// What the checkpoint on the disk says.
     pub saved: CheckpointEntry,
     /// Ends of recent reads as (offset, segment, position): a sequential reader needs no index lookup.
@@ -113,6 +116,7 @@ impl LogState {
             ack_progress: AckProgress::new(segments.active().next_offset),
             high_watermark: saved.high_watermark,
             last_ticket: Ticket(0),
+            loose: Loose::default(),
             read_marks: VecDeque::new(),
             cleaned_to: None,
             uncompactable: false,
@@ -138,6 +142,15 @@ impl LogState {
     pub fn first_live(&self) -> Option<&TailBatch> {
         let point = &self.saved.point;
         self.tail.batches_from_position(point.segment_base, point.position).next().map(|(_, batch)| batch)
+    }
+
+    /// The oldest journal frame that is still needed. A batch's anchor may be older than the entries of the batches before it.
+    pub(crate) fn first_live_frame(&self) -> Option<Ticket> {
+        if !self.loose.was_anchored() {
+            return self.first_live().map(|batch| batch.ticket_first);
+        }
+        let point = &self.saved.point;
+        self.tail.batches_from_position(point.segment_base, point.position).map(|(_, batch)| batch.ticket_first).min()
     }
 
     /// True when the saved checkpoint does not cover everything.

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
+use coreline_wire::record::BatchHeader;
 
 use super::early_sums::EarlySums;
 use crate::io::{Chunk, ChunkPool, Slice};
@@ -30,9 +31,9 @@ pub struct TailBatch {
     pub next_offset: Offset,
     /// Its largest timestamp, ms.
     pub max_timestamp_ms: i64,
-    /// Journal frame of the first entry it needs (its own, or the block image before it).
+    /// Journal frame of the first entry it needs (its own, its anchor, or the block image before it).
     pub ticket_first: Ticket,
-    /// Journal frame that makes it durable.
+    /// Journal frame that makes it durable; `Ticket::LOOSE` while there is none.
     pub ticket: Ticket,
 }
 
@@ -117,6 +118,27 @@ impl Tail {
         assert_eq!(chunk.end(), batch.end, "a batch was written beyond the room reserved for it");
         chunk.sums.extend(batch.position, bytes);
         chunk.batches.push(batch);
+    }
+
+    /// The loose batches in a range of positions of a segment have got their entry in the frame `ticket`.
+    pub(crate) fn bind(&mut self, segment_base: Offset, from: u32, to: u32, ticket: Ticket) {
+        let first = self.chunks.partition_point(|c| (c.segment_base, c.end()) <= (segment_base, from));
+        for chunk in self.chunks.range_mut(first..).take_while(|c| c.segment_base == segment_base && c.start < to) {
+            let first = chunk.batches.partition_point(|batch| batch.position < from);
+            for batch in chunk.batches[first..].iter_mut().take_while(|batch| batch.position < to) {
+                assert_eq!(batch.ticket, Ticket::LOOSE, "{batch:?} is bound twice");
+                batch.ticket = ticket;
+            }
+        }
+    }
+
+    /// Position, header and bytes of the batches in a range of positions of a segment.
+    pub(crate) fn whole_batches(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = (u32, BatchHeader, Slice)> {
+        let batches = self.batches_from_position(segment_base, from).take_while(move |(base, b)| *base == segment_base && b.end <= to);
+        batches.map(|(base, batch)| {
+            let bytes = self.shares(base, batch.position, batch.end).next().expect("a batch lies in one chunk");
+            (batch.position, BatchHeader::parse(bytes.as_ref()).expect("checked before the append"), bytes)
+        })
     }
 
     /// The checksum of a block of a segment, if it was taken when its batches were appended.

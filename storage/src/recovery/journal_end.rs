@@ -1,6 +1,6 @@
 //! Detects by the segments that a journal has lost its end. Only batches that are durable in a journal are written to segments, so a batch
 //! that neither the journal nor a checkpoint table contains was acknowledged. A segment file that is merely too long proves nothing: a file
-//! system check may extend it to its preallocated size.
+//! system check may extend it to its preallocated size. Nor does a log with an anchor, which may have had loose batches.
 //!
 //! Callers: recovery (`run.rs`, `write.rs`) and the offline check.
 

@@ -13,6 +13,7 @@ use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
 use crate::checkpoint::table::RecoveryPoint;
 use crate::journal::{EntryHeader, EntryKind};
+use crate::log::bulk::placed::Placed;
 use crate::recovery::journal_end::is_beyond;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SavedSums, SegmentSums};
 
@@ -27,12 +28,34 @@ pub struct RedoSegment {
     pub end: u32,
     /// Batches, one after the other, as the journal's reader gave them out.
     pub batches: Vec<Bytes>,
+    /// What lies between them and is in the file already, each with the number of `batches` before it.
+    pub(crate) placed: Vec<(usize, Placed)>,
 }
 
 impl RedoSegment {
     /// Nothing, from a position on.
     pub fn empty(base_offset: Offset, start: u32) -> RedoSegment {
-        RedoSegment { base_offset, start, end: start, batches: Vec::new() }
+        RedoSegment { base_offset, start, end: start, batches: Vec::new(), placed: Vec::new() }
+    }
+
+    /// If some of it is placed: the part after the last placed block, which is all that the file may lack.
+    pub(crate) fn after_placed(&self) -> Option<RedoSegment> {
+        let (before, last) = self.placed.last()?;
+        let batches = std::iter::once(&last.rest).chain(&self.batches[*before..]).cloned().collect();
+        Some(RedoSegment { end: self.end, batches, ..RedoSegment::empty(self.base_offset, last.file_end()) })
+    }
+
+    /// Carries checksums on from its start to its end.
+    pub(crate) fn extend_sums(&self, sums: &mut SegmentSums) {
+        let mut placed = self.placed.iter().peekable();
+        for index in 0..=self.batches.len() {
+            while let Some((_, run)) = placed.next_if(|(before, _)| *before == index) {
+                sums.skip_to(run.end, &run.sums);
+            }
+            if let Some(batch) = self.batches.get(index) {
+                sums.extend(sums.end(), batch, SUM_BLOCK_BYTES, self.end);
+            }
+        }
     }
 
     fn push(&mut self, batch: Bytes) {
@@ -87,6 +110,8 @@ pub struct Redo {
     stopped: Option<String>,
     /// The log was truncated: its files may be longer than it.
     went_back: bool,
+    /// The journal has an anchor: the files may have loose batches after the end.
+    anchored: bool,
     alignment: u32,
 }
 
@@ -104,6 +129,7 @@ impl Redo {
             head: None,
             stopped: None,
             went_back: false,
+            anchored: false,
             alignment,
         }
     }
@@ -123,9 +149,14 @@ impl Redo {
         !self.may_be_exceeded() && is_beyond(&self.end, segment_base, size)
     }
 
-    /// Files may be longer than the log without anything being lost: it was truncated, or not all of it was taken.
+    /// Files may be longer than the log without anything being lost: it was truncated or anchored, or not all of it was taken.
     pub fn may_be_exceeded(&self) -> bool {
-        self.went_back || self.stopped.is_some()
+        self.went_back || self.stopped.is_some() || self.anchored && !planted!(LooseIsEvidence)
+    }
+
+    /// Whether the files may have bytes after the end that were never durable, and are to be removed.
+    pub(crate) fn has_leftovers(&self) -> bool {
+        self.anchored && self.stopped.is_none()
     }
 
     /// What is to be written, in order.
@@ -149,11 +180,7 @@ impl Redo {
             return SavedSums { first: end / SUM_BLOCK_BYTES, ..SavedSums::default() };
         }
         let mut sums = SegmentSums::from_saved(&before, last.start);
-        let mut position = last.start;
-        for batch in &last.batches {
-            sums.extend(position, batch, SUM_BLOCK_BYTES, end);
-            position += batch.len() as u32;
-        }
+        last.extend_sums(&mut sums);
         sums.to_saved(end, sums.marks().sum_at(end))
     }
 
@@ -169,11 +196,12 @@ impl Redo {
 
     /// True when nothing has to be written.
     pub fn is_empty(&self) -> bool {
-        self.segments.is_empty() && self.head.is_none()
+        self.segments.is_empty() && self.head.is_none() && !self.anchored
     }
 
     /// After everything was written: what was taken lies below the checkpoint from now on.
     pub fn written(&mut self) {
+        self.went_back |= std::mem::take(&mut self.anchored);
         self.saved = Some(self.end);
         self.start = self.end;
         self.segments.clear();
@@ -189,6 +217,12 @@ impl Redo {
         let verdict = match header.kind {
             EntryKind::Batch => self.offer_batch(header, data),
             EntryKind::BlockImage => self.offer_image(header, data),
+            EntryKind::Placed => self.offer_placed(header, data),
+            EntryKind::Anchor => {
+                self.anchored = true;
+                Ok(RedoVerdict::Skipped)
+            }
+            EntryKind::Loose => self.offer_loose(header, data),
         };
         verdict.unwrap_or_else(|why| {
             self.stopped = Some(format!("{:?} at position {} of segment {}: {why}", header.kind, header.position, header.segment_base));
@@ -207,12 +241,57 @@ impl Redo {
         if Offset::new(header.base_offset) != entry.base_offset || Offset::new(header.last_offset()) != entry.last_offset {
             return Err(format!("holds offset {}, the entry says {}", header.base_offset, entry.base_offset));
         }
+        self.take(entry.segment_base, position, header, EndTransactionMarker::of_batch(&header, data))?.push(data.clone());
+        Ok(RedoVerdict::Taken)
+    }
+
+    /// The arena also has batches that were bound since, and unacknowledged ones after a batch that it had no room for.
+    fn offer_loose(&mut self, entry: &EntryHeader, data: &Bytes) -> Result<RedoVerdict, String> {
+        let position = u32::try_from(entry.position.get()).map_err(|_| "position beyond a segment".to_string())?;
+        let at = RecoveryPoint { segment_base: entry.segment_base, position, offset: entry.base_offset };
+        if self.continues_at(&at) { self.offer_batch(entry, data) } else { Ok(RedoVerdict::Skipped) }
+    }
+
+    fn offer_placed(&mut self, entry: &EntryHeader, data: &Bytes) -> Result<RedoVerdict, String> {
+        self.anchored = true;
+        let mut position = u32::try_from(entry.position.get()).map_err(|_| "position beyond a segment".to_string())?;
+        let mut placed = Placed::decode(position, data.clone())?;
+        let batches = std::mem::take(&mut placed.batches);
+        // All of them are taken or none, because the checksums are of all.
+        let follows =
+            |a: &BatchHeader, b: &BatchHeader| a.next_offset() <= b.base_offset && a.partition_leader_epoch <= b.partition_leader_epoch;
+        if !batches.is_sorted_by(|(a, _), (b, _)| follows(a, b)) {
+            return Err("offsets or leader epochs go back".to_string());
+        }
+        for (header, marker) in batches {
+            let end = position + header.size_bytes() as u32;
+            if self.saved.is_none_or(|saved| (entry.segment_base, end) > (saved.segment_base, saved.position)) {
+                let segment = self.take(entry.segment_base, position, header, marker)?;
+                if end == placed.end.at {
+                    segment.end = end;
+                    segment.placed.push((segment.batches.len(), placed));
+                    return Ok(RedoVerdict::Taken);
+                }
+            }
+            position = end;
+        }
+        Ok(RedoVerdict::Skipped)
+    }
+
+    /// Makes a batch the end of the log, and returns the segment for its bytes.
+    fn take(
+        &mut self,
+        segment_base: Offset,
+        position: u32,
+        header: BatchHeader,
+        marker: Option<EndTransactionMarker>,
+    ) -> Result<&mut RedoSegment, String> {
         if self.saved.is_none() && self.segments.is_empty() {
             // The first entry of a partition without a checkpoint: it must be the first batch of a segment.
-            self.start = RecoveryPoint { segment_base: entry.segment_base, position: 0, offset: entry.segment_base };
+            self.start = RecoveryPoint { segment_base, position: 0, offset: segment_base };
             self.end = self.start;
         }
-        let at = RecoveryPoint { segment_base: entry.segment_base, position, offset: Offset::new(header.base_offset) };
+        let at = RecoveryPoint { segment_base, position, offset: Offset::new(header.base_offset) };
         if !self.continues_at(&at) {
             self.cut_to(&at)?;
         }
@@ -222,13 +301,11 @@ impl Redo {
         if self.segments.last().is_none_or(|s| s.base_offset != at.segment_base) {
             self.segments.push(RedoSegment::empty(at.segment_base, position));
         }
-        if let Some(segment) = self.segments.last_mut() {
-            segment.push(data.clone());
-        }
-        self.batches.push(RedoBatch { at, header, marker: EndTransactionMarker::of_batch(&header, data) });
+        self.batches.push(RedoBatch { at, header, marker });
         self.epoch = LeaderEpoch::new(header.partition_leader_epoch);
-        self.end = RecoveryPoint { segment_base: at.segment_base, position: end, offset: Offset::new(header.next_offset()) };
-        Ok(RedoVerdict::Taken)
+        self.end =
+            RecoveryPoint { segment_base, position: position + header.size_bytes() as u32, offset: Offset::new(header.next_offset()) };
+        Ok(self.segments.last_mut().expect("added above"))
     }
 
     /// Whether a batch lies at the end of the log, or in a new segment that begins there. A follower's offsets may have gaps.
@@ -240,7 +317,7 @@ impl Redo {
 
     /// Goes back to a batch boundary that this redo has passed.
     fn cut_to(&mut self, at: &RecoveryPoint) -> Result<(), String> {
-        let Some(index) = self.batches.iter().position(|b| b.at == *at) else {
+        let Some(index) = self.batches.iter().position(|b| b.at == *at).filter(|_| !self.anchored) else {
             return Err(format!(
                 "offset {} does not follow on offset {} at position {} of segment {}",
                 at.offset, self.end.offset, self.end.position, self.end.segment_base

@@ -19,7 +19,7 @@ use crate::log::producers_file::{load_producers, save_producers};
 use crate::recovery::journal_end::{journal_cut, log_continues};
 use crate::recovery::redo::{Redo, RedoSegment};
 use crate::recovery::run::RecoveryReport;
-use crate::segment::name;
+use crate::segment::name::{self, FileKind};
 use crate::segment::sums::{SUM_BLOCK_BYTES, SUMS_FILE_BYTES_MAX, SavedSums, SegmentSums, decode_signed, sign};
 
 /// Size of one write during recovery, bytes.
@@ -90,7 +90,14 @@ async fn set_aside<D: Disk>(
     notes.push(format!("{error}: the partition stays offline; its records from the journal were saved to {}", path.display()));
     // Later segments, were they whole, would look like all there is after what is lost.
     for segment in redo.segments().iter().filter(|segment| segment.base_offset > redo.start().segment_base) {
-        disk.remove_file(&dir.join(name::log_file(segment.base_offset))).await?;
+        let path = dir.join(name::log_file(segment.base_offset));
+        if segment.placed.is_empty() {
+            disk.remove_file(&path).await?;
+        } else if let Err(error) = disk.rename(&path, &dir.join(name::cut_file(segment.base_offset, generation))).await
+            && !error.is_not_found()
+        {
+            return Err(error.into());
+        }
     }
     (entry.sums, entry.producers) = (redo.sums(&entry.sums), SavedProducers::lost());
     redo.batches().iter().for_each(|batch| {
@@ -125,6 +132,9 @@ async fn put_back<D: Disk>(
     let start = redo.start();
     let segments: Vec<&RedoSegment> = redo.segments().iter().collect();
     check_end(disk, (dir, journals), redo).await?;
+    if redo.has_leftovers() && !planted!(LeftoversKept) {
+        remove_leftovers(disk, dir, end).await?;
+    }
     if segments.is_empty()
         && let Some(head) = redo.head()
     {
@@ -139,7 +149,20 @@ async fn put_back<D: Disk>(
     for (index, segment) in segments.iter().enumerate() {
         let head = redo.head().filter(|_| segment.base_offset == start.segment_base);
         let next = segments.get(index + 1);
-        write_segment(disk, dir, segment, head, next.is_some()).await?;
+        match segment.after_placed() {
+            Some(rest) => {
+                check_placed(disk, dir, segment, rest.start).await?;
+                write_segment(disk, dir, &rest, None, next.is_some()).await?;
+            }
+            None => write_segment(disk, dir, segment, head, next.is_some()).await?,
+        }
+        // Files of an earlier life may not fit any more.
+        if segment.start == 0 {
+            let base = segment.base_offset;
+            for file in [name::offset_index_file(base), name::time_index_file(base), name::sums_file(base)] {
+                disk.remove_file(&dir.join(file)).await?;
+            }
+        }
         if let Some(next) = next {
             save_sums(disk, (tp, dir), segment, &entry.sums, next.base_offset).await?;
         }
@@ -182,6 +205,39 @@ async fn check_end<D: Disk>(disk: &D, (dir, journals): (&Path, &Path), redo: &Re
     };
     if redo.is_exceeded_by(end.segment_base, size) && log_continues(disk, &path, &end, end.segment_base).await? {
         return Err(journal_cut(journals, &path, size - u64::from(end.position)));
+    }
+    Ok(())
+}
+
+/// Removes what was written of loose batches. Without their anchor, a later start would take them for records that a journal has lost.
+async fn remove_leftovers<D: Disk>(disk: &D, dir: &Path, end: RecoveryPoint) -> Result<(), StorageError> {
+    let size = u64::from(end.position).next_multiple_of(disk.alignment() as u64);
+    for file in disk.list_dir(dir).await? {
+        let path = dir.join(&file.name);
+        match name::parse(&file.name) {
+            FileKind::Log(base) if base > end.segment_base => disk.remove_file(&path).await?,
+            FileKind::Log(base) if base == end.segment_base && file.size_bytes > size => {
+                disk.open(&path, OpenMode::ReadWrite).await?.truncate(size).await?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a file that ends before its placed bytes do. They have no other copy, so their blocks are never written again.
+async fn check_placed<D: Disk>(disk: &D, dir: &Path, segment: &RedoSegment, end: u32) -> Result<(), StorageError> {
+    let path = dir.join(name::log_file(segment.base_offset));
+    let file = disk.open(&path, OpenMode::ReadWrite).await?;
+    let size = file.size().await?;
+    if size < u64::from(end) {
+        return Err(StorageError::corrupt(&path, Some(size), format!("the file ends before position {end}, up to which it was flushed")));
+    }
+    if planted!(RedoBelowPlaced) {
+        let mut block = disk.buffer(disk.alignment());
+        let position = u64::from(end) - block.len() as u64;
+        block.bytes_mut().copy_from_slice(&file.read_at(position, disk.alignment()).await?);
+        file.write_at(Rc::new(block), position).await?;
     }
     Ok(())
 }
@@ -244,13 +300,6 @@ async fn write_segment<D: Disk>(
     if file.size().await? != file_size {
         file.truncate(file_size).await?;
     }
-    // Files of an earlier life may not fit any more.
-    let base = segment.base_offset;
-    if segment.start == 0 {
-        for file in [name::offset_index_file(base), name::time_index_file(base), name::sums_file(base)] {
-            disk.remove_file(&dir.join(file)).await?;
-        }
-    }
     Ok(())
 }
 
@@ -266,11 +315,7 @@ async fn save_sums<D: Disk>(
     let path = dir.join(name::sums_file(segment.base_offset));
     let known = segment.start.is_multiple_of(SUM_BLOCK_BYTES) || saved.prefix.is_some();
     let mut sums = if segment.start == 0 { SegmentSums::default() } else { SegmentSums::from_saved(saved, segment.start) };
-    let mut position = segment.start;
-    for batch in &segment.batches {
-        sums.extend(position, batch, SUM_BLOCK_BYTES, segment.end);
-        position += batch.len() as u32;
-    }
+    segment.extend_sums(&mut sums);
     if sums.first() > 0
         && let Ok(Some(file)) = disk.read_file(&path, SUMS_FILE_BYTES_MAX).await
         && let Ok(before) = decode_signed(segment.base_offset, tp, &file)

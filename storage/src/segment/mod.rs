@@ -29,6 +29,8 @@ pub struct Segment {
     pub written: u32,
     /// Below this position the file's bytes are durable.
     pub flushed: u32,
+    /// Below this aligned position the binder has made the file durable, often ahead of `written`. These blocks are not written again.
+    pub placed: u32,
     /// No more batches will be added.
     pub sealed: bool,
     /// Sealed, flushed, and cut to its exact size.
@@ -76,6 +78,7 @@ impl Segment {
             size: 0,
             written: 0,
             flushed: 0,
+            placed: 0,
             sealed: false,
             trimmed: false,
             first_append_ms: None,

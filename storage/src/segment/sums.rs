@@ -140,6 +140,13 @@ impl SegmentSums {
         }
     }
 
+    /// Goes on to `end` without the bytes. `blocks` are the sums of the last whole blocks before it, at least of those not hashed yet.
+    pub(crate) fn skip_to(&mut self, end: PrefixSum, blocks: &[u32]) {
+        let missing = (end.at / SUM_BLOCK_BYTES - self.end() / SUM_BLOCK_BYTES) as usize;
+        self.full.extend(&blocks[blocks.len() - missing..]);
+        self.marks = SumMarks::at(end.at, end.sum);
+    }
+
     fn hash(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             let PrefixSum { at, sum } = self.marks.end;

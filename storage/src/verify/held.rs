@@ -8,16 +8,18 @@ use std::path::Path;
 
 use bytes::Bytes;
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
+use coreline_wire::record::{Origin, RawBatch};
 
 use super::{Fate, Finding, Item, Severity, Visitor, of_error};
 use crate::checkpoint::table::{CheckpointTable, RecoveryPoint};
-use crate::data_dir::JournalId;
+use crate::data_dir::{DataDir, JournalId};
 use crate::error::StorageError;
-use crate::io::{Disk, OfflineDisk};
+use crate::io::{Disk, DiskFile, OfflineDisk, OpenMode};
 use crate::journal::{self, EntryHeader, FrameId, ReplayEnd, ReplayReport};
 use crate::recovery::journal_end::{is_beyond, log_continues};
-use crate::recovery::redo::Redo;
+use crate::recovery::redo::{Redo, RedoBatch, RedoSegment};
 use crate::recovery::run::Coverage;
+use crate::segment::name;
 
 /// Journal content by partition, with an entry for every partition in any journal.
 pub(super) type AllHeld = BTreeMap<TopicPartition, Held>;
@@ -49,7 +51,7 @@ impl Held {
     }
 
     /// Reports and keeps the records that the next start will write from this journal.
-    fn keep(&mut self, journal: &Path, tp: TopicPartition, visitor: &mut dyn Visitor) {
+    async fn keep(&mut self, (disk, dir): (&OfflineDisk, &DataDir), journal: &Path, tp: TopicPartition, visitor: &mut dyn Visitor) {
         let Some(redo) = &mut self.redo else { return };
         if let Some(why) = redo.stopped()
             && !std::mem::replace(&mut self.stopped, true)
@@ -71,12 +73,44 @@ impl Held {
             records: redo.batches().iter().map(|batch| batch.header.record_count.max(0) as u64).sum(),
             bytes: redo.segments().iter().map(|segment| u64::from(segment.end - segment.start)).sum(),
         });
-        if visitor.wants_journal_batches() {
-            let batches = redo.segments().iter().flat_map(|segment| &segment.batches);
-            self.batches.extend(redo.batches().iter().map(|batch| batch.at).zip(batches.cloned()));
+        for segment in redo.segments() {
+            let path = dir.partition(tp).join(name::log_file(segment.base_offset));
+            let batches = || redo.batches().iter().filter(|batch| batch.at.segment_base == segment.base_offset);
+            match bytes_of(disk, &path, segment, batches()).await {
+                Ok(bytes) if visitor.wants_journal_batches() => self.batches.extend(batches().map(|batch| batch.at).zip(bytes)),
+                Ok(_) => {}
+                Err(error) => visitor.item(Item::Finding(of_error(&path, Severity::Damage, &error))),
+            }
         }
         redo.written();
     }
+}
+
+/// The batches that a redo adds to a segment. Those in placed blocks are read from its file, and compared with what the journal says.
+async fn bytes_of(
+    disk: &OfflineDisk,
+    path: &Path,
+    segment: &RedoSegment,
+    batches: impl Iterator<Item = &RedoBatch>,
+) -> Result<Vec<Bytes>, StorageError> {
+    let Some(rest) = segment.after_placed() else { return Ok(segment.batches.clone()) };
+    let from = segment.start.min(rest.start);
+    let mut bytes = disk.open(path, OpenMode::Read).await?.read_at(u64::from(from), (rest.start - from) as usize).await?;
+    if bytes.len() < (rest.start - from) as usize {
+        return Err(StorageError::corrupt(path, None, format!("the file ends before position {}, up to which it was flushed", rest.start)));
+    }
+    rest.batches.iter().for_each(|batch| bytes.extend_from_slice(batch));
+    let mut bytes = Bytes::from(bytes).split_off((segment.start - from) as usize);
+    let checked = batches.map(|batch| {
+        let found = bytes.split_to(batch.header.size_bytes());
+        let why = match RawBatch::new(found.clone()).validate(Origin::Log) {
+            Ok(valid) if *valid.header() == batch.header => return Ok(found),
+            Ok(_) => "the header of the batch differs from the one in the journal".to_string(),
+            Err(error) => error.to_string(),
+        };
+        Err(StorageError::corrupt(path, Some(u64::from(batch.at.position)), why))
+    });
+    checked.collect()
 }
 
 /// The start of a segment's last block, as the next start will write it.
@@ -109,7 +143,7 @@ impl Head {
 
 /// Reads a journal. Returns its report unless the journal is damaged.
 pub(super) async fn journal(
-    disk: &OfflineDisk,
+    (disk, dir): (&OfflineDisk, &DataDir),
     (path, id): (&Path, JournalId),
     table: &CheckpointTable,
     coverage: Option<&Coverage>,
@@ -146,7 +180,7 @@ pub(super) async fn journal(
         Ok(report) => report,
     };
     for (tp, held) in all.iter_mut() {
-        held.keep(path, *tp, visitor);
+        held.keep((disk, dir), path, *tp, visitor).await;
     }
     if let Some(why) = report.lost_end_text().filter(|_| !drained(report.generation)) {
         visitor.item(Item::Finding(Finding { severity: Severity::Note, path: path.to_path_buf(), position: None, why }));

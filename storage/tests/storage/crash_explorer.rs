@@ -2,7 +2,7 @@
 //!
 //! `CORELINE_SEED` is the first seed, and `EXPLORE_IMAGES` the number of images. `.ci/long explorer` makes the long runs.
 
-use crate::explorer::{Effort, Explored, FOLLOWER_SEEDS, explore, run};
+use crate::explorer::{BULK_SEEDS, Effort, Explored, FOLLOWER_SEEDS, explore, run};
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|n| n.parse().ok())
@@ -48,6 +48,15 @@ fn followers() {
 }
 
 #[test]
+fn bulk() {
+    let images = number("EXPLORE_IMAGES").unwrap_or(700);
+    for first in number("CORELINE_SEED").map_or(vec![BULK_SEEDS, FOLLOWER_SEEDS + BULK_SEEDS], |seed| vec![seed]) {
+        let total = go(first, images, Effort::QUICK, "bulk");
+        assert!(images < 700 || total.placed_bytes > 1 << 20 && total.kills > 20, "not everything was reached: {total:?}");
+    }
+}
+
+#[test]
 #[ignore = "long: a hundred thousand images take minutes"]
 fn long() {
     go(number("CORELINE_SEED").unwrap_or(1000), number("EXPLORE_IMAGES").unwrap_or(100_000), Effort::LONG, "long");
@@ -60,7 +69,7 @@ fn the_same_seed_gives_the_same_events() {
         explore(seed, Effort { points_max: 2, random_images: 1, ..Effort::QUICK }, u64::MAX, &mut total).expect("nothing fails");
         total.hash
     };
-    for seed in (0..4).chain([FOLLOWER_SEEDS]) {
+    for seed in (0..4).chain([FOLLOWER_SEEDS, BULK_SEEDS]) {
         assert_eq!(hash(seed), hash(seed), "seed {seed}");
         assert_ne!(hash(seed), hash(seed + 100));
     }

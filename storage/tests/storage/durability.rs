@@ -19,21 +19,21 @@ use coreline_wire::record::{BatchBuilder, Origin, RawBatch, ValidBatch};
 use coreline_wire::{TopicId, TopicPartition};
 use futures_lite::future::{block_on, or, pending, yield_now};
 
-const ROOT: &str = "/data";
+pub(crate) const ROOT: &str = "/data";
 const CLASSES: [DurabilityClass; 3] = [Durable, Replicated, Memory];
 const MODES: [SyncMode; 2] = [SyncMode::Dsync, SyncMode::Flush];
 
-fn tp(partition: i32) -> TopicPartition {
+pub(crate) fn tp(partition: i32) -> TopicPartition {
     TopicPartition { topic: TopicId([5; 16]), partition }
 }
 
-fn disk(seed: u64) -> SimDisk {
+pub(crate) fn disk(seed: u64) -> SimDisk {
     let disk = SimDisk::new(seed);
     disk.mkdir(ROOT);
     disk
 }
 
-fn config(mode: SyncMode) -> StoreConfig {
+pub(crate) fn config(mode: SyncMode) -> StoreConfig {
     StoreConfig {
         journal_file_bytes: 1 << 20,
         journal_bytes_max: 4 << 20,
@@ -45,28 +45,28 @@ fn config(mode: SyncMode) -> StoreConfig {
     }
 }
 
-fn of_class(durability: DurabilityClass) -> LogConfig {
+pub(crate) fn of_class(durability: DurabilityClass) -> LogConfig {
     LogConfig { durability, ..LogConfig::default() }
 }
 
-fn batch(number: u64, len: usize) -> ValidBatch {
+pub(crate) fn batch(number: u64, len: usize) -> ValidBatch {
     let mut builder = BatchBuilder::new();
     builder.push(4_000, Some(&number.to_be_bytes()), Some(&vec![number as u8; len]), &[]);
     RawBatch::new(builder.build().unwrap()).validate(Origin::Client { zstd_allowed: true }).unwrap()
 }
 
-fn context(now_ms: i64) -> AppendContext {
+pub(crate) fn context(now_ms: i64) -> AppendContext {
     AppendContext { now_ms, leader_epoch: LeaderEpoch::new(1), origin: AppendOrigin::Client }
 }
 
-async fn open(disk: &SimDisk, config: StoreConfig) -> Store<SimDisk> {
+pub(crate) async fn open(disk: &SimDisk, config: StoreConfig) -> Store<SimDisk> {
     let dir = DataDir::new(ROOT);
     let report = recover(disk, &dir, &|_| true, 0).await.unwrap();
     let journal = report.journals.first().copied().unwrap_or(JournalId(1));
     Store::open(disk.clone(), &dir, journal, config).await.unwrap()
 }
 
-async fn beside<T>(store: &Store<SimDisk>, body: impl Future<Output = T>) -> T {
+pub(crate) async fn beside<T>(store: &Store<SimDisk>, body: impl Future<Output = T>) -> T {
     let tasks = async {
         let (journal, flusher) = futures_lite::future::zip(store.run_journal(), store.run_flusher()).await;
         journal.and(flusher).unwrap();
@@ -75,7 +75,7 @@ async fn beside<T>(store: &Store<SimDisk>, body: impl Future<Output = T>) -> T {
     or(body, tasks).await
 }
 
-async fn until(mut condition: impl FnMut() -> bool) {
+pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
     for _ in 0..100_000 {
         if condition() {
             return;

@@ -1,5 +1,6 @@
 //! The tests of the whole store, on simulated and real disks. They are one program, so that the store is compiled once.
 
+mod bulk;
 mod crash_explorer;
 mod damage;
 mod device_rules;

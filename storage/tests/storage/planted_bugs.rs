@@ -4,7 +4,7 @@
 
 use coreline_storage::planted::{Bug, plant};
 
-use crate::explorer::{Effort, FOLLOWER_SEEDS, run};
+use crate::explorer::{BULK_SEEDS, Effort, FOLLOWER_SEEDS, run};
 
 #[test]
 #[ignore = "long: up to 20,000 crash images for each bug"]
@@ -21,7 +21,13 @@ fn each_planted_bug_is_found() {
         .filter(|bug| only.as_ref().is_none_or(|names| names.split(',').any(|name| name == format!("{bug:?}"))))
     {
         plant(Some(bug));
-        let (total, took, failure) = run(if bug >= Bug::CutNotPersisted { FOLLOWER_SEEDS } else { 0 }, images, Effort::QUICK);
+        let first = match bug {
+            _ if bug >= Bug::BulkDuringCut => FOLLOWER_SEEDS + BULK_SEEDS,
+            _ if bug >= Bug::PlacedBeforeSync => BULK_SEEDS,
+            _ if bug >= Bug::CutNotPersisted => FOLLOWER_SEEDS,
+            _ => 0,
+        };
+        let (total, took, failure) = run(first, images, Effort::QUICK);
         plant(None);
         match failure {
             Some(failure) => {

@@ -3,9 +3,9 @@
 //!
 //! Callers: the partition manager when a log is opened or a setting changed, produce for size limits, the admin handlers.
 
-use coreline_storage::config::{CleanupPolicy, LogConfig, StoreConfig, TimestampType};
+use coreline_storage::config::{Bypass, CleanupPolicy, LogConfig, StoreConfig, TimestampType};
 use coreline_storage::journal::SyncMode;
-use coreline_storage::limits::{ALIGNMENT_MAX, SHARED_MEMORY_BYTES_MIN};
+use coreline_storage::limits::{ALIGNMENT_MAX, SHARED_MEMORY_BYTES_MAX, SHARED_MEMORY_BYTES_MIN};
 
 use super::authorization;
 use super::broker_keys::Settings;
@@ -158,6 +158,13 @@ const DESCRIPTORS_OF_SHARD: u64 = 64;
 pub fn store_config(config: &Config, segment_files: usize) -> StoreConfig {
     let bytes = |n: i64| u64::try_from(n).expect("bounded from below by its declaration");
     let file = bytes(config.journal_file_bytes).next_multiple_of(4096);
+    let shared_memory_bytes = match usize::try_from(config.journal_memory_bytes) {
+        Ok(bytes) if bytes > 0 && !config.journal_memory_dir.is_empty() => {
+            bytes.max(SHARED_MEMORY_BYTES_MIN).next_multiple_of(ALIGNMENT_MAX)
+        }
+        _ => 0,
+    };
+    let arena_bytes = (bytes(config.journal_bypass_memory_bytes) as usize).next_multiple_of(ALIGNMENT_MAX);
     StoreConfig {
         journal_file_bytes: file,
         journal_bytes_max: bytes(config.journal_max_bytes).max(3 * file),
@@ -166,11 +173,12 @@ pub fn store_config(config: &Config, segment_files: usize) -> StoreConfig {
             "flush" => SyncMode::Flush,
             _ => SyncMode::Probe,
         },
-        shared_memory_bytes: match usize::try_from(config.journal_memory_bytes) {
-            Ok(bytes) if bytes > 0 && !config.journal_memory_dir.is_empty() => {
-                bytes.max(SHARED_MEMORY_BYTES_MIN).next_multiple_of(ALIGNMENT_MAX)
-            }
-            _ => 0,
+        shared_memory_bytes,
+        arena_bytes: arena_bytes.min(SHARED_MEMORY_BYTES_MAX - shared_memory_bytes),
+        bypass: match usize::try_from(config.journal_bypass_bytes) {
+            Ok(0) => Bypass::Never,
+            Ok(bytes) => Bypass::From(bytes),
+            Err(_) => Bypass::Auto,
         },
         tail_budget_bytes: usize::try_from(config.tail_memory_bytes).unwrap_or(usize::MAX),
         index_cache_bytes: usize::try_from(config.index_memory_bytes).unwrap_or(usize::MAX),

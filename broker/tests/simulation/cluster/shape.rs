@@ -134,5 +134,10 @@ fn settings(rng: &mut Rng, is_long: bool, keyed: Option<Cleanup>, kinds: &[Kind]
     // If the offsets topic is compacted too, its followers get logs with gaps.
     let compacts = is_long || matches!(keyed, Some(Cleanup::Compaction | Cleanup::HastyCompaction));
     settings.push(if compacts { "log.roll.ms=1000" } else { "log.cleaner.backoff.ms=15000" }.to_owned());
+    // Every batch is loose then, and those that fill a block are placed.
+    let mut bulk = Rng::new(rng.clone().next_u64());
+    if bulk.percent(30) {
+        settings.extend(["journal.bypass.bytes=1".to_owned(), format!("journal.bypass.memory.bytes={}", pick(&mut bulk, &[0, 65_536]))]);
+    }
     settings
 }

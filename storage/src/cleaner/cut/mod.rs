@@ -78,7 +78,7 @@ impl<D: Disk> Cleaner<D> {
         store.poison.check()?;
         // These logs take no appends, so this frame is the last with entries of them. Once it is durable and reported, later appends get
         // later frames, and no completion from before the cut is left.
-        let newest = store.journal.usage().newest;
+        let newest = unless_full(store, store.wait_bound()).await??;
         let only_resets = requests.iter().all(|request| matches!(request.cut, Cut::Reset(_)));
         if !(planted!(OldCompletionCounts) && only_resets) {
             unless_full(store, store.wait_durable(newest)).await??;

@@ -40,6 +40,7 @@ pub(super) fn apply(state: &mut LogState, cut: Prepared, alignment: u32) -> Rele
     (state.producers_changed, state.saved_void_below) = (false, state.saved_void_below.min(saved_void_below));
     (state.durable_end, state.ack_progress) = (entry.point.offset, AckProgress::new(entry.point.offset));
     state.read_marks.clear();
+    state.loose.cut();
     state.cleaned_to = None;
     state.saved = entry;
     if last_block_was_sent {

@@ -23,6 +23,8 @@ use workload::World;
 
 /// In seeds from this one on, most logs are those of followers: they get the leader's batches, with gaps, and are cut.
 pub(crate) const FOLLOWER_SEEDS: u64 = 1_000_000;
+/// Added to a seed of either kind: batches of a few blocks bypass the journal.
+pub(crate) const BULK_SEEDS: u64 = 500_000;
 
 /// How much is looked at.
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +71,8 @@ pub(crate) struct Explored {
     pub(crate) resets: u64,
     /// Of the images: a cut was running.
     pub(crate) during_cuts: u64,
+    /// Bytes that have bypassed the journal, in all lives.
+    pub(crate) placed_bytes: u64,
     /// Of all events, the order of everything that happened.
     pub(crate) hash: u64,
 }
@@ -99,6 +103,7 @@ pub(crate) fn explore(seed: u64, effort: Effort, images_max: u64, total: &mut Ex
         let recording = disk.take_recording().expect("it was recording");
         total.truncations += world.truncations.take();
         total.resets += world.resets.take();
+        total.placed_bytes += world.placed_bytes.take();
         total.hash = trace::hash(total.hash, &recording);
         match lived {
             Ok(Ok(cleaned)) => {

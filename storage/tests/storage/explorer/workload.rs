@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coreline_storage::cleaner::compaction::CompactionConfig;
-use coreline_storage::config::{CleanupPolicy, DurabilityClass};
+use coreline_storage::config::{Bypass, CleanupPolicy, DurabilityClass};
 use coreline_storage::io::sim::{Rng, SimDisk};
 use coreline_storage::journal::SyncMode;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, CleanedStats, Log, LogConfig, Store, StoreConfig};
@@ -18,7 +18,7 @@ use coreline_wire::{TopicId, TopicPartition};
 use futures_lite::future::{or, pending, yield_now, zip};
 
 use super::history::{Batch, Histories, Line, LogHistory};
-use super::{FOLLOWER_SEEDS, check, compacted};
+use super::{BULK_SEEDS, FOLLOWER_SEEDS, check, compacted};
 
 const SLOTS: usize = 4;
 
@@ -93,6 +93,14 @@ impl Setup {
         Setup { log, store, stores, classes, policies, keys, compaction, producers, has_followers }
     }
 
+    fn make_bulk(&mut self, rng: &mut Rng) {
+        self.store.bypass = Bypass::From([1, 2000, 10_000][rng.below(3) as usize]);
+        self.store.arena_bytes = [0, 64 << 10, 512 << 10][rng.below(3) as usize];
+        if rng.percent(50) {
+            self.classes[1..3].fill(DurabilityClass::Replicated);
+        }
+    }
+
     pub(super) fn follows(&self, tp: TopicPartition) -> bool {
         self.has_followers && tp.partition > 0
     }
@@ -123,6 +131,8 @@ enum Phase {
     Few(u64),
     /// Enough records with keys for several segments, checkpointed, and a compaction.
     Keyed(u64),
+    /// Batches of many blocks between small ones, few of them waited for.
+    Bulk(u64),
 }
 
 /// What a seed carries through its lives.
@@ -137,6 +147,7 @@ pub(crate) struct World {
     incarnations: Cell<u8>,
     pub(crate) truncations: Cell<u64>,
     pub(crate) resets: Cell<u64>,
+    pub(crate) placed_bytes: Cell<u64>,
 }
 
 fn tp(slot: usize, incarnation: u8) -> TopicPartition {
@@ -148,7 +159,10 @@ fn tp(slot: usize, incarnation: u8) -> TopicPartition {
 impl World {
     pub(crate) fn new(seed: u64) -> World {
         let mut rng = Rng::new(seed);
-        let setup = Setup::new(&mut rng, seed >= FOLLOWER_SEEDS);
+        let mut setup = Setup::new(&mut rng, seed >= FOLLOWER_SEEDS);
+        if seed % FOLLOWER_SEEDS >= BULK_SEEDS {
+            setup.make_bulk(&mut rng);
+        }
         let slots: Vec<_> = (0..SLOTS).map(|slot| tp(slot, 0)).collect();
         let histories = slots.iter().map(|tp| (*tp, LogHistory::new(0))).collect();
         World {
@@ -161,6 +175,7 @@ impl World {
             incarnations: Cell::new(0),
             truncations: Cell::new(0),
             resets: Cell::new(0),
+            placed_bytes: Cell::new(0),
         }
     }
 
@@ -191,6 +206,7 @@ impl World {
     fn phase(&self) -> Phase {
         let compacts = self.setup.policies.iter().any(|p| p.compact);
         match self.below(12) {
+            3 | 8..=10 if self.setup.store.bypass != Bypass::Auto => Phase::Bulk(self.below(30)),
             0..=3 if compacts => Phase::Keyed(5 + self.below(25)),
             0..=5 => Phase::Mixed(self.below(60)),
             6 => Phase::Tiny(self.below(40)),
@@ -256,6 +272,7 @@ pub(crate) async fn live(world: &World, disk: &SimDisk) -> Result<CleanedStats, 
         Ok(())
     };
     life.beside(work).await?;
+    world.placed_bytes.set(life.stores.iter().map(|store| store.stats().placed_bytes).sum());
     let mut cleaned = CleanedStats::default();
     for stats in life.stores.iter().map(|s| s.stats().cleaned) {
         cleaned.compactions += stats.compactions;
@@ -360,6 +377,28 @@ impl Life<'_> {
                         yield_now().await;
                     }
                     self.compact().await?;
+                }
+            }
+            Phase::Bulk(steps) => {
+                let is_burst = world.percent(30);
+                for _ in 0..steps {
+                    let tp = self.any();
+                    let bytes_max = [500, 20_000, 150_000, 400_000][world.below(4) as usize];
+                    self.append(tp, bytes_max.min(u64::from(world.setup.log.segment_bytes) * 3 / 4)).await?;
+                    match world.below(4) {
+                        _ if is_burst => {}
+                        0 => self.acknowledge(tp).await?,
+                        _ => {
+                            for _ in 0..world.below(60) {
+                                yield_now().await;
+                            }
+                        }
+                    }
+                    if world.setup.class(tp) == DurabilityClass::Replicated {
+                        let written = (self.event(), self.log(tp).ack_end_offset().get());
+                        world.with(tp, |h| h.written.push(written));
+                    }
+                    self.note_acked(tp, self.log(tp).durable_end_offset().get());
                 }
             }
             Phase::Few(steps) => {

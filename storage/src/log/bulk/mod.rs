@@ -1,0 +1,114 @@
+//! Bulk data is written once: large batches go to their segments, and the journal gets only a description of them.
+//!
+//! A batch without a journal entry is *loose*, and so are all later batches of its log. The binder *binds* them in rounds: it *places* a
+//! long run (writes its whole blocks, flushes the segment, pushes a `Placed` entry) and copies a short one into the journal. From then on
+//! they are batches like all others, except that the flusher finds some blocks written already.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `loose.rs` | the loose batches of one log, and its anchor; pure |
+//! | `pace.rs` | the size from which a batch is large, by what the device does; pure |
+//! | `binder.rs` | the rounds |
+//! | `placed.rs` | the bytes of a `Placed` entry; pure |
+
+pub(crate) mod binder;
+pub(crate) mod loose;
+pub(crate) mod pace;
+pub(crate) mod placed;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use super::LogInner;
+use crate::io::Disk;
+use crate::journal::Ticket;
+use crate::notify::Notify;
+use pace::Pace;
+
+/// What the logs of a shard share for their loose batches.
+pub(crate) struct Bulk<D: Disk> {
+    pub(crate) pace: RefCell<Pace>,
+    /// A checkpoint may have released frames up to here, so an anchor in them does not count.
+    pub(crate) covered: Cell<Ticket>,
+    /// The logs for the next round, each once.
+    waiting: RefCell<Vec<Rc<LogInner<D>>>>,
+    /// Somebody waits for that round.
+    is_urgent: Cell<bool>,
+    rounds_begun: Cell<u64>,
+    rounds_done: Cell<u64>,
+    /// The current round has begun to use files.
+    uses_files: Cell<bool>,
+    placed_bytes: Cell<u64>,
+    work: Notify,
+    /// A round or a write has ended, or the store has failed.
+    pub(super) progress: Notify,
+}
+
+impl<D: Disk> Bulk<D> {
+    pub(crate) fn new(pace: Pace) -> Bulk<D> {
+        Bulk {
+            pace: RefCell::new(pace),
+            covered: Cell::default(),
+            waiting: RefCell::default(),
+            is_urgent: Cell::new(false),
+            rounds_begun: Cell::new(0),
+            rounds_done: Cell::new(0),
+            uses_files: Cell::new(false),
+            placed_bytes: Cell::new(0),
+            work: Notify::default(),
+            progress: Notify::default(),
+        }
+    }
+
+    /// A log has got its first loose batch for the next round.
+    pub(super) fn enlist(&self, log: &Rc<LogInner<D>>) {
+        self.waiting.borrow_mut().push(log.clone());
+        self.work.notify();
+    }
+
+    /// Has everything that is loose now bound without delay. Returns the round that does so.
+    pub(super) fn hasten(&self) -> u64 {
+        let needs_another = !self.waiting.borrow().is_empty();
+        if needs_another && !self.is_urgent.replace(true) {
+            self.work.notify();
+        }
+        self.rounds_begun.get() + u64::from(needs_another)
+    }
+
+    /// Whether a round has pushed its entries.
+    pub(super) fn is_done(&self, round: u64) -> bool {
+        self.rounds_done.get() >= round
+    }
+
+    /// Waits until no file is in use of a log that was deleted before. Never waits for the journal, which may need that log's space.
+    pub(crate) async fn wait_for_files(&self) {
+        let round = self.rounds_begun.get();
+        while self.uses_files.get() && !self.is_done(round) {
+            self.progress.changed(self.progress.generation()).await;
+        }
+    }
+
+    /// Bytes of batches that were placed so far.
+    pub(crate) fn placed_bytes(&self) -> u64 {
+        self.placed_bytes.get()
+    }
+
+    /// Sets a flag for as long as the result lives.
+    pub(super) fn raise<'a>(&'a self, flag: &'a Cell<bool>) -> Raised<'a> {
+        assert!(!flag.replace(true), "two tasks write the same files");
+        Raised { flag, lowered: &self.progress }
+    }
+}
+
+/// See [`Bulk::raise`].
+pub(super) struct Raised<'a> {
+    flag: &'a Cell<bool>,
+    lowered: &'a Notify,
+}
+
+impl Drop for Raised<'_> {
+    fn drop(&mut self) {
+        self.flag.set(false);
+        self.lowered.notify();
+    }
+}

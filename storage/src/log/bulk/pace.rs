@@ -1,0 +1,170 @@
+//! `Pace`: decides which batches are worth placing. Pure.
+//!
+//! Placing saves a write and costs a flush. So a batch must be large compared with the time of a flush, which the journal's probe has
+//! measured. If the device's bandwidth is the limit, much smaller ones gain too. No short probe shows that, because caps allow bursts and
+//! shards share the device: it shows when the flusher is busy and slow.
+
+use std::time::Duration;
+
+use crate::config::{Bypass, DurabilityClass};
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(crate) struct Pace {
+    setting: Bypass,
+    /// Size of a large batch while the device keeps up.
+    large_bytes: usize,
+    last_large: Option<Duration>,
+    window: Window,
+    /// The window before, if the flusher was slow in it.
+    slow: Option<Window>,
+    /// The flusher's writes in flight, and the time up to which they are counted.
+    writes: (usize, Duration),
+    /// Since when the device is the limit, and its bytes per second then.
+    limit: Option<(Duration, f64)>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Window {
+    began: Duration,
+    /// All that the shard had written then.
+    written: u64,
+    flusher_time: Duration,
+    flusher_bytes: u64,
+}
+
+impl Pace {
+    /// `flush_ns` is the time of a small durable write, 0 if it was not measured.
+    pub(crate) fn new(setting: Bypass, flush_ns: u64) -> Pace {
+        let large_bytes = flush_ns.saturating_mul(LARGE_BYTES_PER_FLUSH_NS).clamp(LARGE_BYTES_MIN, LARGE_BYTES_MAX) as usize;
+        Pace { setting, large_bytes, last_large: None, window: Window::default(), slow: None, writes: Default::default(), limit: None }
+    }
+
+    /// Whether a batch is to be loose, although its acknowledgement then waits for the segment's flush.
+    pub(crate) fn is_large(&mut self, class: DurabilityClass, bytes: usize, now: impl FnOnce() -> Duration) -> bool {
+        if class == DurabilityClass::Memory || bytes < self.run_bytes_min(false) {
+            return false;
+        }
+        if self.setting != Bypass::Auto || self.limit.is_some() {
+            return true;
+        }
+        // A large batch now and then would also wait for its anchor, and save little.
+        let now = now();
+        class == DurabilityClass::Durable && self.last_large.replace(now).is_some_and(|last| now.saturating_sub(last) < LARGE_GAP_MAX)
+    }
+
+    /// Whether a batch of class `Replicated` is to wait in the arena.
+    pub(crate) fn suits_arena(&self, bytes: usize) -> bool {
+        self.setting != Bypass::Never && bytes >= ARENA_BYTES_MIN.min(self.run_bytes_min(true))
+    }
+
+    /// The shortest run that is placed.
+    pub(crate) fn run_bytes_min(&self, is_in_arena: bool) -> usize {
+        match self.setting {
+            Bypass::Never => usize::MAX,
+            Bypass::From(bytes) => bytes,
+            Bypass::Auto if is_in_arena || self.limit.is_some() => LIMITED_BYTES,
+            Bypass::Auto => self.large_bytes,
+        }
+    }
+
+    /// The flusher begins a write.
+    pub(crate) fn write_began(&mut self, now: Duration) {
+        self.count_time(now);
+        self.writes.0 += 1;
+    }
+
+    /// That write has ended.
+    pub(crate) fn write_ended(&mut self, now: Duration, bytes: u64) {
+        self.count_time(now);
+        self.writes.0 -= 1;
+        self.window.flusher_bytes += bytes;
+    }
+
+    /// Judges the device, to which the shard has `written` so many bytes by now.
+    pub(crate) fn observe(&mut self, now: Duration, written: u64) {
+        let took = now.saturating_sub(self.window.began);
+        if took < if self.limit.is_some() { LIMITED_WINDOW } else { WINDOW } {
+            return;
+        }
+        self.count_time(now);
+        let window = std::mem::replace(&mut self.window, Window { began: now, written, ..Window::default() });
+        let rate_since = |window: Window| (written - window.written) as f64 / (now - window.began).as_secs_f64();
+        let before = self.slow.take();
+        if let Some((since, rate)) = self.limit {
+            if rate_since(window) < rate * USED_SHARE_MIN || now - since > LIMITED_MAX {
+                self.limit = None;
+            }
+        } else if window.flusher_time >= took / BUSY_PART
+            && (WINDOW_BYTES_MIN..(window.flusher_time.as_secs_f64() * SLOW_BYTES_PER_S) as u64).contains(&window.flusher_bytes)
+        {
+            self.slow = Some(window);
+            self.limit = before.map(|before| (now, rate_since(before)));
+        }
+    }
+
+    fn count_time(&mut self, now: Duration) {
+        if self.writes.0 > 0 {
+            self.window.flusher_time += now.saturating_sub(self.writes.1);
+        }
+        self.writes.1 = now;
+    }
+}
+
+/// A fast device writes so much in the time that placing adds.
+const LARGE_BYTES_PER_FLUSH_NS: u64 = 4;
+const LARGE_BYTES_MIN: u64 = 384 << 10;
+/// Below the 1 MB to which clients fill their largest batches.
+const LARGE_BYTES_MAX: u64 = 768 << 10;
+const LARGE_GAP_MAX: Duration = Duration::from_millis(250);
+/// Placing writes about four blocks besides the records, so shorter runs save next to nothing.
+const LIMITED_BYTES: usize = 32 << 10;
+/// Producers of smaller batches are not in a hurry.
+const ARENA_BYTES_MIN: usize = 8 << 10;
+/// The device is the limit if, in two such windows in a row, the flusher writes for this part of the time, this much, and this slowly.
+const WINDOW: Duration = Duration::from_millis(150);
+const BUSY_PART: u32 = 3;
+const WINDOW_BYTES_MIN: u64 = 1 << 20;
+const SLOW_BYTES_PER_S: f64 = 400e6;
+/// It no longer is if the shard writes less than this share of what it did then: at a half, writing twice would do as well.
+const USED_SHARE_MIN: f64 = 0.6;
+const LIMITED_WINDOW: Duration = Duration::from_secs(1);
+/// After this time the device has to show again that it is the limit.
+const LIMITED_MAX: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Plays steps of (ms, ms in the flusher, its MB, all MB) and returns whether 64 KiB are large after each.
+    fn play(steps: &[(u64, u64, u64, u64)]) -> Vec<bool> {
+        let (mut pace, mut now, mut written) = (Pace::new(Bypass::Auto, 0), Duration::ZERO, 0);
+        let step = |&(ms, busy_ms, flushed, all): &(u64, u64, u64, u64)| {
+            pace.write_began(now);
+            pace.write_ended(now + Duration::from_millis(busy_ms), flushed * 1_000_000);
+            (now, written) = (now + Duration::from_millis(ms), written + all * 1_000_000);
+            pace.observe(now, written);
+            pace.is_large(DurabilityClass::Replicated, 64 << 10, || now)
+        };
+        steps.iter().map(step).collect()
+    }
+
+    #[test]
+    fn the_device_is_the_limit_while_it_is_slow_and_in_demand() {
+        let (capped, fast, idle) = ((200, 180, 20, 40), (200, 150, 150, 300), (200, 20, 2, 4));
+        assert_eq!(play(&[fast, fast, idle, idle, capped, fast, capped]), [false; 7]);
+        assert_eq!(play(&[capped, capped, (1000, 0, 0, 200), (1000, 0, 0, 100)]), [false, true, true, false]);
+        assert_eq!(play(&[capped, capped, (31_000, 0, 0, 6200)]), [false, true, false]);
+    }
+
+    #[test]
+    fn otherwise_only_a_stream_of_large_durable_batches_is_placed() {
+        let mut pace = Pace::new(Bypass::Auto, 5_000_000);
+        let mut is_large = |class, bytes, ms| pace.is_large(class, bytes, || Duration::from_millis(ms));
+        assert!(!is_large(DurabilityClass::Durable, 1_000_000, 0));
+        assert!(is_large(DurabilityClass::Durable, 1_000_000, 10));
+        assert!(!is_large(DurabilityClass::Durable, 500_000, 20));
+        assert!(!is_large(DurabilityClass::Replicated, 1_000_000, 30));
+        assert!(!is_large(DurabilityClass::Durable, 1_000_000, 1000));
+    }
+}

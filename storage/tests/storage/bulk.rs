@@ -1,0 +1,195 @@
+//! Batches that bypass the journal: what they cost the device, and what damage, a full journal and a full disk do to them. The crash
+//! explorer has the crashes.
+#![allow(clippy::unwrap_used)] // what a test takes for granted may panic
+
+use std::time::Duration;
+
+use coreline_storage::config::Bypass;
+use coreline_storage::config::DurabilityClass::{Durable, Replicated};
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::io::sim::{CrashMode, SimDisk};
+use coreline_storage::io::{Disk, DiskFile, OpenMode};
+use coreline_storage::journal::SyncMode;
+use coreline_storage::{AppendError, Log, ReadSpan, Store, StoreConfig};
+use coreline_wire::ids::Offset;
+use coreline_wire::record::batch::HEADER_BYTES;
+use futures_lite::future::{block_on, yield_now};
+
+use crate::durability::{ROOT, batch, beside, config, context, disk, of_class, open, tp, until};
+
+const BYTES: usize = 100_000;
+
+fn bulk() -> StoreConfig {
+    StoreConfig { bypass: Bypass::From(BYTES), ..config(SyncMode::Flush) }
+}
+
+fn with_arena() -> StoreConfig {
+    StoreConfig { shared_memory_bytes: 512 << 10, arena_bytes: 1 << 20, ..bulk() }
+}
+
+async fn append(store: &Store<SimDisk>, log: &Log<SimDisk>, bytes: usize) {
+    let batch = batch(log.log_end_offset().get() as u64, bytes);
+    while let Err(error) = log.append(&batch, context(5_000)) {
+        assert!(matches!(error, AppendError::Backpressure), "{error}");
+        store.wait_space(batch.size_bytes()).await.unwrap();
+    }
+}
+
+async fn acked(store: &Store<SimDisk>, log: &Log<SimDisk>, batches: usize, bytes: usize) {
+    for _ in 0..batches {
+        append(store, log, bytes).await;
+        until(|| log.ack_end_offset() == log.log_end_offset()).await;
+    }
+}
+
+async fn settle() {
+    for _ in 0..3000 {
+        yield_now().await;
+    }
+}
+
+/// For each batch of the first partition after a start, whether it can be read. If so, it is the one that was appended.
+async fn readable(disk: &SimDisk) -> Vec<bool> {
+    let store = open(disk, bulk()).await;
+    let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
+    let mut found = Vec::new();
+    for offset in 0..log.log_end_offset().get() {
+        let read = log.read(Offset::new(offset), 1, Offset::MAX, true).await;
+        if let Ok(plan) = &read {
+            let spans: Vec<&[u8]> =
+                plan.spans.iter().map(|span| if let ReadSpan::Memory(bytes) = span { &bytes[..] } else { &[] }).collect();
+            assert!(spans.concat()[HEADER_BYTES..] == batch(offset as u64, BYTES).bytes()[HEADER_BYTES..], "offset {offset}");
+        }
+        found.push(read.is_ok());
+    }
+    found
+}
+
+#[test]
+fn bulk_data_is_written_once() {
+    for (class, bypass, bytes, expected) in [
+        (Durable, Bypass::Auto, 1_000_000, 1.0..1.1),
+        (Replicated, Bypass::Auto, 64_000, 1.0..1.1),
+        (Durable, Bypass::Auto, 64_000, 2.0..2.2),
+        (Durable, Bypass::Never, 1_000_000, 2.0..2.2),
+    ] {
+        block_on(async {
+            let disk = disk(1);
+            let store =
+                open(&disk, StoreConfig { bypass, journal_bytes_max: 16 << 20, flush_interval: Duration::from_millis(4), ..with_arena() })
+                    .await;
+            let written = || store.stats().journal_stats.bytes + store.stats().segment_bytes_written;
+            beside(&store, async {
+                let log = store.open_log(tp(0), of_class(class)).await.unwrap();
+                acked(&store, &log, 1, 100).await;
+                settle().await;
+                for _ in 0..20 {
+                    append(&store, &log, bytes).await;
+                }
+                store.shutdown().await.unwrap();
+                let per_byte = written() as f64 / log.size_bytes() as f64;
+                assert!(expected.contains(&per_byte), "{class:?} {bypass:?} {bytes}: {per_byte}");
+            })
+            .await;
+        });
+    }
+}
+
+#[test]
+fn damage_to_placed_batches_never_shortens_the_log() {
+    block_on(async {
+        let disk = disk(2);
+        let store = open(&disk, bulk()).await;
+        beside(&store, async {
+            for partition in 0..2 {
+                acked(&store, &store.open_log(tp(partition), of_class(Durable)).await.unwrap(), 6, BYTES).await;
+            }
+        })
+        .await;
+        assert!(store.stats().checkpoints == 0 && store.stats().placed_bytes > 12 * BYTES as u64);
+        let path = DataDir::new(ROOT).partition(tp(0)).join("00000000000000000000.log");
+        let [rotten, short, gone] = [0; 3].map(|seed| disk.crash(seed, CrashMode::LoseAll));
+        rotten.damage(&path, 150_000, 1);
+        let found = readable(&rotten).await;
+        assert_eq!(found[1..], [false, true, true, true, true]);
+
+        short.open(&path, OpenMode::ReadWrite).await.unwrap().truncate(8192).await.unwrap();
+        gone.remove_file(&path).await.unwrap();
+        for disk in [&short, &short, &gone, &gone] {
+            let store = open(disk, bulk()).await;
+            let error = store.open_log(tp(0), of_class(Durable)).await.unwrap_err().to_string();
+            assert!(error.contains("00000000000000000000.log"), "{error}");
+            assert_eq!(store.open_log(tp(1), of_class(Durable)).await.unwrap().log_end_offset().get(), 6);
+        }
+    });
+}
+
+#[test]
+fn on_a_full_disk_the_journal_takes_what_cannot_be_placed() {
+    for class in [Durable, Replicated] {
+        block_on(async {
+            let disk = disk(3);
+            let store = open(&disk, StoreConfig { free_bytes_min: Some(0), ..with_arena() }).await;
+            beside(&store, async {
+                let log = store.open_log(tp(0), of_class(class)).await.unwrap();
+                acked(&store, &log, 2, BYTES).await;
+                settle().await;
+                let placed = store.stats().placed_bytes;
+                for _ in 0..3 {
+                    append(&store, &log, BYTES).await;
+                }
+                disk.set_capacity(Some(disk.used_bytes()));
+                assert!(store.shutdown().await.unwrap_err().is_disk_full());
+                assert_eq!((log.durable_end_offset().get(), store.stats().placed_bytes), (5, placed));
+            })
+            .await;
+            disk.set_capacity(None);
+            assert_eq!(readable(&disk.crash(0, CrashMode::LoseAll)).await, [true; 5]);
+        });
+    }
+}
+
+#[test]
+fn nothing_is_acknowledged_after_a_failed_write_or_flush_of_the_segment() {
+    for fail in [SimDisk::fail_write, SimDisk::fail_sync] {
+        block_on(async {
+            let disk = disk(4);
+            let store = open(&disk, bulk()).await;
+            let produce = async {
+                let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
+                acked(&store, &log, 1, BYTES).await;
+                settle().await;
+                fail(&disk, 0, libc::EIO);
+                let ticket = log.append(&batch(1, BYTES), context(5_000)).unwrap().ticket;
+                let error = store.wait_durable(ticket).await.unwrap_err().to_string();
+                assert!(error.contains(".log") && log.ack_end_offset().get() == 1, "{error}");
+            };
+            assert!(futures_lite::future::zip(produce, store.run_journal()).await.1.is_err());
+            assert_eq!(readable(&disk.kill(0, CrashMode::Mixed)).await, [true]);
+        });
+    }
+}
+
+#[test]
+fn the_arena_acknowledges_at_once_until_it_is_full_and_outlives_the_process() {
+    block_on(async {
+        let disk = disk(5);
+        let store = open(&disk, StoreConfig { journal_bytes_max: 16 << 20, ..with_arena() }).await;
+        let killed = beside(&store, async {
+            let log = store.open_log(tp(0), of_class(Replicated)).await.unwrap();
+            for _ in 0..4 {
+                acked(&store, &log, 1, BYTES).await;
+                settle().await;
+            }
+            for _ in 0..12 {
+                append(&store, &log, BYTES).await;
+            }
+            assert_eq!((log.durable_end_offset().get(), log.ack_end_offset().get()), (4, 14));
+            let killed = disk.kill(0, CrashMode::Mixed);
+            until(|| log.ack_end_offset().get() == 16).await;
+            killed
+        })
+        .await;
+        assert_eq!(readable(&killed).await, [true; 14]);
+    });
+}
