@@ -1,8 +1,6 @@
 //! `ssl.principal.mapping.rules`: from the subject of a certificate to the name of a user (KIP-371). Pure.
-//!
-//! Patterns run in linear time, so look-around and back references are refused. `\w`, `\d` and `\s` are ASCII, as in Java.
 
-use regex::bytes::{Regex, RegexBuilder};
+use super::rule_pattern::RulePattern;
 
 /// The rules in their order.
 #[derive(Debug)]
@@ -13,7 +11,7 @@ enum Rule {
     /// The subject itself.
     Default,
     Replace {
-        pattern: Regex,
+        pattern: RulePattern,
         replacement: String,
         case: Option<char>,
     },
@@ -29,8 +27,8 @@ impl MappingRules {
                     let (pattern, rule) = until_slash(rule).ok_or_else(wrong)?;
                     let (replacement, rule) = until_slash(rule).ok_or_else(wrong)?;
                     let case = rule.chars().next().filter(|c| matches!(c, 'L' | 'U'));
-                    let pattern = compile(pattern)?;
-                    rules.push(Rule::Replace { replacement: translate(replacement, pattern.captures_len() - 1)?, pattern, case });
+                    let pattern = RulePattern::new(pattern)?;
+                    rules.push(Rule::Replace { replacement: translate(replacement, pattern.groups())?, pattern, case });
                     &rule[usize::from(case.is_some())..]
                 }
                 None => {
@@ -50,9 +48,7 @@ impl MappingRules {
     pub(super) fn apply(&self, subject: &str) -> Option<String> {
         let name = self.0.iter().find_map(|rule| {
             let Rule::Replace { pattern, replacement, case } = rule else { return Some(subject.to_owned()) };
-            let mut name = Vec::new();
-            pattern.captures(subject.as_bytes())?.expand(replacement.as_bytes(), &mut name);
-            let name = String::from_utf8(name).unwrap_or_default();
+            let name = pattern.replace(subject, replacement)?;
             Some(match case {
                 Some('L') => name.to_lowercase(),
                 Some(_) => name.to_uppercase(),
@@ -70,16 +66,6 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
         let found = c == '/' && !escaped;
         escaped = c == '\\' && !escaped;
         found
-    })
-}
-
-fn compile(pattern: &str) -> Result<Regex, String> {
-    let build = |text: &str| RegexBuilder::new(text).unicode(false).build();
-    let translated = super::java_pattern::translate(pattern);
-    // Alone first: `a)|(b` would be valid between the brackets.
-    build(&translated).and_then(|_| build(&format!("^(?:{translated})$"))).map_err(|error| {
-        let error = error.to_string();
-        format!("the pattern {pattern} cannot be used: {}", error.lines().last().unwrap_or_default().trim_start_matches("error: "))
     })
 }
 
@@ -147,6 +133,15 @@ mod tests {
             (r"[a-z&&[^b]]", "a", "b"),
             (r"\<a\>\h\,\Z", "<a> ,", "a ,"),
             (r"(?i)(?<name>k[a-z])", "KK", "\u{212a}k"),
+            (r"CN=(?!admin)[\w-.]+", "CN=a.b", "CN=admin2"),
+            (r"(?=.*OU=Apps).*", "CN=ä,OU=Apps", "CN=ä"),
+            (r".*(?<!test|qa)", "prod", "in-qa"),
+            (r".*(?<=-\d{1,3})", "a-12", "a-1234"),
+            (r"(\w+),(?<n>\d)\1\k<n>", "ab,1ab1", "ab,1ab2"),
+            (r"(?>a|ab)c", "ac", "abc"),
+            (r"(?!x).*\bab\B.", "c abc", "cabc"),
+            (r"(?i)(?!x)k", "K", "\u{212a}"),
+            (r"\p{IsLatin}\p{IsCyrillic}", "äж", "жä"),
         ] {
             let rules = MappingRules::parse(&format!("RULE:{pattern}/x/")).expect(pattern);
             assert_eq!([matching, other].map(|subject| rules.apply(subject).is_some()), [true, false], "{pattern}");
@@ -154,9 +149,17 @@ mod tests {
     }
 
     #[test]
+    fn a_subject_that_takes_too_many_steps_gets_no_name_from_a_later_rule_either() {
+        let rules = MappingRules::parse(r"RULE:((?=a)a+)+b\1/$1x\$/U,DEFAULT").expect("valid");
+        let names = ["aba", "c", &"a".repeat(60)].map(|subject| rules.apply(subject));
+        assert_eq!(names, [Some("AX$".to_owned()), Some("c".to_owned()), None]);
+    }
+
+    #[test]
     fn rules_that_cannot_work_are_refused() {
         for (text, part) in [
-            ("RULE:(?!a).*/x/", "look-around"),
+            ("RULE:(?!a.*/x/", "cannot be used"),
+("RULE:(?!a)b)|(c/x/", "cannot be used"),
             ("RULE:a)|(b/x/", "cannot be used"),
             ("RULE:(a)/$2/", "does not have"),
             ("RULE:a/b", "expected DEFAULT"),
