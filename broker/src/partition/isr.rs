@@ -13,6 +13,9 @@ use crate::planted::planted;
 /// A leader counts as cut off when its request to shrink the ISR is open for this long, longer than the election of a controller takes.
 const CUT_OFF_AFTER_US: u64 = 3_000_000;
 
+/// The least time for which records wait for a follower without a subscription, unless the lag limit is shorter.
+const UNCONNECTED_MIN_US: u64 = 4_000_000;
+
 /// A registered node as the metadata show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Registration {
@@ -29,6 +32,13 @@ pub struct LagLimit {
     pub now_us: u64,
     /// The limit in microseconds.
     pub max_us: u64,
+}
+
+impl LagLimit {
+    /// The limit for a follower that is not even connected while records wait for it. It is shorter, because each new leader counts anew.
+    fn unconnected_us(self) -> u64 {
+        (self.max_us / 5 * 2).max(UNCONNECTED_MIN_US).min(self.max_us)
+    }
 }
 
 impl LeaderState {
@@ -75,7 +85,9 @@ impl LeaderState {
     ) -> Option<Vec<(BrokerId, i64)>> {
         // The broker epoch with which a follower belongs in the ISR.
         let member = |follower: &Follower| {
-            let is_recent = |at_us: u64| limit.now_us.saturating_sub(at_us) <= limit.max_us;
+            let holds_up = follower.subscriber.is_none() && self.high_watermark() < log_end;
+            let max_us = if holds_up { limit.unconnected_us() } else { limit.max_us };
+            let is_recent = |at_us: u64| limit.now_us.saturating_sub(at_us) <= max_us;
             if !follower.is_level(log_end) && !follower.caught_up_us.is_some_and(is_recent) {
                 return None;
             }

@@ -102,6 +102,17 @@ impl LeaderState {
         state
     }
 
+    /// Keeps counting the lag of the followers that were behind in the same node's epoch just before. Each reassignment raises the epoch.
+    pub(super) fn after(mut self, before: &LeaderState, log_end: Offset) -> LeaderState {
+        let is_next = self.epoch.get() == before.epoch.get().saturating_add(1);
+        for was in before.followers.iter().filter(|was| is_next && before.isr.contains(&was.id) && !was.is_level(log_end)) {
+            if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == was.id) {
+                follower.caught_up_us = follower.caught_up_us.min(was.caught_up_us);
+            }
+        }
+        self
+    }
+
     /// Applies a change of the ISR, the replicas or the minimum within the epoch. `image` and `min_isr` must come from one metadata image.
     pub fn apply(&mut self, image: &PartitionImage, min_isr: usize, now_us: u64) {
         if image.partition_epoch != self.partition_epoch {

@@ -52,6 +52,7 @@ impl Role {
         match self {
             Role::Closed { .. } => {}
             Role::Leader(leader) if leads && same_epoch => leader.apply(image, min_isr, now_us),
+            Role::Leader(leader) if leads => *leader = LeaderState::new(image, min_isr, own, high_watermark, now_us).after(leader, own.end),
             _ if leads => *self = Role::Leader(LeaderState::new(image, min_isr, own, high_watermark, now_us)),
             Role::Follower(_) if same_epoch => {}
             _ => *self = Role::follower(image.leader_epoch),

@@ -100,7 +100,7 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
         changes.sort_unstable_by_key(|change| change.partition);
         // A request is repeated for as long as there is no controller, and logged once.
         if !lagging.is_empty() && changes != logged {
-            tracing::warn!(nodes = ?lagging, partitions = changes.len(), "removing followers from the ISR: not caught up within {lag_max:?}");
+            tracing::warn!(nodes = ?lagging, partitions = changes.len(), "removing followers from the ISR: not caught up within {lag_max:?}, or cut off");
             logged.clone_from(&changes);
         }
         for some in changes.chunks(CHANGES_MAX) {

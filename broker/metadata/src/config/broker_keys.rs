@@ -330,7 +330,7 @@ settings! {
         /// Let a replica that is not in sync lead if no other is left, which loses acknowledged records. One value for all nodes.
         unclean_leader_election_enable: bool = "unclean.leader.election.enable" => Spec::new("false").dynamic();
         /// A follower that has not caught up with its leader for this long leaves the ISR. Diverges: Kafka's default is 30 s, for which one
-        /// hung disk would stop acks=all.
+        /// hung disk would stop acks=all; and records wait only two fifths of it, at least 4 s, for a follower without a connection.
         replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms" => Spec::new("10000").at_least(100).unit(Unit::Ms);
         /// With `org.apache.kafka.common.replica.RackAwareReplicaSelector`, a consumer whose `client.rack` is the `broker.rack` of a
         /// follower in sync reads from that follower.

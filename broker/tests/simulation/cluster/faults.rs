@@ -197,10 +197,7 @@ impl Faults {
         let faulty = self.spoiled.or(useless).unwrap_or(last_victim);
         tracing::info!("FAULT: everything heals but n{}", number(faulty));
         self.nodes.heal_all_but(faulty);
-        // Each leader that the operator chooses waits a whole lag time for the faulty node, and by default two of them exceed 15 s.
-        self.nodes.operator_rests().set(self.shape.is_long);
         liveness::check(&self.probe, faulty).await;
-        self.nodes.operator_rests().set(false);
         if self.rng.percent(40) {
             let asked = self.any();
             health::check(&self.probe, asked).await;

@@ -90,7 +90,6 @@ struct Shared {
     moments: Moments,
     /// The machines whose disks take tenths of a second for each operation, so that a request may outlast the timeout of a probe.
     crawling: RefCell<BTreeSet<usize>>,
-    operator_rests: Cell<bool>,
     counts: RefCell<BTreeMap<&'static str, u64>>,
 }
 
@@ -132,7 +131,7 @@ impl Nodes {
         let key = |setting: &str| setting.split('=').next().map(str::to_owned);
         let common: Vec<_> = SETTINGS.iter().filter(|common| settings.iter().all(|own| key(own) != key(common))).collect();
         settings.extend(common.into_iter().map(|setting| (*setting).to_owned()));
-        let (mut rng, network, (moments, crawling, operator_rests, counts)) =
+        let (mut rng, network, (moments, crawling, counts)) =
             (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
         let machines = (0..count).map(|_| Machine::new(&mut rng)).collect();
         Nodes(Rc::new(Shared {
@@ -143,7 +142,6 @@ impl Nodes {
             rng: RefCell::new(rng),
             moments,
             crawling,
-            operator_rests,
             counts,
         }))
     }
@@ -310,11 +308,6 @@ impl Nodes {
 
     pub(super) fn has_crawling_disk(&self) -> bool {
         !self.0.crawling.borrow().is_empty()
-    }
-
-    /// Whether the operator sends no requests for now.
-    pub(super) fn operator_rests(&self) -> &Cell<bool> {
-        &self.0.operator_rests
     }
 
     pub(super) fn pause(&self, node: usize) {

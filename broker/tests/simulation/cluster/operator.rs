@@ -116,7 +116,7 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed
         if load.is_written.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let (Ok(metadata), false) = (metadata, nodes.operator_rests().get()) else { continue };
+        let Ok(metadata) = metadata else { continue };
         let partition = rng.below(load.partitions as u64) as i32;
         let has_topic = metadata.topics.iter().any(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == SHORT_LIVED));
         nodes.count("admin requests");

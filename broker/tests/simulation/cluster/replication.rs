@@ -1,5 +1,6 @@
 //! Situations of replication, each played step by step: what clients are told, and what the replicas have afterwards.
 
+use coreline_broker::metadata::node::DRAINED_KEY;
 use coreline_broker::metrics::{Counter, Gauge};
 use coreline_broker::runtime::simulation::{pause, resume};
 use coreline_broker::time;
@@ -349,6 +350,37 @@ fn followers_that_reach_each_other_take_over_from_a_leader_that_reaches_only_the
         scene.nodes.network().heal();
         scene.come_to_rest().await;
     });
+}
+
+#[test]
+fn writes_resume_within_15_s_if_the_leader_is_drained_while_a_follower_is_cut_off() {
+    // The first follower is the one that a drain makes the leader.
+    for (faulty, drain_at_ms) in [(1, 4_500), (1, 9_500), (2, 4_500), (2, 9_500)] {
+        play(&[], &[], async move |scene| {
+            let (old, faulty) = (scene.replicas[0], scene.replicas[faulty]);
+            let sound: Vec<usize> = scene.replicas.into_iter().filter(|node| *node != faulty).collect();
+            assert_eq!(scene.produce(old, ALL, 10).await, Ok(0));
+            cut(&scene, faulty, &sound);
+            let began = time::now();
+            let writing = async {
+                for node in scene.replicas.into_iter().cycle() {
+                    let written = scene.produce(node, ALL, 10).await;
+                    assert!((time::now() - began).as_secs() < 15, "node {faulty} is cut off, drain at {drain_at_ms} ms: {written:?}");
+                    if written.is_ok() {
+                        break;
+                    }
+                    sleep_ms(20).await;
+                }
+            };
+            let draining = async {
+                sleep_ms(drain_at_ms).await;
+                scene.set_config(Some(old), DRAINED_KEY, "true").await;
+            };
+            futures_util::future::join(writing, draining).await;
+            scene.nodes.network().heal();
+            scene.come_to_rest().await;
+        });
+    }
 }
 
 #[test]
