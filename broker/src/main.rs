@@ -31,6 +31,9 @@ fn main() -> ExitCode {
         return ExitCode::from(if preflight::trial::of_files(&config).is_empty() { 1 } else { EXIT_USAGE as u8 });
     }
     preflight::set_huge_pages(config.runtime_huge_pages);
+    if config.tail_huge_pages && !config.runtime_huge_pages {
+        preflight::allow_huge_pages_for_records();
+    }
     let config = Arc::new(config);
     let ended = shards::run(Arc::clone(&config), cli::read_again);
     audit::finish();

@@ -127,6 +127,19 @@ pub fn give_back_memory() {
     unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
+/// Asks the kernel not to use huge pages for these addresses. A failure only costs memory.
+pub(crate) fn advise_small_pages(addresses: std::ops::Range<usize>) {
+    // SAFETY: this advice changes no content and no mapping, and the kernel checks the addresses.
+    unsafe { libc::madvise(std::ptr::without_provenance_mut(addresses.start), addresses.len(), libc::MADV_NOHUGEPAGE) };
+}
+
+/// Gives this process huge pages only where it asks for them, whatever the host's default is. False before Linux 6.18.
+pub(crate) fn allow_only_advised_huge_pages() -> bool {
+    const EXCEPT_ADVISED: libc::c_ulong = 2;
+    // SAFETY: no pointers.
+    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1usize, EXCEPT_ADVISED, 0usize, 0usize) == 0 }
+}
+
 /// Tests whether io_uring works, by creating and closing a ring of four entries.
 pub fn probe_io_uring() -> io::Result<()> {
     // `struct io_uring_params` is 120 bytes, all zero for defaults.

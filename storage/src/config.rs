@@ -201,6 +201,8 @@ pub struct StoreConfig {
     /// Memory for records that are read past the page cache and not sent yet, bytes; beyond it they go through the page cache. Default
     /// 32 MiB.
     pub uncached_budget_bytes: usize,
+    /// Memory beyond the tail budget in which a busy store keeps flushed records, bytes; `None` = as the host has some to spare. Default 0.
+    pub tail_spare_bytes: Option<usize>,
 }
 
 impl Default for StoreConfig {
@@ -223,6 +225,7 @@ impl Default for StoreConfig {
             sendfile: true,
             copied_read_bytes_max: 1 << 20,
             uncached_budget_bytes: 32 << 20,
+            tail_spare_bytes: Some(0),
         }
     }
 }

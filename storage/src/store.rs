@@ -246,7 +246,8 @@ impl<D: Disk> Store<D> {
     /// The flusher, checkpoints, cuts and the removal of deleted logs: spawn it once. Ends after `shutdown`, or with the device's error.
     pub async fn run_flusher(&self) -> Result<(), StorageError> {
         let cleaner = &self.0.cleaner;
-        let result = try_join3(background::run(&self.0.checkpoints), cleaner.remove_deleted(), cleaner.run_cuts()).await.map(|_| ());
+        let tasks = try_join3(background::run(&self.0.checkpoints), cleaner.remove_deleted(), cleaner.run_cuts());
+        let result = futures_lite::future::or(tasks, crate::log::spare::run(&self.0.logs)).await.map(|_| ());
         if let Err(error) = &result {
             // Also an error that is no failed write ends the flusher, and without it nothing can be promised for long.
             self.0.logs.poison.set(error);
@@ -323,7 +324,7 @@ impl<D: Disk> Store<D> {
         StoreStats {
             logs: logs.count(),
             dirty_logs: logs.dirty_count(),
-            tail_bytes: logs.memory.pool().used_bytes(),
+            tail_bytes: logs.memory.pool().used_bytes() + logs.memory.pool().spare_bytes(),
             tail_bytes_max: logs.memory.pool().budget_bytes(),
             unflushed_bytes: logs.memory.unflushed(),
             journal: logs.journal.usage(),

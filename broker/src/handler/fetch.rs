@@ -48,6 +48,8 @@ const TOPIC_ID_VERSION_MIN: i16 = 13;
 const SESSION_VERSION_MIN: i16 = 7;
 /// The isolation level that hides open and aborted transactions.
 pub(super) const READ_COMMITTED: i8 = 1;
+/// Fetches of at least this size may get old records past the page cache.
+const DIRECT_FETCH_BYTES_MIN: i32 = 64 << 10;
 /// Enough for the fields of a response, of a topic without its name, or of a partition without an error.
 const ROW_BYTES: usize = 48;
 
@@ -108,7 +110,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     };
     let mut rows: List<Row> = List::default();
     let committed_only = request.isolation_level == READ_COMMITTED;
-    let reader = if ctx.connection.copies_files { Reader::Copying } else { Reader::Sendfile };
+    // Who asks for little gains nothing from large reads, unless the bytes pass through memory anyway.
+    let reader =
+        if ctx.connection.copies_files || request.max_bytes >= DIRECT_FETCH_BYTES_MIN { Reader::Copying } else { Reader::Sendfile };
     let follower = (request.replica_id >= 0)
         .then(|| if gate.cluster() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::TopicAuthorizationFailed });
     for (key, want) in wanted {

@@ -1,8 +1,8 @@
 //! Reads ranges of segment files into the page cache on separate threads, so that no shard waits for the disk.
 //!
 //! Work is split into windows of a file. Windows that a consumer waits for are read first. Windows that it will need next are read ahead
-//! within a budget of bytes, and skipped beyond it. Consumers that need the same window share one read, even across shards. The device gets
-//! small requests, and none while a journal write is in flight, because producers have priority over consumers of old records, up to the
+//! within a budget of bytes, and skipped beyond it. Consumers that need the same window share one read, even across shards. Beside producers
+//! the device gets small requests, and none while a journal write is in flight, because producers have priority, up to the
 //! limits of [`ReadThrottle`]. While no window is being read, records in the page cache are served without taking a lock.
 
 use std::collections::VecDeque;
@@ -12,9 +12,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use coreline_storage::io::ReadThrottle;
 use coreline_storage::io::in_flight::{Watched, Work};
-use coreline_storage::limits::READ_PIECE_BYTES;
+use coreline_storage::io::{JournalIo, ReadThrottle};
 use futures_channel::oneshot;
 use hashbrown::HashMap;
 use nix::errno::Errno;
@@ -226,7 +225,7 @@ impl Job {
 fn read_in(file: BorrowedFd<'_>, from: u64, to: u64, null: Option<&File>, throttle: &mut ReadThrottle) -> Result<(), Errno> {
     let mut at = from;
     while at < to {
-        let end = to.min(at + READ_PIECE_BYTES);
+        let end = to.min(at + throttle.piece_bytes(JournalIo::begun(), time::now()) as u64);
         throttle.give_way(end - at);
         let _watched = Watched::begin(Work::Read);
         if !read_piece(file, at, end, null)? {

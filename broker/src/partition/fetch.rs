@@ -2,6 +2,7 @@
 //!
 //! Nothing is copied here: an answer is a list of ranges in memory and in files. Caller: `serve.rs`.
 
+use std::iter::Peekable;
 use std::rc::Rc;
 
 use coreline_storage::io::Disk;
@@ -10,6 +11,7 @@ use coreline_storage::{ReadError, ReadSpan};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use futures_util::future::{join, join_all};
 
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
@@ -23,6 +25,8 @@ use crate::spare::{BoxedFuture, List};
 
 /// Maximum size of an answer in bytes if the store copies records from files.
 const COPIED_BYTES_MAX: i32 = 4 << 20;
+/// Most parts that are read beside one that waits for the disk.
+const READS_AT_ONCE: usize = 30;
 
 /// Reads the parts in order until `max_bytes` are found. The first batch is returned even if it is larger (KIP-74).
 pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = &FetchPart>, max_bytes: i32) -> List<Fetched> {
@@ -32,11 +36,25 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
     let mut nothing_yet = true;
     let mut answers = List::default();
     let mut pace = Pace::new();
-    for part in parts {
+    let (mut parts, mut early) = (parts.peekable(), Vec::new().into_iter());
+    while let Some((part, read)) = early.next().or_else(|| Some((parts.next()?, None::<Fetched>))) {
         pace.step().await;
-        let mut fetched = match partitions.get(part.partition) {
-            Err(code) => Fetched::failed(code),
-            Ok(partition) => read_one(&partition, part, left.min(i64::from(i32::MAX)) as i32, nothing_yet).await,
+        // An early read did not know what the parts before it would take.
+        let read = read.filter(|read| read.error == ErrorCode::None && (1..=left).contains(&(read.bytes as i64)));
+        let mut fetched = match (partitions.get(part.partition), read) {
+            (Err(code), _) => Fetched::failed(code),
+            (Ok(_), Some(read)) => read,
+            (Ok(partition), None)
+                if left > 0 && early.len() == 0 && parts.peek().is_some() && partition.log.is_only_on_disk(part.want.fetch_offset) =>
+            {
+                let room = left - i64::from(part.want.max_bytes.max(0));
+                let both =
+                    async { join(read_one(&partition, part, left as i32, nothing_yet), read_early(partitions, &mut parts, room)).await };
+                let (first, others) = Box::pin(both).await;
+                early = others.into_iter();
+                first
+            }
+            (Ok(partition), None) => read_one(&partition, part, left as i32, nothing_yet).await,
         };
         if fetched.error == ErrorCode::CorruptMessage && has_intact_replica(partitions, part.partition) {
             // That one is about to lead (`replication/damage.rs`). After this code the client tries again instead of giving up.
@@ -50,6 +68,23 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
         answers.push(fetched);
     }
     answers
+}
+
+/// Reads the next parts at once, as far as all that they ask for fits into `room` bytes, so that their waits for the disk overlap.
+async fn read_early<'a, D: Disk>(
+    partitions: &PartitionManager<D>,
+    parts: &mut Peekable<impl Iterator<Item = &'a FetchPart>>,
+    mut room: i64,
+) -> Vec<(&'a FetchPart, Option<Fetched>)> {
+    let fitting = std::iter::from_fn(|| {
+        room -= i64::from(parts.peek()?.want.max_bytes.max(0));
+        parts.next_if(|_| room >= 0)
+    });
+    let read = |part: &'a FetchPart| async move {
+        let Ok(partition) = partitions.get(part.partition) else { return (part, None) };
+        (part, Some(read_one(&partition, part, i32::MAX, false).await))
+    };
+    join_all(fitting.take(READS_AT_ONCE).map(read)).await
 }
 
 /// True if a read would bring records, an error, another place to read from, or offsets that the client was not told. Reads nothing.

@@ -75,6 +75,19 @@ pub fn set_huge_pages(wanted: bool) {
     }
 }
 
+/// After `set_huge_pages(false)`: allows them again for memory that asks for them from now on, which the allocator's first GiB does not.
+pub fn allow_huge_pages_for_records() {
+    let Ok(maps) = std::fs::read_to_string("/proc/self/maps") else { return };
+    for (from, to) in maps.lines().filter_map(|line| line.split(' ').next()?.split_once('-')) {
+        if let (Ok(from), Ok(to)) = (usize::from_str_radix(from, 16), usize::from_str_radix(to, 16)) {
+            crate::sys::advise_small_pages(from..to);
+        }
+    }
+    if !crate::sys::allow_only_advised_huge_pages() && hold::huge_pages_of_host(&Root::at("/")).as_deref() == Some("madvise") {
+        let _ = prctl::set_thp_disable(false);
+    }
+}
+
 /// Limits the wake-up latency of the host's cores while the result lives. The setting is in microseconds, -1 for no limit.
 pub fn hold_cpu_latency(latency_us: i32) -> Option<DmaLatency> {
     let latency_us = u16::try_from(latency_us).ok()?;

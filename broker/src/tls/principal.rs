@@ -159,7 +159,7 @@ mod tests {
     fn rules_that_cannot_work_are_refused() {
         for (text, part) in [
             ("RULE:(?!a.*/x/", "cannot be used"),
-("RULE:(?!a)b)|(c/x/", "cannot be used"),
+            ("RULE:(?!a)b)|(c/x/", "cannot be used"),
             ("RULE:a)|(b/x/", "cannot be used"),
             ("RULE:(a)/$2/", "does not have"),
             ("RULE:a/b", "expected DEFAULT"),

@@ -28,6 +28,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             return Ok(());
         }
         store.poison.check()?;
+        store.pieces.expire(store.disk.now());
         store.refresh_space().await;
         let usage = store.journal.usage();
         let journal_pressed = usage.bytes_used.saturating_mul(2) >= usage.bytes_limit;
@@ -102,7 +103,6 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         store.memory.wake_after(write_behind_bytes);
         if !dirty && since_last >= store.config.flush_interval * IDLE_INTERVALS {
             store.memory.pool().shrink();
-            store.uncached_memory.shrink();
             store.open.buffers().clear();
         }
         wait(store, since).await;

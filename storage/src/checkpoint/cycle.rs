@@ -22,6 +22,7 @@ use crate::log::flusher::{FlushMode, flush_all, segment_file};
 use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, file_content};
 use crate::log::shard_logs::{LOGS_PER_TURN, ShardLogs};
 use crate::log::state::BlockHead;
+use crate::log::tail_memory::CACHED_PART;
 use crate::log::{Log, LogInner, aborted_file, index_loader, sums};
 use crate::segment::name;
 use crate::segment::sums::SumMarks;
@@ -84,8 +85,7 @@ pub(super) async fn cycle<D: Disk>(
         store.give_way(index).await;
         bound_idle_index(store, log.inner());
     }
-    // Of what is flushed a quarter of the budget stays in memory for readers. More would only be memory that is touched for the first time,
-    // page by page.
+    // Of what is flushed a quarter of the budget stays in memory for readers. More stays only in spare memory (`log/spare.rs`).
     let wanted_free = store.memory.pool().budget_bytes() - store.memory.pool().budget_bytes() / CACHED_PART;
     while !store.memory.evict(wanted_free, EVICTED_PER_TURN) {
         let before = store.memory.pool().used_bytes();
@@ -464,8 +464,6 @@ pub(super) fn needless<D: Disk>(store: &ShardLogs<D>) -> Ticket {
     first_live.map_or(completed, |ticket| Ticket(ticket.0.saturating_sub(1)).min(completed))
 }
 
-/// Part of the tail's budget that flushed bytes may keep after a checkpoint.
-const CACHED_PART: usize = 4;
 /// Tables that one cycle may write.
 const TABLES_PER_CYCLE: usize = 2;
 /// Indexes of active segments saved by one cycle.

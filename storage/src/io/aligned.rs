@@ -3,7 +3,7 @@
 //! One writer owns the [`Chunk`] (it is not `Sync` and cannot be cloned) and appends. Readers hold [`Bytes`] slices of bytes published
 //! before the slice was made; these never change, so no reader ever waits. Memory comes from a [`ChunkPool`] with a budget and returns to
 //! the pool when the chunk and its last slice are dropped. Memory that is only held by slices is *lent*. It has a limit of its own, so that
-//! slow readers do not use up the writers' budget.
+//! slow readers do not use up the writers' budget. Chunks that are *set aside* in spare memory are outside the budget.
 
 #![allow(unsafe_code)]
 
@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
+use super::slabs::{Lease, Slabs};
 use super::streaming;
 use crate::limits::ALIGNMENT_MIN;
 
@@ -42,6 +43,9 @@ struct Shared {
     free_bytes: AtomicUsize,
     /// Blocks for reuse. Appends and reads never wait for the lock: if another thread has it, they allocate or free the block.
     free: Mutex<Vec<Memory>>,
+    /// Bytes of the chunks that were set aside, until their last slices are gone.
+    spare_bytes: AtomicUsize,
+    slabs: Arc<Slabs>,
 }
 
 impl ChunkPool {
@@ -53,6 +57,8 @@ impl ChunkPool {
             lent_bytes: AtomicUsize::new(0),
             free_bytes: AtomicUsize::new(0),
             free: Mutex::new(Vec::new()),
+            spare_bytes: AtomicUsize::new(0),
+            slabs: Arc::default(),
         }))
     }
 
@@ -64,13 +70,18 @@ impl ChunkPool {
             .used_bytes
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| used.checked_add(capacity).filter(|&total| total <= bound))
             .ok()?;
-        let memory = self.0.take_free(capacity).or_else(|| Memory::allocate(capacity));
+        let memory = Memory::cut(&self.0.slabs, capacity).or_else(|| self.0.take_free(capacity)).or_else(|| Memory::allocate(capacity));
         let Some(memory) = memory else {
             self.0.used_bytes.fetch_sub(capacity, Ordering::Relaxed);
             return None;
         };
         Some(Chunk {
-            block: Arc::new(Block { memory: Some(memory), lent: AtomicBool::new(false), pool: self.0.clone() }),
+            block: Arc::new(Block {
+                memory: Some(memory),
+                lent: AtomicBool::new(false),
+                spare_bytes: AtomicUsize::new(0),
+                pool: self.0.clone(),
+            }),
             len: Cell::new(0),
         })
     }
@@ -82,7 +93,17 @@ impl ChunkPool {
         *free = Vec::new();
     }
 
-    /// Bytes that chunks and slices hold.
+    /// The stock from which chunks are cut first.
+    pub(crate) fn slabs(&self) -> &Slabs {
+        &self.0.slabs
+    }
+
+    /// Bytes that were set aside and are still held.
+    pub(crate) fn spare_bytes(&self) -> usize {
+        self.0.spare_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Bytes that chunks and slices hold within the budget.
     pub fn used_bytes(&self) -> usize {
         self.0.used_bytes.load(Ordering::Relaxed)
     }
@@ -131,10 +152,12 @@ impl Shared {
     }
 
     fn give_back(&self, memory: Memory) {
-        self.used_bytes.fetch_sub(memory.layout.size(), Ordering::Relaxed);
+        if memory.lease.is_some() {
+            return;
+        }
         let Ok(mut free) = self.free.try_lock() else { return };
         let kept = self.free_bytes.load(Ordering::Relaxed) + memory.layout.size();
-        if free.len() < FREE_BLOCKS_MAX && kept <= self.budget() / 4 * FREE_QUARTERS {
+        if free.len() < FREE_BLOCKS_MAX && kept + self.slabs.bytes() <= self.budget() / 4 * FREE_QUARTERS {
             self.free_bytes.store(kept, Ordering::Relaxed);
             free.push(memory);
         }
@@ -145,6 +168,8 @@ impl Shared {
 struct Memory {
     start: NonNull<u8>,
     layout: Layout,
+    /// The slab that it is part of, unless it came from the allocator.
+    lease: Option<Arc<Lease>>,
 }
 
 // SAFETY: `Memory` is the sole owner of its allocation, which any thread may read, write or free. `Chunk` and `Slice` coordinate the
@@ -158,12 +183,20 @@ impl Memory {
         let layout = Layout::from_size_align(capacity, ALIGNMENT_MIN).ok()?;
         // SAFETY: `capacity` is not zero (callers round up to the alignment), as `alloc` requires.
         let start = NonNull::new(unsafe { std::alloc::alloc(layout) })?;
-        Some(Memory { start, layout })
+        Some(Memory { start, layout, lease: None })
+    }
+
+    fn cut(slabs: &Arc<Slabs>, capacity: usize) -> Option<Memory> {
+        let layout = Layout::from_size_align(capacity, ALIGNMENT_MIN).ok()?;
+        slabs.cut(capacity).map(|(start, lease)| Memory { start, layout, lease: Some(lease) })
     }
 }
 
 impl Drop for Memory {
     fn drop(&mut self) {
+        if self.lease.is_some() {
+            return;
+        }
         // SAFETY: `start` came from `alloc` with this very layout and is freed only here, once.
         unsafe { std::alloc::dealloc(self.start.as_ptr(), self.layout) }
     }
@@ -175,6 +208,8 @@ struct Block {
     memory: Option<Memory>,
     /// The chunk was dropped, and its memory counts as lent.
     lent: AtomicBool,
+    /// What it counts for in spare memory; 0 unless it was set aside.
+    spare_bytes: AtomicUsize,
     pool: Arc<Shared>,
 }
 
@@ -190,6 +225,10 @@ impl Drop for Block {
             if *self.lent.get_mut() {
                 self.pool.lent_bytes.fetch_sub(memory.layout.size(), Ordering::Relaxed);
             }
+            match *self.spare_bytes.get_mut() {
+                0 => self.pool.used_bytes.fetch_sub(memory.layout.size(), Ordering::Relaxed),
+                bytes => self.pool.spare_bytes.fetch_sub(bytes, Ordering::Relaxed),
+            };
             self.pool.give_back(memory);
         }
     }
@@ -229,6 +268,17 @@ impl Chunk {
         let read = usize::try_from(read).map_err(|_| io::Error::last_os_error())?;
         self.len.set(len + read);
         Ok(read)
+    }
+
+    /// Moves it from the budget to spare memory, where it counts with `extra` bytes that describe it. False if that cannot be done.
+    pub(crate) fn set_aside(&self, extra: usize) -> bool {
+        let bytes = self.capacity() + extra;
+        let is_moved = self.block.spare_bytes.compare_exchange(0, bytes, Ordering::Relaxed, Ordering::Relaxed).is_ok();
+        if is_moved {
+            self.block.pool.used_bytes.fetch_sub(self.capacity(), Ordering::Relaxed);
+            self.block.pool.spare_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+        is_moved
     }
 
     /// Published bytes.
@@ -277,7 +327,7 @@ impl Chunk {
 impl Drop for Chunk {
     fn drop(&mut self) {
         // Without slices the block returns to the pool at once.
-        if Arc::strong_count(&self.block) > 1 {
+        if Arc::strong_count(&self.block) > 1 && self.block.spare_bytes.load(Ordering::Relaxed) == 0 {
             self.block.pool.lent_bytes.fetch_add(self.capacity(), Ordering::Relaxed);
             self.block.lent.store(true, Ordering::Relaxed);
         }

@@ -24,7 +24,7 @@ pub(super) fn read(
     while at < range.end {
         // The device reads the next piece while this one is hashed; the descriptor has no automatic read-ahead.
         while asked < range.end.min(at + u64::from(block) + READ_PIECE_BYTES) {
-            let len = READ_PIECE_BYTES.min(range.end - asked);
+            let len = (throttle.piece_bytes(JournalIo::begun(), Instant::now()) as u64).min(range.end - asked);
             if !page_cache::is_resident(file.as_fd(), asked, asked + len) {
                 throttle.give_way(len);
                 let _ = posix_fadvise(file, asked as libc::off_t, len as libc::off_t, PosixFadviseAdvice::POSIX_FADV_WILLNEED);

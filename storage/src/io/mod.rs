@@ -24,6 +24,7 @@ mod gathered;
 pub mod glommio;
 #[cfg(test)]
 mod glommio_tests;
+pub(crate) mod host_memory;
 pub mod in_flight;
 mod lost_cpu;
 mod memory_files;
@@ -39,6 +40,7 @@ pub(crate) mod regular;
 pub mod send_file;
 pub mod shared_memory;
 pub mod sim;
+pub(crate) mod slabs;
 mod sleep;
 pub(crate) mod streaming;
 mod write_threads;

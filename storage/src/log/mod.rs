@@ -21,6 +21,7 @@ pub mod leader_epoch;
 pub(crate) mod load;
 pub(crate) mod locate;
 mod open_files;
+pub(crate) mod pieces;
 pub mod producer_state;
 pub(crate) mod producers_file;
 pub mod read_plan;
@@ -29,10 +30,12 @@ mod replica;
 pub mod saved;
 pub(crate) mod scan;
 pub(crate) mod shard_logs;
+pub(crate) mod spare;
+mod spare_plan;
 pub mod state;
 pub(crate) mod sums;
 pub mod tail;
-mod tail_memory;
+pub(crate) mod tail_memory;
 mod timestamp;
 pub mod transactions;
 mod uncached;
@@ -439,6 +442,12 @@ impl<D: Disk> Log<D> {
     /// As `read`, in the way that suits the reader.
     pub async fn read_for(&self, reader: Reader, request: ReadRequest) -> Result<ReadPlan, ReadError> {
         reader::read(&self.0, request, reader).await.inspect_err(|e| self.note_read_error(e))
+    }
+
+    /// Whether the log has this offset, but not in memory.
+    pub fn is_only_on_disk(&self, offset: Offset) -> bool {
+        let state = self.0.state.borrow();
+        (state.log_start..state.tail.first_offset().unwrap_or_else(|| state.log_end())).contains(&offset)
     }
 
     /// As `read` for records in memory, without waiting or allocating: passes their bytes to `found` and returns the offset after them.

@@ -24,7 +24,7 @@ use crate::segment::name;
 pub enum Reader {
     /// Somebody who sends ranges of files as they are.
     Sendfile,
-    /// Somebody who has to bring them into memory, such as a connection with TLS. Long ranges come that way (`uncached.rs`).
+    /// Somebody who takes them in memory as well. Long ranges that are neither cached nor shared come that way (`uncached.rs`).
     Copying,
     /// A slow reader that reads once: always into memory, without the page cache and without reading ahead.
     Once,
@@ -83,9 +83,9 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
                 request.max_bytes = store.config.copied_read_bytes_max;
             }
             ReadDecision::Segment { range, next_offset } if reader == Reader::Copying && may_send(&store, log, next_offset) => {
-                if let Some(bytes) = Box::pin(uncached::read(&store, log, range)).await {
+                if let Some(spans) = Box::pin(uncached::read(&store, log, range)).await {
                     log.state.borrow_mut().note_read_end(next_offset, range.segment_base, range.to);
-                    return Ok(ReadPlan { bytes: bytes.len(), spans: vec![ReadSpan::Memory(bytes)], next_offset });
+                    return Ok(ReadPlan { bytes: (range.to - range.from) as usize, spans, next_offset });
                 }
                 (reader, hint) = (Reader::Sendfile, hint.filter(|_| log.swaps.get() == swaps));
             }

@@ -17,12 +17,13 @@ use super::acks::Acks;
 use super::cut::CutQueue;
 use super::damage::Damage;
 use super::open_files::OpenFiles;
+use super::pieces::Pieces;
 use super::tail_memory::TailMemory;
 use super::{Log, LogInner};
 use crate::config::StoreConfig;
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
-use crate::io::{ChunkPool, Disk, Poison};
+use crate::io::{Disk, Poison};
 use crate::journal::{Journal, Ticket};
 use crate::limits::ALIGNMENT_MIN;
 use crate::notify::Notify;
@@ -37,8 +38,7 @@ pub(crate) struct ShardLogs<D: Disk> {
     pub(crate) journal: Journal<D>,
     pub(crate) poison: Poison,
     pub(crate) memory: TailMemory<D>,
-    /// For records that are read past the page cache, until they are sent.
-    pub(crate) uncached_memory: ChunkPool,
+    pub(crate) pieces: Pieces,
     pub(crate) open: OpenFiles<D>,
     pub(crate) acks: Acks<D>,
     pub(crate) space: SpaceGuard,
@@ -61,7 +61,7 @@ impl<D: Disk> ShardLogs<D> {
     pub(crate) fn new(disk: D, dir: DataDir, config: StoreConfig, journal: Journal<D>, poison: Poison, claims: Claims) -> ShardLogs<D> {
         ShardLogs {
             memory: TailMemory::new(config.tail_budget_bytes.next_multiple_of(ALIGNMENT_MIN)),
-            uncached_memory: ChunkPool::new(config.uncached_budget_bytes),
+            pieces: Pieces::new(config.uncached_budget_bytes),
             open: OpenFiles::new(&config, disk.alignment()),
             acks: Acks::default(),
             space: SpaceGuard::new(claims, config.free_bytes_min == Some(0)),
@@ -119,6 +119,7 @@ impl<D: Disk> ShardLogs<D> {
             self.memory.flushed(unflushed);
         }
         self.dirty.borrow_mut().remove(&tp);
+        self.pieces.forget(tp);
         self.damage.forget_log(tp);
         self.open.forget_log(tp, bases.into_iter());
     }

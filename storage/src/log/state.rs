@@ -214,20 +214,20 @@ impl LogState {
 
     /// Drops the oldest chunk if it has this id and is flushed; returns its capacity in bytes.
     pub fn evict_front(&mut self, id: u64) -> Option<usize> {
-        let front = self.tail.front().filter(|c| c.id == id)?;
-        let capacity = front.capacity();
-        let end = front.end();
-        let evictable = self.segments.get(front.segment_base).is_none_or(|segment| {
+        let capacity = self.tail.front().filter(|c| c.id == id && self.is_evictable(c))?.capacity();
+        self.tail.pop_front();
+        Some(capacity)
+    }
+
+    /// Whether the log can do without this chunk of its tail.
+    pub(super) fn is_evictable(&self, chunk: &super::tail::TailChunk) -> bool {
+        let end = chunk.end();
+        self.segments.get(chunk.segment_base).is_none_or(|segment| {
             let whole = segment.sealed && segment.flushed == segment.size;
             // The rest of a partly filled block is then served from `flushed_head`; without one, `flushed` is a block boundary.
             let head = self.flushed_head.as_ref().filter(|h| h.segment_base == segment.base_offset);
             end <= segment.flushed && (whole || head.is_none_or(|h| end <= h.end()))
-        });
-        if !evictable {
-            return None;
-        }
-        self.tail.pop_front();
-        Some(capacity)
+        })
     }
 
     /// Drops all chunks of segments up to this one and returns their ids.

@@ -62,6 +62,11 @@ impl TailChunk {
         self.memory.capacity()
     }
 
+    /// Moves it from the budget to spare memory, if it can be.
+    pub(super) fn set_aside(&self) -> bool {
+        self.memory.set_aside(size_of::<TailChunk>() + self.batches.capacity() * size_of::<TailBatch>())
+    }
+
     fn next_offset(&self) -> Offset {
         self.batches.last().map_or(Offset::MIN, |b| b.next_offset)
     }
@@ -142,6 +147,11 @@ impl Tail {
         self.chunks.front()
     }
 
+    /// The chunk with this id.
+    pub(super) fn chunk(&self, id: u64) -> Option<&TailChunk> {
+        self.chunks.get(self.chunks.binary_search_by_key(&id, |chunk| chunk.id).ok()?)
+    }
+
     /// First offset held.
     pub fn first_offset(&self) -> Option<Offset> {
         self.chunks.front().and_then(|c| c.batches.first()).map(|b| b.base_offset)
@@ -168,7 +178,7 @@ impl Tail {
     }
 
     fn batches_from(&self, chunk: usize, batch: usize) -> impl Iterator<Item = (Offset, &TailBatch)> {
-        self.chunks.iter().skip(chunk).flat_map(|c| c.batches.iter().map(|b| (c.segment_base, b))).skip(batch)
+        self.chunks.range(chunk..).flat_map(|c| c.batches.iter().map(|b| (c.segment_base, b))).skip(batch)
     }
 
     /// Slices that hold the bytes of a range of positions of a segment, in order. The range must be held in memory; whatever of it is not,
@@ -205,7 +215,7 @@ impl Tail {
 
     fn pieces(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = (&TailChunk, usize, usize)> {
         let first = self.chunks.partition_point(|c| (c.segment_base, c.end()) <= (segment_base, from));
-        self.chunks.iter().skip(first).take_while(move |c| c.segment_base == segment_base && c.start < to).filter_map(move |c| {
+        self.chunks.range(first..).take_while(move |c| c.segment_base == segment_base && c.start < to).filter_map(move |c| {
             let start = from.max(c.start);
             let end = to.min(c.end());
             (start < end).then(|| (c, (start - c.origin) as usize, (end - c.origin) as usize))

@@ -7,7 +7,12 @@ use std::time::Duration;
 
 use super::LogInner;
 use crate::io::{ChunkPool, Disk};
+use crate::notify::Notify;
 
+/// This part of the budget keeps flushed records for readers.
+pub(crate) const CACHED_PART: usize = 4;
+/// A shard is busy if it gets this much in a round of `spare.rs`.
+pub(super) const BUSY_BYTES: u64 = 1 << 20;
 /// Producers are held back while more than this part of the budget is unflushed: by default twice what makes a checkpoint due.
 const HELD_BACK_PART: u64 = 4;
 /// The delay when all of it is.
@@ -17,6 +22,13 @@ const HELD_BACK_MAX: Duration = Duration::from_millis(20);
 pub(crate) struct TailMemory<D: Disk> {
     pool: ChunkPool,
     chunks: RefCell<BTreeMap<u64, Weak<LogInner<D>>>>,
+    /// The chunks that were set aside in spare memory.
+    spare: RefCell<BTreeMap<u64, Weak<LogInner<D>>>>,
+    /// The most bytes of those, and the bytes of free slabs that new records need before any are kept.
+    spare_limits: Cell<(usize, usize)>,
+    /// Bytes appended since `spare.rs` last asked.
+    arrived: Cell<u64>,
+    busy: Notify,
     next_chunk: Cell<u64>,
     unflushed: Cell<u64>,
     /// The flusher is woken when `unflushed` reaches this.
@@ -29,6 +41,10 @@ impl<D: Disk> TailMemory<D> {
         TailMemory {
             pool: ChunkPool::new(budget_bytes),
             chunks: RefCell::default(),
+            spare: RefCell::default(),
+            spare_limits: Cell::default(),
+            arrived: Cell::new(0),
+            busy: Notify::default(),
             next_chunk: Cell::new(0),
             unflushed: Cell::new(0),
             wake_at: Cell::new(0),
@@ -57,6 +73,9 @@ impl<D: Disk> TailMemory<D> {
     /// A batch was appended. True when the flusher has to be woken.
     pub(crate) fn appended(&self, bytes: u64) -> bool {
         self.unflushed.set(self.unflushed.get() + bytes);
+        if self.arrived.replace(self.arrived.get() + bytes) < BUSY_BYTES && self.arrived.get() >= BUSY_BYTES {
+            self.busy.notify();
+        }
         let wake = self.unflushed.get() >= self.wake_at.get();
         if wake {
             self.wake_at.set(u64::MAX);
@@ -88,7 +107,58 @@ impl<D: Disk> TailMemory<D> {
 
     /// A chunk left in another way than by eviction.
     pub(crate) fn forget_chunk(&self, id: u64) {
-        self.chunks.borrow_mut().remove(&id);
+        self.chunks.borrow_mut().remove(&id).or_else(|| self.spare.borrow_mut().remove(&id));
+    }
+
+    /// Bytes appended since the last call.
+    pub(super) fn take_arrived(&self) -> u64 {
+        self.arrived.take()
+    }
+
+    /// Waits until they reach `BUSY_BYTES`.
+    pub(super) async fn until_busy_bytes(&self) {
+        self.busy.changed(self.busy.generation()).await;
+    }
+
+    /// Evicted chunks stay up to `bytes_max`, if free slabs of `ready_bytes` are left.
+    pub(super) fn set_spare(&self, bytes_max: usize, ready_bytes: usize) {
+        self.spare_limits.set((bytes_max, ready_bytes));
+    }
+
+    /// Drops the oldest chunks in spare memory while there are too many, or less than `ready_bytes` of free slabs. True if `scan_max` of
+    /// them were not enough.
+    pub(super) fn trim_spare(&self, ready_bytes: usize, scan_max: usize) -> bool {
+        let (mut spare, mut from) = (self.spare.borrow_mut(), 0);
+        let before = spare.len();
+        for _ in 0..scan_max {
+            let Some((&id, log)) = spare.range(from..).next() else { return false };
+            if self.pool.spare_bytes() <= self.spare_limits.get().0 && self.pool.slabs().free_bytes() >= ready_bytes {
+                return false;
+            }
+            // The newest chunk of a log may have taken further batches.
+            let log = log.upgrade().filter(|log| !log.state.borrow().deleted);
+            if log.is_none_or(|log| log.state.borrow_mut().evict_front(id).is_some()) {
+                spare.remove(&id);
+            }
+            from = id + 1;
+        }
+        spare.len() < before
+    }
+
+    /// Takes a flushed chunk out of the budget, and returns its capacity. A tail has no gaps, so one that is not set aside takes the older
+    /// ones along.
+    fn release(&self, log: &Rc<LogInner<D>>, id: u64) -> Option<usize> {
+        let (mut state, mut spare) = (log.state.borrow_mut(), self.spare.borrow_mut());
+        let chunk = state.tail.chunk(id).filter(|chunk| state.is_evictable(chunk))?;
+        if self.spare_limits.get().0 > 0 && chunk.set_aside() {
+            spare.insert(id, Rc::downgrade(log));
+            return Some(chunk.capacity());
+        }
+        while let Some(older) = state.tail.front().map(|front| front.id).filter(|older| spare.contains_key(older)) {
+            state.evict_front(older)?;
+            spare.remove(&older);
+        }
+        state.evict_front(id)
     }
 
     /// Lets flushed chunks go, oldest first over all partitions, until `bytes` of memory would be free. Looks at no more than `scan_max`
@@ -107,7 +177,7 @@ impl<D: Disk> TailMemory<D> {
                 continue;
             };
             let before = self.pool.room_bytes();
-            if let Some(capacity) = log.state.borrow_mut().evict_front(id) {
+            if let Some(capacity) = self.release(&log, id) {
                 gone.push(id);
                 // What readers hold beyond what may be lent is free later; it counts as free here, so that slow readers do not empty the
                 // cache.
@@ -117,6 +187,7 @@ impl<D: Disk> TailMemory<D> {
         for id in gone {
             chunks.remove(&id);
         }
+        self.trim_spare(self.spare_limits.get().1.min(self.pool.room_bytes()), scan_max);
         self.pool.room_bytes() >= bytes
     }
 }

@@ -1,25 +1,29 @@
-//! Reads old records past the page cache, for a consumer that cannot get them by `sendfile`.
+//! Reads old records past the page cache for a consumer that is alone with them, and reads and checks ahead of it.
 //!
-//! Such a consumer needs the bytes in memory anyway, and filling the page cache costs more CPU time than encrypting them. Whatever is not
-//! plainly worth it, and whatever goes wrong, is left to the way through the page cache, which also reports damage.
+//! Filling the page cache costs more CPU time than the copy that `sendfile` saves. Whatever is not plainly worth it, and whatever goes
+//! wrong, is left to the way through the page cache, which also reports damage.
 
+use std::ops::Range;
 use std::os::fd::AsFd;
+use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use coreline_wire::ids::Offset;
+use futures_util::FutureExt;
 
 use super::flusher::segment_file;
+use super::pieces::{Piece, Source};
 use super::read_plan::SegmentRange;
-use super::{LogInner, reader, scan, sums};
+use super::{LogInner, ReadSpan, reader, scan, sums};
 use crate::io::{Disk, DiskFile, page_cache};
+use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
-/// Whole blocks are read and checked, which wastes too much on a shorter range.
+/// Whole blocks are read and checked, which wastes too much on a shorter range, unless its reader goes on.
 const RANGE_BYTES_MIN: u32 = 4 * SUM_BLOCK_BYTES;
-/// Buffers have a multiple of this size, so that the next read can use them again.
-const BUFFER_STEP_BYTES: usize = 256 << 10;
+/// The most that one job of a check thread reads.
+const PIECE_BYTES_MAX: u32 = 32 * SUM_BLOCK_BYTES;
 /// A consumer counts as reading for so long after its last read.
 const READING: Duration = Duration::from_secs(1);
 
@@ -38,31 +42,73 @@ impl Front {
 }
 
 /// The checked bytes of a range; `None` if they have to come through the page cache. The log may have changed then.
-pub(super) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, range: SegmentRange) -> Option<Bytes> {
+pub(super) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, range: SegmentRange) -> Option<Vec<ReadSpan>> {
     let SegmentRange { segment_base: base, from, to } = range;
-    let (begun, swaps) = (scan::generation(log, base), log.swaps.get());
-    let is_same = || scan::generation(log, base) == begun && log.swaps.get() == swaps && !log.state.borrow().deleted;
-    let has_room = store.uncached_memory.room_bytes() >= (to - from) as usize;
-    if to - from < RANGE_BYTES_MIN || !has_room || log.front.get().is_some_and(|front| front.is_followed_by(range, store.disk.now())) {
-        return None;
-    }
-    let cached = reader::send_file(store, log, base).await.ok()??;
-    if page_cache::has_pages(cached.as_fd(), u64::from(from), u64::from(to)) {
-        return None;
+    let source = source_of(log, base)?;
+    let is_same = || source_of(log, base) == Some(source);
+    let mark = log.state.borrow().segments.get(base).map(|s| s.send_mark(store.disk.alignment() as u32)).filter(|mark| to <= *mark)?;
+    let goes_on = log.state.borrow().read_marks.iter().any(|m| (m.1, m.2) == (base, from));
+    if store.pieces.find(source, from).is_none() {
+        let is_short = (if goes_on || from == 0 { mark } else { to }) - from < RANGE_BYTES_MIN;
+        let follows = log.front.get().is_some_and(|front| front.is_followed_by(range, store.disk.now()));
+        if is_short || follows || !store.pieces.has_room((to - from) as usize) {
+            return None;
+        }
+        let cached = reader::send_file(store, log, base).await.ok()??;
+        if page_cache::has_pages(cached.as_fd(), u64::from(from), u64::from(to)) {
+            return None;
+        }
     }
     sums::load(store, log, base).await.ok().filter(|()| is_same())?;
     let file = segment_file(store, log, base).await.ok().filter(|_| is_same())?;
-    let blocks = from / SUM_BLOCK_BYTES..to.div_ceil(SUM_BLOCK_BYTES);
-    let start = blocks.start * SUM_BLOCK_BYTES;
-    let (expected, end) = sums::expected(store, log, base, blocks).filter(|(_, end)| *end >= to)?;
-    let memory = store.uncached_memory.chunk(((end - start) as usize).next_multiple_of(BUFFER_STEP_BYTES))?;
-    let (memory, found) = file.read_summed(u64::from(start)..u64::from(end), SUM_BLOCK_BYTES, memory).await.ok()?;
-    if !is_same() || !found.into_iter().eq(expected.into_iter().map(|(_, sum)| sum)) {
-        return None;
+    let piece_at = |at: u32, end: u32| store.pieces.find(source, at).or_else(|| begin(store, log, &file, source, at..end));
+    let (mut needed, mut at) = (Vec::new(), from);
+    while at < to {
+        let piece = piece_at(at, to)?;
+        at = piece.range.end;
+        needed.push(piece);
     }
-    store.damage.note_checked(u64::from(end - start));
+    // The next fetch will most likely be as large as this one.
+    let step = (to - from).clamp(RANGE_BYTES_MIN, READ_AHEAD_BYTES as u32);
+    while goes_on && at < to.saturating_add(step + SUM_BLOCK_BYTES).min(mark) && store.pieces.may_read_ahead() {
+        let Some(piece) = piece_at(at, at.saturating_add(step).min(mark)) else { break };
+        at = piece.range.end;
+    }
+    let mut spans = Vec::with_capacity(needed.len());
+    for Piece { range: Range { start, end }, checked, .. } in needed {
+        let Some(memory) = checked.await.filter(|_| is_same()) else {
+            store.pieces.forget(log.tp);
+            return None;
+        };
+        let sent: usize = spans.iter().map(ReadSpan::len).sum();
+        spans.push(ReadSpan::Memory(memory.slice(from as usize + sent - start as usize..(to.min(end) - start) as usize)));
+    }
+    store.pieces.pass(log.tp, (base, to));
+    store.damage.note_checked(u64::from(to - from));
     log.front.set(Some(Front { end: (base, to), at: store.disk.now() }));
-    Some(memory.slice((from - start) as usize..(to - start) as usize))
+    Some(spans)
+}
+
+fn source_of<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<Source> {
+    let generation = scan::generation(log, base).filter(|_| !log.state.borrow().deleted)?;
+    Some(Source { tp: log.tp, base, generation, swaps: log.swaps.get() })
+}
+
+/// Starts to read and check the first blocks of a range.
+fn begin<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, source: Source, wanted: Range<u32>) -> Option<Piece> {
+    let start = wanted.start - wanted.start % SUM_BLOCK_BYTES;
+    let blocks = start / SUM_BLOCK_BYTES..wanted.end.min(start.saturating_add(PIECE_BYTES_MAX)).div_ceil(SUM_BLOCK_BYTES);
+    let (expected, end) = sums::expected(store, log, source.base, blocks).filter(|(_, end)| *end > wanted.start)?;
+    let (memory, file) = (store.pieces.buffer((end - start) as usize)?, file.clone());
+    let checked = async move {
+        let (memory, found) = file.read_summed(u64::from(start)..u64::from(end), SUM_BLOCK_BYTES, memory).await.ok()?;
+        found.into_iter().eq(expected.into_iter().map(|(_, sum)| sum)).then(|| Rc::new(memory))
+    };
+    let piece = Piece { source, range: start..end, begun: store.disk.now(), checked: checked.boxed_local().shared() };
+    // The first poll hands it to a thread, which then wakes nobody unless a reader waits.
+    piece.checked.clone().now_or_never();
+    store.pieces.add(piece.clone());
+    Some(piece)
 }
 
 #[cfg(test)]

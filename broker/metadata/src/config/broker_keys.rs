@@ -451,6 +451,12 @@ settings! {
         /// clients have not read yet may hold half as much in addition.
         tail_memory_bytes: i64 =
             "tail.memory.bytes" => Spec::new("268435456").at_least(1024 * 1024).unit(Unit::Bytes);
+        /// Further memory per shard in which recent records stay for consumers, from a load of 4 MiB/s until ten minutes after it. With -1
+        /// the shards share up to a quarter of the host's or the cgroup's memory, give it back when less than a quarter is available, and
+        /// spend at most 0.125 CPU seconds per GB of records on getting it. -1 means none if `tail.memory.bytes` is below its default.
+        tail_spare_bytes: i64 = "tail.spare.bytes" => Spec::new("-1").at_least(-1).unit(Unit::Bytes);
+        /// Let busy shards keep records in huge pages where the host allows them, which makes direct I/O cheaper.
+        tail_huge_pages: bool = "tail.huge.pages" => Spec::new("true");
         /// Memory per shard for loaded segment indexes. At the limit the index loaded longest ago is dropped and loaded again when needed.
         index_memory_bytes: i64 =
             "index.memory.bytes" => Spec::new("33554432").at_least(64 * 1024).unit(Unit::Bytes);
@@ -464,10 +470,10 @@ settings! {
         read_ahead_threads: i32 = "read.ahead.threads" => Spec::new("2").range(1, 64);
         /// Most bytes that are read ahead of consumers at once, for the whole process. 0 disables reading ahead.
         read_ahead_bytes: i64 = "read.ahead.bytes" => Spec::new("33554432").at_least(0).unit(Unit::Bytes);
-        /// Memory per shard for old records that are read past the page cache for consumers with TLS, which takes less CPU time. Responses
+        /// Memory per shard for old records that are read past the page cache for a lone consumer, which takes less CPU time. Responses
         /// that clients have not read yet may hold half as much in addition. At the limit, and with 0, the records go through the page
-        /// cache and are read ahead, which is faster on a disk with a long latency.
-        read_direct_bytes: i64 = "read.direct.bytes" => Spec::new("33554432").at_least(0).unit(Unit::Bytes);
+        /// cache, which suits a slow disk whose records are read again and again.
+        read_direct_bytes: i64 = "read.direct.bytes" => Spec::new("67108864").at_least(0).unit(Unit::Bytes);
 
         /// Free bytes in the data directory's file system below which produce requests are refused with KAFKA_STORAGE_ERROR, which clients
         /// retry. Accepted records that are not in segments yet do not count as free. -1 takes 2 %, between 64 and 512 MiB (a quarter of a
@@ -504,7 +510,7 @@ settings! {
         /// CAP_IPC_LOCK; otherwise the broker warns and runs unlocked. Locked memory is not returned to the host.
         runtime_memory_lock: bool = "runtime.memory.lock" => Spec::new("false");
         /// Let the kernel use huge pages for the broker where the host allows them (`madvise` or `always`). Fewer TLB misses under load,
-        /// but an idle broker uses about twice the memory, and the first use of each page zeroes 2 MiB. If false, the broker gets none.
+        /// but an idle broker uses about twice the memory, and the first use of each page zeroes 2 MiB. If false, see `tail.huge.pages`.
         runtime_huge_pages: bool = "runtime.huge.pages" => Spec::new("false");
         /// How long a shutdown waits for running requests.
         shutdown_drain_ms: i64 = "shutdown.drain.ms" => Spec::new("10000").range(0, 3_600_000).unit(Unit::Ms);

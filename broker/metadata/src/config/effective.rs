@@ -173,6 +173,9 @@ pub fn store_config(config: &Config, segment_files: usize) -> StoreConfig {
             _ => 0,
         },
         tail_budget_bytes: usize::try_from(config.tail_memory_bytes).unwrap_or(usize::MAX),
+        tail_spare_bytes: usize::try_from(config.tail_spare_bytes)
+            .ok()
+            .or((config.tail_memory_bytes < StoreConfig::default().tail_budget_bytes as i64).then_some(0)),
         index_cache_bytes: usize::try_from(config.index_memory_bytes).unwrap_or(usize::MAX),
         open_files_max: segment_files,
         uncached_budget_bytes: usize::try_from(config.read_direct_bytes).unwrap_or(usize::MAX),

@@ -131,19 +131,9 @@ impl Nodes {
         let key = |setting: &str| setting.split('=').next().map(str::to_owned);
         let common: Vec<_> = SETTINGS.iter().filter(|common| settings.iter().all(|own| key(own) != key(common))).collect();
         settings.extend(common.into_iter().map(|setting| (*setting).to_owned()));
-        let (mut rng, network, (moments, crawling, counts)) =
-            (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
+        let (mut rng, network, (moments, crawling, counts)) = (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
         let machines = (0..count).map(|_| Machine::new(&mut rng)).collect();
-        Nodes(Rc::new(Shared {
-            machines,
-            network,
-            settings,
-            shards_max,
-            rng: RefCell::new(rng),
-            moments,
-            crawling,
-            counts,
-        }))
+        Nodes(Rc::new(Shared { machines, network, settings, shards_max, rng: RefCell::new(rng), moments, crawling, counts }))
     }
 
     pub(super) fn all(&self) -> std::ops::Range<usize> {

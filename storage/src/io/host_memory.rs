@@ -1,0 +1,69 @@
+//! How much memory this process may have and could still get, by the host and by its control groups (version 1 or 2).
+
+use std::path::Path;
+
+/// Where a hierarchy is mounted, its files with limits, that with the usage, and the line of `memory.stat` with cache that is easily freed.
+type Hierarchy = (&'static str, &'static [&'static str], &'static str, &'static str);
+const V1: Hierarchy = ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"], "memory.usage_in_bytes", "total_inactive_file ");
+const V2: Hierarchy = ("/sys/fs/cgroup", &["memory.max", "memory.high"], "memory.current", "inactive_file ");
+
+/// In bytes; both are 0 if nothing can be read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HostMemory {
+    pub(crate) total: usize,
+    pub(crate) available: usize,
+}
+
+impl HostMemory {
+    /// Reads a few small files, so only threads that may block call it.
+    pub(crate) fn now() -> HostMemory {
+        HostMemory::of(|path| std::fs::read_to_string(path).unwrap_or_default())
+    }
+
+    fn of(read: impl Fn(&Path) -> String) -> HostMemory {
+        let host = read(Path::new("/proc/meminfo"));
+        let [mut total, mut available] = ["MemTotal:", "MemAvailable:"].map(|name| number(&host, name).unwrap_or(0).saturating_mul(1024));
+        for line in read(Path::new("/proc/self/cgroup")).lines() {
+            let ((root, limits, usage, cache), group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+                [_, "", group] => (V2, group),
+                [_, names, group] if names.split(',').any(|name| name == "memory") => (V1, group),
+                _ => continue,
+            };
+            // A limit may be on any group above. A container may see its own group at the root.
+            for group in Path::new(group.trim_start_matches('/')).ancestors() {
+                let value = |file: &str, name| number(&read(&Path::new(root).join(group).join(file)), name);
+                if let Some(limit) = limits.iter().filter_map(|file| value(file, "")).min() {
+                    let used = value(usage, "").unwrap_or(limit).saturating_sub(value("memory.stat", cache).unwrap_or(0));
+                    (total, available) = (total.min(limit), available.min(limit.saturating_sub(used)));
+                }
+            }
+        }
+        HostMemory { total, available }
+    }
+}
+
+fn number(text: &str, name: &str) -> Option<usize> {
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn seen(groups: &str, files: &[(&str, &str)]) -> (usize, usize) {
+        let host = [("meminfo", "MemTotal: 100 kB\nMemAvailable:  50 kB\n"), ("self/cgroup", groups)];
+        let read = |path: &Path| host.iter().chain(files).find(|(end, _)| path.ends_with(end)).map_or("", |(_, text)| text).to_owned();
+        let memory = HostMemory::of(read);
+        (memory.total, memory.available)
+    }
+
+    #[test]
+    fn the_tightest_of_host_and_groups_counts() {
+        assert_eq!(seen("0::/a", &[("a/memory.max", "max\n")]), (102_400, 51_200));
+        let above = [("a/memory.high", "900\n"), ("a/memory.current", "800\n"), ("a/memory.stat", "anon 5\ninactive_file 30\n")];
+        assert_eq!(seen("0::/a/b", &above), (900, 130));
+        let container = [("memory/memory.limit_in_bytes", "700"), ("memory/memory.usage_in_bytes", "200")];
+        assert_eq!(seen("3:cpu:/x\n4:memory:/docker/1\n0::/", &container), (700, 500));
+        assert_eq!(HostMemory::of(|_| String::new()), HostMemory::default());
+    }
+}

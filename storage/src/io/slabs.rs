@@ -1,0 +1,162 @@
+//! `Slabs`: large mappings with huge pages, from which a busy `ChunkPool` cuts its chunks one after the other.
+//!
+//! A slab is used again when all of its chunks are gone, which suits chunks that leave in the order of their age. Direct I/O pins and
+//! submits a huge page as one piece. The pool's owner decides how many slabs there are; without a free one, chunks come from the allocator.
+
+#![allow(unsafe_code)]
+
+use std::ptr::NonNull;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use crate::limits::ALIGNMENT_MIN;
+
+/// Size of a slab.
+pub(crate) const SLAB_BYTES: usize = 8 << 20;
+const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// With room to align the slab. The rest is never touched; it stays mapped so that the kernel can merge neighbours into one entry.
+const MAPPED_BYTES: usize = SLAB_BYTES + HUGE_PAGE_BYTES - ALIGNMENT_MIN;
+/// Larger chunks would leave too much of a slab unused.
+const CUT_BYTES_MAX: usize = SLAB_BYTES / 4;
+
+/// One mapping that no chunk uses.
+pub(crate) struct Slab(NonNull<u8>);
+
+// SAFETY: the sole owner of its mapping, which any thread may write or unmap.
+unsafe impl Send for Slab {}
+// SAFETY: a shared reference only gives the address.
+unsafe impl Sync for Slab {}
+
+impl Slab {
+    /// Maps one without touching it. `None` if the kernel refuses.
+    pub(crate) fn map() -> Option<Slab> {
+        let (rights, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
+        // SAFETY: a new anonymous mapping at an address that the kernel chooses.
+        let mapped = unsafe { libc::mmap(std::ptr::null_mut(), MAPPED_BYTES, rights, kind, -1, 0) };
+        let slab = Slab(NonNull::new(mapped.cast()).filter(|_| mapped != libc::MAP_FAILED)?);
+        // SAFETY: advice on that mapping, which changes no content. Without huge pages it fails, and small ones serve.
+        unsafe { libc::madvise(mapped, MAPPED_BYTES, libc::MADV_HUGEPAGE) };
+        Some(slab)
+    }
+
+    /// Makes the kernel provide all pages, which takes milliseconds.
+    pub(crate) fn touched(self) -> Slab {
+        for at in (0..SLAB_BYTES).step_by(ALIGNMENT_MIN) {
+            // SAFETY: within the mapping, to which nobody else has a reference.
+            unsafe { self.address(at).write_volatile(0) };
+        }
+        self
+    }
+
+    fn address(&self, at: usize) -> NonNull<u8> {
+        assert!(at < SLAB_BYTES, "byte {at} of a slab");
+        // SAFETY: the mapping begins at a page, so the next huge page and a whole slab after it lie within `MAPPED_BYTES`.
+        unsafe { self.0.add(self.0.addr().get().wrapping_neg() % HUGE_PAGE_BYTES + at) }
+    }
+}
+
+impl Drop for Slab {
+    fn drop(&mut self) {
+        // SAFETY: mapped by `map` with this length. Each chunk of it holds a `Lease`, so none is left.
+        unsafe { libc::munmap(self.0.as_ptr().cast(), MAPPED_BYTES) };
+    }
+}
+
+/// A slab that chunks use. It returns to its stock with the last of them, on any thread.
+pub(super) struct Lease {
+    /// `None` only while dropping.
+    slab: Option<Slab>,
+    stock: Weak<Slabs>,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if let Some(stock) = self.stock.upgrade() {
+            lock(&stock.free).extend(self.slab.take());
+        }
+    }
+}
+
+/// See the module documentation.
+#[derive(Default)]
+pub(crate) struct Slabs {
+    /// Locked for a push or a pop, once per slab.
+    free: Mutex<Vec<Slab>>,
+    /// The slab that is being cut, and how far. Only the pool's shard takes this lock.
+    current: Mutex<(Weak<Lease>, usize)>,
+    count: AtomicUsize,
+}
+
+impl Slabs {
+    /// Adds one to the stock.
+    pub(crate) fn add(&self, slab: Slab) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        lock(&self.free).push(slab);
+    }
+
+    /// Takes free ones of up to this many bytes, rounded up, out of the stock.
+    pub(crate) fn remove(&self, bytes: usize) -> Vec<Slab> {
+        let mut free = lock(&self.free);
+        let count = bytes.div_ceil(SLAB_BYTES).min(free.len());
+        self.count.fetch_sub(count, Ordering::Relaxed);
+        free.drain(..count).collect()
+    }
+
+    /// Bytes of all, free or not.
+    pub(crate) fn bytes(&self) -> usize {
+        self.count.load(Ordering::Relaxed) * SLAB_BYTES
+    }
+
+    /// Bytes of those without a chunk.
+    pub(crate) fn free_bytes(&self) -> usize {
+        lock(&self.free).len() * SLAB_BYTES
+    }
+
+    /// Memory of `bytes`, a multiple of the alignment, that is the caller's alone while it holds the lease.
+    pub(super) fn cut(self: &Arc<Slabs>, bytes: usize) -> Option<(NonNull<u8>, Arc<Lease>)> {
+        if bytes > CUT_BYTES_MAX || self.bytes() == 0 {
+            return None;
+        }
+        let mut current = self.current.try_lock().ok()?;
+        let (lease, at) = match current.0.upgrade().filter(|_| current.1 + bytes <= SLAB_BYTES) {
+            Some(lease) => (lease, current.1),
+            None => (Arc::new(Lease { slab: Some(self.free.try_lock().ok()?.pop()?), stock: Arc::downgrade(self) }), 0),
+        };
+        *current = (Arc::downgrade(&lease), at + bytes);
+        Some((lease.slab.as_ref()?.address(at), lease))
+    }
+}
+
+/// The CPU time of the calling thread so far.
+pub(crate) fn thread_time() -> std::time::Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the kernel writes one live `timespec`.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    nix::sys::time::TimeSpec::from(time).into()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::ChunkPool;
+
+    #[test]
+    fn chunks_of_a_slab_do_not_overlap_and_it_returns_with_the_last_slice() {
+        let pool = ChunkPool::new(4 * SLAB_BYTES);
+        pool.slabs().add(Slab::map().unwrap().touched());
+        let filled = |fill: u8| pool.chunk(1_000_000).inspect(|chunk| _ = chunk.append(&vec![fill; chunk.capacity()])).unwrap();
+        // The last two come from the allocator.
+        let chunks: Vec<_> = (0..10).map(filled).collect();
+        assert!(chunks.iter().zip(0..).all(|(chunk, fill)| chunk.bytes() == vec![fill; chunk.capacity()]));
+        let slice = chunks[7].slice(0..100);
+        drop(chunks);
+        drop((20..30).map(filled).collect::<Vec<_>>());
+        assert_eq!((pool.slabs().free_bytes(), pool.slabs().remove(1).len(), &slice[..]), (0, 0, &[7; 100][..]));
+        drop(slice);
+        assert_eq!((pool.slabs().remove(1).len(), pool.slabs().bytes(), pool.used_bytes()), (1, 0, 0));
+    }
+}
