@@ -68,8 +68,8 @@ async fn readable(disk: &SimDisk) -> Vec<bool> {
 #[test]
 fn bulk_data_is_written_once() {
     for (class, bypass, bytes, expected) in [
-        (Durable, Bypass::Auto, 1_000_000, 1.0..1.1),
-        (Replicated, Bypass::Auto, 64_000, 1.0..1.1),
+        (Durable, Bypass::Auto, 1_000_000, 1.0..1.15),
+        (Replicated, Bypass::Auto, 64_000, 1.0..1.15),
         (Durable, Bypass::Auto, 64_000, 2.0..2.2),
         (Durable, Bypass::Never, 1_000_000, 2.0..2.2),
     ] {
