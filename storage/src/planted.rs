@@ -81,7 +81,7 @@ bugs! {
     DecidedExchangeUndone,
     /// Compaction leaves tombstones out at once, before readers had their time.
     TombstonesAtOnce,
-    /// A cut returns without the table that records it. This bug and all after it need the logs of followers.
+    /// A cut returns without the table that records it. This bug and those up to `CompactionNotCut` need the logs of followers.
     CutNotPersisted,
     /// Recovery takes journal entries from before a cut.
     CutEntriesRedone,

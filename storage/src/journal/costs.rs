@@ -2,6 +2,11 @@
 //!
 //! Two small rings hold the latest samples. Until the first frame they hold the samples of the probe at opening.
 
+use std::time::Duration;
+
+/// A request stalls if it takes this long, and so many times as long as the quickest tenth of durable writes.
+const STALL_MIN: Duration = Duration::from_millis(10);
+const STALL_TIMES: u32 = 4;
 /// Samples kept per ring.
 const SAMPLES: usize = 256;
 
@@ -28,9 +33,21 @@ pub struct JournalCosts {
 pub(super) struct Costs {
     pub(super) plain: Recent,
     pub(super) durable: Recent,
+    /// Time with a stalled request, and the end of the last one.
+    pub(super) stalled: Duration,
+    stalled_until: Duration,
 }
 
 impl Costs {
+    /// A write or a flush has ended.
+    pub(super) fn note_stall(&mut self, began: Duration, took_ns: u64) {
+        let took = Duration::from_nanos(took_ns);
+        if took >= STALL_MIN && took >= Duration::from_nanos(self.durable.quantile(0.1)) * STALL_TIMES {
+            self.stalled += (began + took).saturating_sub(began.max(self.stalled_until));
+            self.stalled_until = began + took;
+        }
+    }
+
     pub(super) fn summary(&self) -> JournalCosts {
         let range = |samples: &Recent| CostRange { p50_ns: samples.quantile(0.5), p99_ns: samples.quantile(0.99) };
         JournalCosts { written: range(&self.plain), durable: range(&self.durable) }

@@ -369,6 +369,11 @@ impl<D: Disk> Journal<D> {
         self.0.state.borrow().costs.summary()
     }
 
+    /// How long writes and flushes have stalled so far.
+    pub(crate) fn stalled(&self) -> std::time::Duration {
+        self.0.state.borrow().costs.stalled
+    }
+
     /// The mode in use (never `Probe`).
     pub fn sync_mode(&self) -> SyncMode {
         self.0.mode

@@ -225,6 +225,7 @@ impl<D: Disk> Inner<D> {
             DurableBy::WriteAndFlush => state.stats.flushes += 1,
             DurableBy::Flush => file.unflushed.set(true),
         }
+        state.costs.note_stall(began, took_ns);
         if durable_by != DurableBy::Write {
             state.costs.plain.push(write_ns);
         }
@@ -365,6 +366,7 @@ impl<D: Disk> Inner<D> {
         }
         let flush_ns = self.disk.now().saturating_sub(began).as_nanos() as u64;
         let costs = &mut self.state.borrow_mut().costs;
+        costs.note_stall(began, flush_ns);
         costs.durable.push(costs.plain.last() + flush_ns);
         Ok(())
     }

@@ -297,7 +297,11 @@ impl<D: Disk> ShardLogs<D> {
 
     /// Lets the pace of bulk data follow the device.
     pub(crate) fn observe_device(&self) {
-        self.bulk.pace.borrow_mut().observe(self.disk.now(), self.journal.stats().bytes + self.segment_bytes_written());
+        self.bulk.pace.borrow_mut().observe(
+            self.disk.now(),
+            self.journal.stats().bytes + self.segment_bytes_written(),
+            self.journal.stalled(),
+        );
     }
 
     /// Asks for a ticket to become durable; does not wait.

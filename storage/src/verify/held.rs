@@ -76,10 +76,13 @@ impl Held {
         for segment in redo.segments() {
             let path = dir.partition(tp).join(name::log_file(segment.base_offset));
             let batches = || redo.batches().iter().filter(|batch| batch.at.segment_base == segment.base_offset);
-            match bytes_of(disk, &path, segment, batches()).await {
-                Ok(bytes) if visitor.wants_journal_batches() => self.batches.extend(batches().map(|batch| batch.at).zip(bytes)),
-                Ok(_) => {}
-                Err(error) => visitor.item(Item::Finding(of_error(&path, Severity::Damage, &error))),
+            let found = bytes_of(disk, &path, segment, batches()).await.unwrap_or_else(|error| vec![Err(error)]);
+            for (batch, bytes) in batches().zip(found) {
+                match bytes {
+                    Ok(bytes) if visitor.wants_journal_batches() => self.batches.push((batch.at, bytes)),
+                    Ok(_) => {}
+                    Err(error) => visitor.item(Item::Finding(of_error(&path, Severity::Damage, &error))),
+                }
             }
         }
         redo.written();
@@ -92,8 +95,8 @@ async fn bytes_of(
     path: &Path,
     segment: &RedoSegment,
     batches: impl Iterator<Item = &RedoBatch>,
-) -> Result<Vec<Bytes>, StorageError> {
-    let Some(rest) = segment.after_placed() else { return Ok(segment.batches.clone()) };
+) -> Result<Vec<Result<Bytes, StorageError>>, StorageError> {
+    let Some(rest) = segment.after_placed() else { return Ok(segment.batches.iter().cloned().map(Ok).collect()) };
     let from = segment.start.min(rest.start);
     let mut bytes = disk.open(path, OpenMode::Read).await?.read_at(u64::from(from), (rest.start - from) as usize).await?;
     if bytes.len() < (rest.start - from) as usize {
@@ -110,7 +113,7 @@ async fn bytes_of(
         };
         Err(StorageError::corrupt(path, Some(u64::from(batch.at.position)), why))
     });
-    checked.collect()
+    Ok(checked.collect())
 }
 
 /// The start of a segment's last block, as the next start will write it.

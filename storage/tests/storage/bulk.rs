@@ -5,14 +5,17 @@
 use std::time::Duration;
 
 use coreline_storage::config::Bypass;
-use coreline_storage::config::DurabilityClass::{Durable, Replicated};
-use coreline_storage::data_dir::DataDir;
+use coreline_storage::config::DurabilityClass::{Durable, Memory, Replicated};
+use coreline_storage::data_dir::{DataDir, Meta};
 use coreline_storage::io::sim::{CrashMode, SimDisk};
 use coreline_storage::io::{Disk, DiskFile, OpenMode};
 use coreline_storage::journal::SyncMode;
-use coreline_storage::{AppendError, Log, ReadSpan, Store, StoreConfig};
+use coreline_storage::verify::{self, Item, Visitor};
+use coreline_storage::{AppendContext, AppendError, AppendOrigin, Log, ReadSpan, Store, StoreConfig};
 use coreline_wire::ids::Offset;
 use coreline_wire::record::batch::HEADER_BYTES;
+use coreline_wire::record::control::EndTransactionMarker;
+use coreline_wire::record::{BatchBuilder, Origin, RawBatch};
 use futures_lite::future::{block_on, yield_now};
 
 use crate::durability::{ROOT, batch, beside, config, context, disk, of_class, open, tp, until};
@@ -191,5 +194,135 @@ fn the_arena_acknowledges_at_once_until_it_is_full_and_outlives_the_process() {
         })
         .await;
         assert_eq!(readable(&killed).await, [true; 14]);
+    });
+}
+
+#[test]
+fn the_arena_acknowledges_nothing_after_a_batch_that_a_kill_would_take() {
+    block_on(async {
+        let disk = disk(6);
+        let store = open(&disk, with_arena()).await;
+        beside(&store, async {
+            let log = store.open_log(tp(0), of_class(Replicated)).await.unwrap();
+            acked(&store, &log, 1, BYTES).await;
+            settle().await;
+            // More than the shared frames take.
+            log.update_config(of_class(Memory));
+            for _ in 0..8 {
+                append(&store, &log, BYTES).await;
+            }
+            log.update_config(of_class(Replicated));
+            acked(&store, &log, 1, BYTES).await;
+        })
+        .await;
+        assert_eq!(readable(&disk.kill(0, CrashMode::LoseAll)).await, [true; 10]);
+    });
+}
+
+#[test]
+fn other_logs_cannot_fill_the_journal_before_loose_batches_have_their_entries() {
+    block_on(async {
+        let disk = disk(7);
+        let store = open(&disk, bulk()).await;
+        beside(&store, async {
+            let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
+            let other = store.open_log(tp(1), of_class(Durable)).await.unwrap();
+            append(&store, &log, BYTES).await;
+            for _ in 0..1000 {
+                append(&store, &log, 1).await;
+            }
+            while other.append(&batch(0, 10_000), context(5_000)).is_ok() {}
+            until(|| log.durable_end_offset().get() == 1001).await;
+        })
+        .await;
+    });
+}
+
+/// Random work seldom fills the journal or the shared frames at the right moment.
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
+#[test]
+fn those_two_find_their_planted_bugs() {
+    use coreline_storage::planted::{Bug, plant};
+    plant(Some(Bug::LooseAfterUnshared));
+    assert!(std::panic::catch_unwind(the_arena_acknowledges_nothing_after_a_batch_that_a_kill_would_take).is_err());
+    plant(Some(Bug::BindingWithoutRoom));
+    assert!(std::panic::catch_unwind(other_logs_cannot_fill_the_journal_before_loose_batches_have_their_entries).is_err());
+    plant(None);
+}
+
+#[test]
+fn placed_markers_end_their_transactions_after_a_power_cut() {
+    block_on(async {
+        let disk = disk(8);
+        let store = open(&disk, bulk()).await;
+        beside(&store, async {
+            let log = store.open_log(tp(0), of_class(Replicated)).await.unwrap();
+            let valid = |bytes| RawBatch::new(bytes).validate(Origin::Log).unwrap();
+            for (producer, committed) in [(1, Some(true)), (2, Some(false)), (3, None)] {
+                let mut builder = BatchBuilder::new().producer(producer, 0, 0).transactional();
+                builder.push(4_000, None, Some(&[7; BYTES]), &[]);
+                log.append(&valid(builder.build().unwrap()), context(5_000)).unwrap();
+                if let Some(committed) = committed {
+                    let marker = EndTransactionMarker { committed, coordinator_epoch: 0 }.batch(producer, 0, 5_000);
+                    log.append(&valid(marker), AppendContext { origin: AppendOrigin::Coordinator, ..context(5_000) }).unwrap();
+                }
+            }
+            until(|| log.ack_end_offset().get() == 5).await;
+            assert_eq!(store.stats().placed_bytes, log.size_bytes());
+        })
+        .await;
+        let store = open(&disk.crash(0, CrashMode::LoseAll), bulk()).await;
+        let log = store.open_log(tp(0), of_class(Replicated)).await.unwrap();
+        log.set_high_watermark(Offset::new(5));
+        assert_eq!(log.last_stable_offset(Offset::new(5)).get(), 4);
+        let aborted = |from, to| log.aborted_cached(Offset::new(from), Offset::new(to)).unwrap().len();
+        assert_eq!((aborted(0, 1), aborted(2, 4)), (0, 1));
+    });
+}
+
+#[test]
+fn the_offline_check_reads_placed_batches_from_their_segment() {
+    #[derive(Default)]
+    struct Seen {
+        batches: usize,
+        damaged: Vec<Option<u64>>,
+    }
+    impl Visitor for Seen {
+        fn item(&mut self, item: Item<'_>) {
+            match item {
+                Item::Batch { .. } => self.batches += 1,
+                Item::Finding(finding) if finding.path.extension().is_some_and(|end| end == "log") => self.damaged.push(finding.position),
+                _ => {}
+            }
+        }
+
+        fn wants_journal_batches(&self) -> bool {
+            true
+        }
+    }
+    let check = async |disk: &SimDisk| {
+        let (temp, mut seen) = (tempfile::tempdir().unwrap(), Seen::default());
+        for file in disk.files() {
+            let copy = temp.path().join(file.strip_prefix(ROOT).unwrap());
+            std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
+            std::fs::write(copy, disk.peek(&file).unwrap()).unwrap();
+        }
+        verify::walk(&DataDir::new(temp.path()), &mut seen).await.unwrap();
+        (seen.batches, seen.damaged)
+    };
+    block_on(async {
+        let (disk, dir) = (disk(9), DataDir::new(ROOT));
+        dir.open_or_format(&disk, &Meta { cluster_id: String::new(), node_id: 1, directory_id: [1; 16] }).await.unwrap();
+        let store = open(&disk, bulk()).await;
+        beside(&store, async {
+            let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
+            for bytes in [100, BYTES, 100, BYTES, 100] {
+                acked(&store, &log, 1, bytes).await;
+            }
+        })
+        .await;
+        assert_eq!(check(&disk).await, (5, vec![]));
+        disk.damage(dir.partition(tp(0)).join("00000000000000000000.log"), 50_000, 1);
+        assert_eq!(check(&disk).await, (4, vec![Some(batch(0, 100).size_bytes() as u64)]));
     });
 }

@@ -2,7 +2,7 @@
 //!
 //! Placing saves a write and costs a flush. So a batch must be large compared with the time of a flush, which the journal's probe has
 //! measured. If the device's bandwidth is the limit, much smaller ones gain too. No short probe shows that, because caps allow bursts and
-//! shards share the device: it shows when the flusher is busy and slow.
+//! shards share the device: it shows when the flusher is busy and slow, or the journal's writes stall.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) struct Pace {
     large_bytes: usize,
     last_large: Option<Duration>,
     window: Window,
-    /// The window before, if the flusher was slow in it.
+    /// The window before, if the device was slow in it.
     slow: Option<Window>,
     /// The flusher's writes in flight, and the time up to which they are counted.
     writes: (usize, Duration),
@@ -29,6 +29,8 @@ struct Window {
     began: Duration,
     /// All that the shard had written then.
     written: u64,
+    /// How long its journal had stalled then.
+    stalled: Duration,
     flusher_time: Duration,
     flusher_bytes: u64,
 }
@@ -50,7 +52,8 @@ impl Pace {
         }
         // A large batch now and then would also wait for its anchor, and save little.
         let now = now();
-        class == DurabilityClass::Durable && self.last_large.replace(now).is_some_and(|last| now.saturating_sub(last) < LARGE_GAP_MAX)
+        class == DurabilityClass::Durable
+            && self.last_large.replace(now).is_some_and(|last| now.saturating_sub(last) < LARGE_GAP_PER_BYTE * bytes as u32)
     }
 
     /// Whether a batch of class `Replicated` is to wait in the arena.
@@ -81,23 +84,24 @@ impl Pace {
         self.window.flusher_bytes += bytes;
     }
 
-    /// Judges the device, to which the shard has `written` so many bytes by now.
-    pub(crate) fn observe(&mut self, now: Duration, written: u64) {
+    /// Judges the device, to which the shard has `written` so many bytes by now, while its journal has `stalled` for so long.
+    pub(crate) fn observe(&mut self, now: Duration, written: u64, stalled: Duration) {
         let took = now.saturating_sub(self.window.began);
         if took < if self.limit.is_some() { LIMITED_WINDOW } else { WINDOW } {
             return;
         }
         self.count_time(now);
-        let window = std::mem::replace(&mut self.window, Window { began: now, written, ..Window::default() });
+        let window = std::mem::replace(&mut self.window, Window { began: now, written, stalled, ..Window::default() });
         let rate_since = |window: Window| (written - window.written) as f64 / (now - window.began).as_secs_f64();
         let before = self.slow.take();
+        let is_slow = |time: Duration, bytes| time >= took / BUSY_PART && bytes >= WINDOW_BYTES_MIN;
+        let is_flusher_slow = is_slow(window.flusher_time, window.flusher_bytes)
+            && (window.flusher_bytes as f64) < window.flusher_time.as_secs_f64() * SLOW_BYTES_PER_S;
         if let Some((since, rate)) = self.limit {
             if rate_since(window) < rate * USED_SHARE_MIN || now - since > LIMITED_MAX {
                 self.limit = None;
             }
-        } else if window.flusher_time >= took / BUSY_PART
-            && (WINDOW_BYTES_MIN..(window.flusher_time.as_secs_f64() * SLOW_BYTES_PER_S) as u64).contains(&window.flusher_bytes)
-        {
+        } else if is_flusher_slow || is_slow(stalled - window.stalled, written - window.written) {
             self.slow = Some(window);
             self.limit = before.map(|before| (now, rate_since(before)));
         }
@@ -112,18 +116,20 @@ impl Pace {
 }
 
 /// A fast device writes so much in the time that placing adds.
-const LARGE_BYTES_PER_FLUSH_NS: u64 = 4;
-const LARGE_BYTES_MIN: u64 = 384 << 10;
+const LARGE_BYTES_PER_FLUSH_NS: u64 = 1;
+const LARGE_BYTES_MIN: u64 = 192 << 10;
 /// Below the 1 MB to which clients fill their largest batches.
 const LARGE_BYTES_MAX: u64 = 768 << 10;
-const LARGE_GAP_MAX: Duration = Duration::from_millis(250);
+/// Large batches are a stream from 4 MB/s on.
+const LARGE_GAP_PER_BYTE: Duration = Duration::from_nanos(250);
 /// Placing writes about four blocks besides the records, so shorter runs save next to nothing.
 const LIMITED_BYTES: usize = 32 << 10;
 /// Producers of smaller batches are not in a hurry.
 const ARENA_BYTES_MIN: usize = 8 << 10;
 /// The device is the limit if, in two such windows in a row, the flusher writes for this part of the time, this much, and this slowly.
+/// A cap that pauses all writes may hit only the journal's, so stalls for the same part count too.
 const WINDOW: Duration = Duration::from_millis(150);
-const BUSY_PART: u32 = 3;
+const BUSY_PART: u32 = 4;
 const WINDOW_BYTES_MIN: u64 = 1 << 20;
 const SLOW_BYTES_PER_S: f64 = 400e6;
 /// It no longer is if the shard writes less than this share of what it did then: at a half, writing twice would do as well.
@@ -143,7 +149,7 @@ mod tests {
             pace.write_began(now);
             pace.write_ended(now + Duration::from_millis(busy_ms), flushed * 1_000_000);
             (now, written) = (now + Duration::from_millis(ms), written + all * 1_000_000);
-            pace.observe(now, written);
+            pace.observe(now, written, Duration::ZERO);
             pace.is_large(DurabilityClass::Replicated, 64 << 10, || now)
         };
         steps.iter().map(step).collect()
@@ -155,6 +161,15 @@ mod tests {
         assert_eq!(play(&[fast, fast, idle, idle, capped, fast, capped]), [false; 7]);
         assert_eq!(play(&[capped, capped, (1000, 0, 0, 200), (1000, 0, 0, 100)]), [false, true, true, false]);
         assert_eq!(play(&[capped, capped, (31_000, 0, 0, 6200)]), [false, true, false]);
+    }
+
+    #[test]
+    fn so_it_is_while_the_journal_stalls_under_load() {
+        for (stalled_ms, bytes, expected) in [(120, 40_000_000, true), (20, 40_000_000, false), (120, 50_000, false)] {
+            let mut pace = Pace::new(Bypass::Auto, 0);
+            (1..=2).for_each(|n| pace.observe(Duration::from_millis(200 * n), bytes * n, Duration::from_millis(stalled_ms * n)));
+            assert_eq!(pace.is_large(DurabilityClass::Durable, 64 << 10, || Duration::ZERO), expected, "{stalled_ms} {bytes}");
+        }
     }
 
     #[test]
