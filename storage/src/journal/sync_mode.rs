@@ -11,8 +11,6 @@ use crate::io::{Disk, DiskFile, OpenMode, Poison};
 
 /// Measurements per mode.
 const PROBE_ROUNDS: usize = 12;
-/// How many times slower the shared flush may be where a durable write takes two requests; see [`choose`].
-const FLUSH_SLOWER_MAX: u32 = 2;
 
 /// Measures both modes on the first block of a file without live content, and chooses one.
 pub(super) async fn probe<D: Disk>(disk: &D, plain: &D::File, poison: &Poison, costs: &mut Costs) -> StorageResult<SyncMode> {
@@ -41,14 +39,13 @@ pub(super) async fn probe<D: Disk>(disk: &D, plain: &D::File, poison: &Poison, c
     Ok(mode)
 }
 
-/// Chooses the mode with the lower median, `Dsync` on a tie.
+/// Chooses the mode with the lower median.
 ///
 /// On a device without FUA but with a volatile cache, a durable write is followed by a flush of its own. The kernel runs that flush on the
 /// submitting thread or on a worker of the CPU that took the interrupt, where it waits for whatever else runs there. The shared flush waits
-/// for neither, so it is preferred unless it takes at least [`FLUSH_SLOWER_MAX`] times as long.
+/// for neither, so it wins a tie there.
 fn choose(one_request: Option<bool>, dsync: Duration, flush: Duration) -> SyncMode {
-    let flush = if one_request == Some(false) { flush / FLUSH_SLOWER_MAX } else { flush };
-    if dsync <= flush { SyncMode::Dsync } else { SyncMode::Flush }
+    if dsync < flush || dsync == flush && one_request != Some(false) { SyncMode::Dsync } else { SyncMode::Flush }
 }
 
 #[cfg(test)]
@@ -56,15 +53,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_faster_is_chosen_and_the_flush_where_both_flush() {
+    fn the_faster_is_chosen_and_on_a_tie_the_flush_where_both_flush() {
         let us = Duration::from_micros;
         for one_request in [None, Some(true)] {
             assert_eq!(choose(one_request, us(100), us(150)), SyncMode::Dsync);
             assert_eq!(choose(one_request, us(100), us(100)), SyncMode::Dsync, "one request instead of two");
             assert_eq!(choose(one_request, us(150), us(100)), SyncMode::Flush);
         }
-        assert_eq!(choose(Some(false), us(100), us(150)), SyncMode::Flush);
-        assert_eq!(choose(Some(false), us(100), us(199)), SyncMode::Flush);
-        assert_eq!(choose(Some(false), us(100), us(200)), SyncMode::Dsync, "twice as long is too long");
+        assert_eq!(choose(Some(false), us(100), us(100)), SyncMode::Flush);
+        assert_eq!(choose(Some(false), us(100), us(150)), SyncMode::Dsync);
+        assert_eq!(choose(Some(false), us(100), us(199)), SyncMode::Dsync);
+        assert_eq!(choose(Some(false), us(100), us(200)), SyncMode::Dsync);
     }
 }
