@@ -24,11 +24,13 @@ use crate::partition::messages::Produced;
 /// Maximum decompressed size of a batch, unless `max.message.bytes` is larger. Kafka has no limit.
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
 /// Batches up to these sizes are validated on the shard's thread, because passing them to another thread would take longer.
-const PLAIN_HERE_MAX: usize = 256 << 10;
+const PLAIN_HERE_MAX: usize = 1 << 20;
 const PACKED_HERE_MAX: usize = 16 << 10;
 const RECODED_HERE_MAX: usize = 2 << 10;
 /// A small compressed batch can be large when decompressed. Beyond this size it is passed to another thread after all.
 const UNPACKED_HERE_MAX: usize = 64 << 10;
+/// lz4 and snappy decompress about four times as fast as zstd, and are less dense.
+const QUICK_HERE_MAX: (usize, usize) = (160 << 10, 768 << 10);
 
 thread_local! {
     /// The decoders of this thread, which belongs to a shard or to its pool.
@@ -76,16 +78,16 @@ impl Unread {
 
     /// Validates the records, unless this would delay the shard's other tasks too long.
     pub fn read_here(mut self) -> ReadHere {
-        let is_compressed = self.batch.header().compression() != Some(Compression::None);
-        let most = match (&self.codec, is_compressed) {
-            (Some(_), _) => RECODED_HERE_MAX,
-            (None, true) => PACKED_HERE_MAX,
-            (None, false) => PLAIN_HERE_MAX,
+        let (most, unpacked_most) = match (&self.codec, self.batch.header().compression()) {
+            (Some(_), _) => (RECODED_HERE_MAX, UNPACKED_HERE_MAX),
+            (None, Some(Compression::None)) => (PLAIN_HERE_MAX, UNPACKED_HERE_MAX),
+            (None, Some(Compression::Lz4 | Compression::Snappy)) => QUICK_HERE_MAX,
+            (None, _) => (PACKED_HERE_MAX, UNPACKED_HERE_MAX),
         };
         if self.batch.size_bytes() > most {
             return ReadHere::TakesLong(self);
         }
-        let unpacked_bytes_max = std::mem::replace(&mut self.rules.unpacked_bytes_max, UNPACKED_HERE_MAX);
+        let unpacked_bytes_max = std::mem::replace(&mut self.rules.unpacked_bytes_max, unpacked_most);
         let validated = self.validate_records();
         self.rules.unpacked_bytes_max = unpacked_bytes_max;
         match validated {

@@ -256,6 +256,51 @@ fn cold_records_come_whole_and_in_order_with_and_without_sendfile() {
     }
 }
 
+/// A figure in a file of the broker's process.
+fn of_process(broker: &Broker, file: &str, name: &str) -> u64 {
+    let text = std::fs::read_to_string(format!("/proc/{}/{file}", broker.pid())).unwrap();
+    text.lines().find_map(|line| line.strip_prefix(name)).unwrap().split_whitespace().next().unwrap().parse().unwrap()
+}
+
+/// Reads batches that are filled with their offsets, in fetches of changing sizes. Returns the bytes that came from the device meanwhile.
+fn read_filled(broker: &Broker, topic: &str, offsets: std::ops::Range<i64>, len: usize) -> u64 {
+    let (mut stream, mut offset, before) = (broker.connect(), offsets.start, of_process(broker, "io", "read_bytes:"));
+    while offset < offsets.end {
+        let (records, _) = fetch(&mut stream, topic, 0, offset, [1 << 20, 250_000, 5_000_000][offset as usize % 3]);
+        assert!(!records.is_empty(), "nothing at {offset}");
+        for read in records.chunks(batch(0, len).len()) {
+            assert!(read[16..] == batch(offset as u8, len)[16..], "offset {offset}");
+            offset += 1;
+        }
+    }
+    of_process(broker, "io", "read_bytes:") - before
+}
+
+#[test]
+fn recent_records_come_from_spare_memory_and_a_lone_consumer_has_older_ones_read_once() {
+    let (folder, len) = (dir(), 110_000);
+    let start = |spare| Broker::start(CORELINE, folder.path(), &["--shards", "1", "--set", "tail.memory.bytes=8388608", "--set", spare]);
+    let broker = start("tail.spare.bytes=50000000");
+    let (mut stream, mut end) = (broker.connect(), 0);
+    create(&mut stream, "t", 1);
+    until("records are kept beyond the budget", || {
+        (end..end + 100).for_each(|offset| produce(&mut stream, "t", 0..1, &batch(offset as u8, len)));
+        end += 100;
+        until("everything is flushed", || end < 800 || broker.metric("coreline_unflushed_bytes") == 0.0);
+        end >= 800 && broker.metric("coreline_tail_memory_bytes") > 30e6
+    });
+    assert!(broker.metric("coreline_tail_memory_bytes") < 59e6);
+    assert!(read_filled(&broker, "t", end - 200..end, len) < 5_000_000);
+    broker.stop();
+
+    let broker = start("tail.spare.bytes=0");
+    drop_from_cache(folder.path());
+    let read = read_filled(&broker, "t", 0..end, len);
+    assert!(read < end as u64 * len as u64 * 11 / 10, "{read} bytes for {end} batches");
+    assert_eq!(broker.metric("coreline_read_ahead_bytes_total"), 0.0, "nothing goes through the page cache");
+    broker.stop();
+}
+
 /// One topic and something for each of its partitions.
 fn of_all(topic: &str, partitions: i32, part: impl Fn(i32) -> Vec<u8>) -> Vec<u8> {
     let head = [&1i32.to_be_bytes()[..], &string(topic), &partitions.to_be_bytes()].concat();

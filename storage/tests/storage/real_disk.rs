@@ -265,9 +265,10 @@ async fn cold_log(root: &Path) -> (PathBuf, Vec<u8>) {
     (DataDir::new(root).partition(tp(0)).join("00000000000000000000.log"), bytes)
 }
 
-/// What a reader gets in one piece of memory.
-fn copied(plan: &ReadPlan) -> Option<&[u8]> {
-    if let [ReadSpan::Memory(bytes)] = &plan.spans[..] { Some(bytes) } else { None }
+/// What a reader gets if all of it is in memory.
+fn copied(plan: &ReadPlan) -> Option<Vec<u8>> {
+    let parts = plan.spans.iter().map(|span| if let ReadSpan::Memory(bytes) = span { Some(&bytes[..]) } else { None });
+    Some(parts.collect::<Option<Vec<_>>>()?.concat())
 }
 
 #[test]
@@ -284,7 +285,7 @@ fn a_copying_reader_gets_long_ranges_past_the_page_cache_while_there_is_memory()
         // Each takes 512 KiB, and answers may hold one and a half times the budget.
         for _ in 0..3 {
             let plan = read(offset, 300_000).await;
-            assert!(copied(&plan) == Some(&expected[at..at + plan.bytes]), "at {at}");
+            assert!(copied(&plan).as_deref() == Some(&expected[at..at + plan.bytes]), "at {at}");
             (offset, at) = (plan.next_offset, at + plan.bytes);
             unsent.push(plan);
         }
@@ -296,7 +297,10 @@ fn a_copying_reader_gets_long_ranges_past_the_page_cache_while_there_is_memory()
         assert!(copied(&read(Offset::new(1000), 200_000).await).is_none(), "the range is short");
         let last = read(Offset::new(1600), 700_000).await;
         let end = file.metadata().unwrap().len() as usize;
-        assert!(!end.is_multiple_of(4096) && copied(&last) == Some(&expected[end - last.bytes..end]), "up to the end of the file");
+        assert!(
+            !end.is_multiple_of(4096) && copied(&last).as_deref() == Some(&expected[end - last.bytes..end]),
+            "up to the end of the file"
+        );
         close(store, tasks).await;
     });
     shard.unwrap().join().unwrap();

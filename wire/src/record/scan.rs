@@ -77,7 +77,7 @@ impl<'s, S: Source> Scan<'s, S> {
     }
 
     /// Passes over bytes with their length in front; false for null.
-    #[inline]
+    #[inline(always)]
     fn nullable(&mut self, end: usize) -> Option<bool> {
         match self.varint()? {
             -1 => Some(false),
@@ -109,18 +109,31 @@ impl<'s, S: Source> Scan<'s, S> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self) -> Option<i32> {
-        self.integer(5, varint::read_u32).map(varint::zigzag_i32)
+        self.short().or_else(|| self.integer(5, varint::read_u32)).map(varint::zigzag_i32)
     }
 
     #[inline]
     fn varlong(&mut self) -> Option<i64> {
-        self.integer(10, varint::read_u64).map(varint::zigzag_i64)
+        self.short().map(u64::from).or_else(|| self.integer(10, varint::read_u64)).map(varint::zigzag_i64)
+    }
+
+    /// Reads an integer of one or two bytes that are at hand, as nearly all are.
+    #[inline(always)]
+    fn short(&mut self) -> Option<u32> {
+        let (value, bytes) = match *self.source.at_hand() {
+            [only @ ..0x80, ..] => (u32::from(only), 1),
+            [low, high @ ..0x80, ..] => (u32::from(low & 0x7f) | u32::from(high) << 7, 2),
+            _ => return None,
+        };
+        self.source.take(bytes);
+        self.at += bytes;
+        Some(value)
     }
 
     /// Reads an integer that takes at most `longest` bytes.
-    #[inline]
+    #[inline(never)]
     fn integer<T>(&mut self, longest: usize, read: impl Fn(&[u8]) -> Result<(T, usize), VarintError>) -> Option<T> {
         while self.source.at_hand().len() < longest && self.source.more() {}
         match read(self.source.at_hand()) {
