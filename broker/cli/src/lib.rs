@@ -15,6 +15,7 @@
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `health/` | the rules of health, also for the broker |
+//! | `latency/` | why requests are slow, also for the console |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
@@ -35,6 +36,7 @@ pub mod health;
 pub mod help;
 mod input;
 pub mod kafka_words;
+pub mod latency;
 pub mod local;
 mod moment;
 mod offsets;

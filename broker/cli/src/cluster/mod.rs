@@ -24,6 +24,7 @@ use self::moves::{MoveArgs, PlanArgs, ReplaceArgs};
 use crate::client::metadata::{Metadata, Topics};
 use crate::client::{ClientError, To};
 use crate::failure::Failure;
+use crate::latency::command::{LatencyArgs, latency};
 use crate::moment::show_bytes;
 use crate::out::{Row, or_dash};
 use crate::remote::{Remote, Session};
@@ -69,6 +70,8 @@ enum ClusterCommand {
     },
     /// Show what is wrong with nodes, quorum and partitions, and the next step. Exit code 1 if anything is.
     Health(health::HealthArgs),
+    /// Show why the slowest requests were slow: stage, node, shard, topic and client.
+    Latency(LatencyArgs),
     /// Show all cluster metadata: brokers, topics, partitions.
     Metadata,
     /// List nodes with their state, vote, leaders, replicas and size.
@@ -100,6 +103,9 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
     if let ClusterCommand::Health(health) = &args.command {
         return health::health(&args.remote, health);
     }
+    if let ClusterCommand::Latency(asked) = &args.command {
+        return latency(&args.remote, asked);
+    }
     let mut session = args.remote.open()?;
     let session = &mut session;
     match &args.command {
@@ -109,7 +115,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Features { apis: false } => features(session)?,
         ClusterCommand::Quorum { command } => quorum::quorum(session, command.as_ref())?,
         ClusterCommand::Logdirs { broker, topics, partitions } => logdirs(session, *broker, topics, *partitions)?,
-        ClusterCommand::Health(_) => unreachable!("it connects by itself"),
+        ClusterCommand::Health(_) | ClusterCommand::Latency(_) => unreachable!("it connects by itself"),
         ClusterCommand::Nodes => nodes::nodes(session)?,
         ClusterCommand::Drain { node } => nodes::drain(session, *node)?,
         ClusterCommand::Resume { node } => nodes::resume(session, *node)?,

@@ -1,0 +1,103 @@
+//! Why requests are slow: [`fetch`] asks every node for its samples, and [`analyze`] turns them into a [`Report`].
+//!
+//! | file | owns |
+//! |---|---|
+//! | `samples` | the question to a node and its answer, also for the broker |
+//! | `bands` | percentiles and stacks of stages from bands of latency |
+//! | `report` | the report and its parts |
+//! | `verdict` | the cause, its place, and the sentence |
+//! | `command` | `coreline cluster latency` |
+
+mod bands;
+pub(crate) mod command;
+mod report;
+pub mod samples;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use serde::Serialize;
+
+pub use bands::{Percentiles, Stack, StageShare};
+pub use report::{Column, HeatMap, Report, ShardRow, SlowRow, analyze};
+pub use samples::{Api, BOUNDS_US, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, Window};
+pub use verdict::{Cause, Verdict};
+
+use crate::client::{ClientError, Cluster, To};
+use crate::failure::Failure;
+use samples::TAG;
+
+/// The samples of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Samples {
+    /// The nodes that have answered.
+    pub nodes: Vec<NodeSamples>,
+    /// The others. Their requests are in no figure.
+    pub missing: Vec<Missing>,
+}
+
+/// A node without samples.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Missing {
+    /// Its id.
+    pub node: i32,
+    /// The reason.
+    pub why: String,
+}
+
+const NOT_KEPT: &str = "it keeps no latency samples: it is not Coreline, or a release that needs an upgrade";
+
+/// Asks every node, or through the operator socket only that one. Fails without Describe on the cluster, or if no node has samples.
+pub fn fetch(cluster: &mut Cluster, window: Window) -> Result<Samples, Failure> {
+    if !cluster.retry(|cluster| cluster.supports::<DescribeClusterRequest>(&To::Any))? {
+        return Err(Failure::Failed(format!("the broker cannot tell: {NOT_KEPT}")));
+    }
+    let (described, first) = cluster.retry(|cluster| ask(cluster, &To::Any, window))?;
+    let (asked, is_local) = (first.as_ref().map(|samples| samples.node), cluster.is_local());
+    let mut all = Samples { nodes: Vec::from_iter(first), missing: Vec::new() };
+    for broker in described.brokers.iter().filter(|broker| Some(*broker.broker_id) != asked) {
+        let node = *broker.broker_id;
+        let answer = match () {
+            () if broker.is_fenced => Err("it is down".to_owned()),
+            () if is_local && asked.is_some() => Err("the operator socket reaches only its own node".to_owned()),
+            () => match cluster.briefly(|cluster| ask(cluster, &To::Node(node), window)) {
+                Ok((_, Some(other))) if other.node != node => Err(format!("node {} answers at its address", other.node)),
+                Ok((_, samples)) => samples.ok_or_else(|| NOT_KEPT.to_owned()),
+                Err(error) => Err(error.to_string()),
+            },
+        };
+        match answer {
+            Ok(samples) => all.nodes.push(samples),
+            Err(why) => all.missing.push(Missing { node, why }),
+        }
+    }
+    all.nodes.sort_by_key(|samples| samples.node);
+    if all.nodes.is_empty() { Err(Failure::Failed(format!("the broker cannot tell: {NOT_KEPT}"))) } else { Ok(all) }
+}
+
+fn ask(cluster: &mut Cluster, to: &To, window: Window) -> Result<(DescribeClusterResponse, Option<NodeSamples>), ClientError> {
+    let question = serde_json::to_vec(&window).expect("it has only numbers");
+    let described = cluster.call(to, |version| {
+        DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2).with_unknown_tagged_field(TAG, question.into())
+    })?;
+    ClientError::check(described.error_code, described.error_message.as_deref(), || "the latency of requests".into())?;
+    let samples = described.unknown_tagged_fields.get(&TAG).map(|json| serde_json::from_slice(json)).transpose();
+    let samples = samples.map_err(|error| ClientError::Protocol { at: "latency samples".into(), why: error.to_string() })?;
+    Ok((described, samples))
+}
+
+/// A readable time: `70 us`, `1.5 ms`, `200 ms`, `2 s`.
+pub fn show_us(us: u64) -> String {
+    let (value, unit) = match us {
+        0..1_000 => (us as f64, "us"),
+        1_000..1_000_000 => (us as f64 / 1e3, "ms"),
+        _ => (us as f64 / 1e6, "s"),
+    };
+    format!("{} {unit}", if value < 10.0 { (value * 10.0).round() / 10.0 } else { value.round() })
+}
+
+/// A share from 0 to 1 as `71 %`.
+pub fn show_share(share: f64) -> String {
+    format!("{:.0} %", share * 100.0)
+}
