@@ -35,6 +35,8 @@ want_compilers() {
 want_test_tools() {
   want pkg-config kcat openssl curl strace ip:iproute2 nft:nftables mkfs.ext4:e2fsprogs javac:openjdk-17-jdk-headless mvn:maven \
     go:golang-go node:nodejs npm python3 chromium-headless-shell jq shellcheck
+  want prometheus
+  want promtool
   python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
 }
 

@@ -44,6 +44,8 @@ for program in coreline coreline-bench coreline-tune; do
 done
 gzip -9n "$root"/usr/share/man/man1/*
 put 644 "$here/seccomp.json" usr/share/coreline/seccomp.json
+put 644 "$here/monitoring/alerts.yml" usr/share/coreline/alerts.yml
+put 644 "$here/monitoring/dashboard.json" usr/share/coreline/dashboard.json
 put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright

@@ -19,6 +19,7 @@ use crate::runtime::task_queue::Queue;
 use crate::security::rules;
 use crate::shard::Shard;
 use crate::spare::{self, List};
+use crate::stage::Stage;
 
 /// How to process a request, decided from its header.
 #[derive(Debug)]
@@ -163,6 +164,15 @@ pub fn describe(ctx: &RequestContext) -> String {
 /// Adds size prefix and header to a response body.
 pub fn outgoing(ctx: &RequestContext, response: Response) -> Result<Outgoing, HandlerError> {
     let api = ApiKey::from_code(ctx.api_key).ok_or_else(|| HandlerError::close("response to an unsupported API"))?;
+    match api {
+        // Their handlers mark their waits.
+        ApiKey::Produce | ApiKey::Fetch => {}
+        ApiKey::InitProducerId | ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit | ApiKey::EndTxn => {
+            ctx.mark(Stage::CoordinatorWait);
+        }
+        ApiKey::JoinGroup | ApiKey::SyncGroup => ctx.mark(Stage::Park),
+        _ => ctx.mark(Stage::Send),
+    }
     let request = Some((api, ctx.stamps()));
     let body_bytes = response.len();
     let body = match response {

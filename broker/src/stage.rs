@@ -1,13 +1,19 @@
 //! The stages of a request, as used in code, metrics and reports, and the time that a request spends in each.
 //!
-//! Time is charged to a stage when the stage ends, so the stages of a request always add up to its total.
+//! Time is charged to a stage when the stage ends, so the stages of a request always add up to its total. Only `throttle` comes on
+//! top, because the client serves that time after the response.
 
-/// The stages in the order of processing.
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::BrokerId;
+
+/// A shorter wait for the shard or for earlier requests stays in the stage around it, so that a quick request pays nothing for them.
+pub const LONG_WAIT_US: u64 = 500;
+
+/// The stages in the order of processing, then the waits that only some requests have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Stage {
-    /// From the first byte of the frame to the last, including a produce request's wait for capacity on the connection. Other requests are
-    /// timed from when they start.
+    /// From the first byte of the frame to the last. Requests other than Produce that wait for their turn are timed from then.
     Receive,
     /// Decoding header and body.
     Decode,
@@ -25,8 +31,20 @@ pub enum Stage {
     ReplicaWait,
     /// Waiting for a condition or a deadline: a long poll, a group rebalance, a controller commit.
     Park,
-    /// Encoding the response, waiting for earlier responses, and writing to the socket.
+    /// Encoding the response and writing it to the socket.
     Send,
+    /// Waiting for a shard that runs other tasks or has no CPU, see `runtime/busy.rs`.
+    ShardWait,
+    /// Waiting behind earlier requests: for room on the connection or the mesh, or for their responses.
+    OrderWait,
+    /// Waiting for the coordinator of a transaction.
+    CoordinatorWait,
+    /// Reading records that are not in memory.
+    DiskRead,
+    /// Waiting for the client to take the response.
+    ReaderWait,
+    /// The time for which a quota holds the client back after the response.
+    Throttle,
 }
 
 impl Stage {
@@ -42,6 +60,12 @@ impl Stage {
         Stage::ReplicaWait,
         Stage::Park,
         Stage::Send,
+        Stage::ShardWait,
+        Stage::OrderWait,
+        Stage::CoordinatorWait,
+        Stage::DiskRead,
+        Stage::ReaderWait,
+        Stage::Throttle,
     ];
 
     /// Name in metrics and reports.
@@ -57,12 +81,18 @@ impl Stage {
             Stage::ReplicaWait => "replica_wait",
             Stage::Park => "park",
             Stage::Send => "send",
+            Stage::ShardWait => "shard_wait",
+            Stage::OrderWait => "order_wait",
+            Stage::CoordinatorWait => "coordinator_wait",
+            Stage::DiskRead => "disk_read",
+            Stage::ReaderWait => "reader_wait",
+            Stage::Throttle => "throttle",
         }
     }
 }
 
 /// Number of stages.
-pub const STAGE_COUNT: usize = 10;
+pub const STAGE_COUNT: usize = 16;
 
 /// Time that a request has spent in each stage, in microseconds. Small and `Copy`, since it is sent with the request, also over the mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,12 +100,17 @@ pub struct StageStamps {
     start_us: u64,
     last_us: u64,
     spent_us: [u32; STAGE_COUNT],
+    /// The part of `shard_wait` that was spent on the owner.
+    owner_wait_us: u32,
+    /// The partition that stands for the request, and its owner shard.
+    place: Option<(TopicPartition, u16)>,
+    follower: Option<BrokerId>,
 }
 
 impl StageStamps {
     /// Starts timing. `now_us` must come from one monotonic clock for the whole process, such as [`monotonic_us`].
     pub fn start(now_us: u64) -> StageStamps {
-        StageStamps { start_us: now_us, last_us: now_us, spent_us: [0; STAGE_COUNT] }
+        StageStamps { start_us: now_us, last_us: now_us, spent_us: [0; STAGE_COUNT], owner_wait_us: 0, place: None, follower: None }
     }
 
     /// Ends a stage and charges it the time since the last mark. Times before the last mark charge nothing.
@@ -86,13 +121,58 @@ impl StageStamps {
         self.last_us = self.last_us.max(now_us);
     }
 
+    /// Charges a stage a part of the time between the last mark and `now_us`.
+    pub fn spend(&mut self, stage: Stage, us: u64, now_us: u64) {
+        self.mark(stage, now_us.min(self.last_us + us));
+    }
+
+    /// Moves time that was charged to one stage to another.
+    pub fn shift(&mut self, from: Stage, to: Stage, us: u64) {
+        let us = u32::try_from(us).unwrap_or(u32::MAX).min(self.spent_us(from));
+        self.spent_us[from as usize] -= us;
+        self.spent_us[to as usize] = self.spent_us(to).saturating_add(us);
+    }
+
+    /// Notes the throttle time of the response.
+    pub fn throttle(&mut self, ms: u64) {
+        self.spent_us[Stage::Throttle as usize] = u32::try_from(ms.saturating_mul(1000)).unwrap_or(u32::MAX);
+    }
+
+    /// Names the partition that stands for the request, its owner shard, and the follower that it has waited for.
+    pub fn locate(&mut self, partition: TopicPartition, owner: u16, follower: Option<BrokerId>) {
+        (self.place, self.follower) = (Some((partition, owner)), follower);
+    }
+
+    /// See [`StageStamps::locate`].
+    pub fn partition(&self) -> Option<TopicPartition> {
+        self.place.map(|(partition, _)| partition)
+    }
+
+    /// See [`StageStamps::locate`].
+    pub fn follower(&self) -> Option<BrokerId> {
+        self.follower
+    }
+
+    /// The shard that the request counts on: the owner, unless the shard of its connection has taken most of a long time.
+    pub fn shard(&self, of_connection: u16) -> u16 {
+        let own = [Stage::ShardWait, Stage::Decode, Stage::Send].map(|stage| u64::from(self.spent_us(stage)));
+        let own_us = own.iter().sum::<u64>() - u64::from(self.owner_wait_us);
+        let all_us = self.active_us().saturating_sub(self.spent_us(Stage::OrderWait).into());
+        self.place.filter(|_| own_us < LONG_WAIT_US || 2 * own_us <= all_us).map_or(of_connection, |(_, owner)| owner)
+    }
+
+    /// Empty stamps for the same partition, from the last mark on.
+    pub fn continued(&self) -> StageStamps {
+        StageStamps { place: self.place, ..StageStamps::start(self.last_us) }
+    }
+
     /// Uses the times of a part of this request that ran elsewhere, if it ended later than the others. Of concurrent parts, the slowest one
     /// counts, because the response waited for it.
     pub fn adopt(&mut self, part: &StageStamps) {
-        if part.last_us > self.last_us {
-            let start_us = self.start_us;
-            *self = *part;
-            self.start_us = start_us;
+        if part.last_us >= self.last_us {
+            let own_wait_us = self.spent_us(Stage::ShardWait) - self.owner_wait_us;
+            let owner_wait_us = part.spent_us(Stage::ShardWait).saturating_sub(own_wait_us);
+            *self = StageStamps { start_us: self.start_us, owner_wait_us, ..*part };
         }
     }
 
@@ -101,14 +181,14 @@ impl StageStamps {
         self.spent_us[stage as usize]
     }
 
-    /// Time from the start to the last mark, in microseconds: the sum of all stages.
+    /// Time from the start to the last mark, in microseconds: the sum of all stages but `throttle`.
     pub fn total_us(&self) -> u64 {
         self.last_us - self.start_us
     }
 
-    /// The total without the park stage, in microseconds, since that stage waits for external events.
+    /// The sum of all stages but `park`, which waits for external events, in microseconds.
     pub fn active_us(&self) -> u64 {
-        self.total_us().saturating_sub(u64::from(self.spent_us(Stage::Park)))
+        self.total_us().saturating_sub(u64::from(self.spent_us(Stage::Park))) + u64::from(self.spent_us(Stage::Throttle))
     }
 
     /// Time of the last mark, on the clock of `start`.
@@ -151,6 +231,19 @@ mod tests {
         stamps.adopt(&fast);
         stamps.mark(Stage::Send, 60);
         assert_eq!((stamps.spent_us(Stage::Flush), stamps.spent_us(Stage::JournalWait), stamps.total_us(), sum(&stamps)), (0, 40, 60, 60));
+    }
+
+    #[test]
+    fn a_request_counts_on_the_owner_unless_the_shard_of_its_connection_held_it_up() {
+        for (own_us, stage, expected) in [(900, Stage::Flush, 5), (900, Stage::ShardWait, 5), (1_100, Stage::ShardWait, 2)] {
+            let mut stamps = StageStamps::start(0);
+            stamps.mark(Stage::ShardWait, own_us);
+            let mut part = stamps;
+            part.mark(stage, own_us + 1_000);
+            part.locate(TopicPartition { topic: coreline_wire::TopicId::ZERO, partition: 0 }, 5, None);
+            stamps.adopt(&part);
+            assert_eq!(stamps.shard(2), expected, "{own_us} us before {stage:?}");
+        }
     }
 
     #[test]

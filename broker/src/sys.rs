@@ -38,6 +38,14 @@ pub fn set_readable_from(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()>
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
+/// Whether a TCP socket holds bytes that the other side or the network has had no room for.
+pub fn has_unsent_bytes(socket: BorrowedFd<'_>) -> bool {
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: this request writes one integer, and the pointer is that of a live one.
+    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCOUTQNSD as _, &raw mut bytes) };
+    result == 0 && bytes > 0
+}
+
 /// Reads at most `len_max` bytes of a file into the spare capacity of `buffer`. On a shard they must be in the page cache.
 pub fn read_at(file: BorrowedFd<'_>, position: i64, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
     let spare = buffer.spare_capacity_mut();

@@ -28,8 +28,13 @@ pub fn now() -> Instant {
 
 /// Microseconds on the same clock; near 0 at the first call.
 pub fn monotonic_us() -> u64 {
+    monotonic_us_at(now())
+}
+
+/// A moment on the clock of [`monotonic_us`].
+pub fn monotonic_us_at(moment: Instant) -> u64 {
     // One more than the truth, so that a stamp of 0 can mean "never".
-    now().saturating_duration_since(origin()).as_micros() as u64 + 1
+    moment.saturating_duration_since(origin()).as_micros() as u64 + 1
 }
 
 /// Time of day, milliseconds since 1970.

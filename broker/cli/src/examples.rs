@@ -134,6 +134,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("cluster features", &["coreline cluster features", "coreline cluster features --apis"]),
     ("cluster quorum", &["coreline cluster quorum"]),
     ("cluster logdirs", &["coreline cluster logdirs", "coreline cluster logdirs --topic payments --partitions"]),
+    ("cluster latency", &["coreline cluster latency", "coreline cluster latency --api produce --last 30s --until -2m"]),
     ("cluster health", &["coreline cluster health && echo well", "coreline cluster health --wait=5m"]),
     ("cluster nodes", &["coreline cluster nodes"]),
     (
@@ -149,6 +150,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
         "cluster recover",
         &["coreline cluster recover --data-dir /var/lib/coreline", "coreline cluster recover --data-dir /var/lib/coreline --execute"],
     ),
+    ("debug bundle", &["coreline debug bundle --data-dir coreline-data -o bundle.tar.gz"]),
     ("log verify", &["coreline log verify coreline-data"]),
     ("log dump", &["coreline log dump coreline-data --topic payments --records"]),
 ];

@@ -16,6 +16,7 @@
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `health/` | the rules of health, also for the broker |
 //! | `latency/` | why requests are slow, also for the console |
+//! | `inspect` | what a running broker adds to a debug bundle |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
@@ -35,6 +36,7 @@ mod group;
 pub mod health;
 pub mod help;
 mod input;
+pub mod inspect;
 pub mod kafka_words;
 pub mod latency;
 pub mod local;

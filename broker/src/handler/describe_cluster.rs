@@ -3,13 +3,17 @@
 //! - v1: selects the endpoint type (KIP-919); controllers have no separate endpoints here
 //! - v2: fenced brokers on request (KIP-1073)
 //!
-//! Diverges: a tagged field of Coreline's own asks for the health of the cluster. That needs the right to describe the cluster.
+//! Diverges: tagged fields of Coreline's own ask for the health of the cluster and for samples of latency, which needs the right to
+//! describe the cluster, and on the operator socket for the files of a debug bundle.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use coreline_cli::health::{ASK_HEALTH, Answer, Health, TAG};
+use coreline_cli::inspect;
+use coreline_cli::latency::samples;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -20,8 +24,8 @@ use super::codec;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::ShardId;
 use crate::runtime::yield_budget::Pace;
+use crate::runtime::{ShardId, blocking};
 use crate::security::gate::Gate;
 use crate::shard::{Shard, ShardReply, ShardRequest, health};
 
@@ -35,6 +39,19 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let mut response = answer(&shard.image(), &request, &gate);
     if let Some(question) = request.unknown_tagged_fields.get(&TAG) {
         response.unknown_tagged_fields.insert(TAG, Box::pin(own_answer(shard, &gate, question == ASK_HEALTH)).await?);
+    }
+    if let Some(question) = request.unknown_tagged_fields.get(&samples::TAG) {
+        response = match Box::pin(super::latency::answer(shard, &gate, question)).await {
+            Ok(json) => response.with_unknown_tagged_field(samples::TAG, json),
+            Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
+        };
+    }
+    if request.unknown_tagged_fields.contains_key(&inspect::TAG)
+        && let Some(collect) = shard.inspector.get().filter(|_| ctx.principal().is_operator())
+    {
+        let files = Arc::new(collect(Rc::clone(shard)).await);
+        let json = blocking::compute_soon(move || serde_json::to_vec(&*files).expect("it has only texts")).await;
+        response.unknown_tagged_fields.insert(inspect::TAG, json.into());
     }
     codec::encode(ctx, &response)
 }

@@ -35,6 +35,7 @@ use crate::partition::messages::{FetchPart, Fetched, PartitionReply, PartitionRe
 use crate::request::{Chunk, HandlerResult, RequestContext, Response};
 use crate::runtime::clock;
 use crate::runtime::mesh::MeshError;
+use crate::runtime::placement::owner_shard;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::security::gate::Gate;
 use crate::shard::{Shard, ask, route};
@@ -135,6 +136,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if let FetchContext::Incremental { session_id } = context {
         shard.sessions.borrow_mut().set_at_end(session_id, is_at_end);
     }
+    locate_time(shard, ctx, &rows);
     // A right may have ended during the wait.
     let now = shard.gate(ctx);
     if now.is_on() && !now.is_same(&gate) && follower.is_none() {
@@ -146,6 +148,16 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         return Ok(without_topics(ErrorCode::None, session_id, version));
     }
     answer(shard, ctx, &image, &mut rows, &context).await
+}
+
+/// Lets the partition that has waited longest for the disk, or else has most records, stand for the request.
+fn locate_time(shard: &Shard, ctx: &RequestContext, rows: &[Row]) {
+    let read = rows.iter().filter_map(|row| Some((row.target.ok()?, &row.fetched)));
+    let Some((partition, _)) = read.clone().max_by_key(|(_, fetched)| (fetched.disk_us, fetched.bytes)) else { return };
+    ctx.stamp(|stamps| {
+        stamps.locate(partition, owner_shard(partition, shard.count).0, None);
+        stamps.shift(Stage::Validate, Stage::DiskRead, read.map(|(_, fetched)| fetched.disk_us).sum());
+    });
 }
 
 /// Turns the rows of topics that the client may not read into errors, and drops what was read for them.
@@ -341,7 +353,11 @@ async fn long_poll(
             Some(answers) if then_read.is_some() => take_answers(rows, answers, max_bytes).await,
             Some(_) => read(shard, rows, max_bytes).await?,
             // Read a last time to include data below `min_bytes`.
-            None => return read(shard, rows, max_bytes).await.map(|()| was_at_end),
+            None => {
+                read(shard, rows, max_bytes).await?;
+                ctx.mark(Stage::Validate);
+                return Ok(was_at_end);
+            }
         }
     }
 }
@@ -466,6 +482,7 @@ async fn answer(shard: &Shard, ctx: &RequestContext, image: &MetadataImage, rows
             if let Ok(partition) = row.target {
                 shard.metrics.fetched(partition.topic, row.fetched.bytes);
             }
+            shard.metrics.error(row.fetched.error.code());
             let records = std::mem::take(&mut row.fetched.records);
             let fields = partition_answer(row, version, &mut leaders);
             chunks.extend(encoder.partition(&fields, records.iter().map(Chunk::len).sum()).map(Chunk::Bytes));

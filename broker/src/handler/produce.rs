@@ -24,6 +24,7 @@ use crate::metadata::image::TRANSACTION_STATE_TOPIC;
 use crate::partition::claim::Claim;
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart, Produced};
 use crate::request::{Begun, HandlerResult, RequestContext, Response};
+use crate::runtime::busy;
 use crate::runtime::yield_budget::Pace;
 use crate::security::gate::Gate;
 use crate::shard::{Shard, ask, route};
@@ -87,6 +88,8 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     let asked =
         ask::send(shard, shares, |parts| PartitionRequest::Produce { acks, timeout_ms, appender, claim: claim.clone(), stamps, parts })
             .await?;
+    // Earlier appends may have had all credits of the mesh.
+    let unsent_us = busy::waited_us(stamps.last_us());
     let (shard, ctx) = (Rc::clone(shard), ctx.clone());
     Ok(Begun::pending(async move {
         for (at, reply) in asked.answers().await? {
@@ -97,6 +100,7 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
             }
         }
         ctx.mark(Stage::ShardHop);
+        ctx.stamp(|stamps| stamps.shift(Stage::ShardHop, Stage::OrderWait, unsent_us));
         if shard.quotas.active() {
             ctx.track.throttle(shard.quotas.produced(ctx.quota_client(), request_bytes));
             if acks == Acks::None {
@@ -172,7 +176,7 @@ async fn resolve(
 
 async fn finish(shard: &Shard, ctx: &RequestContext, places: Places, acks: Acks, pace: &mut Pace) -> HandlerResult {
     let lost = || Produced::failed(ErrorCode::UnknownServerError, None);
-    let mut outcomes = places.outcomes.into_iter().map(|o| o.unwrap_or_else(lost));
+    let mut outcomes = places.outcomes.into_iter().map(|o| o.unwrap_or_else(lost)).inspect(|o| shard.metrics.error(o.error.code()));
     if acks == Acks::None {
         return match outcomes.find(|o| o.error != ErrorCode::None) {
             Some(failed) => Err(HandlerError::close(format!("produce with acks=0 failed: {}", failed.error.name()))),

@@ -96,7 +96,7 @@ metrics! {
         MutationThrottled = "coreline_controller_mutation_throttled_total",
         /// Connections closed with a delay because their address exceeded the connection_creation_rate quota.
         ConnectionThrottled = "coreline_connection_throttled_total",
-        /// Total throttle time returned to clients, in milliseconds.
+        /// Total throttle time returned to clients.
         ThrottleTime = "coreline_throttle_milliseconds_total",
         /// Bytes read from client sockets.
         BytesReceived = "coreline_received_bytes_total",
@@ -253,7 +253,7 @@ metrics! {
         UnflushedBytes = "coreline_unflushed_bytes",
         /// Open segment files.
         OpenSegmentFiles = "coreline_open_segment_files",
-        /// Longest time a task ran without yielding in the last 30 to 60 seconds, in microseconds.
+        /// Longest time a task ran without yielding in the last 30 to 60 seconds.
         LongestTurn = "coreline_longest_turn_microseconds",
     }
 }
@@ -280,8 +280,11 @@ metrics! {
 pub const REQUESTS: MetricSpec =
     MetricSpec { name: "coreline_requests_total", kind: MetricKind::Counter, help: "Completed requests, by API." };
 /// Errors.
-pub const ERRORS: MetricSpec =
-    MetricSpec { name: "coreline_errors_total", kind: MetricKind::Counter, help: "Error codes in responses, by Kafka's name of the code." };
+pub const ERRORS: MetricSpec = MetricSpec {
+    name: "coreline_errors_total",
+    kind: MetricKind::Counter,
+    help: "Errors of partitions in Produce and Fetch requests, by Kafka's name of the code.",
+};
 /// Total time of requests.
 pub const REQUEST_SECONDS: MetricSpec = MetricSpec {
     name: "coreline_request_seconds",
@@ -292,13 +295,13 @@ pub const REQUEST_SECONDS: MetricSpec = MetricSpec {
 pub const STAGE_SECONDS: MetricSpec = MetricSpec {
     name: "coreline_request_stage_seconds",
     kind: MetricKind::Histogram,
-    help: "Time of requests by API and stage; the stages of a request add up to its total time. Stages that take no time are not counted.",
+    help: "Time of requests by API and stage; all but throttle add up to the total. Stages that take no time are not counted.",
 };
 /// Produces and fetches by band.
 pub const BAND_REQUESTS: MetricSpec = MetricSpec {
     name: "coreline_request_band_requests_total",
     kind: MetricKind::Counter,
-    help: "Produce and Fetch requests by band of active time (total without the park stage); le is the upper bound of the band in seconds.",
+    help: "Produce and Fetch requests by band of active time (all stages but park); le is the upper bound of the band in seconds.",
 };
 /// Stages of produces and fetches by band: shows where slow requests spend their time.
 pub const BAND_STAGE_SECONDS: MetricSpec = MetricSpec {
@@ -390,8 +393,20 @@ pub const GROUP_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
     kind: MetricKind::Gauge,
     help: "Group and topic pairs without a reported lag: the smallest beyond metrics.group.lags.max, and those with an unknown log end.",
 };
+/// Lag of groups by partition. Under the name of [`GROUP_LAG`] it would double every sum.
+pub const PARTITION_LAG: MetricSpec = MetricSpec {
+    name: "kafka_consumergroup_partition_lag",
+    kind: MetricKind::Gauge,
+    help: "Records after a group's committed offset, by group, topic and partition.",
+};
+/// Lags of partitions that are not reported.
+pub const PARTITION_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
+    name: "coreline_consumergroup_partition_lags_left_out",
+    kind: MetricKind::Gauge,
+    help: "Group and partition pairs beyond metrics.partition.lags.max, or with an unknown log end.",
+};
 /// The metrics that `topics.rs` writes.
-pub const OF_TOPICS: [MetricSpec; 10] = [
+pub const OF_TOPICS: [MetricSpec; 12] = [
     TOPIC_BYTES_IN,
     TOPIC_BYTES_OUT,
     TOPIC_RECORDS_IN,
@@ -402,6 +417,8 @@ pub const OF_TOPICS: [MetricSpec; 10] = [
     TOPICS_LEFT_OUT,
     GROUP_LAG,
     GROUP_LAGS_LEFT_OUT,
+    PARTITION_LAG,
+    PARTITION_LAGS_LEFT_OUT,
 ];
 /// The verdict on the whole cluster.
 pub const CLUSTER_HEALTH: MetricSpec = MetricSpec {
@@ -413,7 +430,7 @@ pub const CLUSTER_HEALTH: MetricSpec = MetricSpec {
 pub const CERTIFICATE_DAYS: MetricSpec = MetricSpec {
     name: "coreline_tls_certificate_days_left",
     kind: MetricKind::Gauge,
-    help: "Days until the first certificate of a listener's chain expires, by listener.",
+    help: "Time until the first certificate of a listener's chain expires, by listener.",
 };
 /// A failed exchange of certificates.
 pub const CERTIFICATE_REFUSED: MetricSpec = MetricSpec {
@@ -481,7 +498,8 @@ pub fn all() -> Vec<MetricSpec> {
 /// Every metric that `/metrics` can show: [`all`], and those of topics, clients, ports and the cluster.
 pub fn declared() -> Vec<MetricSpec> {
     let of_clients = [CLIENT_METRIC, CLIENT_METRIC_TOTAL, CLIENT_METRIC_CLIENTS, CLIENT_METRIC_PUSHES, CLIENT_METRIC_LEFT_OUT];
-    [&all()[..], &OF_TOPICS, &of_clients, &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH]].concat()
+    [&all()[..], &OF_TOPICS, &of_clients, &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH], &super::seconds::declared()]
+        .concat()
 }
 
 #[cfg(test)]
@@ -496,7 +514,9 @@ mod tests {
             assert!(metric.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_'), "{}", metric.name);
             assert_eq!(metric.name.ends_with("_total"), metric.kind == MetricKind::Counter, "{}: _total is for counters", metric.name);
             assert_eq!(
-                metric.name.ends_with("_seconds") && metric.name.starts_with("coreline_"),
+                metric.name.ends_with("_seconds")
+                    && metric.name.starts_with("coreline_")
+                    && !super::super::seconds::declared().contains(metric),
                 metric.kind == MetricKind::Histogram,
                 "{}",
                 metric.name

@@ -13,7 +13,23 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The response to `/metrics`.
 pub fn render_prometheus(shards: &[ShardSnapshot], process: &ProcessFacts) -> String {
-    let mut out = Text(String::with_capacity(16 * 1024));
+    render(shards, process, Scope::Shards)
+}
+
+/// Which series a response has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// `/metrics`: those of each shard.
+    Shards,
+    /// `/metrics/node`: their sums, without bands, and times only in seconds.
+    Node,
+}
+
+/// The metrics of the shards and the process.
+pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) -> String {
+    let sum = if scope == Scope::Node { super::node::sum(shards) } else { None };
+    let shards = sum.as_ref().map_or(shards, std::slice::from_ref);
+    let mut out = Text(String::with_capacity(16 * 1024), scope);
     // The quorum runs on shard 0. A zero of another shard would look like a quorum without a leader.
     let having = |name: &'static str| shards.iter().filter(move |s| s.shard == 0 || !name.starts_with("coreline_quorum_"));
     for counter in Counter::ALL {
@@ -58,7 +74,9 @@ pub fn render_prometheus(shards: &[ShardSnapshot], process: &ProcessFacts) -> St
             }
         }
     }
-    out.bands(shards);
+    if scope == Scope::Shards {
+        out.bands(shards);
+    }
     out.head(&registry::PAUSE_SECONDS);
     for s in shards {
         for (task, cause, times) in &s.pauses {
@@ -82,11 +100,11 @@ pub fn render_prometheus(shards: &[ShardSnapshot], process: &ProcessFacts) -> St
     out.one(&registry::PROCESS_START, process.start_seconds);
     out.head(&registry::BUILD_INFO);
     out.sample(registry::BUILD_INFO.name, &[("version", env!("CARGO_PKG_VERSION"))], 1);
-    out.0
+    super::seconds::with_twins(&out.0, scope == Scope::Shards)
 }
 
 /// The text being written. Writing to a `String` cannot fail.
-struct Text(String);
+struct Text(String, Scope);
 
 impl Text {
     fn head(&mut self, spec: &MetricSpec) {
@@ -100,6 +118,10 @@ impl Text {
 
     /// Label values are fixed names and numbers, so they need no escaping.
     fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl std::fmt::Display) {
+        let labels = match labels {
+            [("shard", _), others @ ..] if self.1 == Scope::Node => others,
+            all => all,
+        };
         self.0.push_str(name);
         for (i, (label, text)) in labels.iter().enumerate() {
             let _ = write!(self.0, "{}{label}=\"{text}\"", if i == 0 { '{' } else { ',' });
@@ -225,6 +247,31 @@ mod tests {
             last = n;
         }
         assert_eq!(last, 1.0);
+    }
+
+    #[test]
+    fn a_node_has_the_sums_of_its_shards_and_the_worst_of_what_cannot_be_added() {
+        let shards = [0, 1, 2].map(|shard| {
+            let (metrics, mut stamps) = (ShardMetrics::new(shard), StageStamps::start(0));
+            stamps.mark(Stage::Flush, 250_000 * u64::from(shard));
+            metrics.request(ApiKey::Produce, &stamps);
+            metrics.add(Counter::ThrottleTime, 500);
+            for gauge in [Gauge::Connections, Gauge::DiskFreeBytes, Gauge::OldestTransaction] {
+                metrics.set(gauge, 1_000 * i64::from(shard));
+            }
+            metrics.snapshot()
+        });
+        let (samples, _) = read(&render(&shards, &ProcessFacts::default(), Scope::Node)).expect("well-formed");
+        for (series, expected) in [
+            ("coreline_connections", 3_000.0),
+            ("coreline_disk_free_bytes", 1_000.0),
+            ("coreline_oldest_open_transaction_seconds", 2.0),
+            ("coreline_throttle_seconds_total", 1.5),
+            (r#"coreline_request_seconds_bucket{api="Produce",le="0.3"}"#, 2.0),
+            (r#"coreline_request_stage_seconds_sum{api="Produce",stage="flush"}"#, 0.75),
+        ] {
+            assert_eq!(samples.get(series), Some(&expected), "{series}");
+        }
     }
 
     #[test]

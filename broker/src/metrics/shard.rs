@@ -1,25 +1,24 @@
 //! The metrics of one shard in plain cells, and their snapshot for other shards.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use coreline_cli::latency::{Api, BOUNDS_US};
 use coreline_wire::TopicId;
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::error_code::ErrorCode;
 use hashbrown::HashMap;
 use histogram::Histogram;
 
+use super::history::Pause;
+use super::recorder::{Recorder, Sender};
 use super::registry::{Counter, Gauge, Timing};
 use super::topics::Traffic;
 use crate::stage::{STAGE_COUNT, Stage, StageStamps};
 
 /// Upper bounds of the exported histogram buckets, microseconds, inclusive: six per decade from 10 us to 10 s, then a minute.
-pub const BUCKET_BOUNDS_US: [u64; 38] = [
-    10, 15, 20, 30, 50, 70, 100, 150, 200, 300, 500, 700, 1_000, 1_500, 2_000, 3_000, 5_000, 7_000, 10_000, 15_000, 20_000, 30_000, 50_000,
-    70_000, 100_000, 150_000, 200_000, 300_000, 500_000, 700_000, 1_000_000, 1_500_000, 2_000_000, 3_000_000, 5_000_000, 7_000_000,
-    10_000_000, 60_000_000,
-];
+pub const BUCKET_BOUNDS_US: [u64; 38] = BOUNDS_US;
 
 /// Precision of Produce and Fetch: 64 buckets per doubling (1.6 %), 13.5 KiB each.
 const PRECISE: u8 = 6;
@@ -46,6 +45,7 @@ pub struct ShardMetrics {
     pauses: RefCell<BTreeMap<(&'static str, &'static str), Option<Distribution>>>,
     /// Traffic by topic. Deleted topics are removed when the metrics are read.
     topics: RefCell<HashMap<TopicId, Traffic>>,
+    recorder: RefCell<Recorder>,
 }
 
 impl ShardMetrics {
@@ -62,6 +62,7 @@ impl ShardMetrics {
             timings: RefCell::new(empty(Timing::ALL.len())),
             pauses: RefCell::default(),
             topics: RefCell::default(),
+            recorder: RefCell::default(),
         }
     }
 
@@ -136,6 +137,31 @@ impl ShardMetrics {
         }
     }
 
+    /// Adds a Produce or Fetch request to the samples of latency.
+    pub fn sample(&self, api: ApiKey, stamps: &StageStamps, sender: impl FnOnce() -> Sender) {
+        let api = match api {
+            ApiKey::Produce => Api::Produce,
+            ApiKey::Fetch => Api::Fetch,
+            _ => return,
+        };
+        self.recorder().count((stamps.shard(self.shard), api, band_of(stamps)), stamps, sender);
+    }
+
+    /// Has the load and the pauses of this shard sampled, also if it only serves the connections of others.
+    pub fn keep_sampling(&self) {
+        self.recorder().begin();
+    }
+
+    /// The requests of the current interval.
+    pub fn recorder(&self) -> RefMut<'_, Recorder> {
+        self.recorder.borrow_mut()
+    }
+
+    /// Number of the shard.
+    pub fn shard(&self) -> u16 {
+        self.shard
+    }
+
     /// Changes the traffic of a topic.
     pub(super) fn traffic(&self, topic: TopicId, change: impl FnOnce(&mut Traffic)) {
         change(self.topics.borrow_mut().entry(topic).or_default());
@@ -156,6 +182,7 @@ impl ShardMetrics {
     /// Records how long a task held the shard, if that was long.
     pub fn pause(&self, task: &'static str, cause: &'static str, us: u64) {
         record(self.pauses.borrow_mut().entry((task, cause)).or_default(), COARSE, us);
+        self.recorder().pause(Pause { name: (task, cause), count: 1, longest_us: us });
     }
 
     /// A copy that can be sent to other shards.
@@ -270,13 +297,12 @@ pub struct Buckets {
 /// APIs whose stages are also summed by band.
 const BANDED: [ApiKey; 2] = [ApiKey::Produce, ApiKey::Fetch];
 
-/// One row per bound and one above the last: time of each stage in microseconds, then requests. 3.4 KiB.
+/// One row per bound and one above the last: time of each stage in microseconds, then requests. 5.2 KiB.
 struct Bands([[u64; STAGE_COUNT + 1]; BUCKET_BOUNDS_US.len() + 1]);
 
 impl Bands {
     fn count(&mut self, stamps: &StageStamps) {
-        let active_us = stamps.active_us();
-        let row = &mut self.0[BUCKET_BOUNDS_US.partition_point(|bound| *bound < active_us)];
+        let row = &mut self.0[band_of(stamps)];
         row[STAGE_COUNT] += 1;
         for stage in Stage::ALL {
             row[stage as usize] += u64::from(stamps.spent_us(stage));
@@ -292,6 +318,11 @@ impl Bands {
         };
         self.0.iter().zip(bounds).map(band).collect()
     }
+}
+
+fn band_of(stamps: &StageStamps) -> usize {
+    let active_us = stamps.active_us();
+    BUCKET_BOUNDS_US.partition_point(|bound| *bound < active_us)
 }
 
 struct Distribution {

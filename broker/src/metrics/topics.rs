@@ -149,6 +149,8 @@ pub struct Lag {
     pub group: String,
     /// The topic.
     pub topic: String,
+    /// One partition, or all of them.
+    pub partition: Option<i32>,
     /// Records after the committed offsets, over all partitions with one.
     pub records: u64,
 }
@@ -160,6 +162,16 @@ pub fn append_lags(text: &mut String, lags: &[Lag], left_out: usize) {
         let _ = writeln!(text, "{}{{consumergroup=\"{}\",topic=\"{}\"}} {}", registry::GROUP_LAG.name, lag.group, lag.topic, lag.records);
     }
     append_number(text, &registry::GROUP_LAGS_LEFT_OUT, left_out);
+}
+
+/// The same for lags by partition.
+pub fn append_partition_lags(text: &mut String, lags: &[Lag], left_out: usize) {
+    let spec = registry::PARTITION_LAG;
+    spec.append_head(text);
+    for (Lag { group, topic, records, .. }, partition) in lags.iter().filter_map(|lag| Some((lag, lag.partition?))) {
+        let _ = writeln!(text, "{}{{consumergroup=\"{group}\",topic=\"{topic}\",partition=\"{partition}\"}} {records}", spec.name);
+    }
+    append_number(text, &registry::PARTITION_LAGS_LEFT_OUT, left_out);
 }
 
 /// Appends a metric without labels.

@@ -102,6 +102,7 @@ impl Net {
             let all: Vec<_> = self.connections.borrow().values().cloned().collect();
             for some in all.chunks(SWEPT_PER_TURN) {
                 some.iter().for_each(|connection| connection.sweep(now, self.idle_ms));
+                some.iter().for_each(|connection| connection.sweep_reader(&self.metrics));
                 task_queue::reactor_turn().await;
             }
             self.close_most_idle(shard, all);

@@ -6,6 +6,7 @@
 
 mod login;
 mod sweep;
+mod unread;
 mod writer;
 
 use std::cell::{Cell, RefCell};
@@ -39,10 +40,10 @@ use crate::request::{Begun, ConnectionState, HandlerResult, RequestContext, Trac
 use crate::runtime::credits::WakerCell;
 use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::{clock, stall};
+use crate::runtime::{busy, clock, stall};
 use crate::shard::Shard;
 use crate::spare::BoxedFuture;
-use crate::stage::Stage;
+use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
 use crate::time::{self, monotonic_us};
 
 /// A connection, shared by its tasks and the shard's sweeper.
@@ -64,6 +65,10 @@ pub struct Connection {
     login: Option<Box<login::Login>>,
     /// Until then the connection is not read, because of a quota.
     muted_until: Cell<Option<Instant>>,
+    /// The client id of the last request.
+    client_id: RefCell<Option<Rc<str>>>,
+    /// A large fetch response that the client may not have taken yet.
+    unread: Cell<Option<StageStamps>>,
     draining: Cell<bool>,
     /// The reason for closing the connection; the first one is kept.
     closing: RefCell<Option<Closing>>,
@@ -178,7 +183,9 @@ impl Connection {
         if self.quotas.active()
             && let Ok(response) = &mut result
         {
-            self.mute(throttle::settle(&self.quotas, ctx, response));
+            let ms = throttle::settle(&self.quotas, ctx, response);
+            ctx.stamp(|stamps| stamps.throttle(ms));
+            self.mute(ms);
         }
         match result.and_then(|response| dispatch::outgoing(ctx, response)) {
             Ok(outgoing) => self.finish(slot, outgoing),
@@ -216,6 +223,8 @@ pub async fn serve(
         stranger,
         login: state.protocol.is_sasl().then(|| login::Login::new(&shard)),
         muted_until: Cell::new(None),
+        client_id: RefCell::default(),
+        unread: Cell::new(None),
         draining: Cell::new(false),
         closing: RefCell::new(None),
     });
@@ -230,6 +239,8 @@ pub async fn serve(
         client_id: None,
         frame_us: 0,
         received_us: 0,
+        unnoticed_us: 0,
+        held_until_us: 0,
         emptied: Cell::new(false),
     };
     let ended = AssertUnwindSafe(reader.run()).catch_unwind().await;
@@ -274,6 +285,10 @@ struct Reader {
     /// Arrival time of the first byte of the current frame, and of the last bytes received.
     frame_us: u64,
     received_us: u64,
+    /// How long those first bytes had waited for the shard.
+    unnoticed_us: u64,
+    /// Until then, earlier requests kept the rest of the frame from being read.
+    held_until_us: u64,
     /// The last call took everything that the transport had: wait before the next one.
     emptied: Cell<bool>,
 }
@@ -324,14 +339,18 @@ impl Reader {
                 started = 0;
             }
             let partial = buffer.pending_bytes() > 0;
+            if partial && busy::resumed_us() > self.received_us {
+                self.held_until_us = busy::resumed_us();
+            }
             match self.receive(&mut buffer).await {
                 Ok(0) if self.connection.draining.get() => return self.drained().await,
                 Ok(0) => return Closing::Peer,
                 Ok(read) => {
                     self.net.metrics.add(Counter::BytesReceived, read as u64);
                     self.connection.progress.active_at.set(time::now());
-                    self.received_us = monotonic_us();
+                    let before_us = std::mem::replace(&mut self.received_us, monotonic_us());
                     if !partial {
+                        self.unnoticed_us = busy::unnoticed_us(before_us, self.received_us);
                         self.frame_us = self.received_us;
                     }
                 }
@@ -448,6 +467,7 @@ impl Reader {
         }
         if self.client_id.as_deref() != header.client_id.as_ref().map(|id| id.as_str()) {
             self.client_id = header.client_id.as_ref().map(|id| Rc::from(id.as_str()));
+            self.connection.client_id.replace(self.client_id.clone());
         }
         let ctx = RequestContext {
             api_key: header.api_key,
@@ -457,11 +477,24 @@ impl Reader {
             peer: self.connection.state.peer,
             connection: Rc::clone(&self.connection.state),
             received_at: time::now(),
-            track: Track::start(self.frame_us, Some(self.shard.pulse.work())),
+            track: Track::start(self.frame_us - self.unnoticed_us, Some(self.shard.pulse.work())),
         };
-        self.frame_us = self.received_us;
-        ctx.mark(Stage::Receive);
+        ctx.stamp(|stamps| self.mark_received(stamps, time::monotonic_us_at(ctx.received_at)));
+        if self.frame_us != self.received_us {
+            (self.frame_us, self.unnoticed_us) = (self.received_us, 0);
+        }
         Ok((ctx, body))
+    }
+
+    /// Divides the time until a request starts among the shard, earlier requests and the client.
+    fn mark_received(&self, stamps: &mut StageStamps, now_us: u64) {
+        stamps.mark(Stage::ShardWait, self.frame_us);
+        if now_us >= self.frame_us + LONG_WAIT_US {
+            busy::mark(stamps, Stage::OrderWait, self.held_until_us);
+            busy::mark(stamps, Stage::Receive, self.received_us);
+            busy::mark(stamps, Stage::OrderWait, now_us);
+        }
+        stamps.mark(Stage::Receive, now_us);
     }
 
     /// Starts a request. Its ordered part is complete when this returns.

@@ -12,10 +12,29 @@ use super::sendfile::{self, Step};
 use super::transport::Transport;
 use crate::limits::{SEND_CALL_BYTES, SEND_PARTS_MAX, SEND_STEP_BYTES};
 use crate::request::Chunk;
-use crate::runtime::{stall, task_queue};
+use crate::runtime::{busy, stall, task_queue};
 
 /// Sends all parts in order. Calls `progress` with the number of bytes that the transport took in each step. An error ends the connection.
-pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, mut progress: impl FnMut(usize)) -> io::Result<()> {
+pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, progress: impl FnMut(usize)) -> io::Result<()> {
+    send_timed(transport, parts, &mut Waits::default(), progress).await
+}
+
+/// What sending has waited for.
+#[derive(Debug, Default)]
+pub(super) struct Waits {
+    /// For room in the socket.
+    pub(super) reader_us: u64,
+    /// For file parts to be read.
+    pub(super) disk_us: u64,
+}
+
+/// [`send_all`], which adds its waits to `waits`.
+pub(super) async fn send_timed(
+    transport: &Transport,
+    parts: &mut VecDeque<Chunk>,
+    waits: &mut Waits,
+    mut progress: impl FnMut(usize),
+) -> io::Result<()> {
     let mut since_turn = 0;
     sendfile::announce(parts.iter());
     while let Some(front) = parts.front_mut() {
@@ -26,7 +45,7 @@ pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, mut pr
         // A consumer of old records always has something to send, unlike most other tasks, so it yields after each file step.
         let turn_bytes = if matches!(front, Chunk::File(_)) { sendfile::step_bytes() } else { SEND_STEP_BYTES };
         let step = match front {
-            Chunk::File(span) => match sendfile::step(transport, span, turn_bytes).await {
+            Chunk::File(span) => match busy::timed(&mut waits.disk_us, || sendfile::step(transport, span, turn_bytes)).await {
                 Ok(Step::Sent(sent)) => Ok(sent),
                 Ok(Step::Read(bytes)) => {
                     parts.push_front(Chunk::Bytes(bytes));
@@ -47,7 +66,7 @@ pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, mut pr
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 since_turn = 0;
-                transport.writable().await?;
+                busy::timed(&mut waits.reader_us, || transport.writable()).await?;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),

@@ -196,6 +196,14 @@ impl Transport {
         }
     }
 
+    /// Whether bytes that it has taken still wait for room at the other side.
+    pub fn has_unsent_bytes(&self) -> bool {
+        match self {
+            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => sys::has_unsent_bytes(socket.as_fd()),
+            Transport::Memory(_) => false,
+        }
+    }
+
     /// Whether the other side has stopped sending, even if received bytes are still unread.
     pub fn is_closed_by_peer(&self) -> bool {
         match self {

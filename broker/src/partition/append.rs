@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_storage::io::Disk;
-use coreline_storage::journal::FrameCost;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, Appended};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
@@ -30,7 +29,7 @@ use crate::runtime::blocking::compute;
 use crate::runtime::planted_delay::planted;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::yield_budget::Pace;
-use crate::runtime::{clock, credits};
+use crate::runtime::{busy, clock, credits};
 use crate::spare::List;
 use crate::stage::{Stage, StageStamps};
 use crate::time::{self, monotonic_us};
@@ -44,6 +43,8 @@ pub(super) struct Placed<D: Disk> {
     end: Offset,
     /// How often the partition had lost its lead before. After one more time, another batch may have these offsets.
     lost_leads: u64,
+    /// The reading of the partition's `FollowerWait` when the request came.
+    follower_wait_us: u64,
 }
 
 /// A placed batch, or its refusal.
@@ -72,7 +73,11 @@ pub async fn produce<D: Disk>(
     stamps: &mut StageStamps,
 ) -> List<Produced> {
     let began_us = monotonic_us();
-    stamps.mark(Stage::ShardHop, began_us);
+    busy::mark(stamps, Stage::ShardHop, began_us);
+    partitions.metrics().keep_sampling();
+    if let Some(largest) = parts.iter().max_by_key(|part| part.records.len()) {
+        stamps.locate(largest.partition, partitions.metrics().shard(), None);
+    }
     let deadline = Duration::from_millis(timeout_ms.max(OWN_DISK_MIN_MS) as u64);
     // A producer with acks=0 cannot receive an error, so it is slowed down for as long as necessary.
     let terms = Terms { acks, appender, claim, deadline: AppendDeadline { began_us, limit: (acks != Acks::None).then_some(deadline) } };
@@ -86,6 +91,7 @@ pub async fn produce<D: Disk>(
         pace.steps(STEPS_OF_AN_APPEND).await;
     }
     let Some(inside) = terms.deadline.bound(entering).await else {
+        stamps.mark(Stage::JournalWait, monotonic_us());
         return unplaced.iter().map(|_| Produced::failed(ErrorCode::RequestTimedOut, None)).collect();
     };
     planted(Stage::ShardHop, stamps).await;
@@ -99,18 +105,21 @@ pub async fn produce<D: Disk>(
     }
     // Leaves the append queue, which the coordinator and its markers may need.
     let inside = Some(inside).filter(|_| crate::planted::planted!(QueueHeldWhileAsking));
+    busy::mark(stamps, Stage::JournalWait, partitions.disk_waited_us.get());
+    busy::mark(stamps, Stage::Validate, monotonic_us());
     if !waiting.is_empty() {
         Box::pin(first_batch::place_all(partitions, waiting, &terms, &mut placed)).await;
+        busy::mark(stamps, Stage::CoordinatorWait, monotonic_us());
     }
     drop(inside);
-    stamps.mark(Stage::Validate, monotonic_us());
     planted(Stage::Validate, stamps).await;
     let replicator = partitions.replicator();
     if replicator.is_some() && acks == Acks::All {
         credits::waits_for_nodes();
     }
-    if clock::within(deadline, wait_all(&placed, acks, appender)).await.is_some() && acks != Acks::None {
-        charge_wait(stamps, partitions.frame_cost.get());
+    clock::within(deadline, wait_all(&placed, acks, appender)).await;
+    if acks != Acks::None {
+        charge_wait(stamps, partitions, if replicator.is_some() && acks == Acks::All { &placed[..] } else { &[] });
         for stage in [Stage::JournalWait, Stage::DeviceWrite, Stage::Flush] {
             planted(stage, stamps).await;
         }
@@ -233,8 +242,15 @@ pub(super) async fn place<D: Disk>(
     turn: Turn,
 ) -> Result<Option<Placed<D>>, Produced> {
     let refuse = |code: ErrorCode| Produced::failed(code, None);
-    let placed =
-        |appended, end| Ok(Some(Placed { partition: Rc::clone(partition), appended, end, lost_leads: partition.lost_leads.get().count }));
+    let placed = |appended, end| {
+        Ok(Some(Placed {
+            partition: Rc::clone(partition),
+            appended,
+            end,
+            lost_leads: partition.lost_leads.get().count,
+            follower_wait_us: partition.follower_wait.get().read(terms.deadline.began_us).0,
+        }))
+    };
     let (&Terms { acks, appender, claim, ref deadline }, is_transactional) = (terms, batch.header().attributes.is_transactional());
     let origin = match appender {
         Appender::Client { .. } => AppendOrigin::Client,
@@ -284,7 +300,9 @@ pub(super) async fn place<D: Disk>(
             }
             Err(AppendError::Backpressure) => {
                 // Nothing was placed. Later requests in the append queue wait too, which keeps a producer's batches in order.
-                match deadline.bound(partitions.store().wait_space(batch.size_bytes())).await {
+                let waited = deadline.bound(partitions.store().wait_space(batch.size_bytes())).await;
+                partitions.disk_waited_us.set(monotonic_us());
+                match waited {
                     None => return Err(refuse(ErrorCode::RequestTimedOut)),
                     Some(Err(error)) => return Err(refuse(storage_error_code(&error))),
                     // Yield to the reactor, so that other tasks run even if the store reports space that the append does not get.
@@ -296,7 +314,9 @@ pub(super) async fn place<D: Disk>(
             }
             // This is the log's first append since the start. Later requests in the append queue wait here too.
             Err(AppendError::NotLoaded) => {
-                match partition.load_within(LOADING_MAX).await {
+                let loaded = partition.load_within(LOADING_MAX).await;
+                partitions.disk_waited_us.set(monotonic_us());
+                match loaded {
                     Some(Ok(())) => {}
                     Some(Err(code)) => return Err(refuse(code)),
                     // The load still searches the whole log for producers. Every client retries after this code.
@@ -363,9 +383,18 @@ fn validate<D: Disk>(
 }
 
 /// Divides a finished wait among the stages by the cost of the group commit that ended it. The write and the flush came last; before them,
-/// the batch waited for the journal to accept it.
-fn charge_wait(stamps: &mut StageStamps, cost: FrameCost) {
-    let now = monotonic_us();
+/// the batch waited for the journal to accept it. Followers of the `copied` batches work meanwhile, so only their time beyond that counts.
+fn charge_wait<D: Disk>(stamps: &mut StageStamps, partitions: &PartitionManager<D>, copied: &[Outcome<D>]) {
+    let (now, cost) = (monotonic_us(), partitions.frame_cost.get());
+    busy::mark_holds(stamps, now);
+    let waits = copied.iter().flatten().map(|placed| {
+        let (us, follower) = placed.partition.follower_wait.get().read(now);
+        (us.saturating_sub(placed.follower_wait_us), placed.partition.id, follower)
+    });
+    if let Some((us @ 1.., partition, follower)) = waits.max_by_key(|(us, ..)| *us) {
+        stamps.locate(partition, partitions.metrics().shard(), follower);
+        stamps.spend(Stage::ReplicaWait, us, now.saturating_sub((cost.write_ns + cost.flush_ns) / 1000));
+    }
     let flush_began = now.saturating_sub(cost.flush_ns / 1000);
     stamps.mark(Stage::JournalWait, flush_began.saturating_sub(cost.write_ns / 1000));
     stamps.mark(Stage::DeviceWrite, flush_began);

@@ -18,6 +18,7 @@ use crate::metadata::disks::Disks;
 use crate::partition::messages::{FetchPart, Fetched, Source};
 use crate::purgatory::{WakeOnAny, Watermark};
 use crate::request::{Chunk, FileSpan};
+use crate::runtime::busy;
 use crate::runtime::yield_budget::Pace;
 use crate::spare::{BoxedFuture, List};
 
@@ -30,6 +31,7 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
     let copied_max = if partitions.store().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
     let mut left = i64::from(max_bytes.clamp(0, copied_max));
     let mut nothing_yet = true;
+    partitions.metrics().keep_sampling();
     let mut answers = List::default();
     let mut pace = Pace::new();
     for part in parts {
@@ -113,6 +115,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
         aborted: Vec::new(),
         bytes: 0,
         limited: false,
+        disk_us: 0,
     };
     let end = if part.committed_only { answer.last_stable_offset } else { high_watermark };
     if want.last_fetched_epoch >= LeaderEpoch::ZERO {
@@ -161,7 +164,8 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
             false => Ok((log.read_for(reader, request).await?, Vec::new())),
         }
     };
-    match BoxedFuture::new(read).await {
+    let read = BoxedFuture::new(read);
+    match busy::timed(&mut answer.disk_us, || read).await {
         Ok((plan, aborted)) => {
             (answer.limited, answer.aborted) = (plan.next_offset < end, aborted);
             answer.bytes = plan.bytes as u64;

@@ -224,6 +224,12 @@ impl LeaderState {
         }
     }
 
+    /// The follower that keeps the high watermark below the leader's own acknowledged end.
+    pub fn awaited(&self) -> Option<BrokerId> {
+        let behind = self.followers.iter().filter(|follower| follower.ack_end < self.ack_end && self.counts(follower.id));
+        behind.min_by_key(|follower| follower.ack_end).map(|follower| follower.id)
+    }
+
     /// Records that the slowest follower lacks, among those that have reported in this epoch.
     pub fn largest_lag(&self, log_end: Offset) -> i64 {
         let known = self.followers.iter().filter(|follower| follower.ack_end != Offset::NONE);

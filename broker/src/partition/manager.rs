@@ -97,6 +97,8 @@ pub struct PartitionManager<D: Disk> {
     pub ask_replicas: OnceCell<AskReplicas>,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
     pub frame_cost: Cell<FrameCost>,
+    /// When an append last stopped waiting for the disk inside the append queue.
+    pub(super) disk_waited_us: Cell<u64>,
 }
 
 impl<D: Disk> PartitionManager<D> {
@@ -127,6 +129,7 @@ impl<D: Disk> PartitionManager<D> {
             appends: AppendQueue::default(),
             ask_coordinator: OnceCell::new(),
             ask_replicas: OnceCell::new(),
+            disk_waited_us: Cell::new(0),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }
     }

@@ -158,6 +158,8 @@ pub struct Fetched {
     pub bytes: u64,
     /// True when more could be read at once, had the byte limits been larger: waiting would not fill the answer.
     pub limited: bool,
+    /// How long the read has waited for the disk.
+    pub disk_us: u64,
 }
 
 impl Fetched {
@@ -175,6 +177,7 @@ impl Fetched {
             aborted: Vec::new(),
             bytes: 0,
             limited: false,
+            disk_us: 0,
         }
     }
 }

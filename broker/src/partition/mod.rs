@@ -12,6 +12,7 @@ pub mod divergence;
 pub mod doubt;
 pub mod fetch;
 pub mod first_batch;
+mod follower_wait;
 pub mod following;
 pub mod isr;
 pub mod leader;
@@ -53,8 +54,8 @@ use crate::error::storage_error_code;
 use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::purgatory::Watermark;
-use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue, Task};
+use crate::runtime::{busy, clock};
 use crate::time;
 use changes::{Changes, Number};
 use divergence::LogShape;
@@ -156,6 +157,7 @@ pub struct Partition<D: Disk> {
     /// The partition in the newest metadata.
     assigned: RefCell<PartitionImage>,
     lost_leads: Cell<LostLeads>,
+    follower_wait: Cell<follower_wait::FollowerWait>,
     /// On the leader one for each subscribed follower, on a follower its own.
     watchers: RefCell<Vec<Watcher>>,
     /// The log is being truncated or emptied.
@@ -195,6 +197,7 @@ impl<D: Disk> Partition<D> {
             absence: Cell::default(),
             assigned: RefCell::new(image.clone()),
             lost_leads: Cell::default(),
+            follower_wait: Cell::default(),
             watchers: RefCell::default(),
             repairing: Cell::new(false),
             config: RefCell::new(config),
@@ -275,6 +278,10 @@ impl<D: Disk> Partition<D> {
         let (mut role, before) = (self.role.borrow_mut(), self.high_watermark.get());
         let high_watermark = role.high_watermark(self.ack_end.get(), before);
         assert!(high_watermark >= before, "partition {}: the high watermark falls from {before} to {high_watermark}", self.id);
+        let (awaited, wait) = (role.leader().and_then(leader::LeaderState::awaited), self.follower_wait.get());
+        if awaited.is_some() || wait.is_running() {
+            self.follower_wait.set(wait.after(awaited, high_watermark > before, busy::resumed_us()));
+        }
         if high_watermark > before {
             self.log.set_high_watermark(high_watermark);
             self.high_watermark.advance(high_watermark);

@@ -12,6 +12,7 @@ use coreline_metadata::access::{Origin, Who};
 use super::principal::Principal;
 use crate::config::Protocol;
 use crate::quota::shard::{QuotaClient, ResolvedCell};
+use crate::runtime::busy;
 use crate::runtime::parked::parked;
 use crate::runtime::planted_delay;
 use crate::runtime::watchdog::WorkGuard;
@@ -54,9 +55,12 @@ impl Origin for RequestContext {
 impl RequestContext {
     /// Ends a stage of this request.
     pub fn mark(&self, stage: Stage) {
-        let mut stamps = self.track.stamps.get();
-        stamps.mark(stage, monotonic_us());
-        self.track.stamps.set(stamps);
+        self.stamp(|stamps| busy::mark(stamps, stage, monotonic_us()));
+    }
+
+    /// Changes the stamps of this request.
+    pub fn stamp(&self, change: impl FnOnce(&mut StageStamps)) {
+        change(&mut self.track.stamps.borrow_mut());
     }
 
     /// Who sent the request.
@@ -72,21 +76,19 @@ impl RequestContext {
 
     /// Waits out a delay planted in the stage just ended, see `runtime/planted_delay.rs`.
     pub async fn planted(&self, stage: Stage) {
-        let mut stamps = self.track.stamps.get();
+        let mut stamps = self.stamps();
         planted_delay::planted(stage, &mut stamps).await;
-        self.track.stamps.set(stamps);
+        self.track.stamps.replace(stamps);
     }
 
     /// Takes over the stamps of a part of this request that ran on another shard.
     pub fn adopt(&self, part: &StageStamps) {
-        let mut stamps = self.track.stamps.get();
-        stamps.adopt(part);
-        self.track.stamps.set(stamps);
+        self.stamp(|stamps| stamps.adopt(part));
     }
 
     /// The stamps so far, to send along with a part of this request.
     pub fn stamps(&self) -> StageStamps {
-        self.track.stamps.get()
+        *self.track.stamps.borrow()
     }
 
     /// Waits for something that may take long and is nobody's fault (a long poll, a rebalance): meanwhile the request is not work that
@@ -134,7 +136,7 @@ impl Drop for RequestContext {
 /// What is measured of a request while it runs.
 #[derive(Debug)]
 pub struct Track {
-    stamps: Cell<StageStamps>,
+    stamps: RefCell<StageStamps>,
     /// Time on the shards' threads that no quota has counted yet, nanoseconds.
     worked_ns: Cell<u64>,
     /// For how long the connection is to be muted, milliseconds.
@@ -147,7 +149,7 @@ impl Track {
     /// Starts the clock, at the first byte of the request on the clock of [`monotonic_us`].
     pub fn start(first_byte_us: u64, work: Option<WorkGuard>) -> Rc<Track> {
         let track = Track {
-            stamps: Cell::new(StageStamps::start(first_byte_us)),
+            stamps: RefCell::new(StageStamps::start(first_byte_us)),
             worked_ns: Cell::new(0),
             throttle_ms: Cell::new(0),
             work: RefCell::new(work),

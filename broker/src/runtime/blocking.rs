@@ -5,10 +5,11 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use nix::sys::uio::pread;
 
-use crate::runtime::{simulation, task_queue};
+use crate::runtime::{clock, simulation, task_queue};
 
 /// A file that pool threads and `sendfile` can read: the storage layer's `SendFile`.
 pub trait SendSource: AsFd + fmt::Debug + Send + Sync {}
@@ -23,6 +24,11 @@ pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
         return work();
     }
     coreline_reactor::spawn_blocking(work).await
+}
+
+/// The same for a report that is needed all the more if a disk holds the pool up: after a second it is computed here.
+pub async fn compute_soon<T: Send + 'static>(work: impl FnOnce() -> T + Clone + Send + 'static) -> T {
+    clock::within(Duration::from_secs(1), compute(work.clone())).await.unwrap_or_else(work)
 }
 
 /// Reads a complete range of a file.

@@ -2,6 +2,7 @@
 //! the broker.
 
 pub mod blocking;
+pub mod busy;
 pub mod clock;
 pub mod credits;
 mod link;

@@ -11,6 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use super::busy;
 use crate::limits;
 use crate::metrics::{Counter, Gauge, ShardMetrics, Timing};
 
@@ -24,6 +25,8 @@ const LONG: Duration = Duration::from_millis(1);
 /// cost (a system call) and the error for a long poll.
 const READ_AFTER_WORK: Duration = Duration::from_millis(1);
 const READ_AFTER: Duration = Duration::from_millis(20);
+/// For so long after a long wait for the CPU they are read after every gap that could hold another, so that requests learn of it.
+const CONTENDED_FOR: Duration = Duration::from_secs(1);
 
 thread_local! {
     static NAME: Cell<&'static str> = const { Cell::new("") };
@@ -33,6 +36,11 @@ thread_local! {
 /// Whether a task that has more to do should let others run first. Never on other threads than a shard's, nor in a simulation.
 pub fn is_turn_used_up() -> bool {
     BEGAN.get().is_some_and(|began| began.elapsed() >= limits::TURN)
+}
+
+/// The start of the current poll, on a shard's thread.
+pub(super) fn turn_began() -> Option<Instant> {
+    BEGAN.get()
 }
 
 /// Gives the current poll another name than that of its task.
@@ -112,6 +120,8 @@ struct RunDelay {
     read: Cell<Option<(Instant, Duration)>>,
     /// Time in polls since then.
     worked: Cell<Duration>,
+    /// See [`CONTENDED_FOR`].
+    contended_until: Cell<Option<Instant>>,
 }
 
 impl RunDelay {
@@ -124,7 +134,8 @@ impl RunDelay {
 
     /// Call at the start of a poll; reads the statistics if the last reading is old.
     fn turn(&self, now: Instant) {
-        if self.worked.get() >= READ_AFTER_WORK || self.read.get().is_none_or(|(at, _)| now.saturating_duration_since(at) >= READ_AFTER) {
+        let after = if self.contended_until.get().is_some() { busy::HOLD_MIN } else { READ_AFTER };
+        if self.worked.get() >= READ_AFTER_WORK || self.read.get().is_none_or(|(at, _)| now.saturating_duration_since(at) >= after) {
             self.read_at(now);
         }
     }
@@ -144,7 +155,12 @@ impl RunDelay {
         let mut text = [0; 80];
         let delay = file.read_at(&mut text, 0).ok().and_then(|len| delay_ns(text.get(..len)?));
         if let Some(ns) = delay {
-            self.read.set(Some((now, Duration::from_nanos(ns))));
+            let total = Duration::from_nanos(ns);
+            let waited = self.read.replace(Some((now, total))).map_or(Duration::ZERO, |(_, before)| total.saturating_sub(before));
+            let contended = self.contended_until.get();
+            // Many short waits over a long time are no hold.
+            busy::waited_for_cpu(waited, (contended.is_some() || waited >= READ_AFTER / 2).then_some(now));
+            self.contended_until.set(if waited >= LONG { Some(now + CONTENDED_FOR) } else { contended.filter(|until| now < *until) });
         }
     }
 }

@@ -59,6 +59,7 @@ pub fn create(pulse: Arc<Pulse>) -> io::Result<()> {
         submit();
         stalls.turn_over(began);
     });
+    coreline_reactor::after_turns(super::busy::turned);
     let handles = QUEUES.map(|(_, shares, name)| TaskQueue::new(shares, name));
     LOCAL.with(|local| *local.borrow_mut() = Some(Local { handles, pulse, stalls: Rc::default() }));
     Ok(())

@@ -4,6 +4,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use coreline_cli::health::{Condition, Facts};
 use coreline_wire::ids::BrokerId;
@@ -18,6 +19,7 @@ use crate::coordinator::transaction::messages::{Request as TransactionRequest, R
 use crate::error::Fatal;
 use crate::metadata::Publication;
 use crate::metrics::ShardSnapshot;
+use crate::metrics::history::{History, Part};
 use crate::metrics::topics::TopicShare;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::runtime::mesh::{self, Kind, MeshRequest};
@@ -54,6 +56,12 @@ pub enum ShardRequest {
     Metrics,
     /// Traffic and sizes of a shard's topics.
     Topics,
+    /// A sample of latency for the history on the metadata shard; answered with `Pong`.
+    KeepSample(Arc<Part>),
+    /// A shard's samples that the history may lack.
+    NewestSamples,
+    /// The history, from the metadata shard.
+    History,
     /// Answered with `Pong` (health check, tests).
     Ping,
 }
@@ -83,6 +91,10 @@ pub enum ShardReply {
     Metrics(Box<ShardSnapshot>),
     /// To `Topics`.
     Topics(Vec<TopicShare>),
+    /// To `NewestSamples`.
+    NewestSamples(Vec<Arc<Part>>),
+    /// To `History`.
+    History(History),
     /// To `Ping`.
     Pong,
 }
@@ -98,6 +110,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Controller(_) | ShardRequest::Quorum | ShardRequest::Health(_) => Kind::Parked,
             ShardRequest::Group(_) | ShardRequest::Partition(_) | ShardRequest::Condition => Kind::Ordinary,
             ShardRequest::Publish(_) | ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Kind::Ordinary,
+            ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
         }
     }
 
@@ -109,6 +122,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Partition(_) => Queue::Fetch,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
             ShardRequest::Health(_) | ShardRequest::Condition => Queue::Background,
+            ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
         }
     }
 }
@@ -159,6 +173,12 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             ShardRequest::Topics => ShardReply::Topics(super::topics::shares(&shard).await),
             ShardRequest::Health(listener) => ShardReply::Health(Box::new(Box::pin(super::health::facts(&shard, &listener)).await)),
             ShardRequest::Condition => ShardReply::Condition(super::health::of_shard(&shard).await),
+            ShardRequest::KeepSample(part) => {
+                sys::uncounted(|| shard.sampling.history.borrow_mut().add(&part));
+                ShardReply::Pong
+            }
+            ShardRequest::NewestSamples => ShardReply::NewestSamples(super::latency::newest(&shard)),
+            ShardRequest::History => ShardReply::History(shard.sampling.history.borrow().clone()),
             ShardRequest::Ping => ShardReply::Pong,
         }
     })

@@ -6,6 +6,7 @@ pub mod ask;
 pub mod deposed;
 pub mod group;
 pub mod health;
+pub mod latency;
 pub mod lifecycle;
 pub mod messages;
 pub mod producer_ids;
@@ -20,8 +21,10 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coreline_cli::inspect::Files;
 use coreline_storage::StorageError;
 use coreline_wire::ids::BrokerId;
+use futures_util::future::LocalBoxFuture;
 
 use lifecycle::Lifecycle;
 use producer_ids::ProducerIdBlock;
@@ -105,6 +108,10 @@ pub struct Shard {
     pub producer_ids: RefCell<ProducerIdBlock>,
     /// The shard's metrics.
     pub metrics: Rc<ShardMetrics>,
+    /// Its samples of latency.
+    pub sampling: latency::Sampling,
+    /// Collects the node's files for a debug bundle; only on the shard of the operator socket.
+    pub inspector: OnceCell<fn(Rc<Shard>) -> LocalBoxFuture<'static, Files>>,
     /// The phase of the process.
     pub lifecycle: Arc<Lifecycle>,
     /// Connections accepted here.

@@ -1,5 +1,5 @@
-//! The admin listener: HTTP/1.1 `GET` and `HEAD` for /metrics, /health, /ready and /cluster/health. It runs on shard 0, which queries the
-//! others over the mesh.
+//! The admin listener: HTTP/1.1 `GET` and `HEAD` for /metrics, /metrics/node, /health, /ready and /cluster/health. It runs on shard 0,
+//! which queries the others over the mesh.
 //!
 //! One request per connection (`Connection: close`). Connections, size of the request head and time per request are limited. Only method,
 //! path and the Authorization header are parsed. With TLS the same port still speaks plain HTTP, so that probes need no certificate.
@@ -18,14 +18,17 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use coreline_cli::health::Health;
+use coreline_cli::inspect::Files;
 use coreline_reactor::PollableFd;
 use socket2::{SockRef, Socket};
 
 pub use guard::Guard;
 
+use crate::config::print;
 use crate::limits;
 use crate::metrics::registry::{CLUSTER_HEALTH, OPEN_PORTS};
-use crate::metrics::{ProcessFacts, render_prometheus};
+use crate::metrics::render::{Scope, render};
+use crate::metrics::{ProcessFacts, seconds};
 use crate::net::handshake::{self, HandshakeError, Other};
 use crate::net::send;
 use crate::net::strangers::Stranger;
@@ -116,16 +119,19 @@ async fn answer(source: &Source, mut transport: Transport, peer: IpAddr) {
         }
     };
     let (status, kind, body) = match request {
-        Request::Get { path: path @ (Path::Metrics | Path::ClusterHealth), .. } => match source.shard.get().and_then(Weak::upgrade) {
-            Some(shard) => match source.guard.check(&shard, &head, peer, transport.is_tls()).await {
-                Ok(()) if path == Path::ClusterHealth => cluster_health(&shard).await,
-                Ok(()) => (Status::Ok, TEXT_METRICS, metrics(&shard).await),
-                Err(Refusal::NeedsTls) => (Status::Forbidden, TEXT, "/metrics needs https\n".to_string()),
-                Err(Refusal::Unknown) => (Status::Unauthorized, TEXT, "/metrics needs the token, or a user and password\n".to_string()),
-                Err(Refusal::NotAllowed) => (Status::Forbidden, TEXT, "this user may not describe the cluster\n".to_string()),
-            },
-            None => (Status::Unavailable, TEXT, "starting\n".to_string()),
-        },
+        Request::Get { path: path @ (Path::Metrics | Path::NodeMetrics | Path::ClusterHealth), .. } => {
+            match source.shard.get().and_then(Weak::upgrade) {
+                Some(shard) => match source.guard.check(&shard, &head, peer, transport.is_tls()).await {
+                    Ok(()) if path == Path::ClusterHealth => cluster_health(&shard).await,
+                    Ok(()) if path == Path::NodeMetrics => (Status::Ok, TEXT_METRICS, metrics(&shard, Scope::Node).await),
+                    Ok(()) => (Status::Ok, TEXT_METRICS, metrics(&shard, Scope::Shards).await),
+                    Err(Refusal::NeedsTls) => (Status::Forbidden, TEXT, "/metrics needs https\n".to_string()),
+                    Err(Refusal::Unknown) => (Status::Unauthorized, TEXT, "/metrics needs the token, or a user and password\n".to_string()),
+                    Err(Refusal::NotAllowed) => (Status::Forbidden, TEXT, "this user may not describe the cluster\n".to_string()),
+                },
+                None => (Status::Unavailable, TEXT, "starting\n".to_string()),
+            }
+        }
         Request::Get { path: Path::Health, .. } => match health(source).await {
             Ok(()) => (Status::Ok, TEXT, "ok\n".to_string()),
             Err(reason) => (Status::Unavailable, TEXT, format!("{reason}\n")),
@@ -139,7 +145,7 @@ async fn answer(source: &Source, mut transport: Transport, peer: IpAddr) {
             _ => (Status::Unavailable, TEXT, "stopping\n".to_string()),
         },
         Request::Get { path: Path::Other, .. } => {
-            (Status::NotFound, TEXT, "not found; available: /metrics, /health, /ready, /cluster/health\n".to_string())
+            (Status::NotFound, TEXT, "not found; available: /metrics, /health, /ready, /cluster/health, /metrics/node\n".to_string())
         }
         Request::OtherMethod => (Status::MethodNotAllowed, TEXT, "GET and HEAD only\n".to_string()),
         Request::Malformed => (Status::BadRequest, TEXT, "not an HTTP request\n".to_string()),
@@ -175,7 +181,7 @@ async fn cluster_health(shard: &Shard) -> (Status, &'static str, String) {
 }
 
 /// The metrics of all shards in Prometheus format, followed by those of topics, groups and clients.
-async fn metrics(shard: &Rc<Shard>) -> String {
+async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
     let mut snapshots = Vec::new();
     for id in shard.mesh.shards() {
         let snapshot = if id == shard.id {
@@ -188,13 +194,18 @@ async fn metrics(shard: &Rc<Shard>) -> String {
         };
         snapshots.extend(snapshot);
     }
-    // This takes a millisecond or two for each shard. If the pool is stuck on the disk, the metrics are needed all the more.
+    if scope == Scope::Node && snapshots.len() < shard.count.into() {
+        // A partial sum would look like a counter reset.
+        snapshots.clear();
+    }
+    // This takes a millisecond or two for each shard.
     let snapshots = Arc::new(snapshots);
-    let render = move || render_prometheus(&snapshots, &ProcessFacts::read());
-    let mut text = within_seconds(1, blocking::compute(render.clone())).await.unwrap_or_else(render);
+    let mut text = blocking::compute_soon(move || render(&snapshots, &ProcessFacts::read(), scope)).await;
     OPEN_PORTS.append_head(&mut text);
     text += &format!("{} {}\n", OPEN_PORTS.name, shard.config.open_ports().len());
-    shard.net.certificates().append_metrics(&mut text);
+    let mut certificates = String::new();
+    shard.net.certificates().append_metrics(&mut certificates);
+    text += &seconds::with_twins(&certificates, scope == Scope::Shards);
     let ((), found) = futures_lite::future::zip(topics::append(&mut text, shard), judged(shard, |health| health.state())).await;
     CLUSTER_HEALTH.append_head(&mut text);
     for state in Health::STATES {
@@ -202,6 +213,15 @@ async fn metrics(shard: &Rc<Shard>) -> String {
     }
     crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000);
     text
+}
+
+/// What only the running broker can add to a debug bundle.
+pub(super) async fn inspect(shard: Rc<Shard>) -> Files {
+    Files::from([
+        ("metrics.txt".into(), metrics(&shard, Scope::Shards).await),
+        (super::bundle::SETTINGS.into(), print::toml(&shard.config)),
+        ("broker.log".into(), super::logging::recent()),
+    ])
 }
 
 /// Checks that the disk answers, and every shard within two seconds. Before the mesh is connected, a running shard 0 is enough.
@@ -233,6 +253,7 @@ const TEXT_METRICS: &str = crate::metrics::render::CONTENT_TYPE;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Path {
     Metrics,
+    NodeMetrics,
     Health,
     Ready,
     ClusterHealth,
@@ -266,6 +287,7 @@ fn parse(head: &[u8]) -> Option<Request> {
     };
     let path = match target.split(|b| *b == b'?').next().unwrap_or_default() {
         b"/metrics" => Path::Metrics,
+        b"/metrics/node" => Path::NodeMetrics,
         b"/health" => Path::Health,
         b"/ready" => Path::Ready,
         b"/cluster/health" => Path::ClusterHealth,

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{Config, ConfigError, Environment, print};
+use crate::start::bundle::Bundle;
 use crate::start::log_tool::LogCommand;
 use crate::start::preflight::trial;
 use crate::start::recover::RecoverCommand;
@@ -27,6 +28,8 @@ pub enum Command {
     Serve(Box<Config>),
     /// Inspect a stopped broker's data directory.
     Log(LogCommand),
+    /// Write a debug bundle.
+    Bundle(Box<Bundle>),
     /// Make a stopped node the only voter of its cluster.
     Recover(RecoverCommand),
     /// Run a command against a cluster.
@@ -84,6 +87,9 @@ where
     match arguments.action {
         Action::Serve(options) => Ok(Command::Serve(Box::new(options.load()?))),
         Action::Log { command } => Ok(Command::Log(command)),
+        Action::Debug { command: DebugCommand::Bundle { output, log, options } } => {
+            Ok(Command::Bundle(Box::new(options.bundle(output, log))))
+        }
         Action::Tool(command) => Ok(Command::Tool(Box::new(command))),
         Action::Completions { shell } => Ok(Command::Print(completions::completions(shell))),
         Action::Man { folder } => completions::man(command(), folder.as_deref()).map(Command::Print).map_err(CliError::Man),
@@ -168,6 +174,11 @@ enum Action {
         #[command(subcommand)]
         command: LogCommand,
     },
+    /// Collect what a report of a problem needs.
+    Debug {
+        #[command(subcommand)]
+        command: DebugCommand,
+    },
     #[command(flatten)]
     Tool(ToolCommand),
     /// Print shell completions: `source <(coreline completions bash)`.
@@ -205,7 +216,26 @@ enum Action {
     },
 }
 
-#[derive(Args, Debug)]
+#[derive(Subcommand, Debug)]
+enum DebugCommand {
+    /// Write settings, health, latency, metrics, recent log and the host check of a node on this host into an archive, without secrets or
+    /// records. The node may be down.
+    Bundle {
+        /// The archive, which must not exist [default: coreline-bundle-TIME.tar.gz].
+        #[arg(short, long, value_name = "FILE")]
+        output: Option<PathBuf>,
+        /// A file with the broker's standard error [default: the service's journal].
+        #[arg(long, value_name = "FILE")]
+        log: Option<PathBuf>,
+        #[command(flatten, next_help_heading = "The node, as for `serve` [default: ./coreline-data, else the installed service]")]
+        options: Box<Options>,
+    },
+}
+
+/// The configuration file of the package's service.
+const SERVICE_CONFIG: &str = "/etc/coreline/coreline.toml";
+
+#[derive(Args, Clone, Debug)]
 struct Options {
     /// Configuration file with Kafka's setting names: TOML, or a Kafka server.properties.
     #[arg(long, value_name = "FILE")]
@@ -243,6 +273,16 @@ struct Options {
 }
 
 impl Options {
+    /// An invalid configuration is a reason for a bundle, not against it.
+    fn bundle(mut self, output: Option<PathBuf>, log: Option<PathBuf>) -> Bundle {
+        if self.config.is_none() && self.data_dir.is_none() && !self.clone().load().is_ok_and(|config| config.data_dir().exists()) {
+            self.config = Some(PathBuf::from(SERVICE_CONFIG)).filter(|path| path.exists());
+        }
+        let named = self.data_dir.clone().map(PathBuf::from);
+        let config = self.load().map_err(|error| CliError::Config(error).to_string());
+        Bundle { data_dir: config.as_ref().ok().map(Config::data_dir).or(named), config, log, output }
+    }
+
     fn load(self) -> Result<Config, ConfigError> {
         let given = [
             ("--data-dir", "log.dirs", self.data_dir),

@@ -172,6 +172,8 @@ impl<D: Disk> Core<D> {
             telemetry,
             logins: Logins::new(Arc::clone(&process.providers)),
             telemetry_version: Cell::new(0),
+            sampling: Default::default(),
+            inspector: OnceCell::new(),
             mesh,
             pulse,
             config: live,

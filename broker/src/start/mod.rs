@@ -3,6 +3,7 @@
 
 mod addresses;
 pub mod admin;
+pub mod bundle;
 pub mod cleaner;
 pub mod cli;
 pub mod config_stored;

@@ -424,7 +424,9 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
 
     let mut accepting =
         accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
+    accepting.push(task_queue::spawn(Queue::Background, "latency_samples", crate::shard::latency::take_samples(Rc::clone(&shard))));
     if let Some(socket) = operator {
+        shard.inspector.get_or_init(|| |shard| Box::pin(admin::inspect(shard)));
         accepting.push(operator::start(&shard, &net, socket).map_err(|error| failed("operator socket", &error))?);
     }
     accepting.extend(shard.quorum.is_some().then(|| task_queue::spawn(Queue::Background, "admin", report_catching_up(Rc::clone(&shard)))));

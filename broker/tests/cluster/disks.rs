@@ -36,7 +36,7 @@ fn unmount(cluster: &mut Cluster, node: usize) {
 }
 
 /// Gives each of three nodes a small file system. Only this thread and its processes see them, and they end with it.
-fn make_disks(cluster: &Cluster) -> Result<(), String> {
+pub(crate) fn make_disks(cluster: &Cluster) -> Result<(), String> {
     unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("unshare: {error}"))?;
     run(Command::new("mount").args(["--make-rprivate", "/"]))?;
     (0..3).try_for_each(|node| {

@@ -5,6 +5,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test process has no shards: it sleeps while it waits for its brokers")]
 
 mod admin;
+mod bundle;
 mod damage;
 mod differential;
 mod figures;

@@ -4,6 +4,7 @@
 
 mod allocations;
 mod contention;
+mod latency;
 mod quotas;
 mod storm;
 

@@ -37,7 +37,7 @@ pub use glommio::allocate_dma_buffer;
 pub use glommio::io::DmaBuffer;
 pub use pollable::PollableFd;
 pub use pool::{Pool, spawn_blocking};
-pub use reactor::{around_submissions, turn};
+pub use reactor::{after_turns, around_submissions, turn};
 pub use socket::RingSocket;
 pub use task::{Detached, Task, TaskQueue, spawn};
 pub use timer::{Timer, sleep};

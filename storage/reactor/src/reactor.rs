@@ -48,6 +48,7 @@ pub(crate) struct Reactor {
     spin: Duration,
     busy_max: Duration,
     around_submissions: Cell<fn(&mut dyn FnMut())>,
+    after_turns: Cell<fn(Instant, Instant)>,
     closing: Cell<bool>,
     panic: RefCell<Option<Box<dyn Any + Send>>>,
 }
@@ -69,6 +70,11 @@ pub async fn turn() {
 /// The kernel may hold the thread while it takes operations on files. This executor submits them inside `around`, which can time that.
 pub fn around_submissions(around: fn(&mut dyn FnMut())) {
     Reactor::current().around_submissions.set(around);
+}
+
+/// This executor calls `after` with the start and the end of each of its turns. Between two turns it runs tasks and notices no event.
+pub fn after_turns(after: fn(Instant, Instant)) {
+    Reactor::current().after_turns.set(after);
 }
 
 /// Makes glommio choose a queue anew after the current poll.
@@ -97,6 +103,7 @@ impl Reactor {
             spin: settings.spin,
             busy_max: settings.busy_max,
             around_submissions: Cell::new(|submit| submit()),
+            after_turns: Cell::new(|_, _| ()),
             closing: Cell::new(false),
             panic: RefCell::new(None),
         });
@@ -118,7 +125,7 @@ impl Reactor {
         let spin_until = now + self.spin;
         while self.ready.is_empty() {
             let may_sleep = now >= spin_until && self.yielded.borrow().is_empty();
-            self.turn(if may_sleep { self.timers.wait_from(now) } else { Wait::No });
+            self.turn(now, if may_sleep { self.timers.wait_from(now) } else { Wait::No });
             now = self.last_turn.get();
         }
     }
@@ -127,12 +134,12 @@ impl Reactor {
     pub(crate) fn turn_if_overdue(&self) {
         self.polls_since_look.set((self.polls_since_look.get() + 1) % POLLS_PER_LOOK);
         if self.polls_since_look.get() == 0 && self.last_turn.get().elapsed() >= self.busy_max && !self.is_closing() {
-            self.turn(Wait::No);
+            self.turn(Instant::now(), Wait::No);
             leave_queue();
         }
     }
 
-    fn turn(&self, wait: Wait) {
+    fn turn(&self, began: Instant, wait: Wait) {
         let mut entered = false;
         if self.ring.borrow().has_file_operations() {
             self.around_submissions.get()(&mut || self.ring.borrow_mut().enter(Wait::No));
@@ -149,6 +156,7 @@ impl Reactor {
         }
         let now = Instant::now();
         self.last_turn.set(now);
+        self.after_turns.get()(began, now);
         self.polls_since_look.set(0);
         self.turns.set(self.turns.get() + 1);
         self.take_completions();

@@ -482,6 +482,8 @@ settings! {
         /// Pairs of group and topic whose lag is in /metrics: those with the largest lag. The number of others is reported. 0 disables
         /// them.
         metrics_group_lags_max: i32 = "metrics.group.lags.max" => Spec::new("1000").range(0, 100_000);
+        /// Partitions of groups whose lag is in /metrics: the largest lags. 0, here or in `metrics.group.lags.max`, disables them.
+        metrics_partition_lags_max: i32 = "metrics.partition.lags.max" => Spec::new("1000").range(0, 100_000);
         /// Format of the log: text (`human`) or JSON (`json`).
         log_format: String = "log.format" => Spec::new("human").one_of(&["human", "json"]);
         /// Lowest severity that is logged.

@@ -223,7 +223,7 @@ impl Config {
     }
 
     /// The same with the name of each setting, followed by the settings of single listeners.
-    fn named_entries(&self) -> impl Iterator<Item = (String, &'static Key, &Entry)> {
+    pub fn named_entries(&self) -> impl Iterator<Item = (String, &'static Key, &Entry)> {
         let own = self.listener_entries.iter().map(|own| (own.name(), own.key(), &own.entry));
         self.entries().map(|(key, entry)| (key.name.to_owned(), key, entry)).chain(own)
     }

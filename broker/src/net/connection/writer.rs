@@ -10,7 +10,8 @@ use super::{Closing, Connection};
 use crate::metrics::{Counter, ShardMetrics};
 use crate::net::send;
 use crate::request::Chunk;
-use crate::stage::{Stage, StageStamps};
+use crate::runtime::busy;
+use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
 use crate::time::{self, monotonic_us};
 
 /// Runs until sending fails or the task is cancelled.
@@ -22,12 +23,19 @@ pub(super) async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetr
             let pipeline = &connection.pipeline;
             connection.writer.wait_until(|| pipeline.borrow().front_is_done()).await;
         }
+        let (resumed_us, mut waits) = (busy::resumed_us(), send::Waits::default());
         while let Some(outgoing) = { connection.pipeline.borrow_mut().take_ready() } {
             parts.push_back(Chunk::Bytes(outgoing.head));
             parts.extend(outgoing.chunks);
-            answered.extend(outgoing.request);
+            if let Some((api, mut stamps)) = outgoing.request {
+                if resumed_us >= stamps.last_us() + LONG_WAIT_US {
+                    busy::mark(&mut stamps, Stage::OrderWait, resumed_us);
+                }
+                connection.watch_reader(api, &stamps, outgoing.bytes);
+                answered.push((api, stamps));
+            }
         }
-        let sent = send::send_all(&connection.transport, &mut parts, |bytes| {
+        let sent = send::send_timed(&connection.transport, &mut parts, &mut waits, |bytes| {
             metrics.add(Counter::BytesSent, bytes as u64);
             connection.pipeline.borrow_mut().sent(bytes);
             connection.progress.active_at.set(time::now());
@@ -36,8 +44,11 @@ pub(super) async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetr
         .await;
         let now_us = monotonic_us();
         for (api, mut stamps) in answered.drain(..) {
-            stamps.mark(Stage::Send, now_us);
+            stamps.spend(Stage::ReaderWait, waits.reader_us, now_us);
+            stamps.spend(Stage::DiskRead, waits.disk_us, now_us);
+            busy::mark(&mut stamps, Stage::Send, now_us);
             metrics.request(api, &stamps);
+            metrics.sample(api, &stamps, || connection.sender());
         }
         // A request without a response frees its slot too.
         connection.room.wake();

@@ -12,7 +12,7 @@ use coreline_wire::ids::BrokerId;
 use crate::coordinator::record::OffsetValue;
 use crate::metadata::MetadataImage;
 use crate::metrics::registry::{TOPIC_PARTITIONS, TOPICS_LEFT_OUT};
-use crate::metrics::topics::{FAMILIES, Lag, Topics, append_family, append_lags, append_number, largest, shown};
+use crate::metrics::topics::{FAMILIES, Lag, Topics, append_family, append_lags, append_number, append_partition_lags, largest, shown};
 use crate::runtime::yield_budget::Pace;
 use crate::shard::{Shard, topics};
 
@@ -21,6 +21,7 @@ use crate::shard::{Shard, topics};
 pub(super) async fn append(text: &mut String, shard: &Rc<Shard>) {
     let most = |setting: i32| usize::try_from(setting).unwrap_or(0);
     let (topics_max, lags_max) = (most(shard.config.metrics_topics_max), most(shard.config.metrics_group_lags_max));
+    let partition_lags_max = if lags_max == 0 { 0 } else { most(shard.config.metrics_partition_lags_max) };
     if topics_max == 0 && lags_max == 0 {
         return;
     }
@@ -51,9 +52,13 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>) {
                 pace.steps(1 + share.ends.len() / 16).await;
             }
         }
-        let (lags, left_out) =
-            lags(shard, &topics, &|name| image.topic_by_name(name).map(|topic| (topic.id, topic.partitions.len() as i32)), lags_max).await;
-        append_lags(text, &lags, left_out);
+        let id_of = |name: &str| image.topic_by_name(name).map(|topic| (topic.id, topic.partitions.len() as i32));
+        let (by_topic, left_out) = lags(shard, &topics, &id_of, lags_max, false).await;
+        append_lags(text, &by_topic, left_out);
+        if partition_lags_max > 0 {
+            let (by_partition, left_out) = lags(shard, &topics, &id_of, partition_lags_max, true).await;
+            append_partition_lags(text, &by_partition, left_out);
+        }
     }
 }
 
@@ -66,8 +71,8 @@ fn reporter(image: &MetadataImage, topic: &str) -> Option<BrokerId> {
 const OFFSETS_PER_TURN: usize = 256;
 
 /// The `most` largest lags, sorted, and how many were left out.
-async fn lags(shard: &Shard, topics: &Topics, id_of: IdOf<'_>, most: usize) -> (Vec<Lag>, usize) {
-    let mut behind = Behind { topics, id_of, most, found: Vec::new(), left_out: 0 };
+async fn lags(shard: &Shard, topics: &Topics, id_of: IdOf<'_>, most: usize, by_partition: bool) -> (Vec<Lag>, usize) {
+    let mut behind = Behind { topics, id_of, most, by_partition, found: Vec::new(), left_out: 0 };
     let mut pace = Pace::new();
     let groups = shard.coordinator.as_ref();
     for slot in 0..groups.map_or(0, |groups| groups.inspect(|machine| machine.images().count())) {
@@ -99,6 +104,7 @@ struct Behind<'a> {
     topics: &'a Topics,
     id_of: IdOf<'a>,
     most: usize,
+    by_partition: bool,
     found: Vec<Lag>,
     left_out: usize,
 }
@@ -110,12 +116,7 @@ impl Behind<'_> {
         for (group, topics) in all.range::<str, _>((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)) {
             for (topic, partitions) in topics {
                 seen += 1 + partitions.len();
-                if let Some(records) = self.lag(topic, partitions) {
-                    self.found.push(Lag { group: visible::label(group), topic: topic.clone(), records });
-                }
-            }
-            if self.found.len() >= 2 * self.most.max(OFFSETS_PER_TURN) {
-                self.keep();
+                self.one_topic(group, topic, partitions);
             }
             if seen >= OFFSETS_PER_TURN {
                 return (seen, Some(group.clone()));
@@ -124,16 +125,29 @@ impl Behind<'_> {
         (seen, None)
     }
 
-    /// The lag over all existing partitions; `None` if the group has no committed offset in any of them. If the end of one is not known,
-    /// the lag is left out, because a part of it would look like progress.
-    fn lag(&mut self, topic: &str, partitions: &BTreeMap<i32, OffsetValue>) -> Option<u64> {
-        let (id, count) = (self.id_of)(topic)?;
+    /// Notes the lags of existing partitions with a committed offset, or their sum. If the end of one is not known, the sum is left out,
+    /// because a part of it would look like progress.
+    fn one_topic(&mut self, group: &str, topic: &str, partitions: &BTreeMap<i32, OffsetValue>) {
+        let Some((id, count)) = (self.id_of)(topic) else { return };
         let figures = self.topics.get(&id);
         // Offsets of a deleted topic with the same name do not apply.
         let known = partitions.range(0..count).filter(|(_, value)| value.topic_id == id || value.topic_id == TopicId::ZERO);
-        let sum = known.map(|(partition, value)| figures?.lag(*partition, value.offset)).reduce(|sum, lag| Some(sum? + lag?))?;
-        self.left_out += usize::from(sum.is_none());
-        sum
+        let lags = known.map(|(partition, value)| (*partition, figures.and_then(|figures| figures.lag(*partition, value.offset))));
+        if self.by_partition {
+            lags.for_each(|(partition, lag)| self.note(group, topic, Some(partition), lag));
+        } else if let Some(sum) = lags.map(|(_, lag)| lag).reduce(|sum, lag| Some(sum? + lag?)) {
+            self.note(group, topic, None, sum);
+        }
+    }
+
+    fn note(&mut self, group: &str, topic: &str, partition: Option<i32>, lag: Option<u64>) {
+        match lag {
+            Some(records) => self.found.push(Lag { group: visible::label(group), topic: topic.to_owned(), partition, records }),
+            None => self.left_out += 1,
+        }
+        if self.found.len() >= 2 * self.most.max(OFFSETS_PER_TURN) {
+            self.keep();
+        }
     }
 
     fn keep(&mut self) {
@@ -145,7 +159,7 @@ impl Behind<'_> {
         self.keep();
         self.found.sort_unstable();
         // Long group ids may be equal after truncation, and a scraper rejects duplicate labels.
-        self.found.dedup_by(|b, a| (&a.group, &a.topic) == (&b.group, &b.topic));
+        self.found.dedup_by(|b, a| (&a.group, &a.topic, a.partition) == (&b.group, &b.topic, b.partition));
         (self.found, self.left_out)
     }
 }
@@ -175,8 +189,14 @@ mod tests {
         let id = TopicId([7; 16]);
         let mut topics = Topics::new();
         topics.entry(id).or_default().add(&TopicShare { topic: id, ends: vec![(0, Offset::new(10_000))], ..TopicShare::default() });
-        let mut behind =
-            Behind { topics: &topics, id_of: &|name| (name == "t").then_some((id, 1)), most: 3, found: Vec::new(), left_out: 0 };
+        let mut behind = Behind {
+            topics: &topics,
+            id_of: &|name| (name == "t").then_some((id, 1)),
+            most: 3,
+            by_partition: false,
+            found: Vec::new(),
+            left_out: 0,
+        };
         let (mut last, mut turns, mut most) = (None, 0, 0);
         loop {
             let (seen, more) = behind.some_groups(&all, last.as_deref());

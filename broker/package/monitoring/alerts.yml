@@ -1,0 +1,151 @@
+# Alert rules for Prometheus. They take one job for one cluster, which scrapes /metrics/node or /metrics of every node.
+# Adapt the thresholds for latency, lag and open transactions to your applications.
+groups:
+  - name: coreline
+    rules:
+      - alert: CorelineNodeDown
+        expr: up == 0 and on (job, instance) (up{job="coreline"} or last_over_time(coreline_build_info[1d]))
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "Node {{ $labels.instance }} does not answer."
+          description: "Run `coreline debug bundle` on its host and read the log."
+      - alert: CorelineClusterNotHealthy
+        expr: min by (job) (coreline_cluster_health{state="healthy"}) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster is not healthy."
+          description: "Run `coreline cluster health`."
+      - alert: CorelinePartitionsOffline
+        expr: max by (job) (coreline_leaderless_partitions) > 0
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanize }} partitions have no leader."
+          description: "Run `coreline cluster health`."
+      - alert: CorelineUnderMinIsr
+        expr: sum by (job) (coreline_under_min_isr_partitions) > 0
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanize }} partitions refuse acks=all."
+          description: "Run `coreline cluster health`."
+      - alert: CorelineUnderReplicated
+        expr: sum by (job) (coreline_under_replicated_partitions) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanize }} partitions lack a replica; one more failure may stop writes."
+          description: "Run `coreline cluster health`."
+      - alert: CorelineFollowerFallsBehind
+        expr: max by (job, instance) (coreline_replica_lag_max_records > 10000 and deriv(coreline_replica_lag_max_records[5m]) > 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A follower of {{ $labels.instance }} is {{ $value | humanize }} records behind."
+          description: "Check the followers' disks and the network."
+      - alert: CorelineNoController
+        expr: coreline_quorum_has_leader == 0
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: "The quorum has no majority, or {{ $labels.instance }} is isolated."
+          description: "Run `coreline cluster quorum`."
+      - alert: CorelineStaleMetadata
+        expr: coreline_quorum_lag_entries > 100
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.instance }} has stale metadata."
+          description: "Run `coreline cluster quorum`."
+      - alert: CorelineFrequentElections
+        expr: max by (job) (increase(coreline_quorum_elections_total[10m])) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "The controller changes often."
+          description: "Check the voters' disks and the network."
+      - alert: CorelineDiskFull
+        expr: max by (job, instance) (coreline_disk_space_low) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Node {{ $labels.instance }} refuses produce requests for lack of space."
+          description: "Lower the retention of topics, or add space."
+      - alert: CorelineDiskFillsUp
+        expr: min by (job, instance) (predict_linear(coreline_disk_free_bytes[1h], 4 * 3600)) < 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within four hours."
+          description: "Run `coreline cluster logdirs`."
+      - alert: CorelinePartitionsFenced
+        expr: sum by (job, instance) (coreline_fenced_partitions) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanize }} replicas on {{ $labels.instance }} have unusable files."
+          description: "Run `coreline cluster health`."
+      - alert: CorelineReplicaErrors
+        expr: sum by (job, instance) (increase(coreline_replica_errors_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot read or write a log."
+          description: "Read the node's log."
+      - alert: CorelineSlowProduce
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(coreline_request_seconds_bucket{api="Produce"}[5m]))) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The p99 of Produce on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          description: "Run `coreline cluster latency`."
+      - alert: CorelineConsumerFallsBehind
+        expr: kafka_consumergroup_lag > 10000 and deriv(kafka_consumergroup_lag[10m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} is {{ $value | humanize }} records behind in {{ $labels.topic }}."
+          description: "Run `coreline group describe`."
+      - alert: CorelineLongTransaction
+        expr: max by (job, instance) (coreline_oldest_open_transaction_seconds) > 60
+        labels: { severity: warning }
+        annotations:
+          summary: "An open transaction holds up consumers of {{ $labels.instance }}."
+          description: "Run `coreline transaction list`."
+      - alert: CorelineMarkersStuck
+        expr: sum by (job, instance) (coreline_transaction_markers_waiting) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A partition accepts no transaction markers."
+          description: "Read the log of {{ $labels.instance }}."
+      - alert: CorelineTransactionsTimeOut
+        expr: sum by (job) (increase(coreline_transactions_timed_out_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Producers die or stall inside transactions."
+          description: "Run `coreline transaction list`."
+      - alert: CorelineTransactionsLost
+        expr: sum by (job, instance) (increase(coreline_hanging_transactions_aborted_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A coordinator has lost transactions."
+          description: "Read the log of {{ $labels.instance }}."
+      - alert: CorelineCertificateExpires
+        expr: coreline_tls_certificate_left_seconds < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
+          description: "Replace its files."
+      - alert: CorelineCertificateRefused
+        expr: coreline_tls_certificate_refused > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot use a renewed certificate."
+          description: "Read the node's log."
+      - alert: CorelineOpenListener
+        expr: coreline_open_listeners > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A port of {{ $labels.instance }} has no authentication."
+          description: "Run `coreline cluster health`."

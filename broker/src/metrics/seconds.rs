@@ -1,0 +1,45 @@
+//! Twins in seconds of the metrics that were released in other units. Prometheus' tools expect base units.
+
+use std::fmt::Write;
+
+use super::registry::{CERTIFICATE_DAYS, Counter, Gauge, MetricSpec};
+
+/// Each released metric with the name of its twin, and its units per second.
+fn twins() -> [(MetricSpec, &'static str, f64); 8] {
+    [
+        (Counter::ThrottleTime.spec(), "coreline_throttle_seconds_total", 1e3),
+        (Gauge::OldestTransaction.spec(), "coreline_oldest_open_transaction_seconds", 1e3),
+        (Gauge::LongestTurn.spec(), "coreline_longest_turn_seconds", 1e6),
+        (Gauge::ReplicatedCostP50.spec(), "coreline_class_replicated_p50_seconds", 1e9),
+        (Gauge::ReplicatedCostP99.spec(), "coreline_class_replicated_p99_seconds", 1e9),
+        (Gauge::DurableCostP50.spec(), "coreline_class_durable_p50_seconds", 1e9),
+        (Gauge::DurableCostP99.spec(), "coreline_class_durable_p99_seconds", 1e9),
+        (CERTIFICATE_DAYS, "coreline_tls_certificate_left_seconds", 1.0 / 86_400.0),
+    ]
+}
+
+/// The declarations of the twins.
+pub(super) fn declared() -> [MetricSpec; 8] {
+    twins().map(|(released, name, _)| MetricSpec { name, ..released })
+}
+
+/// Metrics in the text format, followed by their twins.
+pub fn with_twins(text: &str, keeps_released: bool) -> String {
+    let (twins, mut kept, mut added) = (twins(), String::with_capacity(text.len()), String::new());
+    let mut twin = None;
+    for line in text.split_inclusive('\n') {
+        if let Some((name, _)) = line.strip_prefix("# HELP ").and_then(|rest| rest.split_once(' ')) {
+            twin = twins.iter().find(|(released, ..)| released.name == name);
+            twin.inspect(|(released, name, _)| MetricSpec { name, ..*released }.append_head(&mut added));
+        } else if let Some((released, name, per_second)) = twin
+            && let Some((labels, value)) = line.strip_prefix(released.name).and_then(|rest| rest.trim_end().rsplit_once(' '))
+            && let Ok(value) = value.parse::<f64>()
+        {
+            let _ = writeln!(added, "{name}{labels} {}", value / per_second);
+        }
+        if keeps_released || twin.is_none() {
+            kept += line;
+        }
+    }
+    kept + &added
+}

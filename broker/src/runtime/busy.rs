@@ -1,0 +1,146 @@
+//! The times in which this thread's shard could notice no event, so that a request's wait is not blamed on the disk or a follower.
+//!
+//! A hold is a long run of tasks between two turns of the reactor, or a long wait for the CPU. Nobody knows when an event happened during a
+//! hold, so `shard_wait` is an estimate: a wait passes the shard a few times, and the last few holds within it count. Without holds, as in
+//! a simulation, that stage stays empty.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use super::stall;
+use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
+use crate::time::{monotonic_us, monotonic_us_at};
+
+/// The shortest hold.
+pub(super) const HOLD_MIN: Duration = Duration::from_micros(LONG_WAIT_US);
+/// An append passes its shard to submit and to complete its frame, and as often for the frame before.
+const HOLDS_KEPT: usize = 4;
+/// After a longer turn the reactor has slept, so nothing had arrived during the hold before it.
+const SLEEPLESS_US: u64 = 300;
+
+thread_local! {
+    static LAST_TURN: Cell<Option<Instant>> = const { Cell::new(None) };
+    static HOLDS: Cell<Holds> = const { Cell::new(Holds::NONE) };
+    static WORKED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static WITHOUT_CPU: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Notes a turn of the reactor.
+pub(super) fn turned(began: Instant, ended: Instant) {
+    let Some(before) = LAST_TURN.replace(Some(ended)) else { return };
+    let worked = began.saturating_duration_since(before);
+    WORKED.set(WORKED.get() + worked);
+    if worked >= HOLD_MIN {
+        HOLDS.set(HOLDS.get().and(monotonic_us_at(before), monotonic_us_at(began)));
+    }
+}
+
+/// Notes a wait for the CPU, with its end if that is known.
+pub(super) fn waited_for_cpu(time: Duration, ended: Option<Instant>) {
+    WITHOUT_CPU.set(WITHOUT_CPU.get() + time);
+    if let Some(ended_us) = ended.filter(|_| time >= HOLD_MIN).map(monotonic_us_at) {
+        HOLDS.set(HOLDS.get().and(ended_us.saturating_sub(time.as_micros() as u64), ended_us));
+    }
+}
+
+/// How long the shard has had tasks to run, and how long it has waited for its CPU.
+pub fn totals() -> (Duration, Duration) {
+    (WORKED.get(), WITHOUT_CPU.get())
+}
+
+/// When the running task was last resumed. On a shard this reads no clock.
+pub fn resumed_us() -> u64 {
+    stall::turn_began().map_or_else(monotonic_us, monotonic_us_at)
+}
+
+/// How long the running task has waited since `from_us`, without the holds.
+pub fn waited_us(from_us: u64) -> u64 {
+    let to_us = resumed_us();
+    to_us.saturating_sub(from_us) - held_us(from_us, to_us)
+}
+
+/// Runs a future and adds its [`waited_us`] to a sum. It is made here, because one that is passed in would take its memory twice.
+pub async fn timed<F: Future>(sum_us: &mut u64, future: impl FnOnce() -> F) -> F::Output {
+    let from_us = resumed_us();
+    let output = future().await;
+    *sum_us += waited_us(from_us);
+    output
+}
+
+/// Ends a stage that may have waited; the holds in it count as `shard_wait`.
+pub fn mark(stamps: &mut StageStamps, stage: Stage, now_us: u64) {
+    mark_holds(stamps, now_us);
+    stamps.mark(stage, now_us);
+}
+
+/// Charges only the holds since the last mark.
+pub fn mark_holds(stamps: &mut StageStamps, now_us: u64) {
+    stamps.spend(Stage::ShardWait, held_us(stamps.last_us(), now_us), now_us);
+}
+
+/// How long bytes that are received now have probably lain in their socket, which was last read at `read_us`.
+pub fn unnoticed_us(read_us: u64, now_us: u64) -> u64 {
+    let Some(turn_us) = LAST_TURN.get().filter(|_| now_us >= read_us + LONG_WAIT_US).map(monotonic_us_at) else { return 0 };
+    held_us(HOLDS.get().arrival_us(turn_us).max(read_us), now_us)
+}
+
+fn held_us(from_us: u64, to_us: u64) -> u64 {
+    let Some(turn) = LAST_TURN.get().filter(|_| to_us >= from_us + LONG_WAIT_US) else { return 0 };
+    // The tasks that have run since the last turn hold it too, but not the running one: its work has a stage of its own.
+    let resumed_us = resumed_us();
+    HOLDS.get().and(monotonic_us_at(turn), resumed_us).within(from_us, to_us.min(resumed_us))
+}
+
+/// Start and end of the last holds, the newest first. They do not overlap.
+#[derive(Clone, Copy, Debug)]
+struct Holds([(u64, u64); HOLDS_KEPT]);
+
+impl Holds {
+    const NONE: Holds = Holds([(0, 0); HOLDS_KEPT]);
+
+    /// With one more, if that is long enough.
+    fn and(mut self, from_us: u64, to_us: u64) -> Holds {
+        let from_us = from_us.max(self.0[0].1);
+        if to_us >= from_us + LONG_WAIT_US {
+            self.0.rotate_right(1);
+            self.0[0] = (from_us, to_us);
+        }
+        self
+    }
+
+    fn within(&self, from_us: u64, to_us: u64) -> u64 {
+        self.0.iter().map(|(start, end)| to_us.min(*end).saturating_sub(from_us.max(*start))).sum()
+    }
+
+    /// The likely time of an event that the turn which ended at `turn_us` has found.
+    fn arrival_us(&self, turn_us: u64) -> u64 {
+        match self.0.into_iter().find(|(start, _)| *start < turn_us) {
+            // The event woke the thread, which then waited for its CPU.
+            Some((start, end)) if end >= turn_us => start,
+            Some((start, end)) if end + SLEEPLESS_US >= turn_us => start.midpoint(end),
+            _ => turn_us,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_wait_on_a_busy_shard_keeps_its_cause() {
+        let holds = (0..1_000).fold(Holds::NONE, |holds, ms| holds.and(ms * 1_000, (ms + 1) * 1_000));
+        assert_eq!((holds.within(0, 1_000_000), holds.within(997_500, 1_000_000)), (4_000, 2_500));
+    }
+
+    #[test]
+    fn short_holds_and_overlaps_do_not_count() {
+        assert_eq!(Holds::NONE.and(0, 499).and(1_000, 3_000).and(2_000, 4_000).within(0, 9_000), 3_000);
+    }
+
+    #[test]
+    fn an_event_has_waited_only_if_the_reactor_did_not_sleep_after_the_hold() {
+        let holds = Holds::NONE.and(1_000, 5_000);
+        assert_eq!([4_990, 5_020, 9_000].map(|turn_us| holds.arrival_us(turn_us)), [1_000, 3_000, 9_000]);
+    }
+}

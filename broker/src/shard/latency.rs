@@ -1,0 +1,97 @@
+//! Takes each shard's samples of latency to the node's history on the metadata shard, and gathers them for a client.
+//!
+//! An interval begins with a request, so an idle shard has no timer and sends nothing.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use coreline_cli::latency::{INTERVAL_MS, NodeSamples, Window};
+use futures_util::future::join_all;
+
+use super::{Shard, ShardReply, ShardRequest};
+use crate::metrics::history::{History, Load, Part, interval_of};
+use crate::runtime::{ShardId, blocking, busy, clock};
+use crate::time;
+
+/// Time for the answer of a shard.
+const SHARD_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// A shard's state of sampling.
+#[derive(Debug, Default)]
+pub struct Sampling {
+    started_ms: Cell<i64>,
+    open: Cell<Option<OpenInterval>>,
+    /// The part that is on its way to the history.
+    sent: RefCell<Option<Arc<Part>>>,
+    /// Empty except on the metadata shard.
+    pub(super) history: RefCell<History>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct OpenInterval {
+    number: u64,
+    at_ms: i64,
+    began: Instant,
+    /// [`busy::totals`] at that time.
+    totals: (Duration, Duration),
+}
+
+/// Runs on every shard until it is cancelled.
+pub async fn take_samples(shard: Rc<Shard>) {
+    let sampling = &shard.sampling;
+    sampling.started_ms.set(time::now_ms());
+    for number in 1.. {
+        poll_fn(|cx| shard.metrics.recorder().poll_in_use(cx)).await;
+        let now_ms = time::now_ms();
+        let open = OpenInterval { number, at_ms: interval_of(now_ms), began: time::now(), totals: busy::totals() };
+        sampling.open.set(Some(open));
+        clock::sleep(Duration::from_millis((open.at_ms + INTERVAL_MS - now_ms).unsigned_abs())).await;
+        let part = part(&shard, open);
+        shard.metrics.recorder().clear();
+        sampling.open.set(None);
+        sampling.sent.replace(Some(Arc::clone(&part)));
+        if shard.mesh.call(ShardId::METADATA, ShardRequest::KeepSample(part)).await.is_err() {
+            return;
+        }
+        sampling.sent.take();
+    }
+}
+
+/// The parts of this shard that the history may lack.
+pub(super) fn newest(shard: &Shard) -> Vec<Arc<Part>> {
+    shard.sampling.sent.borrow().iter().cloned().chain(shard.sampling.open.get().map(|open| part(shard, open))).collect()
+}
+
+fn part(shard: &Shard, open: OpenInterval) -> Arc<Part> {
+    let (image, (worked, without_cpu)) = (shard.image(), busy::totals());
+    let (mut sample, pauses) = shard.metrics.recorder().sample(open.at_ms, |id| image.topic(id).map(|topic| Arc::clone(&topic.name)));
+    sample.loads.push(Load {
+        shard: shard.id.0,
+        sampled: time::now() - open.began,
+        worked: worked - open.totals.0,
+        without_cpu: without_cpu - open.totals.1,
+        pauses,
+    });
+    Arc::new(Part { shard: shard.id.0, number: open.number, sample })
+}
+
+/// The node's samples up to this moment; `None` if the metadata shard does not respond.
+pub async fn of_node(shard: &Shard, window: Window) -> Option<NodeSamples> {
+    let ask = async |id, request| clock::within(SHARD_WITHIN, shard.mesh.call(id, request)).await?.ok();
+    let newest = join_all(shard.mesh.shards().map(|id| ask(id, ShardRequest::NewestSamples))).await;
+    let newest: Vec<_> =
+        newest.into_iter().map(|reply| if let ShardReply::NewestSamples(parts) = reply? { Some(parts) } else { None }).collect();
+    // After the shards, so that a part that is handed over meanwhile is in one of the two.
+    let ShardReply::History(mut history) = ask(ShardId::METADATA, ShardRequest::History).await? else { return None };
+    let (count, now_ms) = (shard.count, time::now_ms());
+    let sum = blocking::compute_soon(move || {
+        newest.iter().flatten().flatten().for_each(|part| history.add(part));
+        let mut sum = history.sum(window, count, now_ms);
+        sum.shards.iter_mut().zip(&newest).for_each(|(shard, parts)| shard.silent = parts.is_none());
+        sum
+    });
+    Some(NodeSamples { node: shard.node_id().get(), started_ms: shard.sampling.started_ms.get(), ..sum.await })
+}
