@@ -35,6 +35,7 @@ fn config(mode: SyncMode) -> JournalConfig {
         in_flight_max: 2,
         pending_bytes_max: 1 << 20,
         shared_memory_bytes: 0,
+        arena_bytes: 0,
         sync_mode: mode,
         poison: Poison::new(),
         claims: Claims::default(),

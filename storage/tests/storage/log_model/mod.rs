@@ -12,6 +12,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coreline_storage::config::Bypass;
 use coreline_storage::config::DurabilityClass;
 use coreline_storage::data_dir::{DataDir, JournalId};
 use coreline_storage::io::sim::{CrashMode, Rng, SimDisk};
@@ -123,6 +124,7 @@ impl World {
         let store_config = StoreConfig {
             journal_file_bytes: 1 << 20,
             journal_bytes_max: 3 << 20,
+            bypass: if seed % 3 == 2 { Bypass::From(2000) } else { Bypass::Auto },
             journal_sync_mode: if rng.below(2) == 0 { SyncMode::Dsync } else { SyncMode::Flush },
             tail_budget_bytes: [1 << 20, 4 << 20][rng.below(2) as usize],
             tail_chunk_bytes_max: [4 << 10, 32 << 10][rng.below(2) as usize],
