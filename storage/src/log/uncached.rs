@@ -64,7 +64,10 @@ pub(super) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, range
     let piece_at = |at: u32, end: u32| store.pieces.find(source, at).or_else(|| begin(store, log, &file, source, at..end));
     let (mut needed, mut at) = (Vec::new(), from);
     while at < to {
-        let piece = piece_at(at, to)?;
+        let Some(piece) = piece_at(at, to) else {
+            store.pieces.forget(log.tp);
+            return None;
+        };
         at = piece.range.end;
         needed.push(piece);
     }

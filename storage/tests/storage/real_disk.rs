@@ -282,16 +282,18 @@ fn a_copying_reader_gets_long_ranges_past_the_page_cache_while_there_is_memory()
         log.set_high_watermark(log.log_end_offset());
         let read = async |offset, most| log.read_for(Reader::Copying, request(offset, most)).await.unwrap();
         let (mut offset, mut at, mut unsent) = (Offset::ZERO, 0, Vec::new());
-        // Each takes 512 KiB, and answers may hold one and a half times the budget.
-        for _ in 0..3 {
+        let file = File::open(&path).unwrap();
+        loop {
             let plan = read(offset, 300_000).await;
+            if copied(&plan).is_none() {
+                break;
+            }
             assert!(copied(&plan).as_deref() == Some(&expected[at..at + plan.bytes]), "at {at}");
             (offset, at) = (plan.next_offset, at + plan.bytes);
             unsent.push(plan);
         }
-        let file = File::open(&path).unwrap();
         assert!(!page_cache::is_resident(file.as_fd(), 0, 4096));
-        assert!(copied(&read(offset, 300_000).await).is_none(), "there is no memory left");
+        assert!((850_000..=3 << 19).contains(&at), "answers hold up to one and a half times the budget, not {at}");
         drop(unsent);
         assert!(copied(&read(offset, 300_000).await).is_none(), "it is in the page cache now");
         assert!(copied(&read(Offset::new(1000), 200_000).await).is_none(), "the range is short");
