@@ -45,10 +45,18 @@ pub struct Recorder {
 
 #[derive(Debug, Default)]
 struct Slowest {
-    slots: [Option<(u16, StageStamps, Sender)>; SLOWEST_PER_INTERVAL],
+    slots: [Option<Slot>; SLOWEST_PER_INTERVAL],
     /// The time of the request in each slot.
     times_us: [u64; SLOWEST_PER_INTERVAL],
     quickest: usize,
+}
+
+#[derive(Debug)]
+struct Slot {
+    shard: u16,
+    stamps: StageStamps,
+    sender: Sender,
+    topic: Option<Arc<str>>,
 }
 
 impl Recorder {
@@ -70,7 +78,8 @@ impl Recorder {
 
         let Slowest { slots, times_us, quickest } = &mut self.slowest[api as usize];
         if stamps.active_us() > times_us[*quickest] {
-            (slots[*quickest], times_us[*quickest]) = (Some((shard, *stamps, sender())), stamps.active_us());
+            (slots[*quickest], times_us[*quickest]) =
+                (Some(Slot { shard, stamps: *stamps, sender: sender(), topic: None }), stamps.active_us());
             *quickest = (0..SLOWEST_PER_INTERVAL).min_by_key(|slot| times_us[*slot]).unwrap_or(0);
         }
     }
@@ -95,17 +104,24 @@ impl Recorder {
         if self.is_in_use { Poll::Ready(()) } else { Poll::Pending }
     }
 
+    /// Looks up the topics of the slowest requests that have no name yet.
+    pub fn name_topics(&mut self, name: impl Fn(TopicId) -> Option<Arc<str>>) {
+        for slot in self.slowest.iter_mut().flat_map(|slowest| &mut slowest.slots).flatten().filter(|slot| slot.topic.is_none()) {
+            slot.topic = slot.stamps.partition().and_then(|partition| name(partition.topic));
+        }
+    }
+
     /// The requests so far, and the pauses.
-    pub fn sample(&self, at_ms: i64, topic_name: impl Fn(TopicId) -> Option<Arc<str>>) -> (Sample, Vec<Pause>) {
+    pub fn sample(&self, at_ms: i64) -> (Sample, Vec<Pause>) {
         let (now_ms, now_us) = (time::now_ms(), time::monotonic_us());
         let short = |name: &str| name.chars().take(NAME_CHARS_MAX).collect::<String>();
         let slots = Api::ALL.into_iter().flat_map(|api| self.slowest[api as usize].slots.iter().flatten().map(move |slot| (api, slot)));
-        let slowest = slots.map(|(api, (shard, stamps, sender))| Slow {
+        let slowest = slots.map(|(api, Slot { shard, stamps, sender, topic })| Slow {
             api,
             at_ms: now_ms - (now_us.saturating_sub(stamps.last_us()) / 1000) as i64,
             shard: *shard,
             stamps: *stamps,
-            topic: stamps.partition().and_then(|partition| topic_name(partition.topic)),
+            topic: topic.clone(),
             client_id: sender.client_id.as_deref().map(short),
             user: short(sender.principal.name()),
             peer: sender.peer,
@@ -138,7 +154,7 @@ mod tests {
             let sender = || Sender { client_id: Some("ü".repeat(999).into()), principal: Principal::ANONYMOUS, peer: ([0; 4], 1).into() };
             recorder.count((us as u16 % 2, Api::Fetch, 3), &stamps, sender);
         }
-        let (sample, _) = recorder.sample(0, |_| None);
+        let (sample, _) = recorder.sample(0);
         let mut slowest: Vec<u64> = sample.slowest.iter().map(|slow| slow.stamps.active_us()).collect();
         slowest.sort_unstable();
         assert_eq!(slowest, Vec::from_iter(84..100));

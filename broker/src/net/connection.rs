@@ -492,7 +492,9 @@ impl Reader {
         if now_us >= self.frame_us + LONG_WAIT_US {
             busy::mark(stamps, Stage::OrderWait, self.held_until_us);
             busy::mark(stamps, Stage::Receive, self.received_us);
-            busy::mark(stamps, Stage::OrderWait, now_us);
+            busy::mark(stamps, Stage::OrderWait, busy::resumed_us());
+            // The rest was work for this connection, or a wait for the CPU.
+            stamps.mark(Stage::Decode, now_us);
         }
         stamps.mark(Stage::Receive, now_us);
     }

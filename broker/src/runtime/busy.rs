@@ -21,6 +21,8 @@ const SLEEPLESS_US: u64 = 300;
 thread_local! {
     static LAST_TURN: Cell<Option<Instant>> = const { Cell::new(None) };
     static HOLDS: Cell<Holds> = const { Cell::new(Holds::NONE) };
+    /// The last wait for the CPU since the last turn. Among tasks it is part of their hold; inside the next turn it is one of its own.
+    static PREEMPTED: Cell<Option<(u64, u64)>> = const { Cell::new(None) };
     static WORKED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     static WITHOUT_CPU: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
@@ -33,13 +35,20 @@ pub(super) fn turned(began: Instant, ended: Instant) {
     if worked >= HOLD_MIN {
         HOLDS.set(HOLDS.get().and(monotonic_us_at(before), monotonic_us_at(began)));
     }
+    if let Some((from_us, to_us)) = PREEMPTED.take() {
+        HOLDS.set(HOLDS.get().and(from_us, to_us));
+    }
 }
 
 /// Notes a wait for the CPU, with its end if that is known.
 pub(super) fn waited_for_cpu(time: Duration, ended: Option<Instant>) {
     WITHOUT_CPU.set(WITHOUT_CPU.get() + time);
-    if let Some(ended_us) = ended.filter(|_| time >= HOLD_MIN).map(monotonic_us_at) {
-        HOLDS.set(HOLDS.get().and(ended_us.saturating_sub(time.as_micros() as u64), ended_us));
+    let Some(ended_us) = ended.filter(|_| time >= HOLD_MIN).map(monotonic_us_at) else { return };
+    let began_us = ended_us.saturating_sub(time.as_micros() as u64);
+    if LAST_TURN.get().is_some_and(|turn| began_us < monotonic_us_at(turn)) {
+        HOLDS.set(HOLDS.get().and(began_us, ended_us));
+    } else {
+        PREEMPTED.set(Some((began_us, ended_us)));
     }
 }
 
@@ -131,6 +140,18 @@ mod tests {
     fn a_long_wait_on_a_busy_shard_keeps_its_cause() {
         let holds = (0..1_000).fold(Holds::NONE, |holds, ms| holds.and(ms * 1_000, (ms + 1) * 1_000));
         assert_eq!((holds.within(0, 1_000_000), holds.within(997_500, 1_000_000)), (4_000, 2_500));
+    }
+
+    #[test]
+    fn waits_for_the_cpu_count_once_among_tasks_in_a_submission_and_after_a_wake_up() {
+        let (_origin, start, ms) = (monotonic_us(), Instant::now(), Duration::from_millis);
+        turned(start, start);
+        (1..10).for_each(|n| waited_for_cpu(ms(1), Some(start + ms(2 * n))));
+        waited_for_cpu(ms(5), Some(start + ms(27)));
+        turned(start + ms(20), start + ms(27));
+        turned(start + ms(27), start + ms(90));
+        waited_for_cpu(ms(3), Some(start + ms(90)));
+        assert_eq!(HOLDS.get().0.map(|(from_us, to_us)| to_us - from_us), [3_000, 5_000, 20_000, 0]);
     }
 
     #[test]

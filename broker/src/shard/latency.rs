@@ -65,9 +65,15 @@ pub(super) fn newest(shard: &Shard) -> Vec<Arc<Part>> {
     shard.sampling.sent.borrow().iter().cloned().chain(shard.sampling.open.get().map(|open| part(shard, open))).collect()
 }
 
+/// Also call it before the image is replaced, since the next one may lack a topic.
+pub(super) fn name_topics(shard: &Shard) {
+    shard.metrics.recorder().name_topics(|id| shard.image().topic(id).map(|topic| Arc::clone(&topic.name)));
+}
+
 fn part(shard: &Shard, open: OpenInterval) -> Arc<Part> {
-    let (image, (worked, without_cpu)) = (shard.image(), busy::totals());
-    let (mut sample, pauses) = shard.metrics.recorder().sample(open.at_ms, |id| image.topic(id).map(|topic| Arc::clone(&topic.name)));
+    name_topics(shard);
+    let (worked, without_cpu) = busy::totals();
+    let (mut sample, pauses) = shard.metrics.recorder().sample(open.at_ms);
     sample.loads.push(Load {
         shard: shard.id.0,
         sampled: time::now() - open.began,

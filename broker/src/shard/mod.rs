@@ -150,6 +150,7 @@ impl Shard {
         if self.id == ShardId::METADATA && publication.delta.configs_changed.iter().any(brokers) {
             self.net.set_limits(&effective::broker_settings(&self.config, &publication.image));
         }
+        latency::name_topics(self);
         *self.image.borrow_mut() = publication.image.clone();
         self.renew_authorizer();
         if let Some(groups) = &self.coordinator {

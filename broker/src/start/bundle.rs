@@ -114,7 +114,9 @@ fn collect(bundle: &Bundle, log: Option<String>) -> Collected {
     }
     let place = std::path::absolute(data_dir.unwrap_or(Path::new("."))).unwrap_or_default();
     let facts = Facts::read_for(&Root::at("/"), &place.to_string_lossy());
-    let check = serde_json::json!({ "findings": coreline_tuning::report(&facts), "facts": facts });
+    let mut check = serde_json::json!({ "findings": coreline_tuning::report(&facts), "facts": facts });
+    // It may hold passwords, such as that of a boot over iSCSI.
+    check["facts"]["kernel_command_line"].take();
     all.add("host-check.json", Ok(format!("{check:#}\n")));
     all.add("files.txt", data_dir.ok_or_else(unknown).and_then(|dir| listing(dir).map_err(|error| format!("{}: {error}", dir.display()))));
     all

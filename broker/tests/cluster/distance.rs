@@ -39,6 +39,13 @@ fn fail_over(connecting: Duration, round_trip: Duration, election_timeout_ms: u3
     }
     cluster.wait_until_whole();
     cluster.wait_for("a topic", |cluster| cluster.try_coreline(0, &["topic", "create", "far", "--if-not-exists"], ""));
+    if !round_trip.is_zero() {
+        cluster.wait_for("a delayed link to show as a slow follower", |cluster| {
+            cluster.try_coreline(0, &["produce", "far"], "x")?;
+            let said = cluster.try_coreline(0, &["cluster", "latency", "--last", "1s"], "")?;
+            if said.contains("waiting for the follower on node") { Ok(()) } else { Err(said) }
+        });
+    }
     let controller = cluster.controller();
     cluster.kill(&[controller]);
     let next = cluster.controller();

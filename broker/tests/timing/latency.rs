@@ -58,9 +58,10 @@ impl Node {
     }
 
     #[track_caller]
-    fn blames(&self, cause: &str, stage: &str) {
+    fn blames(&self, cause: &str, stages: &[&str]) {
         let printed: Value = serde_json::from_str(&self.run("cluster latency --json").ok()).unwrap();
         let (verdict, said) = (&printed["reports"][0]["verdict"], self.run("cluster latency").ok());
+        let stage = stages.iter().find(|stage| verdict["stage"] == **stage).unwrap_or(&stages[0]);
         let named = ["cause", "stage", "node", "shard", "topic", "client"].map(|field| &verdict[field]);
         assert_eq!(json!(named), json!([cause, stage, 1, self.owner(), "hit", "victim"]), "{said}");
         assert!(said.lines().nth(1).is_some_and(|line| line.contains(stage) && line.contains("topic 'hit', client 'victim'")), "{said}");
@@ -93,19 +94,20 @@ fn a_slow_flush_counts_on_the_owner_whichever_shard_has_the_connection_and_a_lon
         }
         ask(&mut node.broker.connect(), 12, &fetch("calm").with_min_bytes(1).with_max_wait_ms(700));
     });
-    node.blames("slow_disk", "flush");
+    node.blames("slow_disk", &["flush"]);
     let printed: Value = serde_json::from_str(&node.run("cluster latency --api produce --json").ok()).unwrap();
     assert_eq!(printed["reports"][0]["shards"][node.owner()]["requests"], 12);
 }
 
 #[test]
-fn a_quota_is_named_although_the_client_waits_by_itself() {
+fn a_quota_is_named_although_the_client_waits_by_itself_and_the_topic_is_gone() {
     let _turn = turn::alone();
     let node = Node::start(None);
     node.run("quota set --client-id victim producer_byte_rate=10000").ok();
     node.quick_requests();
     assert!(produce(&mut node.broker.connect(), "victim", "hit", 200_000) > 0);
-    node.blames("quota", "throttle");
+    node.run("topic delete hit").ok();
+    node.blames("quota", &["throttle"]);
 }
 
 #[test]
@@ -123,7 +125,7 @@ fn a_slow_reader_is_named_while_it_reads_whether_or_not_the_response_fits_into_t
             stream.read_exact(&mut [0; 1_000]).unwrap();
             sleep(Duration::from_millis(100));
         }
-        node.blames("slow_reader", "reader_wait");
+        node.blames("slow_reader", &["reader_wait"]);
     }
 }
 
@@ -146,7 +148,10 @@ fn a_shard_that_shares_its_cpu_is_named_and_not_the_disk_that_it_hears_late() {
         produce(&mut stream, "victim", "hit", 10);
     }
     drop(hogs);
-    node.blames("busy_shard", "shard_wait");
+    // The shard may also lose its CPU in the middle of the request's own work.
+    node.blames("busy_shard", &["shard_wait", "decode", "shard_hop", "validate", "send"]);
+    let said = node.run("cluster latency --json").ok();
+    assert!(said.contains("the shard waited for its CPU") && said.contains("shard_wait"), "{said}");
 }
 
 #[test]

@@ -100,6 +100,11 @@ impl Counts {
 }
 
 impl Tail {
+    /// The same without the requests of a shorter tail.
+    pub(super) fn without(&self, slower: &Tail) -> Tail {
+        Tail { requests: self.requests - slower.requests, shares: std::array::from_fn(|band| self.shares[band] - slower.shares[band]) }
+    }
+
     /// The microseconds by stage that its requests have in this band.
     pub(super) fn times<'a>(&self, band: &'a Band) -> impl Iterator<Item = (&'a str, f64)> + use<'a> {
         let share = self.shares[place(band)];

@@ -46,26 +46,28 @@ pub struct Missing {
     pub why: String,
 }
 
-const NOT_KEPT: &str = "it keeps no latency samples: it is not Coreline, or a release that needs an upgrade";
+const NOT_KEPT: &str = "keeps no latency samples; only Coreline does, and an older release needs an upgrade";
 
 /// Asks every node, or through the operator socket only that one. Fails without Describe on the cluster, or if no node has samples.
 pub(crate) fn fetch(cluster: &mut Cluster, window: Window) -> Result<Samples, Failure> {
     if !cluster.retry(|cluster| cluster.supports::<DescribeClusterRequest>(&To::Any))? {
-        return Err(Failure::Failed(format!("the broker cannot tell: {NOT_KEPT}")));
+        return Err(Failure::Failed(format!("the broker {NOT_KEPT}")));
     }
     let (described, first) = cluster.retry(|cluster| ask(cluster, &To::Any, window))?;
     let (asked, is_local) = (first.as_ref().map(|samples| samples.node), cluster.is_local());
     let mut all = Samples { nodes: Vec::from_iter(first), missing: Vec::new() };
     for broker in described.brokers.iter().filter(|broker| Some(*broker.broker_id) != asked) {
         let node = *broker.broker_id;
-        let answer = match () {
-            () if broker.is_fenced => Err("it is down".to_owned()),
-            () if is_local && asked.is_some() => Err("the operator socket reaches only its own node".to_owned()),
-            () => match cluster.briefly(|cluster| ask(cluster, &To::Node(node), window)) {
+        let answer = if broker.is_fenced {
+            Err("it is down".to_owned())
+        } else if is_local {
+            Err("the operator socket reaches only its own node".to_owned())
+        } else {
+            match cluster.briefly(|cluster| ask(cluster, &To::Node(node), window)) {
                 Ok((_, Some(other))) if other.node != node => Err(format!("node {} answers at its address", other.node)),
-                Ok((_, samples)) => samples.ok_or_else(|| NOT_KEPT.to_owned()),
+                Ok((_, samples)) => samples.ok_or_else(|| format!("it {NOT_KEPT}")),
                 Err(error) => Err(error.to_string()),
-            },
+            }
         };
         match answer {
             Ok(samples) => all.nodes.push(samples),
@@ -73,7 +75,7 @@ pub(crate) fn fetch(cluster: &mut Cluster, window: Window) -> Result<Samples, Fa
         }
     }
     all.nodes.sort_by_key(|samples| samples.node);
-    if all.nodes.is_empty() { Err(Failure::Failed(format!("the broker cannot tell: {NOT_KEPT}"))) } else { Ok(all) }
+    if all.nodes.is_empty() { Err(Failure::Failed(format!("the broker {NOT_KEPT}"))) } else { Ok(all) }
 }
 
 fn ask(cluster: &mut Cluster, to: &To, window: Window) -> Result<(DescribeClusterResponse, Option<NodeSamples>), ClientError> {

@@ -57,6 +57,15 @@ fn few_requests_have_no_high_percentiles_and_a_queue_does_not_hide_its_cause() {
 }
 
 #[test]
+fn one_hiccup_does_not_hide_a_lasting_cause() {
+    let mut samples = two_nodes();
+    add(&mut samples, (0, 0), 99, "c", &[("replica_wait", 50_000)]);
+    add(&mut samples, (0, 0), 1, "c", &[("flush", 300_000)]);
+    let sentence = analyze(&samples, Api::Produce).verdict.unwrap().sentence;
+    assert!(sentence.ends_with("The rest of the slowest 10 % took 50 ms, mostly waiting for a follower."), "{sentence}");
+}
+
+#[test]
 fn the_heat_map_adds_up_the_nodes_and_has_a_gap_before_a_restart() {
     let mut samples = two_nodes();
     samples.nodes[1].started_ms = 7_000;

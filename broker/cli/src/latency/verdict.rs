@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 
-use super::bands::{Counts, Ranked, Stack, ranked};
+use super::bands::{Counts, Ranked, Stack, StageShare, ranked};
 use super::report::SlowRow;
 use super::samples::{Api, Band, NodeSamples, ShardSamples};
 use super::{show_share, show_us};
@@ -105,8 +105,7 @@ pub(super) fn judge(nodes: &[NodeSamples], api: Api, bands: &[&Band], slowest: &
     let counts = Counts::of(bands);
     let tail = counts.tail(100);
     let Stack { mean_us, stages, .. } = tail.stack("", bands);
-    let cause =
-        first(stages.iter().map(|s| (s.cause, s.share * if s.cause == Cause::EarlierRequests { EARLIER_WEIGHT } else { 1.0 })))?.key;
+    let cause = main_cause(&stages)?;
     let stages: Vec<_> = stages.iter().filter(|stage| stage.cause == cause).collect();
 
     let lost_on = |shard: &ShardSamples| -> f64 {
@@ -141,8 +140,19 @@ pub(super) fn judge(nodes: &[NodeSamples], api: Api, bands: &[&Band], slowest: &
         (false, _) => format!("on several nodes (most on node {}, shard {})", node.node, shard.key),
     };
     verdict.sentence = sentence(&verdict, counts.requests(), &place);
+    // A few hiccups can hide a lasting cause.
+    let behind = counts.tail(10).without(&tail).stack("", bands);
+    if let Some(other) = main_cause(&behind.stages).filter(|other| *other != cause && behind.mean_us >= SLOW_US.max(mean_us / 20)) {
+        verdict.sentence +=
+            &format!(" The rest of the slowest 10 % took {}, mostly waiting for {}.", show_us(behind.mean_us), other.words());
+    }
     verdict.next = next(&verdict, &node.shards[usize::from(shard.key)]);
     Some(verdict)
+}
+
+fn main_cause(stages: &[StageShare]) -> Option<Cause> {
+    let weight = |stage: &StageShare| stage.share * if stage.cause == Cause::EarlierRequests { EARLIER_WEIGHT } else { 1.0 };
+    first(stages.iter().map(|stage| (stage.cause, weight(stage)))).map(|cause| cause.key)
 }
 
 fn first<K: Ord>(weights: impl Iterator<Item = (K, f64)>) -> Option<Ranked<K>> {
