@@ -19,6 +19,16 @@ pub struct Named {
     pub better: Better,
 }
 
+impl Named {
+    /// Name and unit.
+    pub(crate) fn label(&self) -> String {
+        format!("{} {}", self.name, self.unit).trim_end().to_owned()
+    }
+}
+
+/// The rate of a bulk load as a share of `--disk-rate`.
+pub(crate) const SHARE_OF_CAP: &str = "share_of_cap";
+
 /// The metric of an objective's latency.
 pub fn metric(latency: Latency) -> Metric {
     match latency {
@@ -122,7 +132,7 @@ pub fn comparable(run: &RunResult) -> Vec<Named> {
     // A figure that ends in a number is one of several, and there is also their median.
     let single = |name: &str| name.rsplit_once('.').is_none_or(|(_, end)| !end.chars().all(|c| c.is_ascii_digit()));
     for (name, value) in run.figures.iter().filter(|(name, _)| single(name)) {
-        let better = if name.contains("per_s") { Better::Higher } else { Better::Lower };
+        let better = if name.contains("per_s") || name == SHARE_OF_CAP { Better::Higher } else { Better::Lower };
         add(name.clone(), "", *value, better);
     }
     if let Some(cost) = server_cost(run) {
@@ -137,7 +147,7 @@ pub fn comparable(run: &RunResult) -> Vec<Named> {
                 add(
                     "server disk writes".into(),
                     "bytes/byte in",
-                    server.disk_written_bytes as f64 / run.measured.counts.acked_bytes.max(1) as f64,
+                    server.disk_written_bytes as f64 / run.measured.counts.acked_bytes as f64,
                     Better::Lower,
                 );
             } else {

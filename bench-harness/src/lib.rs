@@ -10,6 +10,7 @@
 //! | [`result`](mod@result), [`latency`], [`merge`] | the result of a run; histograms; the sum of several load hosts |
 //! | [`target`] | the interface of a server under test |
 //! | [`adapter`] | servers that this program starts |
+//! | `tool`, [`disk`] | stock clients as the load; a loop device for the data |
 //! | [`floor`] | a server that stores nothing, and the distance from it |
 //! | [`cost`], [`stages`], [`probe`] | cost for server and host; stages of slow requests; the host and its disk |
 //! | [`session`] | one run with these measurements |
@@ -24,6 +25,7 @@ pub mod compare;
 pub mod cost;
 pub mod cpus;
 pub mod delivery;
+pub mod disk;
 pub mod error;
 pub mod figures;
 pub mod floor;
@@ -48,4 +50,5 @@ pub mod stages;
 pub mod stats;
 pub mod steady;
 pub mod target;
+mod tool;
 pub mod units;

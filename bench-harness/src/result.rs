@@ -100,6 +100,15 @@ pub struct TargetInfo {
     /// Why it counts as dead, if it does.
     #[serde(default)]
     pub died: Option<String>,
+    /// In a comparison: the commit that it was built from, by `--commit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// In a comparison: what held its blocks back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<Limit>,
+    /// In a comparison with `--floor`: its distances.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floor: Vec<Distance>,
 }
 
 /// Whether a result is valid.

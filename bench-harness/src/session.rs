@@ -8,7 +8,9 @@ use serde::Serialize;
 
 use crate::adapter::{Server, Watch};
 use crate::cost::{HostCounts, Moment, ServerCost, SyscallCounter};
+use crate::disk::Layout;
 use crate::error::BenchError;
+use crate::figures::SHARE_OF_CAP;
 use crate::floor::distance::Limit;
 use crate::interrupt::{self, Flag};
 use crate::probe::{self, DiskProbes};
@@ -32,11 +34,13 @@ pub struct Around {
     pub count_calls: bool,
     /// `HOST:PORT` of the metrics of a Coreline that is not started here.
     pub admin: Option<String>,
+    /// The loop device with the data, for the report.
+    pub disk: Option<Layout>,
 }
 
 impl Default for Around {
     fn default() -> Around {
-        Around { probe: Some(Duration::from_secs(1)), probe_dir: std::env::temp_dir(), count_calls: false, admin: None }
+        Around { probe: Some(Duration::from_secs(1)), probe_dir: std::env::temp_dir(), count_calls: false, admin: None, disk: None }
     }
 }
 
@@ -104,11 +108,14 @@ pub fn measure(
         (Err(error), Server::Remote(_) | Server::Secured(_)) => return Err(error),
         (Err(error), Server::Local(local)) => return Err(with_its_end(error, local.unasked_end(), &local.log_end())),
     };
-    observer.fill(&mut result);
+    if let Some(cap) = around.disk.as_ref().and_then(|disk| disk.rate).filter(|_| scenario.is_bulk) {
+        result.figures.insert(SHARE_OF_CAP.into(), result.acked_bytes_per_s() / cap as f64);
+    }
+    observer.fill(&mut result, scenario.is_counted());
     if let Server::Local(local) = server {
         result.target.version = local.version().map(str::to_string);
         result.target.sha256 = local.sha256().map(str::to_string);
-        result.target.settings = local.settings().iter().cloned().collect();
+        result.target.settings = local.settings().iter().cloned().chain(around.disk.iter().flat_map(Layout::settings)).collect();
         // Ctrl-C on a terminal does not reach the server, so a server that ends during an interruption was stopped by this program.
         if let Some(status) = local.unasked_end().filter(|_| !result.interrupted) {
             let why = format!("the server exited ({status})");
@@ -175,14 +182,15 @@ impl Observer {
         Some(fetched.map_err(|error| format!("the metrics at {admin}: {error}")))
     }
 
-    fn fill(mut self, result: &mut RunResult) {
+    /// The samples of a counted run enclose all its records, however long it took.
+    fn fill(mut self, result: &mut RunResult, is_counted: bool) {
         self.end();
         let counts = result.measured.counts;
         if let (Some(begin), Some(end)) = (&self.begin, &self.end) {
             let calls = self.counted.unwrap_or_else(|| Err("use --syscalls".into()));
             let (records, bytes) = (counts.acked + counts.received, counts.acked_bytes + counts.received_bytes);
             let cost = ServerCost::between(begin, end, records, bytes, calls);
-            match sampled_elsewhere(cost.seconds, result.measured.seconds) {
+            match sampled_elsewhere(cost.seconds, result.measured.seconds).filter(|_| !is_counted) {
                 Some(why) => result.verdict.notes.push(why),
                 None => result.server_cost = json(&cost),
             }

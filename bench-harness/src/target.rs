@@ -1,5 +1,7 @@
 //! `Target`: the interface of a server under test. The adapters that start processes implement it.
 
+use std::path::{Path, PathBuf};
+
 use crate::client::stream::Tls;
 use crate::error::BenchError;
 
@@ -14,6 +16,16 @@ pub trait Target {
 
     /// How it is reached, if the listener has TLS or SASL.
     fn tls(&self) -> Option<&Tls> {
+        None
+    }
+
+    /// The file with these settings, for a stock client.
+    fn client_config(&self) -> Option<&Path> {
+        None
+    }
+
+    /// Data directory of a server that this program starts.
+    fn data_dir(&self) -> Option<PathBuf> {
         None
     }
 

@@ -17,7 +17,7 @@ const POM: &str = include_str!("../../kafka/pom.xml");
 const SUMS: &str = include_str!("../../kafka/jars.sha256");
 
 /// The directory of the jars; downloads them if they are missing.
-pub(super) fn jars(flag: &Flag) -> Result<PathBuf, BenchError> {
+pub(crate) fn jars(flag: &Flag) -> Result<PathBuf, BenchError> {
     let cache =
         cache_directory().ok_or_else(|| BenchError::Config("neither XDG_CACHE_HOME nor HOME is set; give --kafka-libs DIR".into()))?;
     let wanted = cache.join(format!("kafka-{VERSION}"));

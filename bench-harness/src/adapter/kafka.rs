@@ -10,7 +10,7 @@ use crate::interrupt::Flag;
 use crate::probe;
 
 /// The version of the pinned jars.
-pub(super) const VERSION: &str = "4.3.1";
+pub(super) const VERSION: &str = "4.4.0";
 /// Id of the temporary cluster, always the same.
 const CLUSTER_ID: &str = "Y29yZWxpbmUtYmVuY2ggMQ";
 /// Runtime options of Kafka's own start script, without its heap.
@@ -130,7 +130,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let error = version_of(dir.path()).expect_err("empty").to_string();
         assert!(error.contains("kafka-clients"), "{error}");
-        fs::write(dir.path().join("kafka-clients-4.3.1.jar"), "").expect("writes");
+        fs::write(dir.path().join("kafka-clients-4.4.0.jar"), "").expect("writes");
         assert_eq!(version_of(dir.path()).ok().as_deref(), Some(VERSION));
     }
 }

@@ -312,6 +312,10 @@ impl Target for Local {
         self.supervisor.running()
     }
 
+    fn data_dir(&self) -> Option<PathBuf> {
+        Some(self.place.data.clone())
+    }
+
     fn unasked_end(&mut self) -> Option<String> {
         self.ended(Duration::ZERO)
     }

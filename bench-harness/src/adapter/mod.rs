@@ -3,7 +3,7 @@
 //! | spec | server |
 //! |---|---|
 //! | `coreline[:PATH][,KEY=VALUE...]` | Coreline, by default `coreline` in the directory of this program; settings go to `--set` |
-//! | `kafka[:DIR][,KEY=VALUE...]` | Apache Kafka 4.3.1 with the jars in DIR, or downloaded ones; settings go to `server.properties` |
+//! | `kafka[:DIR][,KEY=VALUE...]` | Apache Kafka 4.4.0 with the jars in DIR, or downloaded ones; settings go to `server.properties` |
 //! | `kafka,durable` | the same with a flush before each acknowledgement (`log.flush.interval.messages=1`), like Coreline by default |
 //! | `kafka,heap=2g` | the same with another heap (default 1g, as Kafka's own start script) |
 //! | `coreline,nodes=3`, `kafka,nodes=3` | a cluster of that many nodes on this host |
@@ -17,7 +17,7 @@
 //! A server that this program starts has its data in a temporary directory and always ends with this program (`supervise.rs`).
 
 mod cluster;
-mod fetch;
+pub(crate) mod fetch;
 mod kafka;
 mod local;
 mod secured;

@@ -1,7 +1,7 @@
 //! `Secured`: a running server that is reached as a `client.properties` says.
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use coreline_cli::access::Protection;
 
@@ -14,6 +14,7 @@ use crate::target::{Address, Target};
 pub struct Secured {
     address: Address,
     access: Access,
+    config: PathBuf,
 }
 
 impl Secured {
@@ -24,7 +25,7 @@ impl Secured {
             let _ = writeln!(io::stderr(), "coreline-bench: {warning}");
         }
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        Ok(Secured { address: Address(address.to_owned()), access: Access::from(protection).to(host) })
+        Ok(Secured { address: Address(address.to_owned()), access: Access::from(protection).to(host), config: config.to_owned() })
     }
 }
 
@@ -39,6 +40,10 @@ impl Target for Secured {
 
     fn tls(&self) -> Option<&Access> {
         Some(&self.access)
+    }
+
+    fn client_config(&self) -> Option<&Path> {
+        Some(&self.config)
     }
 
     fn pid(&self) -> Option<u32> {

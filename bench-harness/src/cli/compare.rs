@@ -5,15 +5,20 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::progress::Live;
+use super::run::on_floor;
 use super::{
     ScenarioArguments, ServerArguments, check_writable, interrupt, is_bounded, print, spec, to_json, warn_of_sharing, write_files,
 };
-use crate::compare::{self, Plan};
+use crate::adapter::{Server, Spec};
+use crate::compare::{self, CompareResult, Plan, Series};
+use crate::disk::Disk;
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
+use crate::interrupt::{Flag, is_raised};
 use crate::objective::Objective;
 use crate::probe;
 use crate::report::{html_compare, terminal};
 use crate::run::Progress;
+use crate::scenario::Scenario;
 use crate::units;
 
 #[derive(Args)]
@@ -48,6 +53,12 @@ pub(super) struct Arguments {
     /// Repeat a block in which only the load generator was late, at most this often.
     #[arg(long, value_name = "TIMES", default_value_t = 2)]
     repeat_late: usize,
+    /// Adds a block on a server that stores nothing, and shows how many times worse each target is.
+    #[arg(long)]
+    floor: bool,
+    /// The commit that B was built from, for the result.
+    #[arg(long, value_name = "ID")]
+    commit: Option<String>,
     /// Seed of the bootstrap.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -64,61 +75,138 @@ pub(super) struct Arguments {
 /// Most pairs of a comparison.
 const PAIRS_MAX: usize = 1000;
 
-pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
-    let scenario = arguments.scenario.load()?;
-    if !(1..=PAIRS_MAX).contains(&arguments.pairs) || arguments.noise_pairs > PAIRS_MAX {
-        return Err(BenchError::Config(format!("--pairs {}: must be 1 to {PAIRS_MAX}", arguments.pairs)));
+/// A comparison whose arguments are right.
+pub(super) struct Checked {
+    scenario: Scenario,
+    targets: [Spec; 2],
+    pub(super) plan: Plan,
+}
+
+/// What a comparison leaves to the next one of a series. The servers end before their disk.
+#[derive(Default)]
+pub(super) struct Held {
+    series: Option<Series>,
+    /// Paused servers, each with the seconds of its warm-ups.
+    warm: [Option<(Spec, Server, u32)>; 2],
+    disk: Option<Disk>,
+    /// The options that they were made with.
+    options: Option<ServerArguments>,
+}
+
+impl Held {
+    pub(super) fn new(series: Option<Series>) -> Held {
+        Held { series, ..Held::default() }
     }
-    let levels = arguments.load_levels.as_deref().map_or(Ok(Vec::new()), compare::parse_levels);
-    let levels = levels.map_err(|why| BenchError::Config(format!("--load-levels: {why}")))?;
-    let targets = [spec(&arguments.a)?, spec(&arguments.b)?];
-    arguments.server.check(&[&targets[0], &targets[1]])?;
-    let plan = Plan {
-        pairs: arguments.pairs,
-        noise_pairs: arguments.noise_pairs,
-        keep: arguments.keep,
-        keep_max: arguments.keep_max,
-        levels,
-        objective: arguments
-            .objective
-            .as_deref()
-            .map(Objective::parse)
-            .transpose()
-            .map_err(|error| BenchError::Config(error.to_string()))?,
-        repeat_late: arguments.repeat_late,
-        seed: arguments.seed,
-        around: arguments.server.around(),
-        probe: arguments.server.probe_time(),
-    };
-    compare::check(&scenario, &plan)?;
-    check_writable(&[&arguments.json, &arguments.html])?;
-    targets.iter().for_each(|target| warn_of_sharing(target, is_bounded(&scenario)));
-    let flag = interrupt()?;
-    // Read now, so that it delays neither the measurement nor the end.
-    let _ = probe::own_sha256();
-    let live = std::cell::RefCell::new(Live::new(arguments.server.quiet));
-    live.borrow_mut().line(&format!("{}: {}\nA {}, B {}", scenario.name, scenario.title, arguments.a, arguments.b));
-    let [a, b] = &targets;
-    let both = arguments.server.prepare(a, &flag).and_then(|a| Ok([a, arguments.server.prepare(b, &flag)?]));
-    let outcome = both.and_then(|mut servers| {
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
+    arguments.measure(&arguments.check()?, &mut Held::new(None), &interrupt()?)
+}
+
+impl Arguments {
+    /// Its result file, or its scenario.
+    pub(super) fn name(&self) -> String {
+        self.json.as_ref().and_then(|file| file.file_stem()?.to_str()).unwrap_or(&self.scenario.scenario).to_owned()
+    }
+
+    pub(super) fn check(&self) -> Result<Checked, BenchError> {
+        let scenario = self.scenario.load(&self.server)?;
+        if !(1..=PAIRS_MAX).contains(&self.pairs) || self.noise_pairs > PAIRS_MAX {
+            return Err(BenchError::Config(format!("--pairs {}: must be 1 to {PAIRS_MAX}", self.pairs)));
+        }
+        let levels = self.load_levels.as_deref().map_or(Ok(Vec::new()), compare::parse_levels);
+        let levels = levels.map_err(|why| BenchError::Config(format!("--load-levels: {why}")))?;
+        let targets = [spec(&self.a)?, spec(&self.b)?];
+        self.server.check(&[&targets[0], &targets[1]])?;
+        let plan = Plan {
+            pairs: self.pairs,
+            noise_pairs: self.noise_pairs,
+            keep: self.keep,
+            keep_max: self.keep_max,
+            levels,
+            objective: self
+                .objective
+                .as_deref()
+                .map(Objective::parse)
+                .transpose()
+                .map_err(|error| BenchError::Config(error.to_string()))?,
+            repeat_late: self.repeat_late,
+            seed: self.seed,
+            around: self.server.around(),
+            probe: self.server.probe_time(),
+        };
+        compare::check(&scenario, &plan)?;
+        check_writable(&[&self.json, &self.html])?;
+        targets.iter().for_each(|target| warn_of_sharing(target, is_bounded(&scenario)));
+        Ok(Checked { scenario, targets, plan })
+    }
+
+    /// Runs the blocks, on held servers where they fit.
+    fn blocks(&self, checked: &Checked, held: &mut Held, flag: &Flag, live: &mut Live) -> Result<CompareResult, BenchError> {
+        let Checked { scenario, targets, plan } = checked;
+        if held.options.as_ref() != Some(&self.server) {
+            *held = Held::new(held.series);
+            held.disk = self.server.make_disk()?;
+            held.options = Some(self.server.clone());
+        }
+        let is_kept = plan.keep.is_some() && !restarts(scenario);
+        let [a, b] = [0, 1].map(|side| match held.warm[side].take().filter(|(spec, ..)| is_kept && *spec == targets[side]) {
+            Some((_, server, loaded_s)) => Ok((server, loaded_s)),
+            None => self.server.prepare(&targets[side], held.disk.as_ref(), flag).map(|server| (server, 0)),
+        });
+        let (a, b) = (a?, b?);
+        let (series, mut servers) = (held.series.map(|series| Series { loaded_s: [a.1, b.1], ..series }), [a.0, b.0]);
+        let live = std::cell::RefCell::new(live);
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);
-        compare::run(&scenario, &mut servers, &plan, &flag, &mut show, &mut |what, measured| {
+        let result = compare::run_in(series, scenario, &mut servers, plan, flag, &mut show, &mut |what, measured| {
             live.borrow_mut().line(&measured.map_or(what.to_string(), |measured| line(what, measured)));
+        })?;
+        // Dropping the caches restarts a server, which makes its JVM cold.
+        let stays_warm = scenario.is_bulk || !scenario.preload.is_some_and(|preload| preload.drop_caches);
+        for (mut server, warm_up) in servers.into_iter().zip(&result.warm_up) {
+            if stays_warm && server.target().pid().is_some() {
+                let side = warm_up.side as usize;
+                held.warm[side] = Some((targets[side].clone(), server, warm_up.earlier_s + warm_up.seconds));
+            }
+        }
+        Ok(result)
+    }
+
+    pub(super) fn measure(&self, checked: &Checked, held: &mut Held, flag: &Flag) -> Result<u8, BenchError> {
+        let Checked { scenario, targets: [a, b], plan } = checked;
+        // Read now, so that it delays neither the measurement nor the end.
+        let _ = probe::own_sha256();
+        let mut live = Live::new(self.server.quiet);
+        live.line(&format!("{}: {}\nA {}, B {}", scenario.name, scenario.title, self.a, self.b));
+        let outcome = self.blocks(checked, held, flag, &mut live);
+        live.end();
+        let mut result = match outcome {
+            Err(BenchError::Interrupted) => compare::interrupted(scenario, [&a.to_string(), &b.to_string()], plan),
+            outcome => outcome?,
+        };
+        result.b.commit.clone_from(&self.commit);
+        if self.floor && restarts(scenario) {
+            result.notes.push("no floor: it forgets its topics at a restart".into());
+        } else if self.floor && !result.interrupted {
+            live.line("floor");
+            let added = compare::add_floor(&mut result, scenario, plan, &mut |load| on_floor(load.clone(), &self.server, flag, &mut live));
+            result.notes.extend(added.err().map(|error| format!("the floor was not measured: {error}")));
+            result.interrupted = is_raised(flag);
+            live.end();
+        }
+        print(&terminal::compare(&result))?;
+        write_files(&[(&self.json, &|| to_json(&result)), (&self.html, &|| Ok(html_compare::page_of(&result)))], result.interrupted)?;
+        Ok(match (result.interrupted, &result.ended, result.complaints.is_empty()) {
+            (true, _, _) => EXIT_INTERRUPTED,
+            (false, Some(_), _) => EXIT_TARGET,
+            (false, None, true) => EXIT_OK,
+            (false, None, false) => EXIT_INVALID,
         })
-    });
-    live.borrow_mut().end();
-    let result = match outcome {
-        Err(BenchError::Interrupted) => compare::interrupted(&scenario, [&a.to_string(), &b.to_string()], &plan),
-        outcome => outcome?,
-    };
-    print(&terminal::compare(&result))?;
-    write_files(&[(&arguments.json, &|| to_json(&result)), (&arguments.html, &|| Ok(html_compare::page_of(&result)))], result.interrupted)?;
-    Ok(match (result.interrupted, &result.ended, result.complaints.is_empty()) {
-        (true, _, _) => EXIT_INTERRUPTED,
-        (false, Some(_), _) => EXIT_TARGET,
-        (false, None, true) => EXIT_OK,
-        (false, None, false) => EXIT_INVALID,
-    })
+    }
+}
+
+fn restarts(scenario: &Scenario) -> bool {
+    scenario.start_up.is_some() || scenario.restart.is_some()
 }
 
 fn line(what: &str, measured: &compare::Measured) -> String {

@@ -5,6 +5,7 @@ mod history;
 mod merge;
 mod progress;
 mod run;
+mod series;
 mod slo;
 
 use std::io::{self, Write};
@@ -19,6 +20,7 @@ use coreline_tuning::prove::bench::is_loopback;
 use serde::Serialize;
 
 use crate::adapter::{Server, Spec, Surroundings, supervise};
+use crate::disk::{self, Disk, Layout};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_OK};
 use crate::interrupt::Flag;
 use crate::scenario::{self, Overrides, Scenario};
@@ -46,6 +48,8 @@ enum Command {
     Slo(slo::Arguments),
     /// Measures two targets in turns and compares them.
     Compare(compare::Arguments),
+    /// Runs several comparisons that share a warm Apache Kafka.
+    Series(series::Arguments),
     /// Adds up the results of load hosts that ran at the same time.
     Merge(merge::Arguments),
     /// Lists results over time and shows which figures changed.
@@ -81,6 +85,9 @@ enum Command {
     /// Starts and stops one server for this program.
     #[command(hide = true)]
     Supervise(SuperviseArguments),
+    /// Makes and removes one loop device for this program.
+    #[command(hide = true)]
+    KeepDisk(ServerArguments),
 }
 
 /// The command line of `coreline-bench`.
@@ -150,26 +157,36 @@ struct ScenarioArguments {
 }
 
 impl ScenarioArguments {
-    fn load(&self) -> Result<Scenario, BenchError> {
+    fn load(&self, server: &ServerArguments) -> Result<Scenario, BenchError> {
         let overrides = Overrides { duration_s: self.duration, warmup_s: self.warmup, rate: self.rate.clone(), set: self.set.clone() };
-        let scenario = scenario::load(&self.scenario, &overrides)?;
+        let mut scenario = scenario::load(&self.scenario, &overrides)?;
+        scenario.tool.iter_mut().for_each(|tool| tool.libs.clone_from(&server.kafka_libs));
         cpus::check(&scenario.generator.cpus).map_err(|error| BenchError::host("generator.cpus", error))?;
         Ok(scenario)
     }
 }
 
 /// Options for servers.
-#[derive(Args)]
+#[derive(Args, Clone, PartialEq)]
 struct ServerArguments {
     /// A client.properties with the TLS and SASL settings for targets HOST:PORT. Its other settings are not used.
     #[arg(long, short = 'F', value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Directory with Apache Kafka's jars for the target `kafka` [default: download with Maven].
+    /// Directory with Apache Kafka's jars for the target `kafka` and the Java clients [default: download with Maven].
     #[arg(long, value_name = "DIR")]
     kafka_libs: Option<PathBuf>,
     /// Parent of the servers' data directories [default: the system's temporary directory].
     #[arg(long, value_name = "DIR")]
     data_root: Option<PathBuf>,
+    /// Put the data on a new file system, on a loop device whose file is in --data-root. Needs root.
+    #[arg(long, value_name = "TYPE", value_parser = ["ext4", "xfs"])]
+    disk: Option<String>,
+    /// Size of that device; only the blocks that were written take space.
+    #[arg(long, requires = "disk", value_name = "SIZE", default_value = "16g", value_parser = cost::parse_size)]
+    disk_size: u64,
+    /// Cap on its writes and on its reads, such as 200MB/s [default: none].
+    #[arg(long, requires = "disk", value_name = "RATE", value_parser = disk_rate)]
+    disk_rate: Option<u64>,
     /// CPUs for the servers, such as 0 or 0-1,4 [default: any].
     #[arg(long, value_name = "LIST")]
     server_cpus: Option<String>,
@@ -190,13 +207,27 @@ struct ServerArguments {
     quiet: bool,
 }
 
+fn disk_rate(text: &str) -> Result<u64, String> {
+    cost::parse_size(text.trim_end_matches("/s")).map_err(|_| "must be at least 1MiB/s, such as 200MB/s".to_owned())
+}
+
 impl ServerArguments {
+    fn layout(&self) -> Option<Layout> {
+        self.disk.clone().map(|file_system| Layout { file_system, bytes: self.disk_size, rate: self.disk_rate })
+    }
+
+    fn root(&self) -> PathBuf {
+        self.data_root.clone().unwrap_or_else(std::env::temp_dir)
+    }
+
+    /// Makes the disk of `--disk`, which must outlive the servers.
+    fn make_disk(&self) -> Result<Option<Disk>, BenchError> {
+        self.layout().map(|layout| Disk::create(&layout, &self.root())).transpose().map_err(|error| BenchError::host("--disk", error))
+    }
+
     fn surroundings(&self, flag: &Flag) -> Result<Surroundings, BenchError> {
         let mut around = Surroundings::of_this_process(flag)?;
         around.kafka_libs.clone_from(&self.kafka_libs);
-        if let Some(root) = &self.data_root {
-            around.data_root.clone_from(root);
-        }
         if let Some(list) = &self.server_cpus {
             around.server_cpus = cpus::parse(list).map_err(|why| BenchError::Config(format!("--server-cpus: {why}")))?;
             cpus::check(&around.server_cpus).map_err(|error| BenchError::host("--server-cpus", error))?;
@@ -206,7 +237,7 @@ impl ServerArguments {
     }
 
     fn around(&self) -> Around {
-        let mut around = Around { count_calls: self.syscalls, admin: self.admin.clone(), ..Around::default() };
+        let mut around = Around { count_calls: self.syscalls, admin: self.admin.clone(), disk: self.layout(), ..Around::default() };
         if let Some(root) = &self.data_root {
             around.probe_dir.clone_from(root);
         }
@@ -231,16 +262,19 @@ impl ServerArguments {
             () if self.admin.is_some() && elsewhere != 1 => {
                 refuse("--admin is for one target HOST:PORT; not needed for a server that this program starts")
             }
+            () if self.disk.is_some() && elsewhere > 0 => refuse("--disk: not possible for a running server"),
+            () if self.disk.is_some() => Layout::check(),
             () => Ok(()),
         }
     }
 
-    fn prepare(&self, target: &Spec, flag: &Flag) -> Result<Server, BenchError> {
+    fn prepare(&self, target: &Spec, disk: Option<&Disk>, flag: &Flag) -> Result<Server, BenchError> {
         let target = match (target.clone(), self.command_config.clone()) {
             (Spec::Address(address), Some(config)) => Spec::Secured { address, config },
             (target, _) => target,
         };
-        Server::prepare(&target, &self.surroundings(flag)?)
+        let data_root = disk.map_or_else(|| self.root(), |disk| disk.dir.clone());
+        Server::prepare(&target, &Surroundings { data_root, ..self.surroundings(flag)? })
     }
 }
 
@@ -255,6 +289,12 @@ pub fn main() -> ExitCode {
         Command::Run(arguments) => run::run(&arguments),
         Command::Slo(arguments) => slo::run(&arguments),
         Command::Compare(arguments) => compare::run(&arguments),
+        Command::Series(arguments) => series::run(&arguments),
+        // With the handlers it outlives a SIGTERM to all processes, and cleans up.
+        Command::KeepDisk(arguments) => interrupt().map(|_| {
+            arguments.layout().iter().for_each(|layout| disk::keep(layout, &arguments.root()));
+            EXIT_OK
+        }),
         Command::Merge(arguments) => merge::run(&arguments),
         Command::History(arguments) => history::run(&arguments),
         Command::Floor { listen } => floor(&listen),

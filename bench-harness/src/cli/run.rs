@@ -79,10 +79,11 @@ impl Outputs {
     }
 }
 
-fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &Flag, live: &mut Live) -> Result<RunResult, BenchError> {
+pub(super) fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &Flag, live: &mut Live) -> Result<RunResult, BenchError> {
     scenario.preload.iter_mut().for_each(|preload| preload.drop_caches = false);
-    let around = Around { probe: None, ..server.around() };
-    let result = session::run_fresh(&scenario, &mut server.prepare(&Spec::Floor, flag)?, &around, flag, &mut |event| live.show(&event))?;
+    let around = Around { probe: None, disk: None, ..server.around() };
+    let result =
+        session::run_fresh(&scenario, &mut server.prepare(&Spec::Floor, None, flag)?, &around, flag, &mut |event| live.show(&event))?;
     match &result.target.died {
         _ if result.interrupted => Err(BenchError::Interrupted),
         Some(why) => Err(BenchError::target("floor", why.clone())),
@@ -91,7 +92,7 @@ fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &Flag, live:
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
-    let scenario = arguments.scenario.load()?;
+    let scenario = arguments.scenario.load(&arguments.server)?;
     arguments.outputs.check()?;
     let target = spec(&arguments.target)?;
     arguments.server.check(&[&target])?;
@@ -100,12 +101,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     }
     warn_of_sharing(&target, is_bounded(&scenario));
     let flag = interrupt()?;
+    let disk = arguments.server.make_disk()?;
     // Read now, so that it delays neither the measurement nor the end.
     let _ = probe::own_sha256();
     let mut live = Live::new(arguments.server.quiet);
     live.line(&format!("{}: {}\ntarget {}", scenario.name, scenario.title, arguments.target));
     let mut server = None;
-    let outcome = arguments.server.prepare(&target, &flag).and_then(|prepared| {
+    let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
         session::run_fresh(&scenario, server.insert(prepared), &arguments.server.around(), &flag, &mut |event| live.show(&event))
     });
     live.end();

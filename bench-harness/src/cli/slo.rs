@@ -51,7 +51,7 @@ const TRIAL_S: u32 = 10;
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let objective = Objective::parse(&arguments.objective).map_err(|error| BenchError::Config(error.to_string()))?;
-    let scenario = arguments.scenario.load()?;
+    let scenario = arguments.scenario.load(&arguments.server)?;
     let plan = Plan {
         floor: arguments.min_rate,
         ceiling: arguments.max_rate,
@@ -65,12 +65,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     // A search loads the target up to its limit.
     warn_of_sharing(&target, false);
     let flag = interrupt()?;
+    let disk = arguments.server.make_disk()?;
     // Read now, so that it delays neither the measurement nor the end.
     let _ = probe::own_sha256();
     let live = std::cell::RefCell::new(Live::new(arguments.server.quiet));
     live.borrow_mut().line(&format!("{}: {}\ntarget {}, objective {}", scenario.name, scenario.title, arguments.target, objective.text));
     let mut server = None;
-    let outcome = arguments.server.prepare(&target, &flag).and_then(|prepared| {
+    let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
         let server = server.insert(prepared);
         server.start_fresh()?;
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);

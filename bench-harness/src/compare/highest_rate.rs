@@ -3,6 +3,13 @@
 //! It starts at the target's last answer, takes growing steps until the outcome changes, and bisects. There is no confirmation as in `slo`:
 //! the other blocks repeat the search, and the interval of the ratio shows how sure it is.
 
+use super::{levels, trials};
+use crate::error::BenchError;
+use crate::objective::Objective;
+use crate::result::RunResult;
+use crate::scenario::Scenario;
+use crate::slo;
+
 /// The figure with the answer.
 pub(super) const FIGURE: &str = "objective_met.records_per_s";
 /// The first step, and how close the rates that met and missed the objective are at the end.
@@ -11,6 +18,34 @@ const STEP_MAX: f64 = STEP * STEP * STEP * STEP;
 /// The search gives up after so many trials, or below this rate.
 const TRIALS_MAX: usize = 20;
 const RATE_MIN: f64 = 100.0;
+
+/// The run with the highest rate that met the objective, or an invalid one. `one` makes a run.
+pub(super) fn search(
+    scenario: &Scenario,
+    objective: &Objective,
+    start: Option<f64>,
+    one: &mut dyn FnMut(&Scenario) -> Result<RunResult, BenchError>,
+) -> Result<RunResult, BenchError> {
+    let mut search = HighestRate::from(start.or(scenario.load.rate).unwrap_or(1000.0));
+    let mut best = None;
+    loop {
+        let rate = search.rate();
+        let mut result = one(&slo::at_rate(&levels::loaded(scenario, Some(rate)), rate, objective, &trials(scenario), false))?;
+        if result.target.died.is_some() {
+            return Ok(result);
+        }
+        let met = slo::judge(&result, objective, rate, slo::Purpose::Climb).met;
+        if met {
+            result.figures.insert(FIGURE.into(), rate);
+            best = Some(result.clone());
+        }
+        if !search.record(met) {
+            result.verdict.valid = false;
+            result.verdict.reasons.push(format!("the objective was never met: not even at {rate} records/s"));
+            return Ok(best.unwrap_or(result));
+        }
+    }
+}
 
 pub(super) struct HighestRate {
     next: f64,

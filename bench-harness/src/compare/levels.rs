@@ -63,6 +63,7 @@ pub fn parse_levels(text: &str) -> Result<Vec<u32>, String> {
 pub(super) fn refused(scenario: &Scenario) -> Option<&'static str> {
     match () {
         () if scenario.start_up.is_some() || scenario.producers.count == 0 => Some("the scenario sends no records at a rate"),
+        () if scenario.is_counted() => Some("the scenario ends after a number of records"),
         () if scenario.restart.is_some() => Some("the scenario restarts the server"),
         () if scenario.overrides.contains_key("load.rate") => Some("the levels set the rate; leave --rate out"),
         () => None,

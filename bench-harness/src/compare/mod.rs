@@ -6,6 +6,7 @@
 //! not measured is stopped with SIGSTOP, so that a JVM is warm in every block. A block that is invalid only because the load generator was
 //! late is repeated a few times, and the result reports it. Nothing that a server did is repeated.
 
+mod floor;
 mod highest_rate;
 mod levels;
 mod order;
@@ -18,15 +19,17 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::adapter::Server;
+use crate::cost::HostCounts;
 use crate::error::BenchError;
 use crate::figures;
+use crate::floor::distance::Limit;
 use crate::interrupt::{self, Flag};
 use crate::latency::Latency;
 use crate::objective::Objective;
 use crate::probe::{self, DiskProbes};
 use crate::result::{Metric, RunResult, TargetInfo};
 use crate::run::{self, Progress};
-use crate::scenario::Scenario;
+use crate::scenario::{Preload, Scenario};
 use crate::session::{self, Around};
 use crate::slo;
 use crate::stages::{Pauses, StageReport};
@@ -37,9 +40,16 @@ pub use order::{Block, Side, blocks};
 pub use rows::Row;
 pub use warm_up::{End, WarmBlock, WarmUp};
 
-use highest_rate::HighestRate;
+pub(crate) use floor::add_floor;
+pub(crate) use warm_up::Series;
+
 use rows::{complaints, rows};
 use warm_up::{Bounds, jvm_s};
+
+/// Time for a kept server to delete the topic of a counted run: the next run has no warm-up in which that could happen. Kafka waits for
+/// `log.segment.delete.delay.ms` first, which the baseline sets to a second.
+const DELETE_WAIT: Duration = Duration::from_millis(300);
+const DELETE_WAIT_KAFKA: Duration = Duration::from_millis(1300);
 
 /// How a comparison is done.
 #[derive(Clone, Debug)]
@@ -216,16 +226,30 @@ pub fn run(
     progress: &mut dyn FnMut(Progress<'_>),
     tell: &mut dyn FnMut(&str, Option<&Measured>),
 ) -> Result<CompareResult, BenchError> {
+    run_in(None, scenario, servers, plan, flag, progress, tell)
+}
+
+/// [`run()`], perhaps as part of a series. There a kept Kafka may be running already, and it is left paused for the next comparison.
+pub(crate) fn run_in(
+    series: Option<Series>,
+    scenario: &Scenario,
+    servers: &mut [Server; 2],
+    plan: &Plan,
+    flag: &Flag,
+    progress: &mut dyn FnMut(Progress<'_>),
+    tell: &mut dyn FnMut(&str, Option<&Measured>),
+) -> Result<CompareResult, BenchError> {
     check(scenario, plan)?;
     let probe_dir = servers.iter().find_map(Server::local).map_or_else(|| plan.around.probe_dir.clone(), |local| local.place().dir.clone());
     let probe = || plan.probe.and_then(|time| probe::disk_unless(flag, &probe_dir, time));
     let before = probe();
     let keep = plan.keep.filter(|_| scenario.start_up.is_none() && scenario.restart.is_none());
-    let mut collected = Collected::default();
+    let disk = before.clone().and_then(|before| serde_json::to_value(DiskProbes { before, after: None }).ok());
+    let mut collected = Collected { disk, ..Collected::default() };
     for (target, server) in collected.targets.iter_mut().zip(servers.iter_mut()) {
         target.name = server.target().name();
     }
-    let done = InTurns { servers, plan, keep, flag, progress, tell }.all(scenario, &mut collected);
+    let done = InTurns { servers, series, plan, keep, flag, progress, tell }.all(scenario, &mut collected);
     match done {
         Ok(()) | Err(BenchError::Interrupted) => {}
         // The blocks so far are kept.
@@ -234,6 +258,9 @@ pub fn run(
     }
     let interrupted = interrupt::is_raised(flag);
     for server in servers.iter_mut() {
+        if series.is_some() && keep.is_some() && !interrupted && collected.ended.is_none() && jvm_s(&server.target().name()) > 0 {
+            continue;
+        }
         // A failed target is only stopped.
         let ended = if interrupted { Ok(()) } else { server.thaw() }.and(server.stop());
         if collected.ended.is_none() {
@@ -270,6 +297,7 @@ pub fn interrupted(scenario: &Scenario, targets: [&str; 2], plan: &Plan) -> Comp
 struct InTurns<'a> {
     servers: &'a mut [Server; 2],
     plan: &'a Plan,
+    series: Option<Series>,
     keep: Option<u32>,
     flag: &'a Flag,
     progress: &'a mut dyn FnMut(Progress<'_>),
@@ -346,26 +374,7 @@ impl InTurns<'_> {
         so_far: &Collected,
     ) -> Result<RunResult, BenchError> {
         let last = so_far.blocks.iter().rev().filter(|m| m.block.side == side).find_map(|m| m.figures.get(highest_rate::FIGURE));
-        let mut search = HighestRate::from(last.copied().or(scenario.load.rate).unwrap_or(1000.0));
-        let mut best = None;
-        loop {
-            let rate = search.rate();
-            let mut result =
-                self.one(&slo::at_rate(&levels::loaded(scenario, Some(rate)), rate, objective, &trials(scenario), false), side)?;
-            if result.target.died.is_some() {
-                return Ok(result);
-            }
-            let met = slo::judge(&result, objective, rate, slo::Purpose::Climb).met;
-            if met {
-                result.figures.insert(highest_rate::FIGURE.into(), rate);
-                best = Some(result.clone());
-            }
-            if !search.record(met) {
-                result.verdict.valid = false;
-                result.verdict.reasons.push(format!("the objective was never met: not even at {rate} records/s"));
-                return Ok(best.unwrap_or(result));
-            }
-        }
+        highest_rate::search(scenario, objective, last.copied(), &mut |trial| self.one(trial, side))
     }
 
     /// One run of one target.
@@ -376,7 +385,7 @@ impl InTurns<'_> {
             Some(_) => {
                 server.thaw()?;
                 let result = session::measure(scenario, server, &self.plan.around, self.flag, self.progress);
-                server.freeze();
+                rest(server, scenario, self.flag);
                 result?
             }
             None => session::run_fresh(scenario, server, &Around { probe: None, ..self.plan.around.clone() }, self.flag, self.progress)?,
@@ -387,9 +396,14 @@ impl InTurns<'_> {
     /// Starts a server, gives it load until it is warm, and stops it with SIGSTOP. `None` without a warm-up.
     fn warm(&mut self, scenario: &Scenario, side: Side, least_s: u32) -> Result<Option<WarmUp>, BenchError> {
         let server = &mut self.servers[side as usize];
-        server.start_fresh()?;
+        let earlier_s = self.series.map_or(0, |series| series.loaded_s[side as usize]);
+        if earlier_s > 0 { server.thaw() } else { server.start_fresh() }?;
         let name = server.target().name();
-        let bounds = Bounds::new(least_s, self.plan.keep_max, jvm_s(&name));
+        // Behind an address or a command there may be a JVM too.
+        let bounds = match self.series.filter(|_| server.local().is_some() && !name.starts_with("cmd:")) {
+            Some(series) => Bounds::in_series(least_s, self.plan.keep_max, jvm_s(&name), earlier_s, series.rewarm_max_s),
+            None => Bounds::new(least_s, self.plan.keep_max, jvm_s(&name)),
+        };
         let (mut blocks, mut seconds) = (Vec::new(), 0);
         let warm_up = loop {
             if least_s == 0 {
@@ -397,10 +411,11 @@ impl InTurns<'_> {
             }
             let duration_s = match bounds.next(&blocks, seconds) {
                 Ok(duration_s) => duration_s,
-                Err(end) => break Some(WarmUp { side, seconds, end, blocks }),
+                Err(end) => break Some(WarmUp { side, seconds, earlier_s, end, blocks }),
             };
             // A preload that drops caches restarts the server.
-            let preload = scenario.preload.filter(|preload| !preload.drop_caches);
+            let preload = scenario.preload.filter(|preload| !preload.drop_caches || scenario.is_counted());
+            let preload = preload.map(|preload| Preload { drop_caches: false, ..preload });
             let load = Scenario { warmup_s: 0, warmup_max_s: 0, duration_s, preload, ..scenario.clone() };
             let result = session::measure(&load, server, &Around { probe: None, ..Around::default() }, self.flag, self.progress)?;
             interrupt::check(self.flag)?;
@@ -408,9 +423,9 @@ impl InTurns<'_> {
                 return Err(BenchError::target(name, format!("during the warm-up: {why}")));
             }
             blocks.push(WarmBlock::of(&result));
-            seconds += duration_s;
+            seconds += if scenario.is_counted() { loaded_s(scenario, &result) } else { duration_s };
         };
-        server.freeze();
+        rest(server, scenario, self.flag);
         interrupt::check(self.flag)?;
         if let Some(warm_up) = &warm_up {
             (self.tell)(&warm_up.to_string(), None);
@@ -419,8 +434,26 @@ impl InTurns<'_> {
     }
 }
 
+/// Seconds in which a counted run loaded the server, with the writing of a reader's backlog.
+fn loaded_s(scenario: &Scenario, result: &RunResult) -> u32 {
+    let backlog = scenario.preload.filter(|_| !scenario.is_bulk).zip(result.figures.get("preload.mb_per_s"));
+    (result.measured.seconds + backlog.map_or(0.0, |(preload, rate)| preload.bytes as f64 / 1e6 / rate)).round().max(1.0) as u32
+}
+
+/// Pauses a kept server until its next block.
+fn rest(server: &mut Server, scenario: &Scenario, flag: &Flag) {
+    if scenario.is_counted() {
+        let _ = interrupt::pause(if jvm_s(&server.target().name()) > 0 { DELETE_WAIT_KAFKA } else { DELETE_WAIT }, flag);
+    }
+    server.freeze();
+}
+
 #[derive(Default)]
 struct Collected {
+    /// The probe before the first block.
+    disk: Option<serde_json::Value>,
+    /// Of each side's blocks; with levels of those at the highest.
+    limits: [Vec<Limit>; 2],
     blocks: Vec<Measured>,
     repeated: Vec<Measured>,
     capacity_blocks: Vec<Measured>,
@@ -435,9 +468,13 @@ struct Collected {
 }
 
 impl Collected {
-    fn add(&mut self, block: Block, repeated: bool, result: RunResult) -> &Measured {
+    fn add(&mut self, block: Block, repeated: bool, mut result: RunResult) -> &Measured {
         let measured = Measured { repeated, ..self.kept(block, &result) };
         if !repeated {
+            if block.level == self.levels.as_ref().and_then(|levels| Some(levels.at.last()?.percent)) {
+                result.disk.clone_from(&self.disk);
+                self.limits[block.side as usize].extend(Limit::of(&result, HostCounts::read().cpus()));
+            }
             let level = self.levels.iter_mut().flat_map(|levels| &mut levels.at).find(|level| Some(level.percent) == block.level);
             let latency = level.map_or(&mut self.latency, |level| &mut level.latency);
             for (metric, some) in result.measured.latency {
@@ -462,7 +499,7 @@ impl Collected {
     fn kept(&mut self, block: Block, result: &RunResult) -> Measured {
         let mut kept = BTreeMap::new();
         for figure in figures::comparable(result) {
-            let name = format!("{} {}", figure.name, figure.unit).trim().to_string();
+            let name = figure.label();
             if !self.better.iter().any(|(known, _)| *known == name) {
                 self.better.push((name.clone(), figure.better));
             }
@@ -483,7 +520,8 @@ impl Collected {
         let mut against = complaints(&self.blocks);
         against.extend(complaints(&self.capacity_blocks).into_iter().map(|complaint| format!("capacity: {complaint}")));
         against.extend(self.ended.iter().map(|why| format!("ended before all pairs were complete: {why}")));
-        let [a, b] = self.targets;
+        let [mut a, mut b] = self.targets;
+        [a.limit, b.limit] = self.limits.map(|all| Limit::typical(&all, plan.objective.is_some()));
         CompareResult {
             schema: 1,
             tool_version: env!("CARGO_PKG_VERSION").into(),
@@ -526,17 +564,20 @@ fn notes(scenario: &Scenario, plan: &Plan, warm_up: &[WarmUp], targets: &[Target
     let (pairs, seconds) = GOOD;
     let searched = |objective: &Objective| format!("each block is the run at the highest rate that met `{}`", objective.text);
     let mut notes: Vec<String> = plan.objective.iter().map(searched).collect();
-    if plan.pairs < pairs || scenario.duration_s < seconds {
+    if !scenario.is_counted() && (plan.pairs < pairs || scenario.duration_s < seconds) {
         let plural = if plan.pairs == 1 { "" } else { "s" };
         notes.push(format!(
             "{} pair{plural} of {} s: to find small differences, use at least {pairs} pairs of {seconds} s",
             plan.pairs, scenario.duration_s
         ));
     }
-    let cold = warm_up.iter().filter(|one| one.end != End::Warm);
-    notes.extend(cold.map(|one| format!("{one} of load; use a longer --keep-max")));
+    let cold = warm_up.iter().filter(|one| !matches!(one.end, End::Warm | End::Fixed));
+    notes.extend(cold.map(|one| {
+        if one.earlier_s > 0 { format!("{one}; use a longer --rewarm-max") } else { format!("{one} of load; use a longer --keep-max") }
+    }));
     // The shorter one of two Kafkas.
-    let load_s = |side: Side| scenario.warmup_s + warm_up.iter().find(|one| one.side == side).map_or(0, |one| one.seconds);
+    let each_s = if scenario.is_counted() { 0 } else { scenario.warmup_s };
+    let load_s = |side: Side| each_s + warm_up.iter().find(|one| one.side == side).map_or(0, |one| one.seconds + one.earlier_s);
     let loads = [Side::A, Side::B].map(|side| (load_s(side), jvm_s(&targets[side as usize].name)));
     if let Some((before, needed)) = loads.into_iter().filter(|(before, needed)| before < needed).min() {
         notes.push(format!("Apache Kafka had {before} s of load before the first block; its JVM needs at least {needed} s to warm up"));
@@ -581,7 +622,8 @@ mod tests {
             probe: None,
         };
         let named = |name: &str| TargetInfo { name: name.into(), ..TargetInfo::default() };
-        let warm_up = |side, seconds, end| WarmUp { side, seconds, end, blocks: vec![WarmBlock::default(); seconds as usize / 4] };
+        let warm_up =
+            |side, seconds, end| WarmUp { side, seconds, earlier_s: 0, end, blocks: vec![WarmBlock::default(); seconds as usize / 4] };
         let targets = [named("kafka,durable"), named("coreline")];
         assert_eq!(notes(&scenario(20, 60), &plan(10, None), &[], &targets), Vec::<String>::new());
         let warm = [warm_up(Side::A, 60, End::Warm), warm_up(Side::B, 40, End::Warm)];

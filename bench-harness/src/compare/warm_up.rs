@@ -18,6 +18,8 @@ use crate::stats;
 const BLOCK_S: u32 = 5;
 /// Blocks whose median is compared with that of as many blocks before them.
 const SPAN: usize = 4;
+/// Both for a JVM that is warm from other loads.
+const AGAIN: (u32, usize) = (3, 2);
 /// A figure still improves if its median falls by a larger share.
 const TOLERANCE: f64 = 0.03;
 /// Fewest seconds of load for Apache Kafka: its JVM may pause in between before it compiles the next methods.
@@ -36,6 +38,9 @@ pub struct WarmUp {
     pub side: Side,
     /// Seconds of load.
     pub seconds: u32,
+    /// Seconds of warm-up that it had for earlier comparisons of a series.
+    #[serde(default, skip_serializing_if = "super::is_zero")]
+    pub earlier_s: u32,
     /// How it ended.
     pub end: End,
     /// The blocks, in order.
@@ -52,6 +57,8 @@ pub enum End {
     StillFaster,
     /// The time was over before there were enough blocks to compare.
     TooShort,
+    /// In a series a server without a JVM gets a fixed time.
+    Fixed,
 }
 
 /// One block of a warm-up.
@@ -80,31 +87,51 @@ impl WarmBlock {
 pub(super) struct Bounds {
     pub(super) least_s: u32,
     pub(super) most_s: u32,
+    /// Seconds of a block, and the blocks of a median; `None`: the trend does not matter.
+    judged: Option<(u32, usize)>,
+}
+
+/// What the comparisons of a series know of each other.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Series {
+    /// Longest warm-up of a JVM that is warm from other loads.
+    pub(crate) rewarm_max_s: u32,
+    /// Seconds of warm-up that A and B have had since their start.
+    pub(crate) loaded_s: [u32; 2],
 }
 
 impl Bounds {
     /// `--keep`, `--keep-max` and the minimum for a JVM. A longer `--keep` wins over `--keep-max`.
     pub(super) fn new(keep_s: u32, keep_max_s: u32, jvm_s: u32) -> Bounds {
         let most_s = keep_max_s.max(keep_s);
-        Bounds { least_s: keep_s.max(jvm_s).min(most_s), most_s }
+        Bounds { least_s: keep_s.max(jvm_s).min(most_s), most_s, judged: Some((BLOCK_S, SPAN)) }
+    }
+
+    /// The same in a series, for a server that had `loaded_s` already. Only Apache Kafka is judged.
+    pub(super) fn in_series(keep_s: u32, keep_max_s: u32, jvm_s: u32, loaded_s: u32, rewarm_max_s: u32) -> Bounds {
+        match jvm_s {
+            0 => Bounds { least_s: keep_s, most_s: keep_s, judged: None },
+            _ if loaded_s < jvm_s => Bounds::new(keep_s, keep_max_s, jvm_s - loaded_s),
+            _ => Bounds { judged: Some(AGAIN), ..Bounds::new(keep_s, keep_max_s.min(rewarm_max_s), 0) },
+        }
     }
 
     /// Seconds of the next block after `seconds` of load, or how the warm-up ended.
     pub(super) fn next(self, blocks: &[WarmBlock], seconds: u32) -> Result<u32, End> {
-        let trend = trend(blocks);
+        let (block_s, trend) = self.judged.map_or((BLOCK_S, End::Fixed), |(block_s, span)| (block_s, trend(blocks, span)));
         let left_s = self.most_s.saturating_sub(seconds);
         match trend {
             End::Warm if seconds >= self.least_s => Err(End::Warm),
             _ if left_s == 0 => Err(trend),
-            _ => Ok(left_s.min(BLOCK_S)),
+            _ => Ok(left_s.min(block_s)),
         }
     }
 }
 
 /// Whether a server that was measured in these blocks still gets faster.
-fn trend(blocks: &[WarmBlock]) -> End {
+fn trend(blocks: &[WarmBlock], span: usize) -> End {
     let figures: [fn(&WarmBlock) -> Option<f64>; 2] = [|block| block.cpu, |block| block.p50_us];
-    let falls: Vec<bool> = figures.iter().filter_map(|of| falls(&blocks.iter().filter_map(of).collect::<Vec<_>>())).collect();
+    let falls: Vec<bool> = figures.iter().filter_map(|of| falls(&blocks.iter().filter_map(of).collect::<Vec<_>>(), span)).collect();
     match falls.as_slice() {
         [] => End::TooShort,
         some if some.contains(&true) => End::StillFaster,
@@ -113,9 +140,9 @@ fn trend(blocks: &[WarmBlock]) -> End {
 }
 
 /// Whether the last values are lower than those before them; `None` for too few values.
-fn falls(values: &[f64]) -> Option<bool> {
-    let (rest, last) = values.split_at_checked(values.len().checked_sub(SPAN)?)?;
-    let before = &rest[rest.len().checked_sub(SPAN)?..];
+fn falls(values: &[f64], span: usize) -> Option<bool> {
+    let (rest, last) = values.split_at_checked(values.len().checked_sub(span)?)?;
+    let before = &rest[rest.len().checked_sub(span)?..];
     Some(stats::median(last)? < stats::median(before)? * (1.0 - TOLERANCE))
 }
 
@@ -123,7 +150,9 @@ impl fmt::Display for WarmUp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plural = if self.blocks.len() == 1 { "" } else { "s" };
         let after = format!("after {} block{plural}, {} s", self.blocks.len(), self.seconds);
+        let after = if self.earlier_s > 0 { format!("{after}, and {} s for earlier comparisons", self.earlier_s) } else { after };
         match self.end {
+            End::Fixed => write!(f, "{} measured {after}", self.side),
             End::Warm => write!(f, "{} warm {after}", self.side),
             End::StillFaster => write!(f, "{} still getting faster {after}", self.side),
             End::TooShort => write!(f, "{} perhaps not warm {after}", self.side),
@@ -154,16 +183,26 @@ mod tests {
         WarmBlock { cpu: Some(value), p50_us: Some(value * 100.0) }
     }
 
-    const NATIVE: Bounds = Bounds { least_s: 8, most_s: 180 };
-    const JVM: Bounds = Bounds { least_s: 60, most_s: 180 };
+    const NATIVE: Bounds = Bounds { least_s: 8, most_s: 180, judged: Some((BLOCK_S, SPAN)) };
+    const JVM: Bounds = Bounds { least_s: 60, most_s: 180, ..NATIVE };
 
     #[test]
     fn a_jvm_gets_a_minute_unless_the_limit_is_lower() {
         assert_eq!(Bounds::new(8, 180, jvm_s("kafka")), JVM);
         assert_eq!(Bounds::new(8, 180, jvm_s("coreline,nodes=3")), NATIVE);
-        assert_eq!(Bounds::new(8, 300, jvm_s("kafka,nodes=3,heap=1g")), Bounds { least_s: 180, most_s: 300 });
-        assert_eq!(Bounds::new(2, 10, jvm_s("kafka")), Bounds { least_s: 10, most_s: 10 });
-        assert_eq!(Bounds::new(300, 180, jvm_s("coreline,nodes=3")), Bounds { least_s: 300, most_s: 300 });
+        assert_eq!(Bounds::new(8, 300, jvm_s("kafka,nodes=3,heap=1g")), Bounds { least_s: 180, most_s: 300, ..NATIVE });
+        assert_eq!(Bounds::new(2, 10, jvm_s("kafka")), Bounds { least_s: 10, most_s: 10, ..NATIVE });
+        assert_eq!(Bounds::new(300, 180, jvm_s("coreline,nodes=3")), Bounds { least_s: 300, most_s: 300, ..NATIVE });
+    }
+
+    #[test]
+    fn a_series_shortens_the_warm_up_only_of_a_jvm_that_had_its_minute_and_no_longer_improves() {
+        let bounds = |jvm_s, loaded_s| Bounds::in_series(8, 180, jvm_s, loaded_s, 30);
+        assert_eq!(bounds(60, 0), JVM);
+        assert_eq!(warmed(bounds(60, 10), |_| both(1.0)), (End::Warm, 50));
+        assert_eq!(warmed(bounds(60, 60), |_| both(1.0)), (End::Warm, 12));
+        assert_eq!(warmed(bounds(60, 60), |s| both(100.0 - s)), (End::StillFaster, 30));
+        assert_eq!(warmed(bounds(0, 0), |_| both(1.0)), (End::Fixed, 8));
     }
 
     #[test]
@@ -191,8 +230,8 @@ mod tests {
     #[test]
     fn a_curve_that_never_levels_ends_at_the_limit() {
         assert_eq!(warmed(JVM, |s| both(0.98_f64.powf(s / 5.0))), (End::StillFaster, 180));
-        assert_eq!(warmed(Bounds { least_s: 4, most_s: 12 }, |_| both(1.0)), (End::TooShort, 12));
-        assert_eq!(warmed(Bounds { least_s: 4, most_s: 45 }, |_| WarmBlock::default()), (End::TooShort, 45), "no figures");
+        assert_eq!(warmed(Bounds { least_s: 4, most_s: 12, ..NATIVE }, |_| both(1.0)), (End::TooShort, 12));
+        assert_eq!(warmed(Bounds { least_s: 4, most_s: 45, ..NATIVE }, |_| WarmBlock::default()), (End::TooShort, 45), "no figures");
     }
 
     #[test]
@@ -216,7 +255,9 @@ mod tests {
 
     #[test]
     fn a_report_says_how_long_it_took() {
-        let warm_up = |side, seconds, end, blocks| WarmUp { side, seconds, end, blocks: vec![WarmBlock::default(); blocks] }.to_string();
+        let warm_up = |side, seconds, end, blocks| {
+            WarmUp { side, seconds, earlier_s: 0, end, blocks: vec![WarmBlock::default(); blocks] }.to_string()
+        };
         assert_eq!(warm_up(Side::A, 74, End::Warm, 9), "A warm after 9 blocks, 74 s");
         assert_eq!(warm_up(Side::B, 180, End::StillFaster, 36), "B still getting faster after 36 blocks, 180 s");
         assert_eq!(warm_up(Side::A, 4, End::TooShort, 1), "A perhaps not warm after 1 block, 4 s");

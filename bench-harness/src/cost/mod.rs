@@ -18,6 +18,7 @@ pub use cgroup::{Cgroup, remove_group};
 pub use host_counts::{HostCounts, HostLoad, steal_ticks};
 pub use memory_group::{MemoryGroup, parse_size};
 pub use process::ProcessCounts;
+pub(crate) use process::descendants;
 pub use syscalls::SyscallCounter;
 
 /// A sample of a server.

@@ -2,15 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::figures::{comparable, server_cost};
+use crate::figures::{Named, comparable, server_cost};
 use crate::probe::DiskProbes;
-use crate::result::RunResult;
-use crate::stats::Better;
+use crate::result::{RunResult, TargetInfo};
+use crate::stats::{Better, median};
 
 /// From this share on, a resource counts as used up.
 const USED_UP: f64 = 0.85;
 /// The figures that are compared with the floor's.
-const COMPARED: [&str; 7] = ["acknowledged bytes", "received bytes", "produce p50", "produce p99", "e2e p50", "e2e p99", "server CPU"];
+const COMPARED: [&str; 8] =
+    ["acknowledged bytes", "received bytes", "produce p50", "produce p99", "produce p99.9", "e2e p50", "e2e p99", "server CPU"];
 
 /// One figure of the same load on the floor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,16 +24,28 @@ pub struct Distance {
     pub times: f64,
 }
 
+impl Distance {
+    pub(crate) fn of(own: f64, floor: &Named) -> Distance {
+        let times = if floor.better == Better::Lower { own / floor.value } else { floor.value / own };
+        Distance { figure: floor.label(), floor: floor.value, times }
+    }
+}
+
+/// The figures of a run that have a distance.
+pub(crate) fn compared(run: &RunResult) -> impl Iterator<Item = Named> {
+    comparable(run).into_iter().filter(|own| COMPARED.contains(&own.name.as_str()) || own.name.ends_with("_per_s"))
+}
+
 /// Compares two runs of one scenario.
 pub fn distances(run: &RunResult, floor: &RunResult) -> Vec<Distance> {
     let of_floor = comparable(floor);
-    let compared = comparable(run).into_iter().filter(|own| COMPARED.contains(&own.name.as_str()) || own.name.ends_with("mb_per_s"));
-    let distances = compared.filter_map(|own| {
-        let floor = of_floor.iter().find(|other| (&other.name, other.unit) == (&own.name, own.unit))?.value;
-        let times = if own.better == Better::Lower { own.value / floor } else { floor / own.value };
-        Some(Distance { figure: format!("{} {}", own.name, own.unit).trim_end().to_owned(), floor, times })
-    });
-    distances.collect()
+    compared(run).filter_map(|own| Some(Distance::of(own.value, of_floor.iter().find(|other| other.label() == own.label())?))).collect()
+}
+
+/// Bytes per second of the raw disk: that of the probe's large direct writes, or the cap if that is lower.
+pub(crate) fn raw_rate(target: &TargetInfo, probes: Option<&DiskProbes>) -> Option<f64> {
+    let probed = probes.filter(|probes| probes.before.is_direct).map(|probes| f64::from(1 << 20) * 1e6 / probes.before.write_1mib.p50);
+    target.settings.get(crate::disk::RATE).and_then(|cap| cap.parse().ok()).into_iter().chain(probed).reduce(f64::min)
 }
 
 /// How much of each resource a run used, from 0 to 1. `None` where that was not measured.
@@ -59,17 +72,24 @@ impl Limit {
         let server = cost.server.as_ref();
         let allowed = run.target.settings.get("--server-cpus").map(|list| list.split(',').count());
         let busy = [cost.host.busy_cpu_s.zip(Some(cpus.max(1))), server.map(|server| server.cpu_s).zip(allowed)];
-        let probe = run.disk.clone().and_then(|probes| serde_json::from_value::<DiskProbes>(probes).ok()).map(|probes| probes.before);
-        let disk = server.zip(probe.filter(|probe| probe.is_direct)).map(|(server, probe)| {
-            let mib = (server.disk_read_bytes + server.disk_written_bytes) as f64 / f64::from(1 << 20);
-            mib * probe.write_1mib.p50 / 1e6 / cost.seconds
-        });
+        let probes = run.disk.clone().and_then(|probes| serde_json::from_value::<DiskProbes>(probes).ok());
+        let moved = server.map(|server| (server.disk_read_bytes + server.disk_written_bytes) as f64);
+        let disk = moved.zip(raw_rate(&run.target, probes.as_ref())).map(|(bytes, rate)| bytes / rate / run.measured.seconds);
         let cpu = busy.into_iter().flatten().map(|(busy_s, cpus)| busy_s / cost.seconds / cpus as f64).reduce(f64::max);
         // A thread that spins is busy at any load.
         let client = run.generator.busiest_thread.filter(|_| run.generator.spin_us == 0);
         let (counts, is_paced) = (&run.measured.counts, run.settings.get("load.rate").is_some_and(|rate| rate != "max"));
         let keeps_schedule = is_paced && counts.scheduled > 0 && counts.acked as f64 >= 0.99 * counts.scheduled as f64;
         Some(Limit { cause: if keeps_schedule { "schedule" } else { most_used([client, cpu, disk]) }.to_owned(), client, cpu, disk })
+    }
+
+    /// The medians of several runs. A search keeps its schedule by design, so there only the resources count.
+    pub(crate) fn typical(all: &[Limit], is_search: bool) -> Option<Limit> {
+        let share = |of: fn(&Limit) -> Option<f64>| median(&all.iter().filter_map(of).collect::<Vec<_>>());
+        let (client, cpu, disk) = (share(|one| one.client), share(|one| one.cpu), share(|one| one.disk));
+        let keeps_schedule = !is_search && 2 * all.iter().filter(|one| one.cause == "schedule").count() > all.len();
+        let cause = if keeps_schedule { "schedule" } else { most_used([client, cpu, disk]) }.to_owned();
+        (!all.is_empty()).then_some(Limit { cause, client, cpu, disk })
     }
 
     /// One line for a report.

@@ -28,6 +28,10 @@ pub fn page_of(result: &CompareResult) -> String {
     let notes: Vec<String> = [blocks].into_iter().chain(capacity).chain(result.remarks()).chain(result.notes.iter().cloned()).collect();
     verdict(&mut body, result.complaints.is_empty(), result.interrupted, &result.complaints, &notes);
     body.push_str(&table(result));
+    let limits = terminal::limit_lines(result);
+    if !limits.is_empty() {
+        body.push_str(&section("Floor and limits", &pairs(limits.into_iter().map(|(label, line)| (label.to_owned(), line)))));
+    }
     body.push_str(&latencies(result, &result.latency, ""));
     if let Some(levels) = &result.levels {
         body.push_str(&by_load(result, levels));

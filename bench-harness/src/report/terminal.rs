@@ -6,6 +6,7 @@ use std::fmt::Write;
 use crate::compare::{CompareResult, Levels};
 use crate::cost::ServerCost;
 use crate::figures::server_cost;
+use crate::floor::distance::raw_rate;
 use crate::objective::{percent, share_percent, show_time};
 use crate::probe::{DiskProbes, host_line};
 use crate::quiet::Quiet;
@@ -311,6 +312,9 @@ pub fn compare(result: &CompareResult) -> String {
     if let Some(disk) = &result.disk {
         disk_line(&mut out, disk);
     }
+    for (label, line) in limit_lines(result) {
+        let _ = writeln!(out, "{label:<12}{line}");
+    }
     for remark in result.remarks() {
         let _ = writeln!(out, "block       {remark}");
     }
@@ -324,6 +328,19 @@ pub fn compare(result: &CompareResult) -> String {
         let _ = writeln!(out, "INVALID, do not quote: {complaint}");
     }
     out
+}
+
+/// The raw disk, what held each target back, and their distances from the floor: label and text.
+pub(super) fn limit_lines(result: &CompareResult) -> Vec<(&'static str, String)> {
+    let (a, b) = (&result.a, &result.b);
+    let raw = raw_rate(b, result.disk.as_ref()).map(|rate| ("raw disk", format!("{} MB/s", number(rate / 1e6))));
+    let limits = [("limit of A", a), ("limit of B", b)].map(|(label, target)| Some((label, target.limit.as_ref()?.line())));
+    let mut floors: BTreeMap<&str, String> = BTreeMap::new();
+    for (side, one) in a.floor.iter().map(|one| ("A", one)).chain(b.floor.iter().map(|one| ("B", one))) {
+        let line = floors.entry(&one.figure).or_insert_with(|| format!("{}: {}", one.figure, number(one.floor)));
+        let _ = write!(line, ", distance of {side} {:.2}", one.times);
+    }
+    raw.into_iter().chain(limits.into_iter().flatten()).chain(floors.into_values().map(|line| ("floor", line))).collect()
 }
 
 /// Which blocks there were, and how long the warm-up took.
@@ -349,7 +366,7 @@ pub(super) fn level_line(levels: Option<&Levels>, percent: Option<u32>) -> Optio
 /// Its version and the checksum of the executable.
 pub(super) fn version(target: &TargetInfo) -> String {
     let sum = target.sha256.as_ref().map(|digits| format!("sha256 {digits}"));
-    let parts: Vec<String> = target.version.iter().cloned().chain(sum).collect();
+    let parts: Vec<String> = target.version.iter().chain(&target.commit).cloned().chain(sum).collect();
     if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) }
 }
 

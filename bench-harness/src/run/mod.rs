@@ -1,6 +1,7 @@
 //! `run`: one run of one scenario against one target, from set-up to verdict.
 
 mod conduct;
+mod counted;
 mod setup;
 mod start_up;
 mod timeline;
@@ -74,6 +75,7 @@ pub fn run(
         let why = "the scenario restarts the server: choose a target that this program starts, such as coreline or kafka";
         return Err(BenchError::target(target.bootstrap(), why));
     }
+    counted::check(scenario, target)?;
     let mut run = Run { scenario, target, flag, progress, run_id, found: Found::default() };
     let done = run.attempt();
     let Run { target, found, .. } = run;
@@ -103,6 +105,9 @@ pub fn run(
         ..Default::default()
     };
     result.figures.extend(found.figures);
+    if let Some(counted) = found.counted {
+        counted.fill(scenario, &mut result);
+    }
     Ok(result)
 }
 
@@ -162,6 +167,7 @@ struct Found {
     /// Topics that were created or requested.
     topics: Vec<String>,
     brokers: u32,
+    counted: Option<counted::Counted>,
 }
 
 impl Run<'_> {
@@ -195,10 +201,20 @@ impl Run<'_> {
         if let Some(preload) = s.preload {
             // New leaders may not be ready yet and would respond with errors.
             setup::offsets_patiently(topology, -1, &self.target.bootstrap(), self.flag)?;
-            preloaded = self.preload(admin, topology, preload)?;
+            if s.is_bulk {
+                self.found.counted = Some(self.bulk(admin, topology, preload)?);
+            } else {
+                preloaded = self.preload(admin, topology, preload)?;
+            }
         }
         let name = self.target.bootstrap();
         let plan = Plan::new(s, self.run_id, preload_id, u64::MAX);
+        if let Some(tool) = &s.tool {
+            self.found.counted = Some(self.tool(tool, topology)?);
+        }
+        if s.is_counted() {
+            return Ok((Outcome::default(), plan, preloaded));
+        }
         if let Some(start_up) = s.start_up {
             let (seconds, outcome) = start_up::measure(s, start_up, topology, address, self.target, self.flag, self.progress)?;
             self.start_figures(seconds);
@@ -308,8 +324,8 @@ fn compose(scenario: &Scenario, plan: &Plan, outcome: &mut Outcome, preload: Vec
     let generator = verdict::generator(scenario, &measured, outcome, quiet);
     let errors = verdict::errors(outcome);
     let mut verdict = verdict::judge(scenario, outcome, &measured, &delivery, &generator, &errors);
-    if scenario.start_up.is_some() {
-        // Only starts were measured.
+    if scenario.start_up.is_some() || scenario.is_counted() {
+        // There was no schedule to judge.
         verdict.reasons.retain(|r| r.contains("interrupted") || r.contains("died"));
         verdict.valid = verdict.reasons.is_empty();
     }

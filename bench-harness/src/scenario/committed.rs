@@ -30,6 +30,15 @@ committed![
     "shape-sine",
     "shape-burst",
     "shape-replay",
+    "java-defaults",
+    "java-1k",
+    "java-100b",
+    "java-lz4",
+    "java-zstd",
+    "java-single",
+    "java-consumer",
+    "kcat-first-read",
+    "bulk-load",
 ];
 
 /// Names of the built-in scenarios.

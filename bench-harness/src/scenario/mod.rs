@@ -7,6 +7,7 @@ mod parse;
 mod settings;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use coreline_wire::record::Compression;
 
@@ -48,6 +49,10 @@ pub struct Scenario {
     pub background: Background,
     /// Data written before the run.
     pub preload: Option<Preload>,
+    /// Measures the preload, until all of it is on the disk.
+    pub is_bulk: bool,
+    /// A stock client makes the load.
+    pub tool: Option<Tool>,
     /// The server goes down and comes back during the run.
     pub restart: Option<Restart>,
     /// Measures starts of the server instead of load.
@@ -58,6 +63,52 @@ pub struct Scenario {
     pub settings: BTreeMap<String, String>,
     /// What the command line changed.
     pub overrides: BTreeMap<String, String>,
+}
+
+impl Scenario {
+    /// Whether a run ends after a number of records instead of a time.
+    pub fn is_counted(&self) -> bool {
+        self.is_bulk || self.tool.is_some()
+    }
+}
+
+/// A stock client and its load.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Tool {
+    /// The client.
+    pub program: Program,
+    /// Records that the producer sends.
+    pub records: u64,
+    /// They are JSON instead of the producer's random letters.
+    pub json: bool,
+    /// Its settings.
+    pub config: BTreeMap<String, String>,
+    /// Its longest run, seconds.
+    pub timeout_s: u32,
+    /// `--kafka-libs`.
+    pub libs: Option<PathBuf>,
+}
+
+/// The stock clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Program {
+    /// Kafka's perf test for producers.
+    JavaProducer,
+    /// Kafka's perf test for consumers.
+    JavaConsumer,
+    /// kcat as a consumer.
+    Kcat,
+}
+
+impl Program {
+    /// The name of its command.
+    pub fn name(self) -> &'static str {
+        match self {
+            Program::JavaProducer => "kafka-producer-perf-test",
+            Program::JavaConsumer => "kafka-consumer-perf-test",
+            Program::Kcat => "kcat",
+        }
+    }
 }
 
 /// Topics of a run.

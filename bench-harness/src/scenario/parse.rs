@@ -75,7 +75,7 @@ pub(super) fn parse(name: &str, file: &str, text: &str, overrides: &Overrides) -
     for (key, value) in &changes {
         let value = match key.as_str() {
             // `--set topic.config.KEY=VALUE` adds to the map of settings.
-            _ if key.starts_with("topic.config.") => Scalar::Text(value.clone()),
+            _ if key.starts_with("topic.config.") || key.starts_with("tool.config.") => Scalar::Text(value.clone()),
             _ => scalar_of(value),
         };
         found.insert(key.clone(), Found { line: 0, value });
@@ -227,6 +227,11 @@ impl Reader {
             Some(found) => format!("{}:{}: {key}: {why}", self.file, found.line),
             None => format!("{}: {key}: {why}", self.file),
         }
+    }
+
+    /// The keys that the file or the command line has.
+    pub(super) fn given(&self) -> impl Iterator<Item = &str> {
+        self.found.keys().map(String::as_str)
     }
 
     fn take(&mut self, key: &str, bounds: String, default: String, meaning: &'static str) -> Option<Scalar> {
@@ -441,6 +446,10 @@ mod tests {
             ("[producers]\nvalue_bytes = 16\n", "t.toml:2: producers.value_bytes: 16 is out of range (32 to"),
             ("[producers]\nacks = 1\n", "producers.idempotent: needs producers.acks = \"all\""),
             ("[producers\n", "t.toml:1: "),
+            ("[tool]\nprogram = \"kcat\"\n", "preload.bytes: must be above 0"),
+            ("[tool]\nrecords = 5\n", "t.toml:2: tool.records: needs tool.program"),
+            ("duration_s = 5\n[preload]\nbytes = 1\nmeasured = true\n", "t.toml:1: duration_s: has no effect"),
+            ("tool.program = \"kafka-producer-perf-test\"\nproducers.linger_ms = 1\n", "t.toml:2: producers.linger_ms: has no effect"),
             ("topic = 3\n", "t.toml:1: topic: an integer where a table is expected"),
             ("[topic]\npartitions = 99999\ncount = 9999\n", "t.toml:2: topic.partitions: topics x partitions"),
             ("[consumers.a]\nchurn_ms = 5\n", "t.toml:2: consumers.a.churn_ms: needs assignment"),

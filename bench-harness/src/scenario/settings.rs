@@ -6,8 +6,8 @@ use coreline_wire::record::Compression;
 
 use super::parse::{Found, Reader};
 use super::{
-    Acks, Assignment, Background, Consumers, Filler, Generator, Load, Partitioner, Preload, Producers, Restart, Scenario, Shape, StartUp,
-    Topic, VALUE_BYTES_MIN,
+    Acks, Assignment, Background, Consumers, Filler, Generator, Load, Partitioner, Preload, Producers, Program, Restart, Scenario, Shape,
+    StartUp, Tool, Topic, VALUE_BYTES_MIN,
 };
 
 /// Most streams (producer and partition) times their readers, which limits the memory of the delivery check.
@@ -63,6 +63,9 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     let preload_bytes = r.int("preload.bytes", 0, 0..=1 << 44, "bytes of keys and values written before the run; 0: none")? as u64;
     let drop_caches = r.flag("preload.drop_caches", true, "restart the server and drop the page cache after the preload, if possible")?;
     let preload = (preload_bytes > 0).then_some(Preload { bytes: preload_bytes, drop_caches });
+    let is_bulk = r.flag("preload.measured", false, "measure only the preload, until all of it is on the disk")?;
+    let tool = tool(r)?;
+    check_counted(r, tool.as_ref().map(|tool| tool.program), is_bulk, preload_bytes)?;
     let restart_at =
         r.int("restart.at_s", -1, -1..=604_800, "when the server goes down, seconds after the start of the measured phase; -1: never")?;
     let how = r.choice("restart.how", "kill", &["kill", "stop"], "SIGKILL or SIGTERM")?;
@@ -108,12 +111,44 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         consumers,
         background,
         preload,
+        is_bulk,
+        tool,
         restart,
         start_up,
         generator,
         settings: r.in_force.clone(),
         overrides: BTreeMap::new(),
     })
+}
+
+fn tool(r: &mut Reader) -> Result<Option<Tool>, String> {
+    let all = [Program::JavaProducer, Program::JavaConsumer, Program::Kcat];
+    let names = [&["none"][..], &all.map(Program::name)].concat();
+    let name = r.choice("tool.program", "none", &names, "a stock client makes the load; the last two read the preload")?;
+    let records = r.int("tool.records", 500_000, 1..=1 << 36, "records that the stock producer sends")? as u64;
+    let json = r.choice("tool.payload", "random", &["random", "json"], "their content")? == "json";
+    let config = r.map("tool.config", "settings of the stock client")?;
+    let timeout_s = r.int("tool.timeout_s", 600, 1..=604_800, "its longest run, seconds")? as u32;
+    Ok(all.into_iter().find(|program| program.name() == name).map(|program| Tool { program, records, json, config, timeout_s, libs: None }))
+}
+
+/// Refuses keys that a stock client or a bulk load would ignore.
+fn check_counted(r: &Reader, program: Option<Program>, is_bulk: bool, preload_bytes: u64) -> Result<(), String> {
+    const TIMED: [&str; 7] = ["duration_s", "warmup_", "load.shape", "consumers.", "restart.", "start_up.", "background.connections"];
+    if let Some(key) = r.given().find(|key| program.is_none() && key.starts_with("tool.") && *key != "tool.program") {
+        return Err(r.complain(key, "needs tool.program"));
+    }
+    let (unused, load): (&[&str], _) = match program {
+        None if !is_bulk => return Ok(()),
+        Some(Program::JavaProducer) => (&["topic.count", "preload.", "producers."], "tool.records and tool.config"),
+        _ if preload_bytes == 0 => return Err(r.complain("preload.bytes", "must be above 0: it is the size of this load")),
+        Some(_) => (&["topic.count", "preload.measured", "load.rate", "tool.records", "tool.payload"], "preload.bytes and tool.config"),
+        None => (&["load.rate"], "preload.bytes and the producers' keys"),
+    };
+    match r.given().find(|key| *key != "producers.value_bytes" && TIMED.iter().chain(unused).any(|start| key.starts_with(start))) {
+        Some(key) => Err(r.complain(key, format!("has no effect here; {load} set this load"))),
+        None => Ok(()),
+    }
 }
 
 fn topic(r: &mut Reader) -> Result<Topic, String> {

@@ -103,6 +103,9 @@ pub struct SloResult {
 /// Rejects an objective that this scenario cannot measure, before anything is started.
 pub fn check(scenario: &Scenario, objective: &Objective, plan: &Plan) -> Result<(), BenchError> {
     let refuse = |what: String| Err(BenchError::Config(format!("objective `{}` and scenario {}: {what}", objective.text, scenario.name)));
+    if scenario.is_counted() {
+        return refuse("the scenario ends after a number of records and has no histograms".into());
+    }
     if scenario.start_up.is_some() || scenario.producers.count == 0 {
         return refuse("the scenario sends no records at a rate".into());
     }
