@@ -132,7 +132,8 @@ fn latencies(out: &mut String, result: &RunResult) {
 fn delivery(out: &mut String, result: &RunResult) {
     let delivery = &result.delivery;
     if delivery.consumers.is_empty() {
-        let _ = writeln!(out, "delivery    not checked (no consumers); {} of {} records acknowledged", delivery.acked, delivery.produced);
+        let how = if result.measured.counts.received > 0 { "only counted" } else { "not checked (no consumers)" };
+        let _ = writeln!(out, "delivery    {how}; {} of {} records acknowledged", delivery.acked, delivery.produced);
     }
     for consumer in &delivery.consumers {
         let _ = writeln!(

@@ -218,7 +218,7 @@ pub(super) fn judge(
         }
     }
     if p.count > 0 && delivery.consumers.is_empty() {
-        v.notes.push("delivery is not verified: the scenario has no consumers".to_string());
+        v.notes.push("delivery is not verified: the scenario has no consumers of the load tester".to_string());
     }
     if !errors.is_empty() {
         let list: Vec<String> = errors.iter().map(|(kind, n)| format!("{kind} {n}")).collect();

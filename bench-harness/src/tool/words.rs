@@ -41,7 +41,7 @@ pub(super) fn argv(scenario: &Scenario, tool: &Tool, job: &Job<'_>) -> Vec<Strin
     if tool.program == Program::Kcat {
         // Without -F kcat would read the user's own file. It prints a dot for each record.
         add("kcat -F", &job.config.unwrap_or(Path::new("/dev/null")).display());
-        add("-C -q -e -o beginning -f . -b", &job.bootstrap);
+        add("-C -e -o beginning -f . -b", &job.bootstrap);
         add("-t", &job.topic);
         add("-c", &job.records);
         super::pairs(&tool.config).for_each(|pair| add("-X", &pair));
@@ -99,7 +99,8 @@ pub(super) fn json_lines(bytes: usize) -> String {
     while text.len() < PAYLOAD_BYTES {
         let mut line = format!("{{\"id\":{}", random.below(1 << 30));
         for (i, key) in KEYS.iter().cycle().enumerate() {
-            let value = if i % 2 == 0 { random.below(1_000_000).to_string() } else { format!("\"{}\"", WORDS[random.below(WORDS.len())]) };
+            let value =
+                if i.is_multiple_of(2) { random.below(1_000_000).to_string() } else { format!("\"{}\"", WORDS[random.below(WORDS.len())]) };
             let field = format!(",\"{key}_{}\":{value}", i / KEYS.len());
             if line.len() + field.len() >= bytes {
                 break;
