@@ -146,6 +146,7 @@ class Kafka:
                 producer.begin_transaction()
                 for record in results:
                     put(producer, record)
+                # The timeout ends a wait for a coordinator that has left the cluster.
                 producer.send_offsets_to_transaction(offsets_after(batch), group, 20)
                 producer.commit_transaction()
 

@@ -49,8 +49,9 @@ def launch(args: Namespace, build: Callable[[Kafka, Namespace], Parts], watch: s
                 broker = Broker(address, TARGET / "examples")
         settings = dict(setting.split("=", 1) for setting in args.X)
         parts = build(Kafka({"bootstrap.servers": address} | settings), args)
-        console = broker.console if broker else "http://127.0.0.1:9645"
-        where = "" if broker else " (or at the address that your broker has printed)"
+        known = broker and broker.console
+        console = known or "http://127.0.0.1:9645"
+        where = "" if known else " (or at the address that your broker has printed)"
         logging.info("Watch %s/records?topic=%s&from=live%s", console, watch, where)
         logging.info("Lag is at %s/groups. Ctrl-C stops.", console)
         run_all(parts | ({"broker": broker.keep_running} if broker else {}))

@@ -39,7 +39,9 @@ def read_file(path: Path, check: Callable[[Row], object] = bool) -> Iterator[Row
             yield row
     except UnicodeError as error:
         raise ValueError(f"{path} is not UTF-8 or UTF-16 text; save it as UTF-8") from error
-    except (ValueError, csv.Error) as error:
+    except csv.Error as error:
+        raise ValueError(f"{path}:{number}: line 1 is no JSON, and this no CSV: {error}") from error
+    except ValueError as error:
         raise ValueError(f"{path}:{number}: {error}") from error
 
 

@@ -66,6 +66,8 @@ def parse(row: rows.Row, args: Namespace) -> tuple[str, str, decimal.Decimal]:
             time = datetime.strptime(given, args.time_format)
         elif re.fullmatch(r"\d{9,10}(\.\d+)?|\d{13}", given):
             time = datetime.fromtimestamp(int(given.split(".")[0][:10]), UTC)
+        elif re.match(r"\d{9}", given):
+            raise ValueError("the digits of another unit could pass for a date")
         else:
             time = datetime.fromisoformat(given)
         size = timedelta(seconds=args.window)
@@ -73,6 +75,8 @@ def parse(row: rows.Row, args: Namespace) -> tuple[str, str, decimal.Decimal]:
     except (ValueError, OverflowError) as error:
         wanted = args.time_format or "ISO 8601, or Unix time in s or ms; see --time-format"
         raise ValueError(f"{args.time} {given!r:.60} is not {wanted}") from error
+    if not args.decimal_comma and re.fullmatch(r"-?\d+,\d+", found := rows.field(row, args.amount)):
+        raise ValueError(f"{args.amount} {found!r}: remove the comma, or use --decimal-comma")
     amount = rows.amount(row, args.amount, "," if args.decimal_comma else ".")
     return rows.field(row, args.key), f"{start:%FT%TZ}", amount
 
