@@ -4,6 +4,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Any
@@ -137,7 +138,7 @@ class Kafka:
 
         After any KafkaException, call it again. That is the same recovery as after a crash.
         """
-        producer = self.transactional(name)
+        producer, helper = self.transactional(name), ThreadPoolExecutor(1, name)
         restore()  # Only now is it decided whether the last transaction counts.
         with closing(self.member(name, topic)) as consumer:
             for batch in batches(consumer, batch_records):
@@ -146,8 +147,13 @@ class Kafka:
                 producer.begin_transaction()
                 for record in results:
                     put(producer, record)
-                # The timeout ends a wait for a coordinator that has left the cluster.
-                producer.send_offsets_to_transaction(offsets_after(batch), group, 20)
+                send = producer.send_offsets_to_transaction
+                try:
+                    helper.submit(send, offsets_after(batch), group).result(timeout=15)
+                except TimeoutError:
+                    # If the group's coordinator dies, librdkafka 2.16 can stay in that call beyond
+                    # any timeout of its own. The next producer fences the one that is left behind.
+                    raise KafkaException(KafkaError(KafkaError._TIMED_OUT)) from None
                 producer.commit_transaction()
 
 
