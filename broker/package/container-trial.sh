@@ -61,7 +61,7 @@ single() {
 
 echo "== the image, with $(podman --version)"
 podman import --quiet --change ENV=PATH=/usr/sbin:/usr/bin:/sbin:/bin "$work/base.tar" localhost/base
-podman build --quiet --network none -t localhost/coreline -f Containerfile --build-arg FROM=ready --build-arg BASE=localhost/base "$work/ready"
+podman build --quiet --network none -t localhost/coreline -f Containerfile --target ready --build-arg BASE=localhost/base "$work/ready"
 
 echo "== a start without the profile, or with a wrong variable, names the cause"
 expect 'seccomp.json| ready shards' podman run --rm --timeout 20 localhost/coreline
