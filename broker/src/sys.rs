@@ -183,6 +183,14 @@ pub fn lower_this_thread() {
     coreline_storage::io::priority::behind_shards();
 }
 
+/// Keeps this thread, and those that it starts, from taking a core away from another thread when they wake up. With `only_idle` they get
+/// little more than the time that nobody else wants.
+pub fn give_way(only_idle: bool) {
+    let policy = if only_idle { libc::SCHED_IDLE } else { libc::SCHED_BATCH };
+    // SAFETY: zeroed memory is a valid `sched_param`, and it outlives the call; 0 is the calling thread. Errors leave it unchanged.
+    unsafe { libc::sched_setscheduler(0, policy, &std::mem::zeroed()) };
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

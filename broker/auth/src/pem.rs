@@ -62,7 +62,7 @@ impl Pem {
     }
 
     /// Those that count if it is a truststore, at least one.
-    pub(super) fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+    pub fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         let store = self.open("ssl.truststore.password")?;
         self.some(store.trusted.unwrap_or(store.certificates))
     }

@@ -44,14 +44,24 @@ pub struct Trust {
 impl Trust {
     /// Trusts the certificates of this text, with all checks on.
     pub fn new(truststore: &Pem) -> Result<Trust, String> {
-        let (certificates, mut roots, provider) = (truststore.trusted()?, RootCertStore::empty(), Arc::new(super::provider()));
+        Trust::of(truststore.trusted()?, truststore.place())
+    }
+
+    /// The certificates that it trusts.
+    pub fn certificates(&self) -> &[CertificateDer<'static>] {
+        &self.certificates
+    }
+
+    /// Trusts these certificates, which come from `place`.
+    pub fn of(certificates: Vec<CertificateDer<'static>>, place: &str) -> Result<Trust, String> {
+        let (mut roots, provider) = (RootCertStore::empty(), Arc::new(super::provider()));
         let parsed = || certificates.iter().filter_map(|der| Some((der, Certificate::parse(der)?)));
         // The holder of a trusted certificate that is no authority must not be able to issue others.
         roots.add_parsable_certificates(parsed().filter(|(_, own)| own.is_authority).map(|(der, _)| der.clone()));
         let hint = |own: Certificate<'_>| DistinguishedName::in_sequence(if own.is_authority { own.subject } else { own.issuer });
         let issuers: Vec<_> = parsed().map(|(_, own)| hint(own)).collect();
         if issuers.is_empty() {
-            return Err(format!("{} has no certificate that can be read", truststore.place()));
+            return Err(format!("{place} has no certificate that can be read"));
         }
         let (roots, algorithms) = (Arc::new(roots), provider.signature_verification_algorithms);
         let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build().ok();

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `remote`, `profile`, `client_config` | the selected cluster and the client settings |
 //! | `access` | TLS and SASL of those settings, for the load tester |
+//! | `embed/` | the commands and their data for the web console |
 //! | `out`, `failure` | output and errors |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
 //! | `template/`, `record_json`, `console_property` | parsing and printing of records and their formats |
@@ -18,6 +19,11 @@
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
+/// Tells the user something beside a command's output: on standard error, or through the program that runs the command.
+macro_rules! note {
+    ($($text:tt)*) => { $crate::embed::hosted::note(format!($($text)*)) };
+}
+
 pub mod access;
 mod acl;
 mod client;
@@ -28,6 +34,7 @@ pub mod completions;
 mod config;
 mod console_property;
 mod consume;
+pub mod embed;
 pub mod examples;
 pub mod failure;
 mod group;
@@ -103,7 +110,11 @@ pub enum ToolCommand {
 
 /// Runs a command and returns the exit code.
 pub fn run(command: &ToolCommand) -> i32 {
-    let result = match command {
+    exit_code(carry_out(command))
+}
+
+fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
+    match command {
         ToolCommand::Topic(args) => topic::run(args),
         ToolCommand::Cluster(args) => cluster::run(args),
         ToolCommand::Produce(args) => produce::run(args),
@@ -116,8 +127,7 @@ pub fn run(command: &ToolCommand) -> i32 {
         ToolCommand::Token(args) => token::run(args),
         ToolCommand::Acl(args) => acl::run(args),
         ToolCommand::Profile(args) => profile::run(args),
-    };
-    exit_code(result)
+    }
 }
 
 /// Runs a command on the settings of a running cluster, or on those in `stored`, and returns the exit code.
@@ -144,7 +154,7 @@ pub fn exit_code(result: Result<(), Failure>) -> i32 {
 }
 
 /// Milliseconds since 1970.
-fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
 }
@@ -179,7 +189,7 @@ fn choose_partitions(topics: &[Topic], only: Option<&[i32]>) -> Result<Vec<Parti
 }
 
 /// Parses a partition list: `0`, `0,2`, `0-3,7`.
-fn partition_list(text: &str) -> Result<Vec<i32>, String> {
+pub fn partition_list(text: &str) -> Result<Vec<i32>, String> {
     let wrong = || format!("'{text}' is not a partition list; use for example 0,2 or 0-3");
     let mut all = Vec::new();
     for part in text.split(',') {

@@ -68,7 +68,7 @@ pub(crate) fn zone_note(text: &str) -> Option<String> {
 /// Prints that note to standard error.
 pub(crate) fn say_zone(text: &str) {
     if let Some(note) = zone_note(text) {
-        eprintln!("coreline: {note}");
+        note!("{note}");
     }
 }
 
@@ -110,13 +110,13 @@ fn minutes(zone: &str) -> Option<i64> {
 }
 
 /// Formats a point in time in UTC: `2026-11-22T10:00:00.000Z`. One outside the calendar's range is printed as a number.
-pub(crate) fn show_time(ms: i64) -> String {
+pub fn show_time(ms: i64) -> String {
     let at = DateTime::from_timestamp_millis(ms);
     at.map_or_else(|| ms.to_string(), |at| at.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string())
 }
 
 /// A readable size in bytes.
-pub(crate) fn show_bytes(bytes: i64) -> String {
+pub fn show_bytes(bytes: i64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
     let mut value = bytes as f64;
     let mut unit = 0;

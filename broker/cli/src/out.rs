@@ -49,6 +49,11 @@ impl Out {
         Out { out: Box::new(std::io::BufWriter::with_capacity(64 << 10, std::io::stdout())), json, colour, terminal }
     }
 
+    /// JSON for a program.
+    pub(crate) fn json_into(out: Box<dyn Write>) -> Out {
+        Out { out, json: true, colour: false, terminal: false }
+    }
+
     /// Writes bytes unchanged.
     pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         Ok(self.out.write_all(bytes)?)
@@ -139,7 +144,8 @@ pub fn harmless(text: &str) -> String {
     text.chars().map(shown).collect()
 }
 
-fn steers(c: char) -> bool {
+/// Whether a character is invisible and changes how its neighbours are shown.
+pub fn steers(c: char) -> bool {
     c.is_control() || matches!(c, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
@@ -178,7 +184,7 @@ impl Progress {
     /// Shows nothing yet, and never anything if other output goes to the same terminal.
     pub fn new(shared: bool) -> Progress {
         Progress {
-            terminal: std::io::stderr().is_terminal() && !shared,
+            terminal: std::io::stderr().is_terminal() && !shared && !crate::embed::hosted::is_active(),
             shown: false,
             next: std::time::Instant::now() + std::time::Duration::from_secs(1),
         }

@@ -52,14 +52,14 @@ pub(crate) fn report(out: &mut Out, noun: &str, outcomes: &[Outcome]) -> Result<
     let mut failed = 0;
     for outcome in outcomes {
         if let Some(why) = &outcome.message {
-            eprintln!("coreline: {noun} '{}': {}", harmless(&outcome.name), harmless(why));
+            note!("{noun} '{}': {}", harmless(&outcome.name), harmless(why));
             failed += 1;
         }
     }
     match outcomes.iter().filter(|outcome| outcome.status == NOT_DONE).count() {
         0 if failed == 0 => return printed,
         0 => {}
-        rest => eprintln!("coreline: {rest} not done: the command ended early"),
+        rest => note!("{rest} not done: the command ended early"),
     }
     Err(Failure::Reported)
 }

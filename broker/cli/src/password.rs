@@ -16,6 +16,9 @@ pub(crate) fn of_file(path: &Path) -> Result<String, String> {
 
 /// A new password for a user: from the file if there is one, else typed twice at a terminal, else from standard input.
 pub(crate) fn new_one(user: &str, file: Option<&Path>) -> Result<String, String> {
+    if let Some(typed) = crate::embed::hosted::input() {
+        return of_bytes(&typed).map_err(|why| format!("the password {why}"));
+    }
     if let Some(path) = file.filter(|path| *path != Path::new("-")) {
         return of_file(path);
     }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use serde::Serialize;
 
-use crate::client::{ClientError, To, text};
+use crate::client::{ClientError, Cluster, To, text};
 use crate::failure::Failure;
 use crate::key_value;
 use crate::out::Row;
@@ -107,16 +107,17 @@ impl Entity {
 }
 
 #[derive(Serialize)]
-struct QuotaRow {
+#[allow(missing_docs)]
+pub struct QuotaRow {
     /// Null for the default; absent if it is not part of the entity.
     #[serde(skip_serializing_if = "Option::is_none")]
-    user: Option<Option<String>>,
+    pub user: Option<Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    client_id: Option<Option<String>>,
+    pub client_id: Option<Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    ip: Option<Option<String>>,
-    quota: String,
-    value: f64,
+    pub ip: Option<Option<String>>,
+    pub quota: String,
+    pub value: f64,
 }
 
 impl Row for QuotaRow {
@@ -153,6 +154,11 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
 
 fn list(remote: &Remote, entity: &Entity) -> Result<(), Failure> {
     let mut session = remote.open()?;
+    session.out.rows(&describe(&mut session.cluster, entity)?)?;
+    session.out.flush()
+}
+
+pub(crate) fn describe(cluster: &mut Cluster, entity: &Entity) -> Result<Vec<QuotaRow>, ClientError> {
     let make = |_| {
         let component = |(kind, name): (&str, Option<String>)| {
             ComponentData::default()
@@ -162,7 +168,7 @@ fn list(remote: &Remote, entity: &Entity) -> Result<(), Failure> {
         };
         DescribeClientQuotasRequest::default().with_components(entity.parts().into_iter().map(component).collect())
     };
-    let mut rows = session.cluster.ask(&To::Any, make, |answer| {
+    let mut rows = cluster.ask(&To::Any, make, |answer| {
         ClientError::check(answer.error_code, answer.error_message.as_deref(), || "client quotas".into())?;
         let mut rows = Vec::new();
         for entry in answer.entries.unwrap_or_default() {
@@ -181,8 +187,7 @@ fn list(remote: &Remote, entity: &Entity) -> Result<(), Failure> {
         Ok(rows)
     })?;
     rows.sort_by(|a, b| (&a.user, &a.client_id, &a.ip, &a.quota).cmp(&(&b.user, &b.client_id, &b.ip, &b.quota)));
-    session.out.rows(&rows)?;
-    session.out.flush()
+    Ok(rows)
 }
 
 fn alter(remote: &Remote, entity: &[(&str, Option<String>)], ops: &[(String, Option<f64>)], dry_run: bool) -> Result<(), Failure> {

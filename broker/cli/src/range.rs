@@ -10,7 +10,7 @@ use crate::now_ms;
 
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Point {
+pub enum Point {
     /// The first record.
     Earliest,
     /// After the last record.
@@ -40,7 +40,7 @@ pub(crate) fn point(text: &str) -> Result<Point, Failure> {
 }
 
 /// Parses a position.
-pub(crate) fn parse_point(text: &str, now_ms: i64) -> Result<Point, String> {
+pub fn parse_point(text: &str, now_ms: i64) -> Result<Point, String> {
     let number = |digits: &str| digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse::<i64>().ok()).flatten();
     Ok(match text {
         "earliest" | "start" | "beginning" | "oldest" => Point::Earliest,
@@ -84,9 +84,10 @@ pub(crate) fn parse_range(text: &str, now_ms: i64) -> Result<Range, String> {
 
 /// First offset and end of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Bounds {
-    pub(crate) start: i64,
-    pub(crate) end: i64,
+#[allow(missing_docs)]
+pub struct Bounds {
+    pub start: i64,
+    pub end: i64,
 }
 
 /// Converts a position to an offset. `at_time` is the result of ListOffsets if the position is a time.

@@ -75,7 +75,7 @@ fn row<'a>(record: &Fetched<'a>) -> RecordRow<'a> {
 }
 
 /// A record as a line of JSON.
-pub(crate) fn write(record: &Fetched<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+pub fn write(record: &Fetched<'_>, out: &mut Vec<u8>) -> Result<(), String> {
     serde_json::to_writer(&mut *out, &row(record)).map_err(|e| format!("cannot write JSON: {e}"))?;
     out.push(b'\n');
     Ok(())

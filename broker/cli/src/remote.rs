@@ -9,6 +9,7 @@ use clap::Args;
 use crate::client::security::{PROTOCOL, SecurityProperties};
 use crate::client::{Cluster, Security, Settings, Stop, address, sasl};
 use crate::client_config::{ClientConfig, Key};
+use crate::embed::hosted;
 use crate::failure::Failure;
 use crate::moment::parse_duration;
 use crate::out::{Colour, Out};
@@ -82,6 +83,9 @@ impl Remote {
 
     /// The settings from -X and --command-config.
     pub(crate) fn client_config(&self) -> Result<ClientConfig, Failure> {
+        if hosted::is_active() {
+            return Ok(ClientConfig::read(None, &[])?.0);
+        }
         sasl::refuse_passwords(&self.properties).map_err(Failure::Usage)?;
         let login = self.login.iter().map(|user| format!("sasl.username={user}"));
         let properties: Vec<String> = self.properties.iter().cloned().chain(login).collect();
@@ -99,6 +103,9 @@ impl Remote {
 
     /// Connects with a client configuration that is read already.
     pub(crate) fn open_with(&self, config: &ClientConfig) -> Result<Session, Failure> {
+        if let Some(session) = hosted::session() {
+            return Ok(session);
+        }
         let settings = self.settings_with(config)?;
         let stop = settings.stop.clone();
         Ok(Session { cluster: Cluster::connect(settings)?, out: self.out(), stop })
@@ -106,6 +113,9 @@ impl Remote {
 
     /// The settings for a connection.
     pub(crate) fn settings_with(&self, config: &ClientConfig) -> Result<Settings, Failure> {
+        if hosted::is_active() {
+            return Err(Failure::Usage("this command makes its own connections; run it in a terminal".into()));
+        }
         let set = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let environment = Environment { brokers: set("CORELINE_BROKERS"), profile: set("CORELINE_PROFILE") };
         self.settings(config, &environment, profile::load)
@@ -148,7 +158,15 @@ impl Remote {
             return Err(Failure::Usage("the timeout must be greater than zero".into()));
         }
         let client_id = config.text(Key::ClientId).unwrap_or("coreline").to_string();
-        Ok(Settings { brokers, client_id, timeout, answer: answer.unwrap_or(timeout).min(timeout), stop: Stop::default(), security })
+        Ok(Settings {
+            brokers,
+            client_id,
+            timeout,
+            answer: answer.unwrap_or(timeout).min(timeout),
+            stop: Stop::default(),
+            security,
+            host: None,
+        })
     }
 
     /// Adds the client configuration to the profile's settings. `--tls` and a protocol before an address can only add protection.
@@ -172,6 +190,10 @@ impl Remote {
 impl Session {
     /// After this call, the first Ctrl-C (or SIGTERM) raises `stop`, and the second ends the program immediately.
     pub(crate) fn catch_interrupts(&self) -> Result<(), Failure> {
+        // The signals of a host are not for its commands.
+        if hosted::is_active() {
+            return Ok(());
+        }
         let (raised, number) = self.stop.flags();
         for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
             let armed = signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, Arc::clone(&raised));

@@ -79,10 +79,11 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
 }
 
 #[derive(Serialize)]
-struct UserRow {
-    name: String,
+#[allow(missing_docs)]
+pub struct UserRow {
+    pub name: String,
     /// Iterations by mechanism.
-    mechanisms: BTreeMap<&'static str, i32>,
+    pub mechanisms: BTreeMap<&'static str, i32>,
 }
 
 impl Row for UserRow {
@@ -143,7 +144,7 @@ fn set_password(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure>
             .with_salt(salt.into());
         alter(cluster, &AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential])).inspect_err(|_| {
             if hash != MECHANISMS[0].1 {
-                eprintln!("coreline: the password is set for one mechanism only; set it again with `coreline user password`");
+                note!("the password is set for one mechanism only; set it again with `coreline user password`");
             }
         })?;
     }
@@ -170,7 +171,7 @@ fn delete(session: &mut Session, user: &str) -> Result<Outcome, ClientError> {
     let principal = format!("User:{user}");
     if rights::describe(cluster).is_ok_and(|acls| acls.iter().any(|acl| acl.principal == principal)) {
         let user = harmless(&quoted(user));
-        eprintln!("coreline: a new user {user} would get the ACLs of the old one; `coreline acl remove {user} --all` removes them");
+        note!("a new user {user} would get the ACLs of the old one; `coreline acl remove {user} --all` removes them");
     }
     Ok(Outcome::done(user, "deleted"))
 }
@@ -196,7 +197,7 @@ pub(crate) fn unknown(cluster: &mut Cluster, principal: &str) -> Option<String> 
 }
 
 /// All users by name, or this one if it exists.
-fn describe(cluster: &mut Cluster, only: Option<&str>) -> Result<Vec<UserRow>, ClientError> {
+pub(crate) fn describe(cluster: &mut Cluster, only: Option<&str>) -> Result<Vec<UserRow>, ClientError> {
     let users = only.map(|user| vec![UserName::default().with_name(text(user))]);
     let make = |_| DescribeUserScramCredentialsRequest::default().with_users(users.clone());
     cluster.ask(&To::Any, make, |answer| {

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use coreline_cli::health::{ASK_HEALTH, Answer, Health, TAG};
-use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_cli::health::{ASK_CALLER, ASK_HEALTH, Answer, Caller, Health, TAG};
+use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
@@ -34,7 +34,11 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let gate = shard.gate(ctx);
     let mut response = answer(&shard.image(), &request, &gate);
     if let Some(question) = request.unknown_tagged_fields.get(&TAG) {
-        response.unknown_tagged_fields.insert(TAG, Box::pin(own_answer(shard, &gate, question == ASK_HEALTH)).await?);
+        let own = match question == ASK_CALLER {
+            true => Box::pin(caller(shard, &gate)).await,
+            false => Box::pin(own_answer(shard, &gate, question == ASK_HEALTH)).await?,
+        };
+        response.unknown_tagged_fields.insert(TAG, own);
     }
     codec::encode(ctx, &response)
 }
@@ -55,6 +59,17 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
     };
     facts.hidden = hidden(gate, facts.state.partitions.iter().map(|partition| &*partition.name.0)).await;
     Ok(health::verdict(*facts, move |health| json(Some(health))).await)
+}
+
+/// What any client may know about itself. The console asks, because its address is not that of its user.
+async fn caller(shard: &Shard, gate: &Gate<'_>) -> Bytes {
+    let (image, mut pace, user, is_ruled) = (shard.image(), Pace::new(), gate.user(), gate.is_ruled());
+    let mut is_bound_to_hosts = false;
+    for acl in image.security.acls.iter().take_while(|_| is_ruled) {
+        is_bound_to_hosts |= acl.host != WILDCARD && (acl.principal == EVERYBODY || acl.principal.strip_prefix("User:") == Some(user));
+        pace.step().await;
+    }
+    serde_json::to_vec(&Caller { user: user.to_owned(), is_bound_to_hosts }).expect("it has only a text and a flag").into()
 }
 
 async fn hidden<'a>(gate: &Gate<'_>, topics: impl Iterator<Item = &'a str>) -> BTreeSet<String> {

@@ -219,6 +219,9 @@ struct Options {
     /// HTTP listener for /metrics, /health and /ready [default: 127.0.0.1:9644].
     #[arg(long, value_name = "HOST:PORT")]
     admin_listen: Option<String>,
+    /// Web console, or `off` [default: 127.0.0.1:9645].
+    #[arg(long, value_name = "HOST:PORT")]
+    console_listen: Option<String>,
     /// Address advertised to clients [default: the listener's].
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<String>,
@@ -248,6 +251,7 @@ impl Options {
             ("--data-dir", "log.dirs", self.data_dir),
             ("--listen", "listeners", self.listen),
             ("--admin-listen", "admin.listen", self.admin_listen),
+            ("--console-listen", "console.listen", self.console_listen),
             ("--advertise", "advertised.listeners", self.advertise),
             ("--shards", "shards", self.shards),
             ("--join", "cluster.join", self.join),

@@ -6,6 +6,7 @@ pub mod admin;
 pub mod cleaner;
 pub mod cli;
 pub mod config_stored;
+mod console;
 mod core;
 mod first_user;
 mod locked_memory;

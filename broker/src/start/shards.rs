@@ -89,6 +89,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let (mut admin_listeners, admin_bound) = bind_admin(&config)?;
     tracing::info!("admin on http://{admin_bound}");
     let mut networks = if config.is_clustered() { bind_cluster(&config, &certificates, count)? } else { Vec::new() }.into_iter();
+    super::console::start(&config, &certificates, listeners.first().map_or(&[], Vec::as_slice), &endpoints)?;
     let boot_id = if config.is_clustered() { boot_id() } else { [0; 16] };
 
     certificates.watch().map_err(|error| Fatal::new(format!("cannot start the thread for certificates: {error}")))?;

@@ -118,6 +118,16 @@ impl TlsContext {
         UnbufferedServerConnection::new(config).map(Beginning::Server)
     }
 
+    /// The present settings, for a server that runs rustls by itself.
+    pub fn server(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current().loaded.server)
+    }
+
+    /// The present certificate, then those of its authorities.
+    pub fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.current().loaded.chain.clone()
+    }
+
     /// The beginning of a connection to another node.
     pub fn dialling(&self) -> Result<Beginning, rustls::Error> {
         let config = self.current().loaded.client.clone().ok_or_else(|| rustls::Error::General("not the port between nodes".into()))?;
@@ -144,7 +154,7 @@ impl TlsContext {
     }
 
     /// Whether clients that dial this host and check its name refuse the certificate.
-    pub(super) fn lacks_name(&self, host: &str) -> bool {
+    pub fn lacks_name(&self, host: &str) -> bool {
         let loaded = Arc::clone(&self.current().loaded);
         loaded.chain.first().zip(ServerName::try_from(host).ok()).is_some_and(|(own, host)| names_host(own, &host).is_err())
     }

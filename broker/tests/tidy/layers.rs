@@ -18,7 +18,8 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("controller", &["wire", "auth", "storage", "metadata"]),
     ("coordinator", &["wire", "text", "metadata"]),
     ("cli", &["wire", "text", "auth", "tuning"]),
-    ("broker", &["wire", "text", "auth", "tuning", "reactor", "storage", "metadata", "controller", "coordinator", "cli"]),
+    ("console", &["wire", "auth", "cli"]),
+    ("broker", &["wire", "text", "auth", "tuning", "reactor", "storage", "metadata", "controller", "coordinator", "cli", "console"]),
     ("bench-harness", &["wire", "text", "tuning", "cli"]),
     ("testkit", &["wire", "storage"]),
 ];

@@ -203,7 +203,7 @@ fn add(session: &mut Session, selection: &Selection, dry_run: bool, force: bool)
     let after = before.with(before.acls.iter().chain(&acls).cloned().collect());
     explain(&before, &after, &acls, force)?;
     if let Some(note) = crate::user::unknown(&mut session.cluster, &principal(&selection.user)) {
-        eprintln!("coreline: {}", harmless(&note));
+        note!("{}", harmless(&note));
     }
     if !dry_run {
         rights::create(&mut session.cluster, &acls)?;
@@ -226,7 +226,7 @@ fn remove(session: &mut Session, selection: &Selection, all: bool, execute: bool
     }
     print_changed(&mut session.out, &acls, |_| if execute { "removed" } else { "would be removed" })?;
     if !execute {
-        eprintln!("coreline: nothing was removed; add --execute");
+        note!("nothing was removed; add --execute");
     }
     Ok(())
 }
@@ -237,7 +237,7 @@ fn explain(before: &Rights, after: &Rights, changed: &[Acl], force: bool) -> Res
         let advice = "make another user an administrator first with `coreline acl add USER --admin`, or add --force";
         return Err(Failure::Failed(format!("nothing was changed, because nobody could change rules afterwards; {advice}")));
     }
-    after.surprises(before, changed).iter().for_each(|note| eprintln!("coreline: {}", harmless(note)));
+    after.surprises(before, changed).iter().for_each(|note| note!("{}", harmless(note)));
     Ok(())
 }
 
@@ -271,7 +271,7 @@ fn check(session: &mut Session, user: &str, host: Option<IpAddr>, asked: (Operat
     }
     session.out.flush()?;
     if host.is_none() && rights.acls.iter().any(|acl| acl.host != WILDCARD && acl.resource == asked.1 && acl.covers(asked.2)) {
-        eprintln!("coreline: some rules for it depend on the client's address; give one with --host");
+        note!("some rules for it depend on the client's address; give one with --host");
     }
     if allowed { Ok(()) } else { Err(Failure::Reported) }
 }

@@ -109,7 +109,12 @@ impl Cluster {
         self.settings.timeout
     }
 
-    /// The same in milliseconds, for requests with a timeout field.
+    /// Changes the time limits of operations and responses.
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        (self.settings.timeout, self.settings.answer) = (timeout, timeout);
+    }
+
+    /// The time limit in milliseconds, for requests with a timeout field.
     pub(crate) fn timeout_ms(&self) -> i32 {
         i32::try_from(self.settings.timeout.as_millis()).unwrap_or(i32::MAX)
     }

@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
+use super::host::{NO_ROOM, Room, cost_of_response};
 use super::login::log_in;
 use super::sasl::Sasl;
 use super::stream::{self, Stream};
@@ -42,6 +44,7 @@ pub(super) struct Connection {
     sasl: Option<(Sasl, Duration)>,
     /// When the next request has to log in first (KIP-368).
     login_due: Option<Instant>,
+    room: Option<Arc<dyn Room>>,
 }
 
 /// A request in flight.
@@ -58,6 +61,10 @@ impl Connection {
             let socket = crate::local::connect(place).map_err(|error| ClientError::Login { at: at.to_owned(), why: error.to_string() })?;
             return Connection::over(Stream::local(socket), at, settings, settings.timeout);
         }
+        let (at, tls) = match settings.host.as_ref().map(|host| &host.node).filter(|node| node.advertised == at) {
+            Some(node) => (node.address.as_str(), node.tls.as_ref()),
+            None => (at, settings.security.tls.as_ref()),
+        };
         let failed = |error| ClientError::Io { at: at.to_string(), error };
         let wait = settings.timeout.min(CONNECT_WAIT);
         let addresses = at.to_socket_addrs().map_err(failed)?;
@@ -75,7 +82,7 @@ impl Connection {
         let Some(stream) = stream else { return Err(failed(last)) };
         stream.set_nodelay(true).map_err(failed)?;
         stream.set_write_timeout(Some(settings.timeout)).map_err(failed)?;
-        Connection::over(Stream::open(stream, at, settings.security.tls.as_ref(), wait)?, at, settings, wait)
+        Connection::over(Stream::open(stream, at, tls, wait)?, at, settings, wait)
     }
 
     fn over(stream: Stream, at: &str, settings: &Settings, wait: Duration) -> Result<Connection, ClientError> {
@@ -92,6 +99,7 @@ impl Connection {
             early: VecDeque::new(),
             sasl: settings.security.sasl.clone().map(|sasl| (sasl, settings.timeout)),
             login_due: None,
+            room: settings.host.as_ref().map(|host| Arc::clone(&host.room)),
         };
         connection.agree(wait)?;
         connection.log_in()?;
@@ -211,7 +219,7 @@ impl Connection {
     }
 
     fn next_frame(&mut self, deadline: Instant, api: &str, wait: Duration) -> Result<Bytes, ClientError> {
-        self.read_frame(deadline).map_err(|error| match error.kind() {
+        self.read_frame(deadline, api).map_err(|error| match error.kind() {
             ErrorKind::TimedOut => ClientError::Timeout { at: self.at.clone(), api: api.to_string(), after: wait },
             ErrorKind::Interrupted => ClientError::Interrupted,
             ErrorKind::InvalidInput => ClientError::Protocol { at: self.at.clone(), why: error.to_string() },
@@ -229,12 +237,15 @@ impl Connection {
     }
 
     /// Reads one frame; returns it without its size.
-    fn read_frame(&mut self, deadline: Instant) -> io::Result<Bytes> {
+    fn read_frame(&mut self, deadline: Instant, api: &str) -> io::Result<Bytes> {
         self.read_until(4, deadline)?;
         let size = i32::from_be_bytes([self.read[0], self.read[1], self.read[2], self.read[3]]);
         let size = usize::try_from(size).ok().filter(|size| *size <= FRAME_BYTES_MAX).ok_or_else(|| {
             io::Error::new(ErrorKind::InvalidInput, "the response is not from a Kafka listener; if it has TLS, add --tls")
         })?;
+        if self.room.as_ref().is_some_and(|room| !room.admit(cost_of_response(api, size))) {
+            return Err(io::Error::new(ErrorKind::InvalidInput, NO_ROOM));
+        }
         self.read_until(4 + size, deadline)?;
         let rest = self.read.split_off(4 + size);
         let frame = std::mem::replace(&mut self.read, rest);

@@ -68,6 +68,7 @@ impl Dialogue {
             ErrorCode::IllegalSaslState => return Err("this listener has no SASL; set security.protocol to PLAINTEXT or SSL".into()),
             code => return Err(format!("{code}: {mechanism} is not offered; set sasl.mechanism to one of {}", offered.join(", "))),
         }
+        let bearer = |token: &str| (format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", token.trim()), Awaited::VerdictOnToken);
         let (message, awaited) = match &*self.sasl {
             Sasl::Plain { user, password } => (format!("\0{user}\0{password}"), Awaited::Verdict),
             Sasl::Scram { user, by_token, .. } => {
@@ -75,9 +76,10 @@ impl Dialogue {
                 let first = format!("n={},r={own_nonce}{extension}", user.replace('=', "=3D").replace(',', "=2C"));
                 (format!("n,,{first}"), Awaited::Challenge { first, own_nonce })
             }
+            Sasl::Bearer { token } => bearer(token),
             Sasl::OAuthBearer { file } => {
                 let token = password::of_file(Path::new(file)).map_err(|why| format!("no OAuth token: {why}"))?;
-                (format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", token.trim()), Awaited::VerdictOnToken)
+                bearer(&token)
             }
         };
         Ok(self.say(message, awaited))

@@ -13,7 +13,7 @@ use super::backoff::Backoff;
 use super::cluster::Lane;
 use super::offsets::{EARLIEST, LATEST, by_topic};
 use super::records::{Aborted, Fetched, WalkError, Want, walk};
-use super::{ClientError, Cluster, Partition, topic_name};
+use super::{BATCH_BYTES_MAX, ClientError, Cluster, Partition, topic_name};
 
 /// Most bytes of one response, and of one partition in it. A larger batch is returned alone (KIP-74).
 const ANSWER_BYTES_MAX: i32 = 32 << 20;
@@ -204,9 +204,13 @@ impl Fetcher {
                     Some(all) if self.reading.committed => all.iter().map(|a| (*a.producer_id, a.first_offset)).collect(),
                     _ => Vec::new(),
                 };
-                let walked = walk(bytes, &partition.0, partition.1, position, aborted, &mut self.scratch, &mut *each);
+                let walked = walk(bytes, &partition.0, partition.1, position, aborted, (&mut self.scratch, BATCH_BYTES_MAX), &mut *each);
                 let (next, want) = walked.map_err(|error| match error {
                     WalkError::Each(error) => PollError::Each(error),
+                    WalkError::TooLarge { offsets } => PollError::Client(ClientError::Protocol {
+                        at: format!("topic '{}' partition {} at offset {}", partition.0, partition.1, offsets.start),
+                        why: format!("the decompressed batch has more than {BATCH_BYTES_MAX} bytes"),
+                    }),
                     WalkError::Batch { topic, partition, offset, why } => PollError::Client(ClientError::Protocol {
                         at: format!("topic '{topic}' partition {partition} at offset {offset}"),
                         why: format!("the batch is damaged: {why}"),

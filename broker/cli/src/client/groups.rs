@@ -12,27 +12,29 @@ use super::{ClientError, Cluster, Partition, To, text};
 
 /// A group in a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listed {
-    pub(crate) group: String,
+#[allow(missing_docs)]
+pub struct Listed {
+    pub group: String,
     /// Empty if the broker is too old to report it.
-    pub(crate) state: String,
+    pub state: String,
     /// `classic`, `consumer`, ...; empty if the broker is too old to report it.
-    pub(crate) kind: String,
-    pub(crate) protocol: String,
-    pub(crate) coordinator: i32,
+    pub kind: String,
+    pub protocol: String,
+    pub coordinator: i32,
 }
 
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Described {
-    pub(crate) group: String,
-    pub(crate) state: String,
+#[allow(missing_docs)]
+pub struct Described {
+    pub group: String,
+    pub state: String,
     /// `classic` or `consumer`.
-    pub(crate) kind: &'static str,
+    pub kind: &'static str,
     /// Empty until one is chosen.
-    pub(crate) assignor: String,
-    pub(crate) coordinator: i32,
-    pub(crate) members: Vec<DescribedMember>,
+    pub assignor: String,
+    pub coordinator: i32,
+    pub members: Vec<DescribedMember>,
 }
 
 impl Described {
@@ -44,13 +46,14 @@ impl Described {
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DescribedMember {
-    pub(crate) id: String,
-    pub(crate) instance: Option<String>,
-    pub(crate) client_id: String,
-    pub(crate) host: String,
+#[allow(missing_docs)]
+pub struct DescribedMember {
+    pub id: String,
+    pub instance: Option<String>,
+    pub client_id: String,
+    pub host: String,
     /// Sorted.
-    pub(crate) partitions: Vec<Partition>,
+    pub partitions: Vec<Partition>,
 }
 
 impl Cluster {

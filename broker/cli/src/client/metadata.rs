@@ -25,27 +25,29 @@ pub(crate) struct Broker {
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Topic {
-    pub(crate) name: String,
+#[allow(missing_docs)]
+pub struct Topic {
+    pub name: String,
     /// All zeros if the cluster has no topic ids.
-    pub(crate) id: Uuid,
-    pub(crate) internal: bool,
-    pub(crate) error: ErrorCode,
+    pub id: Uuid,
+    pub internal: bool,
+    pub error: ErrorCode,
     /// Sorted by number.
-    pub(crate) partitions: Vec<TopicPartition>,
+    pub partitions: Vec<TopicPartition>,
 }
 
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TopicPartition {
-    pub(crate) index: i32,
+#[allow(missing_docs)]
+pub struct TopicPartition {
+    pub index: i32,
     /// -1 for none.
-    pub(crate) leader: i32,
+    pub leader: i32,
     /// -1 if unknown.
-    pub(crate) leader_epoch: i32,
-    pub(crate) replicas: Vec<i32>,
-    pub(crate) in_sync: Vec<i32>,
-    pub(crate) offline: Vec<i32>,
+    pub leader_epoch: i32,
+    pub replicas: Vec<i32>,
+    pub in_sync: Vec<i32>,
+    pub offline: Vec<i32>,
 }
 
 /// Metadata of a cluster.

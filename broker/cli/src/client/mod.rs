@@ -15,6 +15,7 @@
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
 //! | `partitioner`, `produce` | assigning records to partitions, sending batches to leaders |
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
+//! | `host`, `peek` | a client inside a broker: its bound on memory, and its small fetches |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |
 //! | `transactions` | transactions at their coordinators and in partitions; aborting them |
@@ -29,11 +30,13 @@ mod error;
 pub(crate) mod fetch;
 pub(crate) mod group_survey;
 pub(crate) mod groups;
+pub(crate) mod host;
 mod login;
 pub(crate) mod member;
 pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod partitioner;
+mod peek;
 pub(crate) mod produce;
 pub(crate) mod records;
 pub(crate) mod sasl;
@@ -47,6 +50,7 @@ use std::time::Duration;
 
 pub(crate) use cluster::{Cluster, To};
 pub(crate) use error::ClientError;
+use host::Host;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 pub(crate) use security::Security;
@@ -54,7 +58,7 @@ pub(crate) use stop::Stop;
 pub(crate) use versions::api_name;
 
 /// A topic and a partition of it.
-pub(crate) type Partition = (String, i32);
+pub type Partition = (String, i32);
 
 /// Connection settings.
 #[derive(Clone, Debug)]
@@ -71,6 +75,8 @@ pub(crate) struct Settings {
     pub(crate) stop: Stop,
     /// TLS and SASL.
     pub(crate) security: Security,
+    /// Set if the client runs inside a broker.
+    pub(crate) host: Option<Host>,
 }
 
 /// Longest wait for a connection.

@@ -5,30 +5,30 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use coreline_wire::record::batch::{BatchError, BatchHeader, Batches};
+use coreline_wire::record::compression::CompressionError;
 use coreline_wire::record::control::ControlType;
-use coreline_wire::record::validate;
+use coreline_wire::record::validate::{self, RecordsError};
 use coreline_wire::record::{Origin, Record, TimestampType};
-
-use super::BATCH_BYTES_MAX;
 
 /// One fetched record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fetched<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
+#[allow(missing_docs)]
+pub struct Fetched<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub offset: i64,
     /// Milliseconds since 1970.
-    pub(crate) timestamp: i64,
+    pub timestamp: i64,
     /// True if the broker set the timestamp.
-    pub(crate) append_time: bool,
-    pub(crate) leader_epoch: i32,
+    pub append_time: bool,
+    pub leader_epoch: i32,
     /// -1 for none.
-    pub(crate) producer_id: i64,
+    pub producer_id: i64,
     /// -1 for none.
-    pub(crate) producer_epoch: i16,
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) value: Option<&'a [u8]>,
-    pub(crate) headers: Vec<(Cow<'a, str>, Option<&'a [u8]>)>,
+    pub producer_epoch: i16,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: Vec<(Cow<'a, str>, Option<&'a [u8]>)>,
 }
 
 /// Whether the receiver wants more records.
@@ -53,7 +53,7 @@ pub(super) fn walk<E>(
     partition: i32,
     from: i64,
     mut aborted: Aborted,
-    scratch: &mut Vec<u8>,
+    (scratch, unpacked_max): (&mut Vec<u8>, usize),
     mut each: impl FnMut(&Fetched<'_>) -> Result<Want, E>,
 ) -> Result<(i64, Want), WalkError<E>> {
     aborted.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
@@ -71,7 +71,12 @@ pub(super) fn walk<E>(
         while aborted.last().is_some_and(|(_, first)| *first <= header.last_offset()) {
             open.extend(aborted.pop().map(|(producer, _)| producer));
         }
-        let records = validate::records(&header, batch.bytes(), BATCH_BYTES_MAX, scratch).map_err(|e| wrong(e.to_string()))?;
+        let records = validate::records(&header, batch.bytes(), unpacked_max, scratch).map_err(|error| match error {
+            RecordsError::Compression(CompressionError::TooLarge { .. }) => {
+                WalkError::TooLarge { offsets: header.base_offset..header.next_offset() }
+            }
+            error => wrong(error.to_string()),
+        })?;
         if header.attributes.is_control() {
             for record in records {
                 let record = record.map_err(|e| wrong(e.to_string()))?;
@@ -103,6 +108,8 @@ pub(super) fn walk<E>(
 pub(super) enum WalkError<E> {
     /// A batch is damaged.
     Batch { topic: String, partition: i32, offset: i64, why: String },
+    /// A batch is larger than allowed when it is decompressed.
+    TooLarge { offsets: std::ops::Range<i64> },
     /// The receiver of the records failed.
     Each(E),
 }
@@ -140,7 +147,7 @@ mod tests {
 
     fn values(bytes: Vec<u8>, from: i64, aborted: Aborted, limit: usize) -> (i64, Vec<String>) {
         let mut seen = Vec::new();
-        let (next, _) = walk::<()>(Bytes::from(bytes), "t", 0, from, aborted, &mut Vec::new(), |r| {
+        let (next, _) = walk::<()>(Bytes::from(bytes), "t", 0, from, aborted, (&mut Vec::new(), 1 << 20), |r| {
             seen.push(format!("{}={}", r.offset, String::from_utf8_lossy(r.value.unwrap_or_default())));
             Ok(if seen.len() == limit { Want::Enough } else { Want::More })
         })
@@ -183,7 +190,7 @@ mod tests {
         let mut bytes = batch(10, &["a"], |b| b);
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
-        let result = walk::<()>(Bytes::from(bytes), "t", 3, 0, vec![], &mut Vec::new(), |_| Ok(Want::More));
+        let result = walk::<()>(Bytes::from(bytes), "t", 3, 0, vec![], (&mut Vec::new(), 1 << 20), |_| Ok(Want::More));
         assert!(matches!(result, Err(WalkError::Batch { partition: 3, offset: 10, .. })));
     }
 }

@@ -35,6 +35,10 @@ pub(crate) enum Sasl {
     OAuthBearer {
         file: String,
     },
+    /// An OAuth token that is only in memory.
+    Bearer {
+        token: String,
+    },
 }
 
 impl Sasl {
@@ -79,7 +83,7 @@ impl Sasl {
         match self {
             Sasl::Scram { hash, .. } => hash.mechanism(),
             Sasl::Plain { .. } => "PLAIN",
-            Sasl::OAuthBearer { .. } => "OAUTHBEARER",
+            Sasl::OAuthBearer { .. } | Sasl::Bearer { .. } => "OAUTHBEARER",
         }
     }
 

@@ -20,17 +20,18 @@ const STATE_TOPIC: &str = "__transaction_state";
 
 /// A transactional id at its coordinator.
 #[derive(Clone, Debug)]
-pub(crate) struct Transaction {
-    pub(crate) id: String,
-    pub(crate) state: String,
-    pub(crate) coordinator: i32,
-    pub(crate) producer_id: i64,
-    pub(crate) producer_epoch: i16,
-    pub(crate) timeout_ms: i32,
+#[allow(missing_docs)]
+pub struct Transaction {
+    pub id: String,
+    pub state: String,
+    pub coordinator: i32,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub timeout_ms: i32,
     /// When the open transaction began; `None` if none is open.
-    pub(crate) started_ms: Option<i64>,
+    pub started_ms: Option<i64>,
     /// The partitions of the open transaction, sorted. While it ends, those whose marker is not confirmed.
-    pub(crate) partitions: Vec<Partition>,
+    pub partitions: Vec<Partition>,
 }
 
 impl Transaction {

@@ -90,7 +90,7 @@ fn may_pass(error: &ClientError) -> bool {
     }
 }
 
-fn look(cluster: &mut Cluster) -> Result<Health, ClientError> {
+pub(crate) fn look(cluster: &mut Cluster) -> Result<Health, ClientError> {
     let asked = cluster.retry(|cluster| ask_coreline(cluster, &To::Any, ASK_HEALTH))?;
     let Some((described, Some(mut health))) = asked.map(|(described, answer)| (described, answer.and_then(|answer| answer.health))) else {
         return facts::judge_from_outside(cluster);

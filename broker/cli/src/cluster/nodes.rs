@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::quorum;
 use super::state::{self, DRAINED, Placed, State, some_of};
 use super::wait::Wait;
-use crate::client::{ClientError, Partition, To};
+use crate::client::{ClientError, Cluster, Partition, To};
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::moment::show_bytes;
@@ -17,22 +17,26 @@ use crate::outcome::{Outcome, report};
 use crate::remote::Session;
 
 #[derive(Serialize)]
-struct NodeRow {
-    id: i32,
-    address: String,
-    rack: Option<String>,
+#[allow(missing_docs)]
+pub struct NodeRow {
+    pub id: i32,
+    pub address: String,
+    pub rack: Option<String>,
     /// `starting`, `live`, `fenced`, or `silent` for a node that the cluster counts as live and that does not answer.
-    state: &'static str,
-    drained: bool,
-    leaving: bool,
-    disk_full: bool,
+    pub state: &'static str,
+    pub drained: bool,
+    pub leaving: bool,
+    pub disk_full: bool,
     /// `leader`, `voter` or `observer`.
-    quorum: Option<&'static str>,
-    leaders: usize,
-    replicas: usize,
-    out_of_sync: usize,
-    bytes: Option<i64>,
-    metadata_lag: Option<i64>,
+    pub quorum: Option<&'static str>,
+    pub leaders: usize,
+    pub replicas: usize,
+    pub out_of_sync: usize,
+    pub bytes: Option<i64>,
+    /// Free and total bytes of its volume.
+    #[serde(skip)]
+    pub volume: Option<(i64, i64)>,
+    pub metadata_lag: Option<i64>,
 }
 
 impl Row for NodeRow {
@@ -59,8 +63,12 @@ impl Row for NodeRow {
 /// Lists the nodes.
 pub(crate) fn nodes(session: &mut Session) -> Result<(), Failure> {
     let state = State::read(&mut session.cluster)?;
-    let quorum = session.cluster.briefly(quorum::read).ok();
-    let disks = state.disks(&mut session.cluster, true);
+    session.out.rows(&node_rows(&mut session.cluster, &state))
+}
+
+pub(crate) fn node_rows(cluster: &mut Cluster, state: &State) -> Vec<NodeRow> {
+    let quorum = cluster.briefly(quorum::read).ok();
+    let disks = state.disks(cluster, true);
     let rows = state.nodes.iter().map(|node| {
         let id = node.id;
         let member = quorum.as_ref().and_then(|quorum| quorum.replicas.iter().find(|member| member.node == id));
@@ -83,10 +91,11 @@ pub(crate) fn nodes(session: &mut Session) -> Result<(), Failure> {
             replicas: held().count(),
             out_of_sync: held().filter(|p| !p.in_sync.contains(&id)).count(),
             bytes: disks.get(&id).and_then(|disk| disk.as_ref().ok()).map(|disk| disk.bytes.values().sum()),
+            volume: disks.get(&id).and_then(|disk| disk.as_ref().ok()).and_then(|disk| disk.free_bytes.zip(disk.total_bytes)),
             metadata_lag: member.map(|member| member.lag),
         }
     });
-    session.out.rows(&rows.collect::<Vec<_>>())
+    rows.collect()
 }
 
 /// Sets or removes a switch of a node. The request goes to any node, since that one may be down.
@@ -123,7 +132,7 @@ pub(crate) fn drain(session: &mut Session, id: i32) -> Result<(), Failure> {
         }
     }
     if let Some(other) = state.nodes.iter().find(|node| node.id != id && node.drained && !node.fenced) {
-        eprintln!("coreline: node {} is drained too, and this check counts on it: stop only one of them at a time", other.id);
+        note!("node {} is drained too, and this check counts on it: stop only one of them at a time", other.id);
     }
     report(&mut session.out, "node", &[Outcome::done(&id.to_string(), "drained, safe to stop")])
 }

@@ -105,6 +105,7 @@ pub struct State {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) free_bytes: Option<i64>,
+    pub(crate) total_bytes: Option<i64>,
     pub(crate) bytes: BTreeMap<Partition, i64>,
 }
 
@@ -189,6 +190,7 @@ impl State {
             for directory in answer.results {
                 ClientError::check(directory.error_code, None, || format!("directory {}", &*directory.log_dir))?;
                 disk.free_bytes = disk.free_bytes.max(Some(directory.usable_bytes).filter(|bytes| *bytes >= 0));
+                disk.total_bytes = disk.total_bytes.max(Some(directory.total_bytes).filter(|bytes| *bytes > 0));
                 for topic in &directory.topics {
                     disk.bytes.extend(topic.partitions.iter().map(|p| ((topic.name.to_string(), p.partition_index), p.partition_size)));
                 }

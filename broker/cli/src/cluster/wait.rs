@@ -53,7 +53,7 @@ impl Wait {
             return Err(Failure::Failed(format!("stopped waiting: {open}")));
         }
         if now >= self.next_report {
-            eprintln!("coreline: waiting: {}", harmless(open));
+            note!("waiting: {}", harmless(open));
             self.next_report = now + REPORT_EVERY;
         }
         #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.

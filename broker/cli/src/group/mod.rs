@@ -1,7 +1,7 @@
 //! `coreline group`: the arguments of list, describe, lag, members, delete and reset, and the delete command.
 
 mod reset;
-mod show;
+pub(crate) mod show;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -92,6 +92,9 @@ struct DeleteArgs {
     /// Treat the patterns as regular expressions that match the whole name.
     #[arg(short = 'r', long)]
     regex: bool,
+    /// Take the names as they are, also with * or ? in them.
+    #[arg(long, conflicts_with = "regex")]
+    exact: bool,
     /// Ignore groups that do not exist.
     #[arg(long)]
     if_exists: bool,
@@ -152,7 +155,10 @@ pub(crate) fn run(args: &GroupArgs) -> Result<(), Failure> {
         }
         GroupCommand::Members { group } => show::members(&mut args.remote.open()?, group),
         GroupCommand::Delete(delete) => {
-            let patterns = Pattern::parse_all(&delete.groups, delete.regex)?;
+            let patterns = match delete.exact {
+                true => delete.groups.iter().map(|name| Pattern::name(name)).collect::<Result<_, _>>()?,
+                false => Pattern::parse_all(&delete.groups, delete.regex)?,
+            };
             self::delete(&mut args.remote.open()?, delete, &patterns)
         }
         GroupCommand::Reset(reset) => {
@@ -195,7 +201,7 @@ fn delete(session: &mut Session, args: &DeleteArgs, patterns: &[Pattern]) -> Res
         if !args.execute {
             let outcomes: Vec<Outcome> = names.iter().map(|name| Outcome::done(name, "would be deleted")).collect();
             report(&mut session.out, "group", &outcomes)?;
-            eprintln!("coreline: nothing was deleted; add --execute to delete {}", count(names.len(), "group"));
+            note!("nothing was deleted; add --execute to delete {}", count(names.len(), "group"));
             return Ok(());
         }
     }

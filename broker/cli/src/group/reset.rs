@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::client::metadata::Topics;
 use crate::client::offsets::{Committed, OUTSIDE};
-use crate::client::{ClientError, Partition};
+use crate::client::{ClientError, Cluster, Partition};
 use crate::failure::Failure;
 use crate::group::ResetArgs;
 use crate::offsets::file;
@@ -45,10 +45,10 @@ impl Row for ResetRow {
 }
 
 /// Offsets of the partitions that exist.
-pub(crate) fn present(session: &mut Session, partitions: &[Partition]) -> Result<Vec<Partition>, ClientError> {
+pub(crate) fn present(cluster: &mut Cluster, partitions: &[Partition]) -> Result<Vec<Partition>, ClientError> {
     let names: BTreeSet<String> = partitions.iter().map(|p| p.0.clone()).collect();
     let names: Vec<String> = names.into_iter().collect();
-    let metadata = session.cluster.metadata(Topics::Named(&names))?;
+    let metadata = cluster.metadata(Topics::Named(&names))?;
     let led = metadata.topics.iter().flat_map(|t| t.partitions.iter().filter(|p| p.leader >= 0).map(|p| (t.name.as_str(), p.index)));
     let led: BTreeSet<(&str, i32)> = led.collect();
     Ok(partitions.iter().filter(|p| led.contains(&(p.0.as_str(), p.1))).cloned().collect())
@@ -91,10 +91,10 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
     // A mistyped name would create a new group and leave the intended one unchanged.
     if described.is_none() {
         let (verb, group) = (if args.execute { "was created" } else { "does not exist yet" }, harmless(&args.group));
-        eprintln!("coreline: group '{group}' {verb}; list groups with `coreline group list`");
+        note!("group '{group}' {verb}; list groups with `coreline group list`");
     }
     if !args.execute {
-        eprintln!("coreline: nothing was changed; add --execute to apply");
+        note!("nothing was changed; add --execute to apply");
     }
     Ok(())
 }
@@ -108,7 +108,7 @@ fn chosen(
 ) -> Result<Vec<Partition>, Failure> {
     if let Target::Offsets(offsets) = target {
         let wanted: Vec<Partition> = offsets.keys().cloned().collect();
-        let there = present(session, &wanted)?;
+        let there = present(&mut session.cluster, &wanted)?;
         return match wanted.iter().find(|p| !there.contains(p)) {
             None => Ok(wanted),
             Some((topic, partition)) => Err(Failure::Failed(format!("topic '{topic}' has no partition {partition}"))),
@@ -116,7 +116,7 @@ fn chosen(
     }
     if args.topics.is_empty() {
         let wanted: Vec<Partition> = committed.keys().cloned().collect();
-        return Ok(present(session, &wanted)?);
+        return Ok(present(&mut session.cluster, &wanted)?);
     }
     let mut all = Vec::new();
     for spec in &args.topics {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::reset::present;
-use crate::client::Partition;
 use crate::client::groups::{Described, DescribedMember, Listed};
+use crate::client::{Cluster, Partition};
 use crate::failure::Failure;
 use crate::group::no_group;
 use crate::out::{Row, list as numbers, or_dash};
@@ -74,18 +74,19 @@ fn chosen(session: &mut Session, patterns: &[Pattern]) -> Result<Vec<Listed>, Fa
 }
 
 #[derive(Clone, Serialize)]
-struct LagRow {
-    topic: String,
-    partition: i32,
+#[allow(missing_docs)]
+pub struct LagRow {
+    pub topic: String,
+    pub partition: i32,
     /// Null if the group has committed no offset.
-    committed: Option<i64>,
-    start: Option<i64>,
-    end: Option<i64>,
+    pub committed: Option<i64>,
+    pub start: Option<i64>,
+    pub end: Option<i64>,
     /// Records from the committed offset, or the first offset if there is none, to the end.
-    lag: Option<i64>,
-    member: Option<String>,
-    client_id: Option<String>,
-    host: Option<String>,
+    pub lag: Option<i64>,
+    pub member: Option<String>,
+    pub client_id: Option<String>,
+    pub host: Option<String>,
 }
 
 impl Row for LagRow {
@@ -105,29 +106,30 @@ impl Row for LagRow {
 }
 
 #[derive(Serialize)]
-struct GroupDetail {
-    group: String,
-    state: String,
+#[allow(missing_docs)]
+pub struct GroupDetail {
+    pub group: String,
+    pub state: String,
     #[serde(rename = "type")]
-    kind: &'static str,
-    assignor: String,
-    coordinator: i32,
-    members: usize,
-    total_lag: i64,
-    partitions: Vec<LagRow>,
+    pub kind: &'static str,
+    pub assignor: String,
+    pub coordinator: i32,
+    pub members: usize,
+    pub total_lag: i64,
+    pub partitions: Vec<LagRow>,
 }
 
 /// Progress of groups in every partition with a committed offset or an assigned member. Requests cover all groups at once.
-fn details(session: &mut Session, groups: &[Listed]) -> Result<Vec<GroupDetail>, Failure> {
-    let surveyed = session.cluster.survey(groups)?;
+pub(crate) fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<GroupDetail>, Failure> {
+    let surveyed = cluster.survey(groups)?;
     let mut all: BTreeSet<Partition> = BTreeSet::new();
     for (described, committed) in &surveyed {
         all.extend(committed.keys().cloned());
         all.extend(described.members.iter().flat_map(|m| m.partitions.iter().cloned()));
     }
     let all: Vec<Partition> = all.into_iter().collect();
-    let present = present(session, &all)?;
-    let bounds = bounds(&mut session.cluster, &present, false)?;
+    let present = present(cluster, &all)?;
+    let bounds = bounds(cluster, &present, false)?;
     let detail = |(described, committed): (Described, BTreeMap<Partition, _>)| {
         let committed = committed.into_iter().map(|(p, c): (_, crate::client::offsets::Committed)| (p, c.offset)).collect();
         let rows = lag(&described, &committed, &bounds);
@@ -168,7 +170,7 @@ fn lag(described: &Described, committed: &BTreeMap<Partition, i64>, bounds: &BTr
 /// Prints groups with their partitions.
 pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<(), Failure> {
     let groups = chosen(session, patterns)?;
-    let details = details(session, &groups)?;
+    let details = details(&mut session.cluster, &groups)?;
     if session.out.json {
         session.out.value(&details)?;
     } else {
@@ -224,7 +226,7 @@ impl Row for SummaryRow {
 /// One row per group and topic.
 pub(crate) fn summary(session: &mut Session, patterns: &[Pattern]) -> Result<(), Failure> {
     let groups = chosen(session, patterns)?;
-    let rows: Vec<SummaryRow> = details(session, &groups)?.iter().flat_map(summarize).collect();
+    let rows: Vec<SummaryRow> = details(&mut session.cluster, &groups)?.iter().flat_map(summarize).collect();
     session.out.rows(&rows)?;
     session.out.flush()
 }

@@ -18,6 +18,17 @@ pub const TAG: i32 = 17_228;
 pub const ASK_NODE: &[u8] = b"node";
 /// Asks for the verdict too.
 pub const ASK_HEALTH: &[u8] = b"health";
+/// Asks who the client is; the response has a [`Caller`].
+pub const ASK_CALLER: &[u8] = b"caller";
+
+/// A client as the broker sees it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Caller {
+    /// The name of its user.
+    pub user: String,
+    /// A rule for single hosts applies to that user.
+    pub is_bound_to_hosts: bool,
+}
 
 /// The content of [`TAG`] in a response, as JSON.
 #[derive(Debug, Serialize, Deserialize)]
@@ -106,23 +117,24 @@ pub enum Apart {
 /// The verdict.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[allow(missing_docs)]
 pub struct Health {
     /// Nothing is wrong, and everything was seen.
     pub healthy: bool,
-    pub(crate) brokers: usize,
-    pub(crate) controller: Option<i32>,
-    pub(crate) partitions: usize,
-    pub(crate) unwell: Vec<UnwellRow>,
+    pub brokers: usize,
+    pub controller: Option<i32>,
+    pub partitions: usize,
+    pub unwell: Vec<UnwellRow>,
     /// The worst first.
-    pub(crate) problems: Vec<Finding>,
+    pub problems: Vec<Finding>,
     /// What could not be seen.
-    pub(crate) unknown: Vec<Finding>,
+    pub unknown: Vec<Finding>,
     /// What is worth knowing about a healthy cluster too.
-    pub(crate) notes: Vec<Finding>,
+    pub notes: Vec<Finding>,
     /// Partitions that are being reassigned.
-    pub(crate) moving: usize,
+    pub moving: usize,
     /// The client will not see more by waiting.
-    pub(crate) refused: bool,
+    pub refused: bool,
 }
 
 impl Health {
@@ -147,21 +159,23 @@ impl Health {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct UnwellRow {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
+#[allow(missing_docs)]
+pub struct UnwellRow {
+    pub topic: String,
+    pub partition: i32,
     /// `no leader`, `damaged`, `below min ISR` or `under-replicated`.
-    pub(crate) problem: String,
-    pub(crate) leader: Option<i32>,
+    pub problem: String,
+    pub leader: Option<i32>,
     /// Replicas that are out of sync.
-    pub(crate) missing: Vec<i32>,
+    pub missing: Vec<i32>,
 }
 
 /// A statement with the operator's next step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs)]
 pub struct Finding {
-    pub(crate) what: String,
-    pub(crate) next: String,
+    pub what: String,
+    pub next: String,
 }
 
 /// Makes a finding.

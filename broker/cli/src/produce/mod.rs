@@ -230,6 +230,8 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     let base = base(args)?;
     let input: Option<Box<dyn Read + Send>> = if args.tombstone || !args.values.is_empty() {
         None
+    } else if let Some(given) = crate::embed::hosted::input() {
+        Some(Box::new(std::io::Cursor::new(given)))
     } else {
         match args.file.as_ref().filter(|f| f.as_os_str() != "-") {
             None => Some(Box::new(std::io::stdin())),

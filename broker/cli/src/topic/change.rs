@@ -60,8 +60,8 @@ pub(crate) fn delete(session: &mut Session, args: &DeleteArgs, patterns: &[Patte
     }
     let (names, spared) = meant(session, patterns, args.if_exists)?;
     if !spared.is_empty() {
-        eprintln!(
-            "coreline: skipped topics that belong to the cluster or its tools: {}; to delete one, give its full name",
+        note!(
+            "skipped topics that belong to the cluster or its tools: {}; to delete one, give its full name",
             harmless(&spared.join(", "))
         );
     }
@@ -71,7 +71,7 @@ pub(crate) fn delete(session: &mut Session, args: &DeleteArgs, patterns: &[Patte
     let outcomes: Vec<Outcome> = names.iter().map(|name| Outcome::done(name, "would be deleted")).collect();
     report(&mut session.out, "topic", &outcomes)?;
     let what = crate::topic::show::count(names.len(), "topic");
-    eprintln!("coreline: nothing was deleted; add --execute to delete {what} with all records");
+    note!("nothing was deleted; add --execute to delete {what} with all records");
     Ok(())
 }
 

@@ -127,8 +127,8 @@ fn abort_by_id(session: &mut Session, names: &[Pattern], execute: bool) -> Resul
     report(&mut session.out, "transaction", &outcomes)?;
     match ids.iter().filter(|id| spared(id).is_none()).count() {
         0 => {}
-        open => eprintln!(
-            "coreline: nothing was aborted; add --execute to abort {}; a producer that still runs is fenced and must be restarted",
+        open => note!(
+            "nothing was aborted; add --execute to abort {}; a producer that still runs is fenced and must be restarted",
             count(open, "transaction")
         ),
     }
@@ -142,7 +142,7 @@ fn abort_hanging(session: &mut Session, args: &AbortArgs) -> Result<(), Failure>
         let outcomes: Vec<Outcome> = names.iter().map(|name| Outcome::done(name, "would be aborted")).collect();
         report(&mut session.out, "transaction", &outcomes)?;
         if !found.is_empty() {
-            eprintln!("coreline: nothing was aborted; add --execute to abort {}", count(found.len(), "hanging transaction"));
+            note!("nothing was aborted; add --execute to abort {}", count(found.len(), "hanging transaction"));
         }
         return Ok(());
     }

@@ -65,6 +65,16 @@ impl<'a, W: Witness> Gate<'a, W> {
         self.who.listener
     }
 
+    /// The name of the client's user.
+    pub fn user(&self) -> &'a str {
+        self.who.principal.name()
+    }
+
+    /// True if rules decide for this client: they are enforced, and it is no super user.
+    pub fn is_ruled(&self) -> bool {
+        self.is_on() && self.decide(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) != Verdict::SuperUser
+    }
+
     /// True if nothing is checked.
     pub fn is_off(&self) -> bool {
         self.authorizer.mode == Mode::Off

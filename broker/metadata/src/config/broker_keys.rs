@@ -47,6 +47,14 @@ settings! {
         admin_ssl_keystore_location: Option<String> = "admin.ssl.keystore.location" => Spec::unset();
         /// File with a secret of at least 16 characters. With it, /metrics needs `Authorization: Bearer` and that secret. Coreline's own.
         admin_token_file: Option<String> = "admin.token.file" => Spec::unset();
+        /// Address of the web console, `HOST:PORT`, or `off`. If the default port is taken, a free one is used. Coreline's own.
+        console_listen: String = "console.listen" => Spec::new("127.0.0.1:9645").check(super::console::check_listen);
+        /// Listener through which the console reaches the nodes. If not set, the first with SASL, else the first. Coreline's own.
+        console_listener: Option<String> = "console.listener" => Spec::unset();
+        /// The console changes nothing, whatever its user may do. Coreline's own.
+        console_read_only: bool = "console.read.only" => Spec::new("false");
+        /// Further host names by which browsers reach the console, such as that of a proxy. Coreline's own.
+        console_host_names: Option<Vec<String>> = "console.host.names" => Spec::unset();
         /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process may run on. Can change at any
         /// restart: data does not depend on it.
         shards: i32 = "shards" => Spec::new("0").range(0, 1024);
@@ -54,7 +62,7 @@ settings! {
         broker_rack: Option<String> = "broker.rack" => Spec::unset();
 
         /// Listeners that other hosts may use without authentication or encryption, on purpose: the broker does not warn of them or refuse
-        /// to start. `ADMIN` is `admin.listen`, `CLUSTER` the port between nodes. Coreline's own.
+        /// to start. `ADMIN` is `admin.listen`, `CONSOLE` the console, `CLUSTER` the port between nodes. Coreline's own.
         insecure_listeners: Option<Vec<String>> = "insecure.listeners" => Spec::unset();
         /// File with the private key and the certificate chain of TLS listeners: PEM, PKCS12 or JKS. It is read again when it changes.
         ssl_keystore_location: Option<String> = "ssl.keystore.location" => Spec::unset().per_listener();

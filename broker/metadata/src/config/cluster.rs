@@ -103,7 +103,8 @@ pub(super) fn port_clash(config: &Config) -> Option<(&'static str, String)> {
     let listeners = config.client_listeners().iter().map(|listener| (format!("listener {}", listener.name), listener.bind_address()));
     let mut taken: Vec<(String, HostPort)> = listeners.collect();
     let between_nodes = (config.is_clustered() && !taken.is_empty()).then(|| ("cluster.listen", config.cluster_bind_address()));
-    for (key, address) in between_nodes.into_iter().chain([("admin.listen", config.admin_listen())]) {
+    let console = config.chosen_console_address().map(|address| ("console.listen", address));
+    for (key, address) in between_nodes.into_iter().chain([("admin.listen", config.admin_listen())]).chain(console) {
         if let Some((name, other)) = taken.iter().find(|(_, other)| overlap(&address, other)) {
             let also = if key == "cluster.listen" { ", and name that port in cluster.join" } else { "" };
             return Some((key, format!("{address} is also the port of {name} ({other}): set {key}=HOST:PORT with a free port{also}")));

@@ -12,6 +12,7 @@ pub mod authorization;
 pub mod broker_keys;
 pub mod certificate_reload;
 mod cluster;
+mod console;
 pub mod describe;
 pub mod durability;
 pub mod effective;

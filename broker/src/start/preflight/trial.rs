@@ -40,6 +40,7 @@ pub fn of_host(config: &Config) -> Vec<String> {
     let listeners = config.client_listeners().iter().map(|listener| ("listeners", listener.bind_address()));
     let cluster = config.is_clustered().then(|| ("cluster.listen", config.cluster_bind_address()));
     let addresses = listeners.chain(cluster).chain([("admin.listen", config.admin_listen())]);
+    let addresses = addresses.chain(config.chosen_console_address().map(|address| ("console.listen", address)));
     let binds = addresses.map(|(key, address)| may_bind(&address).map_err(|error| format!("{key}: cannot listen on {address}: {error}")));
     let outcomes = [
         super::check_host(config.shards).map(drop).map_err(|fatal| fatal.sentence),

@@ -1,0 +1,272 @@
+//! `Client`: the command line for the web console. It returns the data that commands print, and runs the commands that change something.
+
+pub(crate) mod hosted;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coreline_auth::scram::Hash;
+use coreline_wire::ErrorCode;
+use coreline_wire::acl::Acl;
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
+
+pub use self::hosted::Ran;
+pub use crate::client::Partition;
+pub use crate::client::groups::{Described, DescribedMember, Listed};
+pub use crate::client::host::{OwnNode, Room};
+pub use crate::client::metadata::{Topic, TopicPartition};
+pub use crate::client::records::Fetched;
+pub use crate::client::transactions::Transaction;
+pub use crate::cluster::nodes::NodeRow;
+pub use crate::group::show::{GroupDetail, LagRow};
+pub use crate::moment::{show_bytes, show_time};
+pub use crate::quota::QuotaRow;
+pub use crate::range::{Bounds, Point, parse_point};
+pub use crate::record_json::write as write_json;
+pub use crate::user::UserRow;
+
+use crate::acl::rights::{self, Rules};
+use crate::client::host::Host;
+use crate::client::metadata::Topics;
+use crate::client::offsets::{LATEST, by_topic};
+use crate::client::sasl::Sasl;
+use crate::client::{ClientError, Cluster, Security, Settings, Stop, To, topic_name};
+use crate::config::rows::{self, ConfigRow, Resource};
+use crate::failure::Failure;
+use crate::health::{ASK_CALLER, Caller, Health, State, TAG};
+use crate::{cluster, group, quota, range, user};
+
+/// Longest time for reading something; a page does without what takes longer.
+const READ_WITHIN: Duration = Duration::from_secs(4);
+/// Longest time for one operation of a command.
+const CHANGE_WITHIN: Duration = Duration::from_secs(20);
+/// Groups whose offsets are in memory at once.
+const GROUPS_AT_ONCE: usize = 500;
+
+/// The way to the nodes.
+#[derive(Clone, Debug)]
+pub struct Route {
+    /// The node that is asked first.
+    pub node: OwnNode,
+    /// For the other nodes, if the listener has TLS.
+    pub tls: Option<Arc<rustls::ClientConfig>>,
+}
+
+/// Who a client is; the default is nobody. `Debug` shows no secret.
+#[derive(Clone, Debug, Default)]
+pub struct Login(Option<Sasl>);
+
+impl Login {
+    /// The logins to try with a password, as a user may have it for one mechanism only. PLAIN is used only where there is no SCRAM.
+    pub fn by_password(user: &str, password: &str, offers: &dyn Fn(&str) -> bool) -> Vec<Login> {
+        let hashes = [Hash::Sha256, Hash::Sha512].into_iter().filter(|hash| offers(hash.mechanism()));
+        let mut all: Vec<Sasl> =
+            hashes.map(|hash| Sasl::Scram { hash, user: user.into(), password: password.into(), by_token: false }).collect();
+        if all.is_empty() && offers("PLAIN") {
+            all.push(Sasl::Plain { user: user.into(), password: password.into() });
+        }
+        all.into_iter().map(Some).map(Login).collect()
+    }
+
+    /// The login with an OAuth token.
+    pub fn by_token(token: &str) -> Login {
+        Login(Some(Sasl::Bearer { token: token.into() }))
+    }
+}
+
+/// Why there is no client.
+#[derive(Debug)]
+pub enum NoClient {
+    /// The broker refuses the login.
+    Refused,
+    /// The broker does not answer, for this reason.
+    Unreachable(String),
+}
+
+/// What to fetch from a partition.
+#[derive(Clone, Debug)]
+pub struct Peek {
+    /// The offsets of interest.
+    pub offsets: Range<i64>,
+    /// Most bytes; a larger batch comes alone.
+    pub bytes: i32,
+    /// Leave out open and aborted transactions.
+    pub committed: bool,
+}
+
+/// The result of a fetch.
+#[derive(Clone, Debug)]
+pub struct Peeked {
+    /// Where to go on: after the first offset of interest, and at most at their end.
+    pub next: i64,
+    /// How much was read.
+    pub bytes: usize,
+    /// The offsets of a batch that is too large to decompress.
+    pub skipped: Option<Range<i64>>,
+}
+
+/// The connections of one user.
+#[derive(Debug)]
+pub struct Client(Cluster);
+
+impl Client {
+    /// Connects and logs in.
+    pub fn connect(route: Route, login: &Login, room: Arc<dyn Room>) -> Result<Client, NoClient> {
+        let settings = Settings {
+            brokers: vec![route.node.advertised.clone()],
+            client_id: "coreline-console".into(),
+            timeout: READ_WITHIN,
+            answer: READ_WITHIN,
+            stop: Stop::default(),
+            security: Security { tls: route.tls, sasl: login.0.clone(), local: None },
+            host: Some(Host { node: route.node, room }),
+        };
+        Cluster::connect(settings).map(Client).map_err(|error| match error {
+            ClientError::Login { .. } => NoClient::Refused,
+            error => NoClient::Unreachable(error.to_string()),
+        })
+    }
+
+    /// Runs `coreline WORDS` with this standard input. The caller chooses the command and the options; users may only fill in values.
+    pub fn run(mut self, words: &[String], input: Vec<u8>) -> Ran {
+        self.0.set_timeout(CHANGE_WITHIN);
+        hosted::run(self.0, words, input)
+    }
+
+    /// Frees what it knows about partitions and groups.
+    pub fn rest(&mut self) {
+        self.0.forget_routes();
+    }
+
+    /// Who the broker takes this client for. Fails at once if the broker has closed the connection.
+    pub fn caller(&mut self) -> Result<Caller, Failure> {
+        let answer = self.0.call(&To::Any, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, ASK_CALLER.into()))?;
+        let caller = answer.unknown_tagged_fields.get(&TAG).and_then(|json| serde_json::from_slice(json).ok());
+        caller.ok_or_else(|| Failure::Failed("the node that answers runs a release without a console".into()))
+    }
+
+    /// As `cluster health`.
+    pub fn health(&mut self) -> Result<Health, Failure> {
+        Ok(cluster::health::look(&mut self.0)?)
+    }
+
+    /// As `cluster nodes`, with the partitions and their moves.
+    pub fn nodes(&mut self) -> Result<(Vec<NodeRow>, State), Failure> {
+        let state = State::read(&mut self.0)?;
+        Ok((cluster::nodes::node_rows(&mut self.0, &state), state))
+    }
+
+    /// The open transactions, oldest first.
+    pub fn open_transactions(&mut self) -> Result<Vec<Transaction>, Failure> {
+        let mut all = self.0.transactions(|_| true)?;
+        all.retain(|one| one.started_ms.is_some());
+        all.sort_by_key(|one| one.started_ms);
+        Ok(all)
+    }
+
+    /// All topics, by name.
+    pub fn topics(&mut self) -> Result<Vec<Topic>, Failure> {
+        Ok(self.0.metadata(Topics::All)?.topics)
+    }
+
+    /// One topic, also if partitions have no leader. It is never created.
+    pub fn topic(&mut self, name: &str) -> Result<Option<Topic>, Failure> {
+        let found = self.0.metadata(Topics::Named(&[name.to_owned()]))?.topics.pop();
+        let Some(topic) = found.filter(|topic| topic.error != ErrorCode::UnknownTopicOrPartition) else { return Ok(None) };
+        ClientError::check(topic.error.code(), None, || format!("topic '{name}'"))?;
+        Ok(Some(topic))
+    }
+
+    /// All settings of a topic.
+    pub fn settings(&mut self, topic: &str) -> Result<Vec<ConfigRow>, Failure> {
+        Ok(rows::describe(&mut self.0, &Resource::Topic(topic.to_owned()), None)?)
+    }
+
+    /// The bytes that sorted partitions have on their leaders.
+    pub fn sizes(&mut self, partitions: &[Partition]) -> Result<BTreeMap<Partition, i64>, Failure> {
+        let mut sizes = BTreeMap::new();
+        for (node, led) in self.0.by_leader(partitions)? {
+            let topics =
+                by_topic(&led, |p| p.1, |name, all| DescribableLogDirTopic::default().with_topic(topic_name(name)).with_partitions(all));
+            let answer = self.0.call(&To::Node(node), |_| DescribeLogDirsRequest::default().with_topics(Some(topics)))?;
+            ClientError::check(answer.error_code, None, || format!("log directories of broker {node}"))?;
+            for topic in answer.results.iter().flat_map(|directory| &directory.topics) {
+                sizes.extend(topic.partitions.iter().map(|p| ((topic.name.to_string(), p.partition_index), p.partition_size)));
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// The end offsets of sorted partitions.
+    pub fn ends(&mut self, partitions: &[Partition]) -> Result<BTreeMap<Partition, i64>, Failure> {
+        Ok(self.0.offsets_at(partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
+    }
+
+    /// First offset and end of sorted partitions.
+    pub fn bounds(&mut self, partitions: &[Partition], committed: bool) -> Result<BTreeMap<Partition, Bounds>, Failure> {
+        Ok(range::bounds(&mut self.0, partitions, committed)?)
+    }
+
+    /// The offset of a position in each partition.
+    pub fn resolve(&mut self, point: Point, bounds: &BTreeMap<Partition, Bounds>) -> Result<BTreeMap<Partition, i64>, Failure> {
+        Ok(range::resolve(&mut self.0, point, bounds, false)?)
+    }
+
+    /// Fetches once, and passes records to `each` while it returns true.
+    pub fn peek(&mut self, partition: &Partition, peek: &Peek, each: &mut dyn FnMut(&Fetched<'_>) -> bool) -> Result<Peeked, Failure> {
+        Ok(self.0.peek(partition, peek, each)?)
+    }
+
+    /// As `group list`.
+    pub fn groups(&mut self) -> Result<Vec<Listed>, Failure> {
+        Ok(self.0.list_groups()?)
+    }
+
+    /// As `group members`.
+    pub fn group(&mut self, name: &str) -> Result<Option<Described>, Failure> {
+        Ok(self.0.describe_group(name)?)
+    }
+
+    /// As `group describe`.
+    pub fn lag(&mut self, groups: &[Listed]) -> Result<Vec<GroupDetail>, Failure> {
+        group::show::details(&mut self.0, groups)
+    }
+
+    /// The groups with an offset or a member in a topic. No request asks this, so all groups are looked at.
+    pub fn readers(&mut self, topic: &str) -> Result<Vec<Listed>, Failure> {
+        let mut readers = Vec::new();
+        for some in self.groups()?.chunks(GROUPS_AT_ONCE) {
+            for (group, committed) in self.0.survey(some)? {
+                if committed.keys().chain(group.members.iter().flat_map(|member| &member.partitions)).any(|p| p.0 == topic) {
+                    readers.extend(some.binary_search_by(|listed| listed.group.cmp(&group.group)).map(|at| some[at].clone()));
+                }
+            }
+        }
+        Ok(readers)
+    }
+
+    /// As `user list`.
+    pub fn users(&mut self) -> Result<Vec<UserRow>, Failure> {
+        Ok(user::describe(&mut self.0, None)?)
+    }
+
+    /// As `acl list`.
+    pub fn acls(&mut self) -> Result<Vec<Acl>, Failure> {
+        let mut all: Vec<Acl> = rights::describe(&mut self.0)?.iter().cloned().collect();
+        all.sort_by(|a, b| a.principal.cmp(&b.principal));
+        Ok(all)
+    }
+
+    /// As `acl mode`.
+    pub fn acl_mode(&mut self) -> Result<String, Failure> {
+        Ok(Rules::settings(&mut self.0)?.mode)
+    }
+
+    /// As `quota list`.
+    pub fn quotas(&mut self) -> Result<Vec<QuotaRow>, Failure> {
+        Ok(quota::describe(&mut self.0, &quota::Entity::default())?)
+    }
+}

@@ -1,0 +1,213 @@
+//! Consumer groups: the list, and one group with its partitions and members. Lag is shown in records and as the age of the next record.
+
+use std::cmp::Reverse;
+use std::time::{Duration, Instant};
+
+use coreline_cli::embed::{DescribedMember, LagRow, Listed, Peek};
+use coreline_cli::now_ms;
+use maud::{Markup, html};
+
+use crate::layout::{Page, Section};
+use crate::limits::{REMEMBERED_MAX, ROWS};
+use crate::locked;
+use crate::params::link;
+use crate::parts::{
+    NONE, action, badge, card, count, duration, empty, figures, filter, known, name, number, paged, passes_filter, table, topic_link,
+};
+use crate::reply::Trouble;
+use crate::site::Visit;
+
+/// What one page may spend on reading the timestamps of records. The next refresh goes on from there.
+const AGES_MAX: (Duration, usize) = (Duration::from_millis(300), 4 << 20);
+/// The age of a group's lag is that of so many partitions with the most lag.
+const PARTITIONS_AGED: usize = REMEMBERED_MAX / ROWS - 1;
+
+pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let mut all = visit.kafka()?.groups()?;
+    let (total, [stable, idle]) = (all.len(), ["Stable", "Empty"].map(|state| all.iter().filter(|group| group.state == state).count()));
+    let totals = [("Groups", total), ("Stable", stable), ("Rebalancing", total - stable - idle), ("Without members", idle)];
+    all.retain(|group| passes_filter(visit, &group.group));
+    let body = html! {
+        (figures(&totals.map(|(what, n)| (what, number(n as i64)))))
+        .card {
+            (filter(visit, "Filter groups", html! {}))
+            @if total == 0 {
+                (empty("No groups yet", "A group appears when a consumer joins it: `coreline consume TOPIC --group NAME`."))
+            } @else if all.is_empty() {
+                (empty("No group has that in its name", "Try fewer letters. Groups that you may not describe are not listed."))
+            } @else { (listing(visit, &all, None)?) }
+        }
+    };
+    Ok(Page::new(Section::Groups, "Groups", body).live(total))
+}
+
+/// A page of groups with their lag, in all topics or in one.
+pub(super) fn listing(visit: &mut Visit<'_>, all: &[Listed], topic: Option<&str>) -> Result<Markup, Trouble> {
+    let (shown, pager) = paged(visit, "page", all)?;
+    let client = visit.kafka()?;
+    let mut details = match client.lag(shown).map_err(Trouble::from) {
+        // Describe on the cluster lists all groups, also those that the user may not describe.
+        Err(Trouble { status: 403, .. }) => shown.chunks(1).filter_map(|one| client.lag(one).ok()?.pop()).collect(),
+        details => details?,
+    };
+    details.iter_mut().for_each(|group| group.partitions.retain(|row| topic.is_none_or(|topic| row.topic == topic)));
+    let mut ages = Ages::new();
+    let rows = html! {
+        @for group in shown { tr {
+            td.name { a href=(link("/group", &[("group", &group.group)])) { (name(&group.group)) } }
+            td { (state(&group.state)) }
+            td { (group.kind) @if !["", "consumer"].contains(&group.protocol.as_str()) { ", " (name(&group.protocol)) } }
+            @if let Some(detail) = details.iter().find(|detail| detail.group == group.group) {
+                @let topics = detail.partitions.chunk_by(|a, b| a.topic == b.topic).count();
+                td.name {
+                    @if let Some(first) = detail.partitions.first() { (topic_link(&first.topic)) }
+                    @if topics > 1 { " and " (count(topics - 1, "other")) }
+                }
+                td.n { (detail.members) }
+                td.n { (number(detail.partitions.iter().filter_map(|row| row.lag).sum())) }
+                td.n { (ages.of_group(visit, &detail.partitions)) }
+            } @else { td.muted colspan="4" { "You may not describe it, or it is gone." } }
+        } }
+    };
+    Ok(html! { (table(&["Group", "State", "Type", "Topics", "#Members", "#Lag", "#Behind by"], rows)) (pager) })
+}
+
+fn state(state: &str) -> Markup {
+    let tone = match state {
+        "Stable" => "good",
+        "Empty" | "Dead" => "plain",
+        _ => "warn",
+    };
+    badge(tone, state)
+}
+
+pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let id = visit.params.need("group")?;
+    let missing = || Trouble::new(404, format!("Group '{id}' does not exist."));
+    let group = visit.kafka()?.group(id)?.ok_or_else(missing)?;
+    let listed =
+        Listed { group: id.into(), state: group.state, kind: group.kind.into(), protocol: String::new(), coordinator: group.coordinator };
+    let (detail, mut ages) = (visit.kafka()?.lag(&[listed])?.pop().ok_or_else(missing)?, Ages::new());
+    let body = html! {
+        (figures(&[
+            ("State", detail.state),
+            ("Lag", number(detail.total_lag)),
+            ("Behind by", ages.of_group(visit, &detail.partitions)),
+            ("Type", detail.kind.into()),
+            ("Assignor", known(Some(detail.assignor).filter(|name| !name.is_empty()))),
+            ("Coordinator", format!("node {}", detail.coordinator)),
+        ]))
+        (card("Partitions", partitions(visit, &detail.partitions, &mut ages)?))
+        (card("Members", members(visit, &group.members)?))
+    };
+    let own = [("group", id)];
+    let actions =
+        html! { (action(visit, "", "Reset offsets", "reset-group", &own)) (action(visit, "danger", "Delete", "delete-group", &own)) };
+    Ok(Page { actions, ..Page::new(Section::Groups, id, body).live(detail.partitions.len()) })
+}
+
+fn partitions(visit: &mut Visit<'_>, all: &[LagRow], ages: &mut Ages) -> Result<Markup, Trouble> {
+    if all.is_empty() {
+        return Ok(empty("No offsets yet", "They appear when a member commits, or when you reset the offsets for a topic."));
+    }
+    let ((shown, pager), most) = (paged(visit, "page", all)?, all.iter().filter_map(|row| row.lag).fold(1, i64::max));
+    let rows = html! {
+        @for row in shown { tr {
+            td.name { (topic_link(&row.topic)) }
+            td.n { (row.partition) }
+            td.n {
+                @if let Some(offset) = row.committed {
+                    @let (partition, at) = (row.partition.to_string(), offset.to_string());
+                    a href=(link("/records", &[("topic", &row.topic), ("partitions", &partition), ("from", "offset"), ("at", &at)])) { (at) }
+                } @else { (NONE) }
+            }
+            td.n { (known(row.end)) }
+            td.n { (known(row.lag.map(number))) }
+            td { progress value=(row.lag.unwrap_or(0)) max=(most) aria-label="Lag beside the largest" {} }
+            td.n { (known(ages.of(visit, row).map(duration))) }
+            td.name { (name(row.client_id.as_deref().unwrap_or(NONE))) }
+        } }
+    };
+    Ok(html! { (table(&["Topic", "#Partition", "#Committed", "#End", "#Lag", "", "#Behind by", "Client"], rows)) (pager) })
+}
+
+fn members(visit: &Visit<'_>, all: &[DescribedMember]) -> Result<Markup, Trouble> {
+    if all.is_empty() {
+        return Ok(empty("No members", "Nobody reads for this group now, so its offsets can be reset."));
+    }
+    let (shown, pager) = paged(visit, "members", all)?;
+    let rows = html! {
+        @for member in shown { tr {
+            td.name { (name(&member.client_id)) }
+            td { (name(member.host.trim_start_matches('/'))) }
+            td.name.mono { (name(&member.id)) }
+            td.name { (name(member.instance.as_deref().unwrap_or(NONE))) }
+            td.n { (member.partitions.len()) }
+        } }
+    };
+    Ok(html! { (table(&["Client", "Host", "Member", "Instance", "#Partitions"], rows)) (pager) })
+}
+
+/// Reads how old the next record of a group is. That needs Read on the topic.
+struct Ages {
+    began: Instant,
+    bytes: usize,
+}
+
+impl Ages {
+    fn new() -> Ages {
+        Ages { began: Instant::now(), bytes: 0 }
+    }
+
+    fn of_group(&mut self, visit: &mut Visit<'_>, rows: &[LagRow]) -> String {
+        let mut behind: Vec<&LagRow> = rows.iter().filter(|row| row.lag.is_some_and(|lag| lag > 0)).collect();
+        behind.sort_by_key(|row| Reverse(row.lag));
+        let ages: Vec<i64> = behind.iter().take(PARTITIONS_AGED).filter_map(|row| self.of(visit, row)).collect();
+        match ages.iter().max() {
+            Some(age) if ages.len() < behind.len() => format!("≥ {}", duration(*age)),
+            age => known(age.copied().or(behind.is_empty().then_some(0)).map(duration)),
+        }
+    }
+
+    fn of(&mut self, visit: &mut Visit<'_>, row: &LagRow) -> Option<i64> {
+        let (end, lag, seen) = (row.end?, row.lag?, &visit.session.seen);
+        let key = (row.topic.clone(), row.partition, end - lag);
+        // Not for long, because the topic may be created anew.
+        let remembered = locked(seen).times.get(&key).filter(|(at, _)| at.elapsed().as_secs() < 60).map(|(_, time)| *time);
+        let time = match remembered {
+            _ if lag == 0 => return Some(0),
+            Some(time) => time,
+            None if self.began.elapsed() > AGES_MAX.0 || self.bytes > AGES_MAX.1 => None,
+            None => {
+                let time = self.read(visit, row, Peek { offsets: key.2..end, bytes: 1 << 10, committed: false });
+                let times = &mut locked(seen).times;
+                if times.len() >= REMEMBERED_MAX {
+                    times.clear();
+                }
+                // "Only markers are left" holds until the next record comes.
+                times.extend((time != Some(i64::MAX)).then_some((key, (Instant::now(), time))));
+                time
+            }
+        };
+        time.filter(|time| *time >= 0).map(|time| now_ms().saturating_sub(time).max(0))
+    }
+
+    /// The timestamp of the first record; the end of time if the offsets hold only markers.
+    fn read(&mut self, visit: &mut Visit<'_>, row: &LagRow, mut peek: Peek) -> Option<i64> {
+        let (client, mut time) = (visit.kafka().ok()?, None);
+        for _ in 0..3 {
+            let mut first = |record: &coreline_cli::embed::Fetched<'_>| {
+                time = Some(record.timestamp);
+                false
+            };
+            let peeked =
+                client.peek(&(row.topic.clone(), row.partition), &peek, &mut first).ok().filter(|peeked| peeked.skipped.is_none())?;
+            self.bytes += peeked.bytes;
+            peek.offsets.start = peeked.next;
+            if time.is_some() || peek.offsets.is_empty() {
+                return time.or(Some(i64::MAX));
+            }
+        }
+        None
+    }
+}

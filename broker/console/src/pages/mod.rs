@@ -1,0 +1,39 @@
+//! The addresses of all pages that change nothing. Lists fetch details only for their visible rows.
+
+mod access;
+mod charts;
+mod groups;
+mod latency;
+mod overview;
+pub(crate) mod record;
+mod records;
+mod topics;
+
+use crate::reply::{Reply, Trouble};
+use crate::site::Visit;
+
+pub(crate) fn answer(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
+    let page = match visit.request.path.trim_end_matches('/') {
+        "" => overview::page,
+        "/topics" => topics::list,
+        "/topic/partitions" => topics::partitions,
+        "/topic/readers" => topics::readers,
+        "/topic/settings" => topics::settings,
+        "/records" => records::page,
+        "/records/download" => return records::download(visit),
+        "/record" => record::page,
+        "/record/download" => return record::download(visit),
+        "/groups" => groups::list,
+        "/group" => groups::one,
+        "/latency" => latency::page,
+        "/access" => access::users,
+        "/access/acls" => access::acls,
+        "/access/quotas" => access::quotas,
+        "/access/check" => access::check,
+        "/metrics" | "/health" | "/ready" => {
+            return Err(Trouble::new(404, "This is the console. Metrics and probes are on `admin.listen`."));
+        }
+        _ => return Err(Trouble::new(404, "The console has no such page.")),
+    };
+    Ok(page(visit)?.reply(visit))
+}

@@ -1,0 +1,116 @@
+//! One record with key, value and headers as JSON, text or hex, and its downloads. The list of records shows the same below a row.
+
+use coreline_cli::embed::{Fetched, Partition, Room, Topic, show_bytes, write_json};
+use maud::{Markup, html};
+
+use super::topics;
+use crate::layout::{Page, Section};
+use crate::limits::{ROWS, VALUE_BYTES_SHOWN};
+use crate::memory::Lease;
+use crate::params::link;
+use crate::parts::{action, count, name, notice, table, time, topic_link};
+use crate::records::{bytes, json, reader};
+use crate::reply::{Reply, Trouble};
+use crate::site::Visit;
+
+const VIEWS: &[(&str, &str)] = &[("auto", "Auto"), ("json", "JSON"), ("text", "Text"), ("hex", "Hex")];
+const PARTS: &[(&str, &str)] = &[("value", "Download value"), ("key", "Download key"), ("json", "Download as JSON")];
+
+pub(super) fn partition(topic: &Topic, index: i64) -> Result<Partition, Trouble> {
+    let (name, count) = (&topic.name, topic.partitions.len() as i64);
+    match (0..count).contains(&index) {
+        true => Ok((name.clone(), index as i32)),
+        false => Err(Trouble::input(format!("Topic '{name}' has no partition {index}, only 0 to {}.", count - 1))),
+    }
+}
+
+/// The partition and offset that the request names.
+pub(crate) fn named(visit: &mut Visit<'_>) -> Result<(Partition, i64), Trouble> {
+    Ok((partition(&topics::named(visit)?, visit.params.number("partition")?)?, visit.params.number("offset")?))
+}
+
+pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let (at, view, mut content) = (named(visit)?, visit.params.choice("view", VIEWS)?, html! {});
+    reader::one(visit.kafka()?, &at, &mut |record| {
+        content = show(record, view);
+        Ok(())
+    })?;
+    let own = ["topic", "partition", "offset"].map(|field| (field, visit.params.get(field)));
+    let body = html! {
+        .card { .detail {
+            .actions {
+                nav.switch aria-label="Show as" {
+                    @for (value, title) in VIEWS { a href=(visit.here(&[("view", value)])) aria-current=[(*value == view).then_some("true")] { (title) } }
+                }
+                a.button.small href=(link("/record", &own)) { "Link" }
+                @for (part, title) in PARTS { a.button.small href=(link(&link("/record/download", &own), &[("part", part)])) { (title) } }
+                (action(visit, "small", "Resend", "resend", &[own[0], own[1], own[2], ("target", own[0].1)]))
+            }
+            (content)
+        } }
+    };
+    Ok(Page::new(Section::Topics, &format!("Record {} of {}:{}", at.1, at.0.0, at.0.1), body))
+}
+
+fn show(record: &Fetched<'_>, view: &str) -> Markup {
+    let share = VALUE_BYTES_SHOWN / record.headers.len().clamp(1, ROWS);
+    let headers = html! {
+        @for (header, value) in record.headers.iter().take(ROWS) { tr {
+            td.mono.name { (name(header)) }
+            td.mono.name { @if let Some(value) = value { (bytes::line(value, share)) } @else { em { "null" } } }
+        } }
+    };
+    html! {
+        (block("Key", record.key, view))
+        (block("Value", record.value, view))
+        @if !record.headers.is_empty() { (table(&["Header", "Value"], headers)) }
+        @if record.headers.len() > ROWS { (notice("info", &format!("The download has all {}.", count(record.headers.len(), "header")))) }
+        p.muted {
+            (topic_link(record.topic)) ", partition " (record.partition) ", offset " (record.offset)
+            " · " @if record.append_time { "appended " } @else { "created " } (time(record.timestamp)) " UTC (" (record.timestamp) ")"
+            @if record.producer_id >= 0 { " · producer " (record.producer_id) ", epoch " (record.producer_epoch) }
+        }
+    }
+}
+
+fn block(title: &str, whole: Option<&[u8]>, view: &str) -> Markup {
+    let Some(whole) = whole else { return html! { h3 { (title) " " em { "null" } } } };
+    let shown = bytes::cut(whole, VALUE_BYTES_SHOWN);
+    let (kind, content) = match view {
+        "auto" | "json" if json::is_valid(whole) => ("JSON", json::indented(shown)),
+        "json" => ("not JSON", bytes::text(shown)),
+        "auto" if str::from_utf8(shown).is_err() => ("not UTF-8", html! { (bytes::dump(shown)) }),
+        "hex" => ("hex", html! { (bytes::dump(shown)) }),
+        _ => ("text", bytes::text(shown)),
+    };
+    html! {
+        h3 { (title) " " span.muted { (show_bytes(whole.len() as i64)) ", " (kind) } }
+        // A line end directly after <pre> would be dropped.
+        pre.dump[matches!(kind, "hex" | "not UTF-8")] data-part=(title) { samp { (content) } }
+        @if shown.len() < whole.len() { (notice("info", "Only the first 16 KiB are shown. The download has everything.")) }
+    }
+}
+
+pub(super) fn download(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
+    let (at, part, lease, mut bytes) = (named(visit)?, visit.params.choice("part", PARTS)?, visit.site.memory.lease(0)?, Vec::new());
+    match part {
+        "json" => append_json(visit, &at, &lease, &mut bytes)?,
+        _ => reader::one(visit.kafka()?, &at, &mut |record| {
+            let wanted = if part == "key" { record.key } else { record.value };
+            let wanted = wanted.ok_or_else(|| Trouble::new(404, format!("The {part} of this record is null.")))?;
+            lease.admit(wanted.len()).then(|| bytes = wanted.to_vec()).ok_or_else(Trouble::no_memory)
+        })?,
+    }
+    Ok(Reply::download(&format!("{}-{}-{}.{part}", at.0.0, at.0.1, at.1), bytes))
+}
+
+/// Adds a record's line of `coreline consume --json`.
+pub(crate) fn append_json(visit: &mut Visit<'_>, at: &(Partition, i64), lease: &Lease, lines: &mut Vec<u8>) -> Result<(), Trouble> {
+    reader::one(visit.kafka()?, at, &mut |record| {
+        // A byte may become `\u0000`, and a growing buffer doubles.
+        if !lease.admit(2 * (lines.len() + 6 * reader::size(record) + 64 * record.headers.len())) {
+            return Err(Trouble::no_memory());
+        }
+        write_json(record, lines).map_err(|why| Trouble::new(500, why))
+    })
+}

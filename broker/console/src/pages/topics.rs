@@ -1,0 +1,201 @@
+//! The list of topics, and of one topic its head, partitions, readers and settings.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use coreline_cli::config_rows::ConfigRow;
+use coreline_cli::embed::{Partition, Topic, TopicPartition, show_bytes};
+use maud::{Markup, html};
+
+use crate::layout::{Page, Section};
+use crate::limits::REMEMBERED_MAX;
+use crate::locked;
+use crate::params::link;
+use crate::parts::{
+    NONE, action, badge, duration, empty, figures, filter, known, name, number, paged, passes_filter, rate, table, tabs, topic_link,
+};
+use crate::reply::Trouble;
+use crate::site::Visit;
+
+const TABS: &[(&str, &str)] =
+    &[("/records", "Records"), ("/topic/partitions", "Partitions"), ("/topic/readers", "Readers"), ("/topic/settings", "Settings")];
+/// Stands for a rate until the second look; the script takes that look soon.
+const MEASURING: &str = "…";
+
+pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let mut all = visit.kafka()?.topics()?;
+    all.retain(|topic| !topic.internal || visit.params.has("internal"));
+    let every = || all.iter().flat_map(|topic| &topic.partitions);
+    let (partitions, unwell) = (every().count(), every().filter(|p| is_short(p)).count());
+    let totals = figures(
+        &[("Topics", all.len()), ("Partitions", partitions), ("Under-replicated", unwell)].map(|(what, n)| (what, number(n as i64))),
+    );
+    all.retain(|topic| passes_filter(visit, &topic.name));
+    let (shown, pager) = paged(visit, "page", &all)?;
+    let rows = html! {
+        @for (topic, (size, rate)) in shown.iter().zip(sizes_and_rates(visit, shown)?) { tr {
+            td.name { (topic_link(&topic.name)) @if topic.internal { " " (badge("plain", "internal")) } }
+            td { (state(&topic.partitions)) }
+            td.n { (number(topic.partitions.len() as i64)) }
+            td.n { (replicas(topic)) }
+            td.n { (rate) }
+            td.n { (size) }
+        } }
+    };
+    let internal = html! { label.check { input type="checkbox" name="internal" checked[visit.params.has("internal")]; "Internal topics" } };
+    let body = html! {
+        (totals)
+        .card {
+            (filter(visit, "Filter topics", internal))
+            @if !shown.is_empty() {
+                (table(&["Topic", "State", "#Partitions", "#Replicas", "#Records/s", "#Size"], rows)) (pager)
+            } @else if visit.params.has("q") {
+                (empty("No topic has that in its name", "Try fewer letters. Topics that you may not describe are not listed."))
+            } @else {
+                (empty("No topics yet", "Create one here, or with `coreline topic create NAME`. Topics that you may not describe are not listed."))
+            }
+        }
+    };
+    let actions = action(visit, "primary", "Create topic", "create-topic", &[]);
+    Ok(Page { actions, ..Page::new(Section::Topics, "Topics", body).live(partitions) })
+}
+
+fn is_short(partition: &TopicPartition) -> bool {
+    partition.leader < 0 || partition.in_sync.len() < partition.replicas.len()
+}
+
+fn state(partitions: &[TopicPartition]) -> Markup {
+    match () {
+        () if partitions.iter().any(|p| p.leader < 0) => badge("bad", "no leader"),
+        () if partitions.iter().any(is_short) => badge("warn", "under-replicated"),
+        () => badge("good", "in sync"),
+    }
+}
+
+fn replicas(topic: &Topic) -> usize {
+    topic.partitions.iter().map(|p| p.replicas.len()).max().unwrap_or(0)
+}
+
+/// Those that have a leader to ask.
+pub(super) fn led(topic: &str, partitions: &[TopicPartition]) -> Vec<Partition> {
+    partitions.iter().filter(|p| p.leader >= 0).map(|p| (topic.to_owned(), p.index)).collect()
+}
+
+/// A rate is the growth of the end offsets since the session's last look. Sizes need Describe on the cluster.
+fn sizes_and_rates(visit: &mut Visit<'_>, topics: &[Topic]) -> Result<Vec<(String, String)>, Trouble> {
+    let partitions: Vec<Partition> = topics.iter().flat_map(|topic| led(&topic.name, &topic.partitions)).collect();
+    let client = visit.kafka()?;
+    let (sizes, ends) = (client.sizes(&partitions).unwrap_or_default(), client.ends(&partitions).unwrap_or_default());
+    let (now, mut seen) = (Instant::now(), locked(&visit.session.seen));
+    let is_full = seen.ends.len() + topics.len() > REMEMBERED_MAX;
+    seen.ends.retain(|_, (at, ..)| !is_full && now.duration_since(*at).as_secs() < 300);
+    let of_topic = |topic: &Topic| {
+        let sum = |all: &BTreeMap<Partition, i64>| {
+            topic.partitions.iter().try_fold(0i64, |sum, p| sum.checked_add(*all.get(&(topic.name.clone(), p.index))?))
+        };
+        let shown = sum(&ends).map(|end| {
+            let last = seen.ends.entry(topic.name.clone()).or_insert((now, end, None));
+            let seconds = now.duration_since(last.0).as_secs_f64();
+            if seconds >= 1.0 {
+                *last = (now, end, (end >= last.1).then(|| (end - last.1) as f64 / seconds));
+            }
+            last.2.map_or_else(|| MEASURING.to_owned(), rate)
+        });
+        (known(sum(&sizes).map(show_bytes)), known(shown))
+    };
+    Ok(topics.iter().map(of_topic).collect())
+}
+
+/// The topic that the request names.
+pub(super) fn named(visit: &mut Visit<'_>) -> Result<Topic, Trouble> {
+    let name = visit.params.need("topic")?;
+    visit.kafka()?.topic(name)?.ok_or_else(|| Trouble::new(404, format!("Topic '{name}' does not exist.")))
+}
+
+/// A page of one topic. Only a live one can show a rate.
+pub(super) fn frame(visit: &mut Visit<'_>, topic: &Topic, is_live: bool, body: Markup) -> Result<Page, Trouble> {
+    let own = [("topic", topic.name.as_str())];
+    let (size, rate) = sizes_and_rates(visit, std::slice::from_ref(topic))?.pop().unwrap_or_default();
+    let settings = visit.kafka()?.settings(&topic.name).unwrap_or_default();
+    let setting = |name: &str| settings.iter().find(|row| row.name == name);
+    let kept = match setting("cleanup.policy").and_then(|row| row.value.as_deref()) {
+        Some("compact") => "compacted".to_owned(),
+        _ => known(setting("retention.ms").and_then(readable)),
+    };
+    let mut all = vec![
+        ("Size", size),
+        ("Partitions", number(topic.partitions.len() as i64)),
+        ("Replicas", replicas(topic).to_string()),
+        ("Retention", kept),
+    ];
+    all.extend(is_live.then_some(("Records/s", rate)));
+    let actions = html! {
+        (action(visit, "primary", "Produce", "produce", &own))
+        (action(visit, "", "Add partitions", "add-partitions", &own))
+        (action(visit, "", "Trim", "trim-topic", &own))
+        (action(visit, "danger", "Delete", "delete-topic", &own))
+    };
+    let page = Page { actions, ..Page::new(Section::Topics, &topic.name, html! { (figures(&all)) (tabs(visit, TABS, &own)) (body) }) };
+    Ok(if is_live { page.live(topic.partitions.len()) } else { page })
+}
+
+pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let topic = named(visit)?;
+    let (shown, pager) = paged(visit, "page", &topic.partitions)?;
+    let (asked, client) = (led(&topic.name, shown), visit.kafka()?);
+    let (bounds, sizes) = (client.bounds(&asked, false).unwrap_or_default(), client.sizes(&asked).unwrap_or_default());
+    let rows = html! {
+        @for p in shown { tr {
+            @let key = (topic.name.clone(), p.index);
+            td { a href=(link("/records", &[("topic", &topic.name), ("partitions", &p.index.to_string())])) { (p.index) } }
+            td { (state(std::slice::from_ref(p))) }
+            td { @if p.leader < 0 { (NONE) } @else { "node " (p.leader) } }
+            td { @for id in &p.replicas { @if p.in_sync.contains(id) { (badge("plain", &id.to_string())) } @else { (badge("warn", &format!("{id} behind"))) } } }
+            td.n { (known(bounds.get(&key).map(|bounds| bounds.start))) }
+            td.n { (known(bounds.get(&key).map(|bounds| bounds.end))) }
+            td.n { (known(sizes.get(&key).copied().map(show_bytes))) }
+        } }
+    };
+    let titles = ["Partition", "State", "Leader", "Replicas", "#First offset", "#End offset", "#Size"];
+    frame(visit, &topic, true, html! { .card { (table(&titles, rows)) (pager) } })
+}
+
+pub(super) fn readers(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let topic = named(visit)?;
+    let groups = visit.kafka()?.readers(&topic.name)?;
+    let body = match groups.is_empty() {
+        true => empty("No group reads this topic", &format!("Start one with `coreline consume {} --group NAME`.", topic.name)),
+        false => super::groups::listing(visit, &groups, Some(&topic.name))?,
+    };
+    frame(visit, &topic, false, html! { .card { (body) } })
+}
+
+pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let topic = named(visit)?;
+    let mut all = visit.kafka()?.settings(&topic.name)?;
+    all.sort_by_key(|row| (row.source != "topic", row.source == "default"));
+    let rows = html! {
+        @for row in &all { tr {
+            @let value = row.value.as_deref().unwrap_or_default();
+            @let fields = [("topic", topic.name.as_str()), ("setting", &row.name), ("value", value)];
+            td.mono { (row.name) }
+            td.name { span.mono { (name(value)) } @if let Some(words) = readable(row) { span.muted { " · " (words) } } }
+            td { @if row.source == "default" { span.muted { "default" } } @else { (badge("info", row.source)) } }
+            td.n {
+                @if row.source == "topic" { (action(visit, "small", "Use default", "unset-setting", &fields[..2])) }
+                @if !row.read_only { (action(visit, "small", "Edit", "set-setting", &fields)) }
+            }
+        } }
+    };
+    frame(visit, &topic, false, html! { .card { (table(&["Setting", "Value", "Set by", ""], rows)) } })
+}
+
+/// A time or a size in words.
+fn readable(row: &ConfigRow) -> Option<String> {
+    match (row.name.rsplit('.').next()?, row.value.as_ref()?.parse().ok()?) {
+        ("ms" | "bytes", -1 | i64::MAX) => Some("no limit".to_owned()),
+        ("ms", ms @ 1_000..) => Some(duration(ms)),
+        ("bytes", bytes @ 1_024..) => Some(show_bytes(bytes)),
+        _ => None,
+    }
+}

@@ -1,0 +1,107 @@
+//! `Reader`: fetches records for a page in small steps with pauses, so that producers do not wait behind it.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use coreline_cli::embed::{Client, Fetched, Partition, Peek};
+
+use super::filter::Filter;
+use super::scan::{Log, Seen};
+use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND};
+use crate::reply::Trouble;
+
+/// What a row shows of a key or a value.
+pub(crate) const PREVIEW_BYTES: usize = 200;
+/// Read without pauses and whatever the time, so that small topics are quick and every page makes progress.
+const FREE_BYTES: usize = 1 << 20;
+/// What a fetch counts at least.
+const FETCH_COST_BYTES: usize = 4 << 10;
+
+/// A record in a list.
+pub(crate) struct Row {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) timestamp: i64,
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) bytes: usize,
+}
+
+/// How much was read.
+#[derive(Default)]
+pub(crate) struct Effort {
+    pub(crate) records: usize,
+    pub(crate) bytes: usize,
+    /// The first batch that was too large to decompress.
+    pub(crate) skipped: Option<(i32, Range<i64>)>,
+}
+
+pub(crate) struct Reader<'a> {
+    pub(crate) client: &'a mut Client,
+    pub(crate) topic: &'a str,
+    pub(crate) filter: Option<Filter>,
+    pub(crate) committed: bool,
+    pub(crate) has_left: &'a dyn Fn() -> bool,
+    pub(crate) began: Instant,
+    /// Most time and bytes.
+    pub(crate) bound: (Duration, usize),
+    pub(crate) effort: Effort,
+}
+
+impl Log<Row> for Reader<'_> {
+    fn read(&mut self, partition: i32, offsets: Range<i64>, each: &mut dyn FnMut(Seen<Row>) -> bool) -> Result<i64, Trouble> {
+        // A scan stops between windows, and one window takes long only with a very slow expression or disk.
+        if self.is_spent() && self.began.elapsed() > 3 * self.bound.0 {
+            return Err(Trouble::new(503, "Reading takes too long. Try a simpler search, or `coreline consume`."));
+        }
+        let peek = Peek { offsets, bytes: if self.filter.is_some() { FETCH_BYTES } else { FETCH_BYTES / 4 }, committed: self.committed };
+        let mut unpacked = 0;
+        let peeked = self.client.peek(&(self.topic.to_owned(), partition), &peek, &mut |record| {
+            let (&Fetched { offset, timestamp, key, value, .. }, bytes) = (record, size(record));
+            let preview = |bytes: &[u8]| bytes[..bytes.len().min(PREVIEW_BYTES + 1)].to_vec();
+            let is_wanted = self.filter.as_ref().is_none_or(|filter| filter.passes(record));
+            let row = is_wanted.then(|| Row { partition, offset, timestamp, key: key.map(preview), value: value.map(preview), bytes });
+            self.effort.records += 1;
+            unpacked += bytes;
+            // A fetch of well compressed batches may hold gigabytes. Empty records take time too.
+            each(Seen { offset, timestamp, bytes: bytes + 16, row }) && unpacked < 4 * FREE_BYTES
+        })?;
+        let fetched = peeked.bytes.max(FETCH_COST_BYTES);
+        self.effort.bytes += fetched.max(unpacked);
+        self.effort.skipped = self.effort.skipped.take().or(peeked.skipped.map(|offsets| (partition, offsets)));
+        if self.effort.bytes > if self.filter.is_some() { FREE_BYTES } else { 16 * FREE_BYTES } {
+            #[allow(clippy::disallowed_methods, reason = "a thread of the console, not a shard")]
+            std::thread::sleep(Duration::from_secs_f64(fetched as f64 / READ_BYTES_PER_SECOND as f64));
+        }
+        Ok(peeked.next)
+    }
+
+    fn is_spent(&self) -> bool {
+        (self.has_left)() || self.effort.bytes >= self.bound.1 || self.effort.bytes > FREE_BYTES && self.began.elapsed() >= self.bound.0
+    }
+}
+
+/// The bytes of key, value and headers.
+pub(crate) fn size(record: &Fetched<'_>) -> usize {
+    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    length(record.key) + length(record.value) + record.headers.iter().map(|(name, value)| name.len() + length(*value)).sum::<usize>()
+}
+
+/// Passes the record at an offset to `take`.
+pub(crate) fn one(
+    client: &mut Client,
+    at: &(Partition, i64),
+    take: &mut dyn FnMut(&Fetched<'_>) -> Result<(), Trouble>,
+) -> Result<(), Trouble> {
+    let ((partition, offset), mut taken) = (at, None);
+    let peeked =
+        client.peek(partition, &Peek { offsets: *offset..offset.saturating_add(1), bytes: 1, committed: false }, &mut |record| {
+            taken = Some(take(record));
+            false
+        })?;
+    let why = "it is not written yet, was deleted or compacted away, or is the marker of a transaction";
+    taken.unwrap_or_else(|| match peeked.skipped {
+        Some(_) => Err(Trouble::new(503, "The batch of this record is too large for the console. Read it with `coreline consume`.")),
+        None => Err(Trouble::new(404, format!("Partition {} has no record at offset {offset}: {why}.", partition.1))),
+    })
+}
