@@ -1,0 +1,237 @@
+// The console's one script: live pages, records that open in place, and forms that show their command. The server makes all markup;
+// this only moves it, and never parses a record or an offset. Without it every page still works.
+
+/** Rows that a live tail keeps. */
+const TAIL_ROWS_MAX = 200;
+/** A rate needs two looks, so the first refresh comes early. */
+const FIRST_REFRESH_MS = 1500;
+const TYPING_PAUSE_MS = 200;
+
+const content = document.getElementById('content');
+const pause = document.getElementById('pause');
+const stale = document.getElementById('stale');
+
+/**
+ * Loads a page of the console. Throws the message of an error page.
+ * @param {string} address
+ * @param {boolean} isRefresh The user did not ask for it.
+ * @returns {Promise<Document>}
+ */
+async function load(address, isRefresh) {
+  const response = await fetch(address, { headers: isRefresh ? { 'x-refresh': '1' } : {} }).catch(() => {
+    throw new Error('The console does not answer.');
+  });
+  if (response.redirected) {
+    location.assign(`/login?${new URLSearchParams({ ended: '1', next: location.pathname + location.search })}`);
+  }
+  const page = new DOMParser().parseFromString(await response.text(), 'text/html');
+  if (!response.ok) throw new Error(page.querySelector('.notice.bad')?.textContent ?? response.statusText);
+  return page;
+}
+
+/** @param {unknown} error */
+function messageOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * Makes a node equal to another with few changes, so that focus and scrolling stay. Forms keep what the user has typed.
+ * @param {ChildNode} shown
+ * @param {ChildNode} fresh
+ */
+function update(shown, fresh) {
+  if (shown.isEqualNode(fresh)) return;
+  if (!(shown instanceof Element && fresh instanceof Element) || shown.tagName !== fresh.tagName) {
+    shown.replaceWith(fresh);
+    return;
+  }
+  if (shown.tagName === 'FORM') return;
+  for (const name of shown.getAttributeNames()) if (!fresh.hasAttribute(name)) shown.removeAttribute(name);
+  for (const { name, value } of fresh.attributes) shown.setAttribute(name, value);
+  if (shown.hasAttribute('data-tail')) {
+    const rows = shown.querySelector('tbody');
+    rows?.prepend(...fresh.querySelectorAll('tbody > tr'));
+    while (rows && rows.children.length > TAIL_ROWS_MAX) rows.lastElementChild?.remove();
+    return;
+  }
+  const [old, wanted] = [[...shown.childNodes], [...fresh.childNodes]];
+  wanted.forEach((node, place) => (place < old.length ? update(old[place], node) : shown.append(node)));
+  old.slice(wanted.length).forEach((node) => node.remove());
+}
+
+/** @param {boolean} isRefresh */
+async function reload(isRefresh) {
+  if (!content || !stale) return;
+  const address = location.href;
+  try {
+    const page = await load(content.querySelector('[data-tail]')?.getAttribute('data-tail') ?? address, isRefresh);
+    const fresh = page.getElementById('content');
+    if (fresh && address === location.href) update(content, fresh);
+    stale.hidden = true;
+  } catch (error) {
+    stale.textContent = `This page is out of date. ${messageOf(error)}`;
+    stale.hidden = false;
+  }
+}
+
+/** Refreshes the page while somebody can see it and is not copying from it. */
+async function keepLive() {
+  if (!document.hidden && !pause?.classList.contains('paused') && !getSelection()?.toString()) await reload(true);
+  if (content?.dataset.refresh) setTimeout(keepLive, Number(content.dataset.refresh));
+}
+
+/** @param {boolean} isPaused */
+function setPaused(isPaused) {
+  pause?.classList.toggle('paused', isPaused);
+  pause?.replaceChildren(isPaused ? 'Paused' : 'Live');
+}
+
+/**
+ * @param {Element} cell
+ * @param {string} address The page of a record.
+ */
+async function showRecord(cell, address) {
+  try {
+    cell.replaceChildren((await load(address, false)).querySelector('.detail') ?? '');
+  } catch (error) {
+    cell.replaceChildren(Object.assign(document.createElement('p'), { className: 'notice bad', textContent: messageOf(error) }));
+  }
+}
+
+/** @param {Element} row */
+async function toggleRecord(row) {
+  const link = row.querySelector('a');
+  if (!link) return;
+  const wasOpen = link.ariaExpanded === 'true';
+  link.ariaExpanded = String(!wasOpen);
+  if (wasOpen) {
+    row.nextElementSibling?.remove();
+    return;
+  }
+  // A live tail would push it out of sight.
+  setPaused(true);
+  const below = Object.assign(document.createElement('tr'), { className: 'opened' });
+  row.after(below);
+  await showRecord(Object.assign(below.insertCell(), { colSpan: row.children.length }), link.href);
+}
+
+/** @param {Element} button */
+async function copyCommand(button) {
+  const code = button.previousElementSibling;
+  if (!code) return;
+  try {
+    await navigator.clipboard.writeText(code.textContent ?? '');
+    button.textContent = 'Copied';
+  } catch {
+    // Without TLS only localhost may use the clipboard.
+    getSelection()?.selectAllChildren(code);
+    button.textContent = 'Press Ctrl-C';
+  }
+  setTimeout(() => button.replaceChildren('Copy'), 2000);
+}
+
+/**
+ * The fields of a form that are filled in, without passwords.
+ * @param {HTMLFormElement} form
+ */
+function fieldsOf(form) {
+  const filled = [...new FormData(form)].filter(([name, value]) => value && !form.querySelector(`[type=password][name="${name}"]`));
+  return new URLSearchParams(filled.map(([name, value]) => [name, String(value)]));
+}
+
+/**
+ * Calls back when the user has changed a form and pauses.
+ * @param {string} selector
+ * @param {(form: HTMLFormElement) => Promise<void>} react
+ */
+function whileTyping(selector, react) {
+  const form = document.querySelector(selector);
+  if (!(form instanceof HTMLFormElement)) return;
+  let timer = 0;
+  form.addEventListener('input', () => {
+    clearTimeout(timer);
+    timer = window.setTimeout(() => react(form), TYPING_PAUSE_MS);
+  });
+}
+
+whileTyping('.instant', async (form) => {
+  history.replaceState(null, '', `?${fieldsOf(form)}`);
+  await reload(false);
+});
+
+whileTyping('#change', async (form) => {
+  const body = fieldsOf(form);
+  const asked = fetch(form.action, { method: 'POST', headers: { 'x-refresh': '1' }, body, redirect: 'error' });
+  const line = await asked.then((response) => (response.ok ? response.text() : '')).catch(() => '');
+  if (`${body}` === `${fieldsOf(form)}`) form.querySelector('.command code')?.replaceChildren(line || '# The command cannot be shown now.');
+});
+
+/**
+ * Shows examples that fit the chosen menus, and applies a menu at once unless something is left to type.
+ * @param {HTMLFormElement} form
+ */
+function guideSearch(form) {
+  /** @type {Record<string, string>} */
+  const examples = { offset: '42, or -10 from the end', time: '-15m or 2026-11-22 10:00', regex: '^order-\\d+$', json: 'customer.id=42' };
+  const hint = () => {
+    form.at.placeholder = examples[form.from.value] ?? '';
+    form.q.placeholder = examples[form.match.value] ?? 'text, in any case';
+  };
+  hint();
+  // With the keyboard, every step through a menu is a change.
+  let isByPointer = false;
+  form.addEventListener('pointerdown', () => (isByPointer = true));
+  form.addEventListener('keydown', () => (isByPointer = false));
+  form.addEventListener('change', ({ target }) => {
+    hint();
+    if (!isByPointer) return;
+    if (target === form.from && form.at.placeholder) form.at.focus();
+    else if ([form.from, form.view, form.isolation].includes(target)) form.requestSubmit();
+  });
+}
+
+document.addEventListener('click', async (event) => {
+  const { target } = event;
+  if (!(target instanceof Element) || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  const [row, cell] = [target.closest('.record'), target.closest('.opened > td')];
+  if (target === pause) {
+    setPaused(!target.classList.contains('paused'));
+  } else if (target.matches('.copy')) {
+    await copyCommand(target);
+  } else if (row && (target.matches('a') || !getSelection()?.toString())) {
+    event.preventDefault();
+    await toggleRecord(row);
+  } else if (cell && target instanceof HTMLAnchorElement && target.matches('.switch a')) {
+    event.preventDefault();
+    await showRecord(cell, target.href);
+    [...cell.querySelectorAll('a')].find((link) => link.ariaCurrent)?.focus();
+  }
+});
+
+document.addEventListener('keydown', (event) => {
+  const { key, target } = event;
+  const search = document.querySelector('[type=search]');
+  if (key === '/' && search instanceof HTMLElement && target instanceof Element && !target.matches('input, select, textarea')) {
+    event.preventDefault();
+    search.focus();
+  } else if (target instanceof SVGAElement && ['ArrowLeft', 'ArrowRight'].includes(key)) {
+    const columns = [...document.querySelectorAll('.cells a')].filter((column) => column instanceof SVGAElement);
+    columns[columns.indexOf(target) + (key === 'ArrowLeft' ? -1 : 1)]?.focus();
+  }
+});
+
+// A second click must not produce a second record.
+document.addEventListener('submit', (event) => {
+  const form = event.target;
+  if (!(form instanceof HTMLFormElement)) return;
+  if (form.ariaBusy && form.method === 'post') event.preventDefault();
+  form.ariaBusy = 'true';
+});
+addEventListener('pageshow', () => [...document.forms].forEach((form) => form.removeAttribute('aria-busy')));
+
+const searchForm = document.forms.namedItem('search');
+if (searchForm) guideSearch(searchForm);
+if (pause) {
+  pause.hidden = false;
+  setTimeout(keepLive, FIRST_REFRESH_MS);
+}

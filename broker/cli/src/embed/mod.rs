@@ -37,7 +37,7 @@ use crate::client::{ClientError, Cluster, Security, Settings, Stop, To, topic_na
 use crate::config::rows::{self, ConfigRow, Resource};
 use crate::failure::Failure;
 use crate::health::{ASK_CALLER, Caller, Health, State, TAG};
-use crate::{cluster, group, quota, range, user};
+use crate::{cluster, group, latency, quota, range, user};
 
 /// Longest time for reading something; a page does without what takes longer.
 const READ_WITHIN: Duration = Duration::from_secs(4);
@@ -157,6 +157,11 @@ impl Client {
     pub fn nodes(&mut self) -> Result<(Vec<NodeRow>, State), Failure> {
         let state = State::read(&mut self.0)?;
         Ok((cluster::nodes::node_rows(&mut self.0, &state), state))
+    }
+
+    /// The samples of `cluster latency`.
+    pub fn latency(&mut self, window: latency::Window) -> Result<latency::Samples, Failure> {
+        latency::fetch(&mut self.0, window)
     }
 
     /// The open transactions, oldest first.

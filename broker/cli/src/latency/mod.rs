@@ -49,7 +49,7 @@ pub struct Missing {
 const NOT_KEPT: &str = "it keeps no latency samples: it is not Coreline, or a release that needs an upgrade";
 
 /// Asks every node, or through the operator socket only that one. Fails without Describe on the cluster, or if no node has samples.
-pub fn fetch(cluster: &mut Cluster, window: Window) -> Result<Samples, Failure> {
+pub(crate) fn fetch(cluster: &mut Cluster, window: Window) -> Result<Samples, Failure> {
     if !cluster.retry(|cluster| cluster.supports::<DescribeClusterRequest>(&To::Any))? {
         return Err(Failure::Failed(format!("the broker cannot tell: {NOT_KEPT}")));
     }
