@@ -48,7 +48,7 @@ put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright
 # The pages keep their paths, so that the links between them work.
-for page in README.md {broker,broker/tests/clients,bench-harness,bench-harness/baseline,tuning}/README.md broker/docs/*/*.md storage/FORMAT.md; do
+for page in README.md {broker,broker/tests/clients,bench-harness,bench-harness/baseline,tuning}/README.md broker/docs/*/*.{md,png} storage/FORMAT.md; do
 	put 644 "$page" "usr/share/doc/coreline/$page"
 done
 gzip -9n <"$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" | put 644 /dev/stdin usr/share/doc/coreline/rust-library.html.gz

@@ -1,0 +1,41 @@
+//! Chromium logs in, creates, produces, searches, resets and deletes, by keyboard. The steps are in `clients/browser/main.js`.
+
+use std::process::Command;
+
+use coreline_testkit::toolchain::{Recipe, prepare};
+use coreline_testkit::{PATIENCE, cli, needs, process};
+
+use crate::CORELINE;
+use crate::visitor::{Node, SECURED};
+
+const CHROMIUM: &str = "chromium-headless-shell";
+static PLAYWRIGHT: Recipe = Recipe {
+    folder: "browser",
+    needs: &[&["node", "--version"], &["npm", "--version"]],
+    build: &[&["npm", "ci", "--omit=dev", "--no-audit", "--no-fund"]],
+    run: &["node", "./main.js"],
+};
+
+#[test]
+#[cfg_attr(not(any(debug_assertions, feature = "planted-delay")), ignore = "this build plants no delay")]
+fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
+    needs!(CHROMIUM);
+    let Some(program) = prepare(&PLAYWRIGHT) else { return };
+    // Without flushes, a busy disk cannot outweigh the planted delay.
+    let node =
+        Node::start_in(&[("CORELINE_PLANTED_DELAY", "device_write:500000")], &[SECURED, &["log.durability.class=replicated"]].concat());
+    node.add_user("admin", "--admin");
+    node.run("topic create events -p 1", "");
+    let records: String = (0..120).map(|n| format!("{{\"n\":{n}}}\n")).collect();
+    node.run(r"produce events -f %v\n", [records.as_bytes(), b"\xff\0<b>\n"].concat());
+    let group = "<img src=x onerror=alert(1)>";
+    cli::run(CORELINE, node.broker.addr, &["group", "reset", group, "--to=earliest", "--topic=events", "--execute"], "").ok();
+
+    let chromium =
+        std::env::split_paths(&std::env::var_os("PATH").unwrap()).map(|folder| folder.join(CHROMIUM)).find(|path| path.is_file());
+    let mut command = Command::new(&program[0]);
+    command.args(&program[1..]).arg(chromium.unwrap()).arg(format!("http://{}", node.visitor().address));
+    let output = process::run(&mut command, 5 * PATIENCE).unwrap();
+    assert!(output.status.success(), "{}\n{}", process::tail(&output.stdout), process::tail(&output.stderr));
+    assert!(node.run("group describe --all --json", "").contains("\"committed\": 100") && !node.run("topic list", "").contains("orders"));
+}

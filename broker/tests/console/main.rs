@@ -1,0 +1,18 @@
+//! The web console of real brokers, through plain HTTP and through Chromium. `cost.py` measures it.
+#![allow(clippy::unwrap_used)]
+
+mod bounds;
+mod browser;
+#[allow(dead_code)]
+#[path = "../node/security/certificates.rs"]
+mod certificates;
+mod cluster;
+mod logins;
+#[allow(dead_code)]
+#[path = "../node/security/provider.rs"]
+mod provider;
+mod records;
+mod visitor;
+
+/// The program under test.
+const CORELINE: &str = env!("CARGO_BIN_EXE_coreline");
