@@ -33,7 +33,11 @@ pub(crate) struct Request {
 
 impl Request {
     pub(crate) fn work(&self) -> Work {
-        if self.session.is_some() && self.path.starts_with("/records") && self.params.has("q") { Work::Search } else { Work::Pages }
+        if self.session.is_some() && self.path.trim_end_matches('/') == "/records" && self.params.has("q") {
+            Work::Search
+        } else {
+            Work::Pages
+        }
     }
 
     pub(crate) fn check_token(&self, session: &Session) -> Result<(), Trouble> {

@@ -1,4 +1,4 @@
-//! Why requests are slow: [`fetch`] asks every node for its samples, and [`analyze`] turns them into a [`Report`].
+//! Why requests are slow: `fetch` asks every node for its samples, and [`analyze`] turns them into a [`Report`].
 //!
 //! | file | owns |
 //! |---|---|

@@ -91,7 +91,7 @@ fn chosen(params: &Params, topic: &Topic, warnings: &mut Vec<String>) -> Result<
     if !list.is_empty() {
         let mut is_wanted = vec![false; wanted.len()];
         // Part by part, because each may stand for a million numbers.
-        for part in list.splitn(PARTITIONS_READ_MAX + 1, ',').take(PARTITIONS_READ_MAX) {
+        for part in list.split(',') {
             for index in partition_list(part).map_err(Trouble::input)? {
                 is_wanted[record::partition(topic, index.into())?.1 as usize] = true;
             }
@@ -134,8 +134,17 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         (!offsets.is_empty()).then_some((*index, offsets))
     });
     let bound = if filter.is_some() && !is_live { SEARCH_MAX } else { BROWSE_MAX };
-    let mut reader =
-        Reader { client, topic: &topic.name, filter, committed, has_left, began: Instant::now(), bound, effort: Effort::default() };
+    let mut reader = Reader {
+        client,
+        topic: &topic.name,
+        is_paced: filter.is_some() || is_live,
+        filter,
+        committed,
+        has_left,
+        began: Instant::now(),
+        bound,
+        effort: Effort::default(),
+    };
     let (rows, rest) = scan(&mut reader, ranges.collect(), is_backward)?;
     if let Some((partition, offsets)) = &reader.effort.skipped {
         let command = format!("coreline consume {} -p {partition} -o {}:{}", topic.name, offsets.start, offsets.end);

@@ -12,7 +12,9 @@ use crate::reply::Trouble;
 
 /// What a row shows of a key or a value.
 pub(crate) const PREVIEW_BYTES: usize = 200;
-/// Read without pauses and whatever the time, so that small topics are quick and every page makes progress.
+/// Read without pauses for a page that somebody has just clicked on.
+const BURST_BYTES: usize = 16 << 20;
+/// Read whatever the time, so that every page makes progress.
 const FREE_BYTES: usize = 1 << 20;
 /// What a fetch counts at least.
 const FETCH_COST_BYTES: usize = 4 << 10;
@@ -41,6 +43,8 @@ pub(crate) struct Reader<'a> {
     pub(crate) topic: &'a str,
     pub(crate) filter: Option<Filter>,
     pub(crate) committed: bool,
+    /// Pauses from the first fetch on: a search or a live tail.
+    pub(crate) is_paced: bool,
     pub(crate) has_left: &'a dyn Fn() -> bool,
     pub(crate) began: Instant,
     /// Most time and bytes.
@@ -69,7 +73,7 @@ impl Log<Row> for Reader<'_> {
         let fetched = peeked.bytes.max(FETCH_COST_BYTES);
         self.effort.bytes += fetched.max(unpacked);
         self.effort.skipped = self.effort.skipped.take().or(peeked.skipped.map(|offsets| (partition, offsets)));
-        if self.effort.bytes > if self.filter.is_some() { FREE_BYTES } else { 16 * FREE_BYTES } {
+        if self.is_paced || self.effort.bytes > BURST_BYTES {
             #[allow(clippy::disallowed_methods, reason = "a thread of the console, not a shard")]
             std::thread::sleep(Duration::from_secs_f64(fetched as f64 / READ_BYTES_PER_SECOND as f64));
         }
