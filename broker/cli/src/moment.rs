@@ -8,9 +8,14 @@ use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone};
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     if let Some((days, time)) = text.strip_prefix('P').map(|iso| iso.split_once('T').unwrap_or((iso, ""))) {
         let parts = days.split_inclusive(char::is_alphabetic).chain(time.split_inclusive(char::is_alphabetic));
-        let parts = parts.map(|part| parse_duration(&part.to_lowercase()));
+        let mut parts = parts.map(|part| parse_duration(&part.to_lowercase()));
+        let add = |sum: Duration, part: Result<Duration, String>| sum.checked_add(part?).ok_or_else(|| format!("'{text}' is too long"));
         // Months and years vary in length.
-        return if days.contains(['M', 'Y']) { Err(format!("'{text}' has no fixed length; use days")) } else { parts.sum() };
+        return if days.contains(['M', 'Y']) {
+            Err(format!("'{text}' has no fixed length; use days"))
+        } else {
+            parts.try_fold(Duration::ZERO, add)
+        };
     }
     let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(split);

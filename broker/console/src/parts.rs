@@ -82,14 +82,20 @@ pub(crate) fn action(visit: &Visit<'_>, class: &str, label: &str, change: &str, 
 pub(crate) fn tabs(visit: &Visit<'_>, all: &[(&str, &str)], fields: &[(&str, &str)]) -> Markup {
     html! {
         nav.tabs aria-label="Views" {
-            @for (path, title) in all { a href=(link(path, fields)) aria-current=[(*path == visit.request.path).then_some("page")] { (title) } }
+            @for (path, title) in all {
+                a href=(link(path, fields)) aria-current=[(*path == visit.request.path).then_some("page")] { (title) }
+            }
         }
     }
 }
 
 /// A menu of values with their titles.
 pub(crate) fn select(field: &str, label: &str, menu: &[(&str, &str)], chosen: &str) -> Markup {
-    html! { select name=(field) aria-label=(label) { @for (value, title) in menu { option value=(value) selected[*value == chosen] { (title) } } } }
+    html! {
+        select name=(field) aria-label=(label) {
+            @for (value, title) in menu { option value=(value) selected[*value == chosen] { (title) } }
+        }
+    }
 }
 
 /// The form that narrows a list by the field `q`.
@@ -121,7 +127,9 @@ fn pager(visit: &Visit<'_>, field: &str, count: usize) -> Result<(std::ops::Rang
             nav.pager aria-label="Pages" {
                 span { (number(rows.start as i64 + 1)) " to " (number(rows.end as i64)) " of " (number(count as i64)) }
                 @for (title, to) in [("First", 1), ("Previous", page - 1), ("Next", page + 1), ("Last", last)] {
-                    a.button.small href=[(to != page && (1..=last).contains(&to)).then(|| visit.here(&[(field, &to.to_string())]))] { (title) }
+                    a.button.small href=[(to != page && (1..=last).contains(&to)).then(|| visit.here(&[(field, &to.to_string())]))] {
+                        (title)
+                    }
                 }
             }
         }

@@ -4,8 +4,8 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 target=$(readlink -m "${CARGO_TARGET_DIR:-target}")
 tools=$target/console-tools browser=broker/tests/clients/browser cost=broker/tests/console/cost.py
-"$target/soak-tools/bin/ruff" check --no-cache --config bench-harness/soak/pyproject.toml $cost
-"$target/soak-tools/bin/ruff" format --no-cache --config bench-harness/soak/pyproject.toml --check $cost
+"$target/soak-tools/bin/ruff" check --no-cache --config bench-harness/soak/pyproject.toml --line-length 140 $cost
+"$target/soak-tools/bin/ruff" format --no-cache --config bench-harness/soak/pyproject.toml --line-length 140 --check $cost
 "$target/soak-tools/bin/mypy" --strict --cache-dir "$target/soak-tools/cache" $cost
 mkdir -p "$tools"
 cp $browser/*.js $browser/*.json broker/console/assets/console.js "$tools"

@@ -69,7 +69,9 @@ class Broker:
         assert all(string(topic) + b"\0\0" in answer for topic in topics), answer[-200:]
 
     def produce(self, topic: str, records: bytes) -> None:
-        answer = self.call(0, 3, struct.pack(">hhii", -1, -1, 30_000, 1) + string(topic) + struct.pack(">iii", 1, 0, len(records)) + records)
+        answer = self.call(
+            0, 3, struct.pack(">hhii", -1, -1, 30_000, 1) + string(topic) + struct.pack(">iii", 1, 0, len(records)) + records
+        )
         assert answer[-22:-20] == b"\0\0", answer
 
     def commit(self, group: str, topic: str) -> None:
@@ -181,7 +183,7 @@ def producer(command: list[str]) -> bool:
         print(f"producer {'with' if is_watched else 'without'} tabs and search: p50 {p50:.0f} us, p99 {p99:.0f} us (medians of blocks)")
     low, ratio, high = quantiles([watched[98] / alone[98] for alone, watched in zip(*blocks.values(), strict=True)])
     print(f"producer: p99 with / without {ratio:.3f} (median of {PAIRS} pairs; quartiles {low:.2f} and {high:.2f})")
-    return ratio < RATIO_MAX
+    return bool(ratio < RATIO_MAX)
 
 
 def pages(command: list[str]) -> bool:

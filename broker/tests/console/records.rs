@@ -72,6 +72,8 @@ fn large_values_are_cut_and_huge_batches_are_passed_over() {
     assert!(list.0.len() < 20_000 && one.0.len() < 30_000 && found(&visitor, "").len() == 2);
     visitor.get("/record/download?topic=t&partition=0&offset=0").is(200, "content-length: 3145731").is(200, "attachment");
     visitor.get("/record?topic=t&partition=0&offset=1").is(503, "too large");
+    node.run("produce t -z zstd -f json", format!(r#"{{"value":"v","headers":[{}"",null]}}"#, r#""",null,"#.repeat(450_000)));
+    visitor.get("/record?topic=t&partition=0&offset=3").is(503, "too large");
 }
 
 #[test]
@@ -90,6 +92,7 @@ fn a_wrong_input_is_explained_and_changes_nothing() {
         ("/records?topic=t&from=time&at=noon", 400, "is not a time"),
         ("/records?topic=t&from=offset&at=99999999999999999999", 400, "is not an offset"),
         ("/records?topic=t&partitions=0-5", 400, "only 0 to 0"),
+        ("/records?topic=t&from=time&at=-PT9999999999999999999S9999999999999999999S", 400, "is not a time"),
         ("/records?topic=t&cursor=x", 400, "damaged"),
         ("/record?topic=t&partition=0&offset=9223372036854775807", 404, "no record"),
         ("/topics?page=-1", 400, "whole number"),

@@ -91,6 +91,10 @@ pub(super) fn walk<E>(
                 if offset < from {
                     continue;
                 }
+                // A header of two bytes takes forty in memory.
+                if record.headers.len() * size_of::<(Cow<'_, str>, Option<&[u8]>)>() > unpacked_max {
+                    return Err(WalkError::TooLarge { offsets: offset..offset + 1 });
+                }
                 match each(&fetched(&header, &record, topic, partition, offset)).map_err(WalkError::Each)? {
                     Want::More => next = offset + 1,
                     Want::Enough => return Ok((offset + 1, Want::Enough)),

@@ -39,7 +39,11 @@ pub(super) fn form(visit: &Visit<'_>, change: &Change, section: Section, message
             p.muted { (sentence(change.about)) }
             (message)
             input type="hidden" name="token" value=(visit.session.token);
-            dl { @for field in fixed.iter().filter(|field| params.has(field.0)) { div { dt { (field.1) } dd { (name(params.get(field.0))) } } } }
+            dl {
+                @for field in fixed.iter().filter(|field| params.has(field.0)) {
+                    div { dt { (field.1) } dd { (name(params.get(field.0))) } }
+                }
+            }
             @for (place, one) in open.iter().enumerate() { (field(one, params.get(one.0), place == 0 && preview.is_none())) }
             @if let Some(preview) = &preview { (preview) }
             @if let Some(wanted) = change.confirm.filter(|_| may_apply) {
@@ -48,7 +52,9 @@ pub(super) fn form(visit: &Visit<'_>, change: &Change, section: Section, message
             div { small { "The same in a terminal" } (command(&shown)) }
             .actions {
                 @if may_apply {
-                    button.primary.danger[change.confirm.is_some()] name="previewed" value=[change.preview.map(|_| &shown)] { (change.title) }
+                    button.primary.danger[change.confirm.is_some()] name="previewed" value=[change.preview.map(|_| &shown)] {
+                        (change.title)
+                    }
                 }
                 @if change.preview.is_some() { button.primary[!may_apply] formnovalidate[may_apply] { "Preview" } }
                 a.button href=(back) { "Cancel" }
@@ -67,7 +73,9 @@ fn field(Field(key, title, kind, hint): &Field, value: &str, is_first: bool) -> 
                     // A browser drops the first line end.
                     Kind::Lines => { (title) textarea name=(key) spellcheck="false" { "\n" (value) } }
                     Kind::Password => { (title) input type="password" name=(key) autocomplete="new-password" required autofocus[is_first]; }
-                    _ => { (title) input name=(key) value=(value) spellcheck="false" required[*kind == Kind::Required] autofocus[is_first]; }
+                    _ => {
+                        (title) input name=(key) value=(value) spellcheck="false" required[*kind == Kind::Required] autofocus[is_first];
+                    }
                 }
             }
             @if !hint.is_empty() { small { (sentence(hint)) } }
@@ -87,7 +95,9 @@ pub(super) fn preview(ran: &Ran) -> Markup {
     let all = ran.output.as_array().map_or(&[][..], Vec::as_slice);
     let (keys, titles): (Vec<&str>, Vec<&str>) = COLUMNS.into_iter().filter(|(key, _)| ran.output[0].get(key).is_some()).unzip();
     let rows = html! {
-        @for row in all.iter().take(ROWS) { tr { @for (key, title) in keys.iter().zip(&titles) { td.n[title.starts_with('#')] { (cell(&row[key])) } } } }
+        @for row in all.iter().take(ROWS) {
+            tr { @for (key, title) in keys.iter().zip(&titles) { td.n[title.starts_with('#')] { (cell(&row[key])) } } }
+        }
     };
     html! {
         .preview {
@@ -105,7 +115,9 @@ pub(super) fn done(change: &Change, ran: &Ran, shown: &str) -> Markup {
         section.verdict.good.done role="status" {
             h2 {
                 @if placed.is_object() { "Sent to partition " (cell(&placed["partition"])) " at offset " (cell(&placed["offset"])) }
-                @else if first["status"].is_string() && first["principal"].is_null() { (cell(&first["name"])) ": " (cell(&first["status"])) }
+                @else if first["status"].is_string() && first["principal"].is_null() {
+                    (cell(&first["name"])) ": " (cell(&first["status"]))
+                }
                 @else { (change.title) ": done" }
             }
             @for note in ran.notes.iter().take(5) { p { (sentence(note)) } }

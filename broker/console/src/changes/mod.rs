@@ -66,6 +66,8 @@ enum Kind {
     Fixed,
     Required,
     Optional,
+    /// A whole number from this one up, or nothing.
+    Number(i32),
     Lines,
     Password,
     Check,
@@ -104,6 +106,14 @@ pub(crate) fn answer(visit: &mut Visit<'_>, name: &str) -> Result<Reply, Trouble
 
 impl Change {
     fn command(&self, params: &Params, is_preview: bool) -> Result<Line, Trouble> {
+        for Field(key, title, kind, _) in self.fields {
+            if let (Kind::Number(least), text) = (kind, params.get(key).trim())
+                && !text.is_empty()
+                && !text.parse().is_ok_and(|number: i32| number >= *least)
+            {
+                return Err(Trouble::input(format!("{title}: '{text}' is not a whole number from {least} to {}.", i32::MAX)));
+            }
+        }
         let line = (self.line)(params)?.flag("dry-run", is_preview && self.preview == Some(Preview::WithDryRun));
         Ok(line.flag("execute", !is_preview && self.preview == Some(Preview::WithoutExecute)))
     }

@@ -3,7 +3,7 @@
 use coreline_cli::coding::{base64, from_hex};
 use serde_json::json;
 
-use super::Kind::{Check, Fixed, Lines, Menu, Optional, Required};
+use super::Kind::{Check, Fixed, Lines, Menu, Number, Optional, Required};
 use super::line::{Line, quoted};
 use super::{Change, Field, PLAIN, Preview};
 use crate::params::{Params, link};
@@ -22,8 +22,8 @@ pub(super) const ALL: &[Change] = &[
         about: "Empty fields get the broker's defaults.",
         fields: &[
             Field("topic", "Name", Required, "Letters, digits, dots, dashes and underscores."),
-            Field("partitions", "Partitions", Optional, "So many members of a group can read at once."),
-            Field("replicas", "Replicas", Optional, "At most the number of nodes."),
+            Field("partitions", "Partitions", Number(1), "So many members of a group can read at once."),
+            Field("replicas", "Replicas", Number(1), "At most the number of nodes."),
             Field("settings", "Settings", Lines, "One on each line, such as `retention.ms=86400000` or `cleanup.policy=compact`."),
         ],
         line: |p| {
@@ -58,7 +58,7 @@ pub(super) const ALL: &[Change] = &[
         name: "add-partitions",
         title: "Add partitions",
         about: "Keys then map to other partitions than before. Partitions cannot be removed.",
-        fields: &[TOPIC, Field("total", "Partitions afterwards", Required, "The new total.")],
+        fields: &[TOPIC, Field("total", "Partitions afterwards", Number(1), "The new total.")],
         line: |p| Ok(on_topic("topic add-partitions", p)?.value("to", p.need("total")?.trim())),
         then: |p| page("/topic/partitions", p),
         ..PLAIN
@@ -99,7 +99,7 @@ pub(super) const ALL: &[Change] = &[
             Field("tombstone", "Send a null value, which deletes the key in a compacted topic", Check, ""),
             Field("coding", "Key and value are", Menu(CODINGS), ""),
             Field("headers", "Headers", Lines, "One `NAME=VALUE` on each line."),
-            Field("partition", "Partition", Optional, "Chosen by the key if empty."),
+            Field("partition", "Partition", Number(0), "Chosen by the key if empty."),
         ],
         line: produce,
         then: |p| page("/records", p),
@@ -114,7 +114,7 @@ pub(super) const ALL: &[Change] = &[
             Field("partition", "Partition", Fixed, ""),
             Field("offset", "Offset", Fixed, ""),
             Field("target", "To topic", Required, ""),
-            Field("into", "To partition", Optional, "Chosen by the key if empty."),
+            Field("into", "To partition", Number(0), "Chosen by the key if empty."),
         ],
         takes_record: true,
         line: |p| {

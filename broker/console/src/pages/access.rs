@@ -43,7 +43,9 @@ fn user_list(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
         } }
     };
     Ok(html! {
-        @if !visit.site.has_login() { (notice("info", "The console's listener has no SASL, so nobody logs in there. See docs/operate/security.md.")) }
+        @if !visit.site.has_login() {
+            (notice("info", "The console's listener has no SASL, so nobody logs in there. See docs/operate/security.md."))
+        }
         .card {
             (filter(visit, "Filter users", html! {}))
             @if all.is_empty() { (empty("No users found", "Create one here, or with `coreline user create NAME`.")) }
@@ -79,7 +81,9 @@ fn acl_list(visit: &mut Visit<'_>, mode: &str) -> Result<Markup, Trouble> {
         } }
     };
     Ok(html! {
-        @if mode == "report" { (notice("warn", "The mode is `report`: everything is served, and what these rules would refuse is logged.")) }
+        @if mode == "report" {
+            (notice("warn", "The mode is `report`: everything is served, and what these rules would refuse is logged."))
+        }
         .card {
             (filter(visit, "Filter by user or name", html! {}))
             @if all.is_empty() { (empty("No rules found", "Grant a user a role, such as producer or consumer of a topic.")) }

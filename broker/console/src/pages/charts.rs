@@ -32,20 +32,24 @@ pub(super) fn heat_map(map: &HeatMap, chosen: Option<i64>, link: &dyn Fn(i64) ->
                     text x="100%" y=(percent(1.0 - (row as f64 + 0.5) / rows as f64)) { (bound(row)) }
                 }
             }
-            svg.cells height=(HEIGHT) viewBox={ "0 0 " (columns) " " (rows) } preserveAspectRatio="none" role="group" aria-label="Heat map" {
+            svg.cells height=(HEIGHT) viewBox={ "0 0 " (columns) " " (rows) } preserveAspectRatio="none"
+                role="group" aria-label="Heat map" {
                 @for (x, column) in map.columns.iter().enumerate() {
                     @if column.gap { rect.gap x=(x) width="1" height=(rows) {} }
                     @if let Some(highest) = column.requests.iter().rposition(|requests| *requests > 0) {
                         // One stop for Tab; the arrow keys lead to the other columns.
                         a href=(link(column.at_ms)) tabindex=(if last_used == Some(column.at_ms) { 0 } else { -1 }) {
-                            title { (clock(column.at_ms)) ": " (count(column.requests.iter().sum::<u64>() as usize, "request")) ", slowest " (bound(highest)) }
+                            @let requests = count(column.requests.iter().sum::<u64>() as usize, "request");
+                            title { (clock(column.at_ms)) ": " (requests) ", slowest " (bound(highest)) }
                             (cells(x, column, most))
                             rect.column.chosen[chosen == Some(column.at_ms)] x=(x) width="1" height=(rows) {}
                         }
                     }
                 }
             }
-            .times { @for step in 0..=4 { @if let Some(column) = map.columns.get((columns - 1) * step / 4) { span { (clock(column.at_ms)) } } } }
+            .times {
+                @for step in 0..=4 { @if let Some(column) = map.columns.get((columns - 1) * step / 4) { span { (clock(column.at_ms)) } } }
+            }
             .legend {
                 span { "1 " @for shade in 1..=SHADES { b class={ "heat" (shade) } {} } (count(most as usize, "request")) }
                 @if map.columns.iter().any(|column| column.gap) { span { b.gap {} "before a node's start" } }
@@ -96,6 +100,10 @@ pub(super) fn bar(stages: &[StageShare]) -> Markup {
 
 pub(super) fn legend(stages: &[StageShare]) -> Markup {
     html! {
-        .legend { @for stage in stages.iter().filter(|stage| stage.share >= 0.02) { span { b class=(class(stage)) {} (stage.stage) " " (show_share(stage.share)) } } }
+        .legend {
+            @for stage in stages.iter().filter(|stage| stage.share >= 0.02) {
+                span { b class=(class(stage)) {} (stage.stage) " " (show_share(stage.share)) }
+            }
+        }
     }
 }

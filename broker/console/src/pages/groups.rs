@@ -25,7 +25,7 @@ const PARTITIONS_AGED: usize = REMEMBERED_MAX / ROWS - 1;
 pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let mut all = visit.kafka()?.groups()?;
     let (total, [stable, idle]) = (all.len(), ["Stable", "Empty"].map(|state| all.iter().filter(|group| group.state == state).count()));
-    let totals = [("Groups", total), ("Stable", stable), ("Rebalancing", total - stable - idle), ("Without members", idle)];
+    let totals = [("Groups", total), ("Stable", stable), ("Rebalancing", total - stable - idle), ("Empty", idle)];
     all.retain(|group| passes_filter(visit, &group.group));
     let body = html! {
         (figures(&totals.map(|(what, n)| (what, number(n as i64)))))
@@ -56,20 +56,20 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: &[Listed], topic: Option<&str>
         @for group in shown { tr {
             td.name { a href=(link("/group", &[("group", &group.group)])) { (name(&group.group)) } }
             td { (state(&group.state)) }
-            td { (group.kind) @if !["", "consumer"].contains(&group.protocol.as_str()) { ", " (name(&group.protocol)) } }
             @if let Some(detail) = details.iter().find(|detail| detail.group == group.group) {
+                td.n { (number(detail.partitions.iter().filter_map(|row| row.lag).sum())) }
+                td.n { (ages.of_group(visit, &detail.partitions)) }
+                td.n { (detail.members) }
                 @let topics = detail.partitions.chunk_by(|a, b| a.topic == b.topic).count();
                 td.name {
                     @if let Some(first) = detail.partitions.first() { (topic_link(&first.topic)) }
                     @if topics > 1 { " and " (count(topics - 1, "other")) }
                 }
-                td.n { (detail.members) }
-                td.n { (number(detail.partitions.iter().filter_map(|row| row.lag).sum())) }
-                td.n { (ages.of_group(visit, &detail.partitions)) }
             } @else { td.muted colspan="4" { "You may not describe it, or it is gone." } }
+            td { (group.kind) @if !["", "consumer"].contains(&group.protocol.as_str()) { ", " (name(&group.protocol)) } }
         } }
     };
-    Ok(html! { (table(&["Group", "State", "Type", "Topics", "#Members", "#Lag", "#Behind by"], rows)) (pager) })
+    Ok(html! { (table(&["Group", "State", "#Lag", "#Behind by", "#Members", "Topics", "Type"], rows)) (pager) })
 }
 
 fn state(state: &str) -> Markup {
@@ -118,7 +118,9 @@ fn partitions(visit: &mut Visit<'_>, all: &[LagRow], ages: &mut Ages) -> Result<
             td.n {
                 @if let Some(offset) = row.committed {
                     @let (partition, at) = (row.partition.to_string(), offset.to_string());
-                    a href=(link("/records", &[("topic", &row.topic), ("partitions", &partition), ("from", "offset"), ("at", &at)])) { (at) }
+                    a href=(link("/records", &[("topic", &row.topic), ("partitions", &partition), ("from", "offset"), ("at", &at)])) {
+                        (at)
+                    }
                 } @else { (NONE) }
             }
             td.n { (known(row.end)) }

@@ -9,6 +9,7 @@ use super::charts::{self, clock};
 use crate::changes::line::Line;
 use crate::layout::{Page, Section};
 use crate::parts::{NONE, badge, card, command, count, empty, figures, known, name, notice, number, rate, sentence, table, topic_link};
+use crate::records::bytes;
 use crate::reply::Trouble;
 use crate::site::Visit;
 
@@ -50,7 +51,9 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         @if let Some(node) = node { a.button href=(visit.here(&[("node", "")])) title="Show all nodes" { "Node " (node) " ×" } }
         @for (field, chosen, menu) in [("api", api, APIS), ("last", span, &[SPANS[1], SPANS[0], SPANS[2]])] {
             nav.switch aria-label=(field) {
-                @for (value, title) in menu { a href=(visit.here(&[(field, value)])) aria-current=[(*value == chosen).then_some("true")] { (title) } }
+                @for (value, title) in menu {
+                    a href=(visit.here(&[(field, value)])) aria-current=[(*value == chosen).then_some("true")] { (title) }
+                }
             }
         }
     };
@@ -70,7 +73,7 @@ fn report(visit: &mut Visit<'_>, window: Window, only: Option<i64>) -> Result<(R
 }
 
 fn at_most(us: Option<u64>) -> String {
-    us.map_or_else(|| "too few".to_owned(), |us| format!("≤ {}", show_us(us)))
+    us.map_or_else(|| NONE.to_owned(), |us| format!("≤ {}", show_us(us)))
 }
 
 fn summary(report: &Report) -> Markup {
@@ -80,12 +83,13 @@ fn summary(report: &Report) -> Markup {
     };
     let all = report.percentiles;
     html! {
-        section.verdict.info { h2 { (sentence(&verdict.sentence)) } p.muted { "Next: " (sentence(&verdict.next)) } }
+        // It has a client id, whose backticks must not make something look like a command.
+        section.verdict.info { h2 { (bytes::line(verdict.sentence.as_bytes(), 1_000)) } p.muted { "Next: " (sentence(&verdict.next)) } }
         (figures(&[
             ("Requests", number(report.requests as i64)),
             ("p50", at_most(all.p50_us)),
-            ("p99", at_most(all.p99_us)),
-            ("p99.9", at_most(all.p999_us)),
+            (if all.p99_us.is_some() { "p99" } else { "p99, from 100 requests" }, at_most(all.p99_us)),
+            (if all.p999_us.is_some() { "p99.9" } else { "p99.9, from 1,000 requests" }, at_most(all.p999_us)),
             ("Slowest", at_most(all.max_us)),
         ]))
     }
@@ -106,12 +110,18 @@ fn grid(visit: &Visit<'_>, report: &Report) -> Markup {
 fn shard(row: &ShardRow) -> Markup {
     html! {
         small { "Shard " (row.shard) " · " (rate(row.rate)) "/s · " (count(row.requests as usize, "request")) }
-        strong { @if row.requests == 0 { "No requests" } @else { "p99 " (at_most(row.percentiles.p99_us)) } }
+        strong {
+            @if row.requests == 0 { "No requests" }
+            @else if row.percentiles.p99_us.is_none() { "slowest " (at_most(row.percentiles.max_us)) }
+            @else { "p99 " (at_most(row.percentiles.p99_us)) }
+        }
         @if row.silent { (badge("bad", "does not respond")) }
         (charts::legend(row.largest.as_slice()))
         small { "busy " (show_share(row.busy)) ", waits for its CPU " (show_share(row.cpu_wait)) }
         @for pause in row.pauses.iter().take(2) {
-            small { (count(pause.count as usize, "pause")) " up to " (show_us(pause.longest_us)) " in " (pause.task) " (" (pause.cause) ")" }
+            small {
+                (count(pause.count as usize, "pause")) " up to " (show_us(pause.longest_us)) " in " (pause.task) " (" (pause.cause) ")"
+            }
         }
     }
 }

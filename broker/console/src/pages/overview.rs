@@ -17,13 +17,19 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let health = visit.kafka()?.health()?;
     // Each refresh would add refusals to the audit log.
     if health.refused {
-        let body = html! { (verdict(&health)) (card("Open transactions", or_notice(transactions(visit)))) p { a.button href="/topics" { "Go to your topics" } } };
+        let body = html! {
+            (verdict(&health)) (card("Open transactions", or_notice(transactions(visit)))) p {
+                a.button href="/topics" { "Go to your topics" }
+            }
+        };
         return Ok(Page::new(Section::Overview, "Overview", body));
     }
     let cluster = visit.kafka()?.nodes().map_err(Trouble::from);
     let body = html! {
         (verdict(&health))
-        (or_notice(cluster.and_then(|(rows, state)| Ok(html! { (totals(visit, &rows, &state)) (nodes(visit, &rows)?) (moves(visit, &state)?) }))))
+        (or_notice(cluster.and_then(|(rows, state)| Ok(html! {
+            (totals(visit, &rows, &state)) (nodes(visit, &rows)?) (moves(visit, &state)?)
+        }))))
         @if !health.unwell.is_empty() { (unwell(visit, &health)?) }
         (card("Open transactions", or_notice(transactions(visit))))
     };
@@ -31,6 +37,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 }
 
 fn verdict(health: &Health) -> Markup {
+    let findings = [("bad", "problem", &health.problems), ("warn", "not known", &health.unknown), ("info", "note", &health.notes)];
     let (tone, title) = match health.state() {
         "healthy" => ("good", "The cluster is healthy"),
         "unknown" => ("warn", "The cluster's health is unknown"),
@@ -40,7 +47,7 @@ fn verdict(health: &Health) -> Markup {
         section.verdict.(tone) {
             h2 { (title) }
             @if health.healthy { p.muted { "Every node answers, and every partition has a leader and all its replicas in sync." } }
-            @for (tone, kind, all) in [("bad", "problem", &health.problems), ("warn", "not known", &health.unknown), ("info", "note", &health.notes)] {
+            @for (tone, kind, all) in findings {
                 @for finding in all {
                     .finding { (badge(tone, kind)) div { p { (sentence(&finding.what)) } p.muted { "Next: " (sentence(&finding.next)) } } }
                 }
@@ -122,7 +129,8 @@ fn unwell(visit: &Visit<'_>, health: &Health) -> Result<Markup, Trouble> {
     let (shown, pager) = paged(visit, "unwell", &health.unwell)?;
     let rows = html! {
         @for p in shown { tr {
-            td { (topic_link(&p.topic)) } td.n { (p.partition) } td { (badge("bad", &p.problem)) } td { (known(p.leader)) } td { (list(&p.missing)) }
+            td { (topic_link(&p.topic)) } td.n { (p.partition) }
+            td { (badge("bad", &p.problem)) } td { (known(p.leader)) } td { (list(&p.missing)) }
         } }
     };
     Ok(card("Partitions with problems", html! { (table(&["Topic", "#Partition", "Problem", "Leader", "Missing"], rows)) (pager) }))
@@ -131,7 +139,7 @@ fn unwell(visit: &Visit<'_>, health: &Health) -> Result<Markup, Trouble> {
 fn transactions(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
     let all = visit.kafka()?.open_transactions()?;
     if all.is_empty() {
-        return Ok(empty("No transaction is open", "If readers still stand still, try `coreline transaction list --hanging`."));
+        return Ok(empty("No transaction is open", "If a reader is stuck anyway, try `coreline transaction list --hanging`."));
     }
     let (shown, pager) = paged(visit, "transactions", &all)?;
     let rows = html! {

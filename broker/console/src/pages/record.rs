@@ -40,7 +40,9 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         .card { .detail {
             .actions {
                 nav.switch aria-label="Show as" {
-                    @for (value, title) in VIEWS { a href=(visit.here(&[("view", value)])) aria-current=[(*value == view).then_some("true")] { (title) } }
+                    @for (value, title) in VIEWS {
+                        a href=(visit.here(&[("view", value)])) aria-current=[(*value == view).then_some("true")] { (title) }
+                    }
                 }
                 a.button.small href=(link("/record", &own)) { "Link" }
                 @for (part, title) in PARTS { a.button.small href=(link(&link("/record/download", &own), &[("part", part)])) { (title) } }

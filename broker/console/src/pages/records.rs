@@ -16,7 +16,7 @@ use crate::parts::{count, empty, notice, select, table, time};
 use crate::records::bytes;
 use crate::records::filter::{Filter, KINDS, PLACES};
 use crate::records::reader::{Effort, PREVIEW_BYTES, Reader, Row};
-use crate::records::scan::{Ranges, scan};
+use crate::records::scan::{Log, Ranges, scan};
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
 
@@ -146,9 +146,13 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         effort: Effort::default(),
     };
     let (rows, rest) = scan(&mut reader, ranges.collect(), is_backward)?;
+    if reader.is_spent() && rows.len() == ROWS && rest.len() > 1 {
+        warnings
+            .push("Not all partitions were read far enough to sort them. The next page has the rest; or choose fewer partitions.".into());
+    }
     if let Some((partition, offsets)) = &reader.effort.skipped {
         let command = format!("coreline consume {} -p {partition} -o {}:{}", topic.name, offsets.start, offsets.end);
-        warnings.push(format!("Batches of more than 16 MiB after decompression are left out. Read the first with `{command}`."));
+        warnings.push(format!("Records that take more than 16 MiB to unpack are left out. Read the first with `{command}`."));
     }
     // A partition that has no leader for a moment keeps its place in a live tail.
     let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).collect();
@@ -162,7 +166,9 @@ fn toolbar(params: &Params) -> Markup {
             input type="hidden" name="topic" value=(params.get("topic"));
             (menu("from", "Start", STARTS))
             label.at { "At" input name="at" value=(params.get("at")); }
-            label.short { "Partitions" input name="partitions" value=(params.get("partitions")) placeholder="all" title="Such as 0,2 or 0-3"; }
+            label.short {
+                "Partitions" input name="partitions" value=(params.get("partitions")) placeholder="all" title="Such as 0,2 or 0-3";
+            }
             (menu("isolation", "Transactions", ISOLATIONS))
             (menu("view", "Show as", VIEWS))
             (menu("in", "Look in", PLACES))
@@ -206,7 +212,9 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
                     @if params.has("q") { " found among " (count(found.effort.records, "record")) }
                     @if is_cut_short { ", stopped after " (show_bytes(found.effort.bytes as i64)) }
                 }
-                @if !listed.is_empty() { a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) { "Download" } }
+                @if !listed.is_empty() {
+                    a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) { "Download" }
+                }
                 @if !cursor.is_empty() {
                     a.button.small.primary[is_cut_short] rel="next" href=(visit.here(&[("cursor", &cursor)])) {
                         @if is_cut_short { "Continue" } @else if found.is_backward { "Older" } @else { "Newer" }

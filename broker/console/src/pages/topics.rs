@@ -52,7 +52,7 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             } @else if visit.params.has("q") {
                 (empty("No topic has that in its name", "Try fewer letters. Topics that you may not describe are not listed."))
             } @else {
-                (empty("No topics yet", "Create one here, or with `coreline topic create NAME`. Topics that you may not describe are not listed."))
+                (empty("No topics yet", "Create one with `coreline topic create NAME`. Topics that you may not describe are not listed."))
             }
         }
     };
@@ -81,11 +81,20 @@ pub(super) fn led(topic: &str, partitions: &[TopicPartition]) -> Vec<Partition> 
     partitions.iter().filter(|p| p.leader >= 0).map(|p| (topic.to_owned(), p.index)).collect()
 }
 
-/// A rate is the growth of the end offsets since the session's last look. Sizes need Describe on the cluster.
+/// Sizes need Describe on the cluster. After a refusal, a live page does not fill the audit log with more.
+fn sizes(visit: &mut Visit<'_>, partitions: &[Partition]) -> Result<BTreeMap<Partition, i64>, Trouble> {
+    if visit.request.is_refresh && locked(&visit.session.seen).are_sizes_refused {
+        return Ok(BTreeMap::new());
+    }
+    let sizes = visit.kafka()?.sizes(partitions).map_err(Trouble::from);
+    locked(&visit.session.seen).are_sizes_refused = matches!(sizes, Err(Trouble { status: 403, .. }));
+    Ok(sizes.unwrap_or_default())
+}
+
+/// A rate is the growth of the end offsets since the session's last look.
 fn sizes_and_rates(visit: &mut Visit<'_>, topics: &[Topic]) -> Result<Vec<(String, String)>, Trouble> {
     let partitions: Vec<Partition> = topics.iter().flat_map(|topic| led(&topic.name, &topic.partitions)).collect();
-    let client = visit.kafka()?;
-    let (sizes, ends) = (client.sizes(&partitions).unwrap_or_default(), client.ends(&partitions).unwrap_or_default());
+    let (sizes, ends) = (sizes(visit, &partitions)?, visit.kafka()?.ends(&partitions).unwrap_or_default());
     let (now, mut seen) = (Instant::now(), locked(&visit.session.seen));
     let is_full = seen.ends.len() + topics.len() > REMEMBERED_MAX;
     seen.ends.retain(|_, (at, ..)| !is_full && now.duration_since(*at).as_secs() < 300);
@@ -142,15 +151,19 @@ pub(super) fn frame(visit: &mut Visit<'_>, topic: &Topic, is_live: bool, body: M
 pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let (shown, pager) = paged(visit, "page", &topic.partitions)?;
-    let (asked, client) = (led(&topic.name, shown), visit.kafka()?);
-    let (bounds, sizes) = (client.bounds(&asked, false).unwrap_or_default(), client.sizes(&asked).unwrap_or_default());
+    let asked = led(&topic.name, shown);
+    let (bounds, sizes) = (visit.kafka()?.bounds(&asked, false).unwrap_or_default(), sizes(visit, &asked)?);
     let rows = html! {
         @for p in shown { tr {
             @let key = (topic.name.clone(), p.index);
             td { a href=(link("/records", &[("topic", &topic.name), ("partitions", &p.index.to_string())])) { (p.index) } }
             td { (state(std::slice::from_ref(p))) }
             td { @if p.leader < 0 { (NONE) } @else { "node " (p.leader) } }
-            td { @for id in &p.replicas { @if p.in_sync.contains(id) { (badge("plain", &id.to_string())) } @else { (badge("warn", &format!("{id} behind"))) } } }
+            td {
+                @for id in &p.replicas {
+                    @if p.in_sync.contains(id) { (badge("plain", &id.to_string())) } @else { (badge("warn", &format!("{id} behind"))) }
+                }
+            }
             td.n { (known(bounds.get(&key).map(|bounds| bounds.start))) }
             td.n { (known(bounds.get(&key).map(|bounds| bounds.end))) }
             td.n { (known(sizes.get(&key).copied().map(show_bytes))) }

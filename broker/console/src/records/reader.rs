@@ -80,6 +80,10 @@ impl Log<Row> for Reader<'_> {
         Ok(peeked.next)
     }
 
+    fn is_search(&self) -> bool {
+        self.filter.is_some()
+    }
+
     fn is_spent(&self) -> bool {
         (self.has_left)() || self.effort.bytes >= self.bound.1 || self.effort.bytes > FREE_BYTES && self.began.elapsed() >= self.bound.0
     }

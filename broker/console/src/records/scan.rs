@@ -11,6 +11,8 @@ use crate::reply::Trouble;
 
 /// Rows that wait in all partitions together.
 const WAITING_MAX: usize = 2_000;
+/// Offsets in the first window of a search. Each smaller one would fetch the same batch again.
+const SEARCH_WINDOW: i64 = 512;
 /// A window grows while its records have fewer bytes.
 const WINDOW_BYTES: usize = 512 << 10;
 /// A window that began in a gap may reach far into dense records. After so many bytes it is halved.
@@ -30,6 +32,8 @@ pub(crate) trait Log<T> {
     fn read(&mut self, partition: i32, offsets: Range<i64>, each: &mut dyn FnMut(Seen<T>) -> bool) -> Result<i64, Trouble>;
     /// Whether this page has read enough.
     fn is_spent(&self) -> bool;
+    /// Whether most records are expected to be unwanted.
+    fn is_search(&self) -> bool;
 }
 
 /// Offsets by partition.
@@ -48,7 +52,8 @@ struct Lane<T> {
 /// The rows of a page, and what is left for the next one.
 pub(crate) fn scan<T>(log: &mut dyn Log<T>, ranges: Ranges, is_backward: bool) -> Result<(Vec<T>, Ranges), Trouble> {
     let count = ranges.len().max(1);
-    let (window, waiting_max) = (ROWS.div_ceil(count) as i64, (WAITING_MAX / count).clamp(1, ROWS));
+    let window = if log.is_search() { SEARCH_WINDOW } else { ROWS.div_ceil(count) as i64 };
+    let waiting_max = (WAITING_MAX / count).clamp(1, ROWS);
     let lane = |(partition, unread)| Lane { partition, unread, waiting: VecDeque::new(), reached: None, window };
     let (mut lanes, mut rows): (Vec<Lane<T>>, _) = (ranges.into_iter().map(lane).collect(), Vec::new());
     while rows.len() < ROWS {
@@ -145,6 +150,10 @@ mod tests {
 
         fn is_spent(&self) -> bool {
             self.reads_left == 0
+        }
+
+        fn is_search(&self) -> bool {
+            self.one_in > 7
         }
     }
 

@@ -85,7 +85,7 @@ async function createAndProduce() {
   await field('Name').fill('orders');
   await field('Partitions').fill('many');
   await follow('button', 'Create topic');
-  await sees("invalid value 'many'");
+  await sees("Partitions: 'many' is not a whole number");
   await field('Partitions').fill('3');
   await sees('coreline topic create orders --partitions 3');
   await look('create');
