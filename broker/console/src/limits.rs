@@ -13,6 +13,8 @@ pub(crate) const HEAD_BYTES_MAX: usize = 64 << 10;
 pub(crate) const BODY_BYTES_MAX: usize = 2 << 20;
 /// Further fields of a form or an address are ignored.
 pub(crate) const FIELDS_MAX: usize = 32;
+/// Of a field that is no part of a record: the longest string of the protocol. Beyond: 400.
+pub(crate) const FIELD_BYTES_MAX: usize = i16::MAX as usize;
 
 pub(crate) const WORKERS: usize = 4;
 pub(crate) const SEARCHES_MAX: usize = 2;

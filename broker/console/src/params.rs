@@ -1,6 +1,6 @@
 //! `Params`: the fields of an address or a form, and addresses made of them. Names are fields, because a group may be called `..`.
 
-use crate::limits::FIELDS_MAX;
+use crate::limits::{FIELD_BYTES_MAX, FIELDS_MAX};
 use crate::reply::Trouble;
 
 #[derive(Clone, Default)]
@@ -10,6 +10,12 @@ impl Params {
     /// Of two fields with one name, that of the form counts.
     pub(crate) fn parse(form: &[u8], query: &str) -> Params {
         Params([form, query.as_bytes()].into_iter().flat_map(|text| form_urlencoded::parse(text).into_owned().take(FIELDS_MAX)).collect())
+    }
+
+    /// A broker would answer a longer name only by closing the connection.
+    pub(crate) fn check_lengths(&self, except: &[&str]) -> Result<(), Trouble> {
+        let long = self.0.iter().find(|(name, value)| value.len() > FIELD_BYTES_MAX && !except.contains(&name.as_str()));
+        long.map_or(Ok(()), |(name, _)| Err(Trouble::input(format!("The {name} may have at most {FIELD_BYTES_MAX} bytes."))))
     }
 
     /// Empty if the field is missing.

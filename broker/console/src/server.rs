@@ -166,16 +166,13 @@ impl Server {
         };
         let (site, (done, result)) = (Arc::clone(&self.site), oneshot::channel());
         let job = move || {
-            if work == Work::Search {
-                site.process.lower_thread(work);
-            }
             let reply = site.answer(&request, &|| done.is_closed());
             drop((place, lease));
             let _ = done.send(reply);
         };
         match work {
             Work::Pages => drop(tokio::task::spawn_blocking(job)),
-            // A thread cannot raise its priority again.
+            // A long search lowers the priority of its thread, which cannot be raised again.
             Work::Search => drop(std::thread::Builder::new().name("console-search".into()).spawn(job).map_err(|_| busy())?),
         }
         result.await.map_err(|_| Trouble::new(500, "The console has failed on this page. The broker's log says where."))?

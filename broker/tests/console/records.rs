@@ -107,6 +107,7 @@ fn a_wrong_input_is_explained_and_changes_nothing() {
         ("create-topic", "topic=n&settings=a%3Db%0Aretention", "Line 2"),
         ("set-setting", "topic=t&setting=retention.ms&value=soon", "INVALID_CONFIG"),
         ("produce", "topic=t&coding=hex&value=f", "not hex"),
+        ("create-topic", &format!("topic={}", "n".repeat(40_000)), "at most 32767 bytes"),
         ("produce", "topic=absent&value=v", "does not exist"),
         ("delete-topic", "topic=*&confirm=*", "not the name"),
         ("delete-topic", "topic=--help&confirm=--help", "does not exist"),

@@ -148,7 +148,8 @@ mod tests {
     #[test]
     fn what_is_left_and_what_stands_in_the_way_is_named() {
         let mut state = State::sample(&["", "", ""], &[&[1, 2], &[2, 3]]);
-        let disk = |free, bytes| Ok(Disk { free_bytes: Some(free), bytes: BTreeMap::from([(("t".to_string(), 0), bytes)]) });
+        let disk =
+            |free, bytes| Ok(Disk { total_bytes: None, free_bytes: Some(free), bytes: BTreeMap::from([(("t".to_string(), 0), bytes)]) });
         let disks = BTreeMap::from([(1, disk(1000, 100)), (2, disk(40, 100)), (3, disk(40, 30))]);
         assert!(check_room(&state, &disks, 1).is_err() && check_room(&state, &disks, 2).is_ok());
         (state.nodes[0].leaving, state.nodes[2].fenced) = (true, true);

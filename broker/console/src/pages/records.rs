@@ -9,6 +9,7 @@ use coreline_cli::{now_ms, partition_list};
 use maud::{Markup, html};
 
 use super::{record, topics};
+use crate::Work;
 use crate::layout::Page;
 use crate::limits::{BROWSE_MAX, PARTITIONS_READ_MAX, ROWS, SEARCH_MAX};
 use crate::params::{Params, link};
@@ -116,6 +117,7 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     let (committed, is_live, is_backward) =
         (params.choice("isolation", ISOLATIONS)? == "committed", params.get("from") == "live", start.is_none());
     params.choice("view", VIEWS)?;
+    let to_lower = (visit.request.work() == Work::Search).then_some(&*visit.site.process);
     let client = visit.kafka()?;
     // First, so that new records cannot pass for an open transaction.
     let written = if is_live { BTreeMap::new() } else { client.ends(&partitions)? };
@@ -141,6 +143,7 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         filter,
         committed,
         has_left,
+        to_lower,
         began: Instant::now(),
         bound,
         effort: Effort::default(),

@@ -9,12 +9,13 @@ use super::filter::Filter;
 use super::scan::{Log, Seen};
 use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND};
 use crate::reply::Trouble;
+use crate::{Process, Work};
 
 /// What a row shows of a key or a value.
 pub(crate) const PREVIEW_BYTES: usize = 200;
 /// Read without pauses for a page that somebody has just clicked on.
 const BURST_BYTES: usize = 16 << 20;
-/// Read whatever the time, so that every page makes progress.
+/// Read whatever the time and the load, so that every page makes progress and small topics are searched at once.
 const FREE_BYTES: usize = 1 << 20;
 /// What a fetch counts at least.
 const FETCH_COST_BYTES: usize = 4 << 10;
@@ -46,6 +47,8 @@ pub(crate) struct Reader<'a> {
     /// Pauses from the first fetch on: a search or a live tail.
     pub(crate) is_paced: bool,
     pub(crate) has_left: &'a dyn Fn() -> bool,
+    /// Set on the thread of a search, which becomes idle when the search turns out to be long.
+    pub(crate) to_lower: Option<&'a dyn Process>,
     pub(crate) began: Instant,
     /// Most time and bytes.
     pub(crate) bound: (Duration, usize),
@@ -73,6 +76,9 @@ impl Log<Row> for Reader<'_> {
         let fetched = peeked.bytes.max(FETCH_COST_BYTES);
         self.effort.bytes += fetched.max(unpacked);
         self.effort.skipped = self.effort.skipped.take().or(peeked.skipped.map(|offsets| (partition, offsets)));
+        if let Some(process) = self.to_lower.take_if(|_| self.effort.bytes > FREE_BYTES) {
+            process.lower_thread(Work::Search);
+        }
         if self.is_paced || self.effort.bytes > BURST_BYTES {
             #[allow(clippy::disallowed_methods, reason = "a thread of the console, not a shard")]
             std::thread::sleep(Duration::from_secs_f64(fetched as f64 / READ_BYTES_PER_SECOND as f64));
