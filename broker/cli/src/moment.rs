@@ -8,9 +8,14 @@ use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone};
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     if let Some((days, time)) = text.strip_prefix('P').map(|iso| iso.split_once('T').unwrap_or((iso, ""))) {
         let parts = days.split_inclusive(char::is_alphabetic).chain(time.split_inclusive(char::is_alphabetic));
-        let parts = parts.map(|part| parse_duration(&part.to_lowercase()));
+        let mut parts = parts.map(|part| parse_duration(&part.to_lowercase()));
+        let add = |sum: Duration, part: Result<Duration, String>| sum.checked_add(part?).ok_or_else(|| format!("'{text}' is too long"));
         // Months and years vary in length.
-        return if days.contains(['M', 'Y']) { Err(format!("'{text}' has no fixed length; use days")) } else { parts.sum() };
+        return if days.contains(['M', 'Y']) {
+            Err(format!("'{text}' has no fixed length; use days"))
+        } else {
+            parts.try_fold(Duration::ZERO, add)
+        };
     }
     let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
@@ -68,7 +73,7 @@ pub(crate) fn zone_note(text: &str) -> Option<String> {
 /// Prints that note to standard error.
 pub(crate) fn say_zone(text: &str) {
     if let Some(note) = zone_note(text) {
-        eprintln!("coreline: {note}");
+        note!("{note}");
     }
 }
 
@@ -110,13 +115,13 @@ fn minutes(zone: &str) -> Option<i64> {
 }
 
 /// Formats a point in time in UTC: `2026-11-22T10:00:00.000Z`. One outside the calendar's range is printed as a number.
-pub(crate) fn show_time(ms: i64) -> String {
+pub fn show_time(ms: i64) -> String {
     let at = DateTime::from_timestamp_millis(ms);
     at.map_or_else(|| ms.to_string(), |at| at.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string())
 }
 
 /// A readable size in bytes.
-pub(crate) fn show_bytes(bytes: i64) -> String {
+pub fn show_bytes(bytes: i64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
     let mut value = bytes as f64;
     let mut unit = 0;

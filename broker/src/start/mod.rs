@@ -7,6 +7,7 @@ pub mod bundle;
 pub mod cleaner;
 pub mod cli;
 pub mod config_stored;
+mod console;
 mod core;
 mod first_user;
 mod locked_memory;
