@@ -36,6 +36,8 @@ pub(super) struct Costs {
     /// Time with a stalled request, and the end of the last one.
     pub(super) stalled: Duration,
     stalled_until: Duration,
+    /// Zeros that were written to prepare files.
+    pub(super) zero_bytes: u64,
 }
 
 impl Costs {

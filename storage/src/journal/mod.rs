@@ -369,6 +369,12 @@ impl<D: Disk> Journal<D> {
         self.0.state.borrow().costs.summary()
     }
 
+    /// Bytes of frames and of zeros that were written so far.
+    pub(crate) fn device_bytes(&self) -> u64 {
+        let state = self.0.state.borrow();
+        state.stats.bytes + state.costs.zero_bytes
+    }
+
     /// How long writes and flushes have stalled so far.
     pub(crate) fn stalled(&self) -> std::time::Duration {
         self.0.state.borrow().costs.stalled

@@ -521,6 +521,7 @@ impl<D: Disk> Inner<D> {
         for _ in 0..steps {
             if to < self.config.file_bytes {
                 to = write_step(&self.disk, &self.zeros, &file.plain, to, self.config.file_bytes, &self.config.poison).await?;
+                self.state.borrow_mut().costs.zero_bytes += STEP_BYTES;
             }
         }
         self.config.poison.guard(file.plain.sync().await)?;

@@ -299,7 +299,7 @@ impl<D: Disk> ShardLogs<D> {
     pub(crate) fn observe_device(&self) {
         self.bulk.pace.borrow_mut().observe(
             self.disk.now(),
-            self.journal.stats().bytes + self.segment_bytes_written(),
+            self.journal.device_bytes() + self.segment_bytes_written(),
             self.journal.stalled(),
         );
     }

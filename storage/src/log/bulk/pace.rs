@@ -22,6 +22,10 @@ pub(crate) struct Pace {
     writes: (usize, Duration),
     /// Since when the device is the limit, and its bytes per second then.
     limit: Option<(Duration, f64)>,
+    /// How long that counts before the device has to show it again, and when it last did count.
+    term: (Duration, Duration),
+    /// Windows in a row in which writing twice was fast, and until when slow ones count as a hiccup.
+    fast: (u32, Duration),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,7 +43,17 @@ impl Pace {
     /// `flush_ns` is the time of a small durable write, 0 if it was not measured.
     pub(crate) fn new(setting: Bypass, flush_ns: u64) -> Pace {
         let large_bytes = flush_ns.saturating_mul(LARGE_BYTES_PER_FLUSH_NS).clamp(LARGE_BYTES_MIN, LARGE_BYTES_MAX) as usize;
-        Pace { setting, large_bytes, last_large: None, window: Window::default(), slow: None, writes: Default::default(), limit: None }
+        Pace {
+            setting,
+            large_bytes,
+            last_large: None,
+            window: Window::default(),
+            slow: None,
+            writes: Default::default(),
+            limit: None,
+            term: Default::default(),
+            fast: Default::default(),
+        }
     }
 
     /// Whether a batch is to be loose, although its acknowledgement then waits for the segment's flush.
@@ -98,12 +112,22 @@ impl Pace {
         let is_flusher_slow = is_slow(window.flusher_time, window.flusher_bytes)
             && (window.flusher_bytes as f64) < window.flusher_time.as_secs_f64() * SLOW_BYTES_PER_S;
         if let Some((since, rate)) = self.limit {
-            if rate_since(window) < rate * USED_SHARE_MIN || now - since > LIMITED_MAX {
-                self.limit = None;
+            if rate_since(window) < rate * USED_SHARE_MIN || now - since >= self.term.0 {
+                (self.limit, self.term.1) = (None, now);
             }
-        } else if is_flusher_slow || is_slow(stalled - window.stalled, written - window.written) {
+            return;
+        }
+        self.fast.0 = if rate_since(window) >= FAST_BYTES_PER_S { self.fast.0.saturating_add(1) } else { 0 };
+        if self.fast.0 >= FAST_WINDOWS {
+            self.fast.1 = now + FAST_COUNTS_FOR;
+        }
+        if now >= self.fast.1 && (is_flusher_slow || is_slow(stalled - window.stalled, written - window.written)) {
             self.slow = Some(window);
-            self.limit = before.map(|before| (now, rate_since(before)));
+            self.limit = before.map(|before| (now, rate_since(before))).filter(|(_, rate)| *rate < FAST_BYTES_PER_S);
+            if self.limit.is_some() {
+                let term = if now - self.term.1 < LIMITED_WINDOW { self.term.0 * TERM_GROWTH } else { Duration::ZERO };
+                self.term.0 = term.clamp(LIMITED_WINDOW, LIMITED_MAX);
+            }
         }
     }
 
@@ -135,7 +159,12 @@ const SLOW_BYTES_PER_S: f64 = 400e6;
 /// It no longer is if the shard writes less than this share of what it did then: at a half, writing twice would do as well.
 const USED_SHARE_MIN: f64 = 0.6;
 const LIMITED_WINDOW: Duration = Duration::from_secs(1);
-/// After this time the device has to show again that it is the limit.
+/// A shard that writes this fast gains nothing from placing short runs, each with its own flush.
+const FAST_BYTES_PER_S: f64 = 250e6;
+const FAST_WINDOWS: u32 = 3;
+const FAST_COUNTS_FOR: Duration = Duration::from_secs(5);
+/// The first term is one window, so that a hiccup costs little. It grows while the device is at once the limit again.
+const TERM_GROWTH: u32 = 4;
 const LIMITED_MAX: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
@@ -159,7 +188,9 @@ mod tests {
     fn the_device_is_the_limit_while_it_is_slow_and_in_demand() {
         let (capped, fast, idle) = ((200, 180, 20, 40), (200, 150, 150, 300), (200, 20, 2, 4));
         assert_eq!(play(&[fast, fast, idle, idle, capped, fast, capped]), [false; 7]);
-        assert_eq!(play(&[capped, capped, (1000, 0, 0, 200), (1000, 0, 0, 100)]), [false, true, true, false]);
+        let (used, half_used, busy) = ((1000, 0, 0, 200), (1000, 0, 0, 100), (200, 200, 35, 70));
+        assert_eq!(play(&[capped, capped, used, capped, capped, used, half_used]), [false, true, false, false, true, true, false]);
+        assert_eq!(play(&[busy, busy, busy, capped, capped]), [false; 5], "a hiccup of a fast device");
         assert_eq!(play(&[capped, capped, (31_000, 0, 0, 6200)]), [false, true, false]);
     }
 
