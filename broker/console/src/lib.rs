@@ -11,7 +11,7 @@
 //! | `pages/`, `changes/` | what is shown, and the forms |
 //! | `records/` | finding records and showing their bytes |
 //! | `layout`, `parts`, `params`, `reply` | the frame and parts of pages; fields of requests; responses |
-//! | `limits`, `memory` | all bounds |
+//! | `limits`, `memory`, `pace` | all bounds, and sharing the CPU |
 
 mod changes;
 mod guard;
@@ -19,6 +19,7 @@ mod layout;
 mod limits;
 mod login;
 mod memory;
+mod pace;
 mod pages;
 mod params;
 mod parts;
@@ -65,6 +66,8 @@ pub trait Process: Send + Sync {
     fn login_failed(&self, user: Option<&str>, browser: IpAddr, reason: &str);
     /// Lowers the priority of the calling thread and of those that it starts.
     fn lower_thread(&self, work: Work);
+    /// Returns the memory that the calling thread has freed to the system.
+    fn give_back_memory(&self);
 }
 
 /// Serves on a port until the process ends, and returns its address. Until the first connection, that is one sleeping thread.

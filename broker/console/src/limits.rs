@@ -54,6 +54,6 @@ pub(crate) const SEARCH_MAX: (Duration, usize) = (Duration::from_secs(10), 256 <
 /// The same for plain browsing, and for one step of a live tail.
 pub(crate) const BROWSE_MAX: (Duration, usize) = (Duration::from_secs(3), 64 << 20);
 /// One fetch holds a shard for some tens of microseconds.
-pub(crate) const FETCH_BYTES: i32 = 128 << 10;
+pub(crate) const FETCH_BYTES: i32 = 64 << 10;
 /// Pauses keep reading below this rate.
-pub(crate) const READ_BYTES_PER_SECOND: usize = 24 << 20;
+pub(crate) const READ_BYTES_PER_SECOND: usize = 16 << 20;

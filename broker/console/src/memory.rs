@@ -28,6 +28,11 @@ impl Memory {
 }
 
 impl Lease {
+    /// Whether the allocator should not keep what was used under this lease.
+    pub(crate) fn is_large(&self) -> bool {
+        self.held.load(Relaxed) > MEMORY_BYTES_MAX / 4
+    }
+
     /// Gives all back, and says whether something was refused since the last time.
     pub(crate) fn release(&self) -> bool {
         let held = self.held.swap(0, Relaxed);

@@ -4,6 +4,7 @@ use coreline_cli::embed::show_time;
 use maud::{Markup, html};
 
 use crate::limits::ROWS;
+use crate::pace;
 use crate::params::link;
 use crate::records::bytes;
 use crate::reply::Trouble;
@@ -14,6 +15,8 @@ pub(crate) const NONE: &str = "–";
 
 /// A name that a client has chosen.
 pub(crate) fn name(text: &str) -> Markup {
+    // Nearly every row has a name or a time.
+    pace::step();
     html! { bdi { (bytes::line(text.as_bytes(), 300)) } }
 }
 
@@ -170,6 +173,7 @@ pub(crate) fn duration(ms: i64) -> String {
 
 /// In UTC, like the command line and the log.
 pub(crate) fn time(ms: i64) -> String {
+    pace::step();
     if ms < 0 { NONE.to_owned() } else { show_time(ms).replace('T', " ").replace('Z', "") }
 }
 

@@ -131,6 +131,9 @@ impl Site {
         let mut result = request.check_token(session).and_then(|()| visit.route());
         if let Some(mut link) = visit.link.take() {
             link.client.rest();
+            if link.lease.is_large() {
+                self.process.give_back_memory();
+            }
             if link.lease.release() {
                 result = result.map_err(|_| Trouble::no_memory());
             }

@@ -124,6 +124,10 @@ impl Process for Broker {
         audit::login_failed(user, browser, "CONSOLE", if user.is_some() { "password" } else { "OAUTHBEARER" }, reason);
     }
 
+    fn give_back_memory(&self) {
+        sys::give_back_memory();
+    }
+
     fn lower_thread(&self, work: Work) {
         sys::lower_this_thread();
         sys::give_way(work == Work::Search);

@@ -11,6 +11,7 @@ The tabs are the requests that a browser's script makes, without the browser: th
 import argparse
 import multiprocessing
 import os
+import random
 import re
 import socket
 import struct
@@ -21,16 +22,13 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from html import unescape
-from http import HTTPStatus
-from http.client import HTTPConnection
 from multiprocessing.synchronize import Event
 from pathlib import Path
 from statistics import median, quantiles
 
 TABS = ["/", "/topics", "/groups", "/latency", "/records?topic=load&from=live"]
 SEARCH = "/records?topic=old&from=oldest&q=needle"
-RATE, BLOCK_SECONDS, PAIRS = 1000, 2, 18
+RATE, BLOCK_SECONDS, PAIRS = 1000, 1, 34
 IDLE_MB_MAX, RATIO_MAX = 3, 1.1
 
 
@@ -106,11 +104,12 @@ def serve(command: list[str], console: str = "127.0.0.1:0") -> Iterator[Broker]:
 
 
 def get(console: str, path: str) -> str:
-    connection = HTTPConnection(console)
-    connection.request("GET", path)
-    response = connection.getresponse()
-    page = response.read().decode()
-    assert response.status == HTTPStatus.OK, (path, page[-600:])
+    """Without an HTTP library, whose CPU time would count as the console's."""
+    with socket.socket() as connection:
+        connection.connect(("127.0.0.1", int(console.rpartition(":")[2])))
+        connection.sendall(f"GET {path} HTTP/1.1\r\nHost: {console}\r\nConnection: close\r\n\r\n".encode())
+        page = connection.makefile("rb").read().decode()
+    assert page.startswith("HTTP/1.1 200"), (path, page[-600:])
     return page
 
 
@@ -127,22 +126,22 @@ def idle(command: list[str]) -> bool:
 
 
 def browse(console: str, is_open: Event) -> None:
-    """Ends only if a page fails. Every tab loads at least once in a block, which is more often than in a browser."""
+    """Ends only if a page fails. Each tab refreshes as often as its page asks for, from a random moment on."""
 
-    def tab(path: str, delay: float) -> None:
-        time.sleep(delay)
-        is_open.set()
+    def tab(path: str, seconds: float) -> None:
+        time.sleep(random.uniform(0, seconds))
         while True:
-            page = get(console, path)
-            path = unescape("".join(re.findall(r'data-tail="([^"]+)', page))) or path
-            time.sleep(int("".join(re.findall(r'data-refresh="(\d+)', page)) or 0) / 1000)
+            get(console, path)
+            time.sleep(seconds)
 
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-    tabs = [threading.Thread(target=tab, args=(path, place / 4), daemon=True) for place, path in enumerate([SEARCH, *reversed(TABS)])]
+    periods = [(path, int(re.findall(r'data-refresh="(\d+)', get(console, path))[0]) / 1000) for path in TABS]
+    tabs = [threading.Thread(target=tab, args=one, daemon=True) for one in [*periods, (SEARCH, 0)]]
     for thread in tabs:
         thread.start()
+    is_open.set()
     while all(thread.is_alive() for thread in tabs):
-        time.sleep(0.2)
+        time.sleep(0.5)
 
 
 def block(broker: Broker, *, is_watched: bool) -> list[float]:
@@ -152,7 +151,7 @@ def block(broker: Broker, *, is_watched: bool) -> list[float]:
     browser = fork.Process(target=browse, args=(broker.console, is_open), daemon=True)
     if is_watched:
         browser.start()
-        is_open.wait()
+        assert is_open.wait(60), "a page has failed"
     time.sleep(0.1)
     end = time.perf_counter() + BLOCK_SECONDS
     while (sent := time.perf_counter()) < end:

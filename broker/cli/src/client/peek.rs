@@ -41,11 +41,13 @@ impl Cluster {
             if self.settings.host.as_ref().is_some_and(|host| !host.room.admit(cost_of_response("Fetch", batches.len() + limit))) {
                 return Err(failed(from, NO_ROOM.into()));
             }
+            // A large buffer that grew step by step would leave its earlier copies with the allocator.
+            let mut scratch = Vec::with_capacity(if skipped.is_some() { limit + UNPACKED_MAX[0] } else { 0 });
             let take = |record: &Fetched<'_>| match record.offset < end {
                 true => Ok::<_, Infallible>(if each(record) && record.offset + 1 < end { Want::More } else { Want::Enough }),
                 false => Ok(Want::NotThis),
             };
-            match walk(batches.clone(), &partition.0, partition.1, from, aborted.clone(), (&mut Vec::new(), limit), take) {
+            match walk(batches.clone(), &partition.0, partition.1, from, aborted.clone(), (&mut scratch, limit), take) {
                 // An empty response: the last offsets hold no record.
                 Ok((next, _)) => {
                     return Ok(Peeked { next: if next > from { next.min(end) } else { end }, bytes: batches.len(), skipped: None });

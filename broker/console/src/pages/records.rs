@@ -212,7 +212,7 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
             @if is_live { span { "Waiting for new records. They appear at the top." } } @else {
                 span {
                     (count(found.rows.len(), "record"))
-                    @if params.has("q") { " found among " (count(found.effort.records, "record")) }
+                    @if params.has("q") { " found after reading " (count(found.effort.records, "record")) }
                     @if is_cut_short { ", stopped after " (show_bytes(found.effort.bytes as i64)) }
                 }
                 @if !listed.is_empty() {

@@ -61,13 +61,14 @@ impl Log<Row> for Reader<'_> {
         if self.is_spent() && self.began.elapsed() > 3 * self.bound.0 {
             return Err(Trouble::new(503, "Reading takes too long. Try a simpler search, or `coreline consume`."));
         }
-        let peek = Peek { offsets, bytes: if self.filter.is_some() { FETCH_BYTES } else { FETCH_BYTES / 4 }, committed: self.committed };
+        let peek = Peek { offsets, bytes: if self.filter.is_some() { FETCH_BYTES } else { FETCH_BYTES / 2 }, committed: self.committed };
         let mut unpacked = 0;
         let peeked = self.client.peek(&(self.topic.to_owned(), partition), &peek, &mut |record| {
             let (&Fetched { offset, timestamp, key, value, .. }, bytes) = (record, size(record));
             let preview = |bytes: &[u8]| bytes[..bytes.len().min(PREVIEW_BYTES + 1)].to_vec();
             let is_wanted = self.filter.as_ref().is_none_or(|filter| filter.passes(record));
             let row = is_wanted.then(|| Row { partition, offset, timestamp, key: key.map(preview), value: value.map(preview), bytes });
+            crate::pace::step();
             self.effort.records += 1;
             unpacked += bytes;
             // A fetch of well compressed batches may hold gigabytes. Empty records take time too.
