@@ -66,7 +66,7 @@ impl Page {
 
     /// Makes the page refresh itself, more seldom the more items the brokers must list for it.
     pub(crate) fn live(self, items: usize) -> Page {
-        Page { refresh_ms: Some(3_000 + 3 * items), ..self }
+        Page { refresh_ms: Some(5_000 + 3 * items), ..self }
     }
 
     pub(crate) fn reply(self, visit: &Visit<'_>) -> Reply {
