@@ -25,6 +25,7 @@ pub struct Pipeline<T> {
 }
 
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost each request an allocation")]
 enum State<T> {
     Running(RequestKind, Option<T>),
     Done(Outgoing),

@@ -23,6 +23,7 @@ impl HostMemory {
     fn of(read: impl Fn(&Path) -> String) -> HostMemory {
         let host = read(Path::new("/proc/meminfo"));
         let [mut total, mut available] = ["MemTotal:", "MemAvailable:"].map(|name| number(&host, name).unwrap_or(0).saturating_mul(1024));
+        let host_total = total;
         for line in read(Path::new("/proc/self/cgroup")).lines() {
             let ((root, limits, usage, cache), group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
                 [_, "", group] => (V2, group),
@@ -32,7 +33,7 @@ impl HostMemory {
             // A limit may be on any group above. A container may see its own group at the root.
             for group in Path::new(group.trim_start_matches('/')).ancestors() {
                 let value = |file: &str, name| number(&read(&Path::new(root).join(group).join(file)), name);
-                if let Some(limit) = limits.iter().filter_map(|file| value(file, "")).min() {
+                if let Some(limit) = limits.iter().filter_map(|file| value(file, "")).min().filter(|limit| *limit < host_total) {
                     let used = value(usage, "").unwrap_or(limit).saturating_sub(value("memory.stat", cache).unwrap_or(0));
                     (total, available) = (total.min(limit), available.min(limit.saturating_sub(used)));
                 }

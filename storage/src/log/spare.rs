@@ -18,8 +18,8 @@ const ROUND: Duration = Duration::from_millis(250);
 const CALM_ROUNDS: u32 = 40;
 /// Records leave spare memory after so many: 10 minutes.
 const STALE_ROUNDS: u32 = 2400;
-/// Memory is looked at in every round at first, and from `CALM_ROUNDS` on in one of so many.
-const LOOK_ROUNDS: u32 = 4;
+/// How often the host's memory is looked at, while the shard is busy or has spare memory.
+const LOOK_EVERY: Duration = Duration::from_millis(900);
 /// Chunks dropped before other tasks run.
 const DROPPED_PER_TURN: usize = 256;
 
@@ -65,6 +65,7 @@ pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>) -> Never {
 async fn supply<D: Disk>(store: &ShardLogs<D>) {
     let (memory, slabs, budget) = (&store.memory, store.memory.pool().slabs(), store.config.tail_budget_bytes);
     let (mut stake, mut credit, mut host, mut calm, mut peak) = (Stake::new(), Credit::default(), HostMemory::default(), 0, 0);
+    let mut next_look = Duration::ZERO;
     while calm <= CALM_ROUNDS || (calm <= STALE_ROUNDS && slabs.bytes() > 0) {
         let (arrived, next_round) = (memory.take_arrived(), store.disk.now() + ROUND);
         calm = if arrived >= BUSY_BYTES { 0 } else { calm + 1 };
@@ -73,8 +74,8 @@ async fn supply<D: Disk>(store: &ShardLogs<D>) {
         peak = (arrived as usize).max(memory.unflushed() as usize).max(peak - peak / 32);
         let ready = if calm < CALM_ROUNDS { (peak + peak / 2).max(SLAB_BYTES).min(budget - budget / CACHED_PART) } else { 0 };
         let working = ready + budget / CACHED_PART;
-        if store.config.tail_spare_bytes.is_none() && (calm < CALM_ROUNDS || calm % LOOK_ROUNDS == 0) {
-            host = store.disk.compute(HostMemory::now).await;
+        if store.config.tail_spare_bytes.is_none() && (calm == 0 || stake.0 > 0) && next_round >= next_look {
+            (host, next_look) = (store.disk.compute(HostMemory::now).await, next_round + LOOK_EVERY);
         }
         let held = stake.set(slabs.bytes().saturating_sub(working).max(memory.pool().spare_bytes()));
         let spare = if calm < STALE_ROUNDS { store.config.tail_spare_bytes.unwrap_or_else(|| share(host, held, budget)) } else { 0 };

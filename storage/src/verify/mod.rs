@@ -249,7 +249,7 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), Storag
     let mut all_held = AllHeld::new();
     for id in dir.list_journals(&disk).await.unwrap_or_default() {
         let path = dir.journal(id);
-        let replayed = held::journal((&disk, &dir), (&path, id), &table, coverage.as_ref(), &mut all_held, visitor).await;
+        let replayed = held::journal((&disk, dir), (&path, id), &table, coverage.as_ref(), &mut all_held, visitor).await;
         copies::journal_state(&path, visitor).await;
         if let (Some(coverage), Some(replayed)) = (&coverage, replayed)
             && let Err(error) = coverage.check(dir, id, &replayed)
