@@ -61,8 +61,12 @@ impl Pace {
         if class == DurabilityClass::Memory || bytes < self.run_bytes_min(false) {
             return false;
         }
-        if self.setting != Bypass::Auto || self.limit.is_some() {
+        if self.setting != Bypass::Auto {
             return true;
+        }
+        if self.limit.is_some() {
+            // A producer that waits for no flush so far, and has few small batches in flight, would lose more than the device gains.
+            return class == DurabilityClass::Durable || bytes >= self.large_bytes;
         }
         // A large batch now and then would also wait for its anchor, and save little.
         let now = now();
@@ -179,7 +183,10 @@ mod tests {
             pace.write_ended(now + Duration::from_millis(busy_ms), flushed * 1_000_000);
             (now, written) = (now + Duration::from_millis(ms), written + all * 1_000_000);
             pace.observe(now, written, Duration::ZERO);
-            pace.is_large(DurabilityClass::Replicated, 64 << 10, || now)
+            assert!(!pace.is_large(DurabilityClass::Replicated, 64 << 10, || now));
+            let is_large = pace.is_large(DurabilityClass::Durable, 64 << 10, || now);
+            assert_eq!(pace.is_large(DurabilityClass::Replicated, 1 << 20, || now), is_large);
+            is_large
         };
         steps.iter().map(step).collect()
     }
