@@ -311,7 +311,9 @@ mod tests {
         let (small, large) = ("a".repeat(1000), "a".repeat(UNPACKED_HERE_MAX));
         for codec in Compression::ALL {
             assert!(here(&[(NOW, None, &small)], codec, None), "{codec}");
-            assert_eq!(here(&[(NOW, None, &large)], codec, None), codec == Compression::None, "{codec}: large when decompressed");
+            assert_eq!(here(&[(NOW, None, &large)], codec, None), !matches!(codec, Compression::Gzip | Compression::Zstd), "{codec}");
+            let larger = "a".repeat(QUICK_HERE_MAX.1);
+            assert_eq!(here(&[(NOW, None, &larger)], codec, None), codec == Compression::None, "{codec}: large when decompressed");
         }
         assert!(!here(&[(NOW, None, &large)], Compression::None, Some(Compression::Lz4)));
         assert!(!here(&[(NOW, None, &"a".repeat(PLAIN_HERE_MAX))], Compression::None, None));

@@ -1,6 +1,7 @@
 """The copier of broker/tests/clients/interop/exactly_once.rs with confluent-kafka or aiokafka, which the first argument chooses."""
 
 import asyncio
+import faulthandler
 import itertools
 import os
 import sys
@@ -32,7 +33,10 @@ def librdkafka():
             producer.produce(f"{name}-out", b"copy of " + record.value(), partition=int(record.value()) % 3)
         producer.flush()
         last = {record.partition(): TopicPartition(record.topic(), record.partition(), record.offset() + 1) for record in records}
+        # If the group's coordinator dies, it can stay in this call beyond any timeout. The test starts a copier again that has ended.
+        faulthandler.dump_traceback_later(40, exit=True)
         producer.send_offsets_to_transaction(list(last.values()), consumer.consumer_group_metadata())
+        faulthandler.cancel_dump_traceback_later()
         if number == hold:
             say("holding")
             sys.stdin.readline()
