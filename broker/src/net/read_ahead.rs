@@ -1,8 +1,8 @@
 //! Reads ranges of segment files into the page cache on separate threads, so that no shard waits for the disk.
 //!
 //! Work is split into windows of a file. Windows that a consumer waits for are read first. Windows that it will need next are read ahead
-//! within a budget of bytes, and skipped beyond it. Consumers that need the same window share one read, even across shards. Beside producers
-//! the device gets small requests, and none while a journal write is in flight, because producers have priority, up to the
+//! within a budget of bytes, and skipped beyond it. Consumers that need the same window share one read, even across shards. Beside
+//! producers the device gets small requests, and none while a journal write is in flight, because producers have priority, up to the
 //! limits of [`ReadThrottle`]. While no window is being read, records in the page cache are served without taking a lock.
 
 use std::collections::VecDeque;

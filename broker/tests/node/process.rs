@@ -248,6 +248,10 @@ fn nothing_is_held_unasked() {
     let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     assert!(!holds(&broker, DMA_LATENCY));
     assert_eq!(status(&broker, "VmLck:"), 0);
+    let mappings = std::fs::read_to_string(format!("/proc/{}/smaps", broker.pid())).unwrap();
+    assert!(!mappings.lines().any(|line| line.starts_with("VmFlags:") && line.contains(" hg")), "an idle broker asks for huge pages");
+    broker.stop();
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "2", "--set", "tail.huge.pages=false"]);
     assert!(!kernel_has_huge_pages() || status(&broker, "THP_enabled:") == 0);
     broker.stop();
 }

@@ -262,9 +262,9 @@ fn of_process(broker: &Broker, file: &str, name: &str) -> u64 {
     text.lines().find_map(|line| line.strip_prefix(name)).unwrap().split_whitespace().next().unwrap().parse().unwrap()
 }
 
-/// Reads batches that are filled with their offsets, in fetches of changing sizes. Returns the bytes that came from the device meanwhile.
+/// Reads batches that are filled with their offsets, in fetches of changing sizes. Returns the bytes read from files meanwhile.
 fn read_filled(broker: &Broker, topic: &str, offsets: std::ops::Range<i64>, len: usize) -> u64 {
-    let (mut stream, mut offset, before) = (broker.connect(), offsets.start, of_process(broker, "io", "read_bytes:"));
+    let (mut stream, mut offset, before) = (broker.connect(), offsets.start, of_process(broker, "io", "rchar:"));
     while offset < offsets.end {
         let (records, _) = fetch(&mut stream, topic, 0, offset, [1 << 20, 250_000, 5_000_000][offset as usize % 3]);
         assert!(!records.is_empty(), "nothing at {offset}");
@@ -273,7 +273,7 @@ fn read_filled(broker: &Broker, topic: &str, offsets: std::ops::Range<i64>, len:
             offset += 1;
         }
     }
-    of_process(broker, "io", "read_bytes:") - before
+    of_process(broker, "io", "rchar:") - before
 }
 
 #[test]
@@ -296,7 +296,7 @@ fn recent_records_come_from_spare_memory_and_a_lone_consumer_has_older_ones_read
     let broker = start("tail.spare.bytes=0");
     drop_from_cache(folder.path());
     let read = read_filled(&broker, "t", 0..end, len);
-    assert!(read < end as u64 * len as u64 * 11 / 10, "{read} bytes for {end} batches");
+    assert!((95..110).contains(&(read * 100 / (end as u64 * len as u64))), "{read} bytes for {end} batches");
     assert_eq!(broker.metric("coreline_read_ahead_bytes_total"), 0.0, "nothing goes through the page cache");
     broker.stop();
 }
