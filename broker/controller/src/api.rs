@@ -152,6 +152,11 @@ pub enum ControllerRequest {
         #[serde(deserialize_with = "not_nested")]
         request: Box<ControllerRequest>,
     },
+    /// Switch on the features that all nodes have now. The answer is `Maintained`.
+    FinishUpgrade {
+        /// The ids and broker epochs of the nodes that are known to have them.
+        upgraded: Vec<(BrokerId, i64)>,
+    },
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.

@@ -97,7 +97,11 @@ pub(super) fn found_cluster(image: &MetadataImage, random: &mut dyn Randomness) 
         records.push(MetadataRecord::ClusterId { id: random.topic_id().to_string() });
     }
     // A cluster from before transactions gets their feature with the first node that has them.
-    let is_due = |name| if name == TRANSACTION_VERSION_FEATURE { image.feature(name).is_none() } else { image.cluster_id.is_empty() };
+    let is_due = |name| match name {
+        TRANSACTION_VERSION_FEATURE => image.feature(name).is_none(),
+        _ if features::needs_all_nodes(name) => image.feature(name).is_none() && !image.is_cluster(),
+        _ => image.cluster_id.is_empty(),
+    };
     let others =
         features::supported().filter(|feature| feature.name != METADATA_VERSION_FEATURE && feature.initial > 0 && is_due(feature.name));
     records.extend(others.map(|feature| MetadataRecord::FeatureLevel { name: feature.name.to_owned(), level: feature.initial }));

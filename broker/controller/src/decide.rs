@@ -64,6 +64,9 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
             isr::alter_partitions(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
         }
         ControllerRequest::Maintain { steady, voters } => maintain::maintain(image, steady, voters, env.limits),
+        ControllerRequest::FinishUpgrade { upgraded } => {
+            Decision { records: features::after_upgrade(image, upgraded), answer: ControllerResponse::Maintained }
+        }
         ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),
         ControllerRequest::ReportDamage { id, epoch, damaged, mended } => disks::report_damage(image, (*id, *epoch), damaged, mended),
         ControllerRequest::ElectLeaders { kind, topics } => {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use coreline_metadata::MetadataImage;
+use coreline_metadata::feature::{CORELINE, SHARE, STREAMS};
 use coreline_metadata::record::MetadataRecord;
 use coreline_wire::api;
 use coreline_wire::error_code::ErrorCode;
@@ -23,7 +24,7 @@ pub const METADATA_VERSION: i16 = 27;
 pub const GROUP_VERSION_FEATURE: &str = "group.version";
 /// Feature that tells clients which protocol of transactions to use: from level 2 on that of KIP-890. Both are served at any level.
 pub const TRANSACTION_VERSION_FEATURE: &str = "transaction.version";
-/// Stored for a `transaction.version` that was set to 0. A level of 0 is not stored, and a cluster without one gets the newest.
+/// Stored for level 0 of a feature that comes on by itself. A level of 0 is not stored, and a cluster without one gets the newest.
 const SWITCHED_OFF: i16 = -1;
 
 /// API key of ConsumerGroupHeartbeat, which `group.version` enables.
@@ -42,12 +43,33 @@ pub struct Feature {
     pub initial: i16,
 }
 
+/// The features that come on once all nodes have them.
+const OF_ALL_NODES: [Feature; 3] = [
+    Feature { name: CORELINE, min: 0, max: 1, initial: 1 },
+    Feature { name: SHARE, min: 0, max: 2, initial: 2 },
+    Feature { name: STREAMS, min: 0, max: 1, initial: 1 },
+];
+
 /// The supported features, sorted by name.
 pub fn supported() -> impl Iterator<Item = Feature> {
     let group = Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 };
     let metadata = Feature { name: METADATA_VERSION_FEATURE, min: METADATA_VERSION, max: METADATA_VERSION, initial: METADATA_VERSION };
     let group = api::find(CONSUMER_GROUP_HEARTBEAT).map(|_| group);
-    group.into_iter().chain([metadata, Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 }])
+    let [own, share, streams] = OF_ALL_NODES;
+    let transaction = Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 };
+    [own].into_iter().chain(group).chain([metadata, share, streams, transaction])
+}
+
+pub(super) fn needs_all_nodes(name: &str) -> bool {
+    OF_ALL_NODES.iter().any(|feature| feature.name == name)
+}
+
+/// The records that switch on what has waited for the last upgrade. `upgraded` has the ids and broker epochs of the nodes that are known
+/// to have these features. A node that is down may be an older one, so it holds them back.
+pub fn after_upgrade(image: &MetadataImage, upgraded: &[(BrokerId, i64)]) -> Vec<MetadataRecord> {
+    let all = image.is_cluster() && image.brokers().all(|broker| upgraded.contains(&(broker.id, broker.epoch)));
+    let due = OF_ALL_NODES.iter().filter(|feature| all && image.feature(feature.name).is_none());
+    due.map(|feature| MetadataRecord::FeatureLevel { name: feature.name.to_owned(), level: feature.initial }).collect()
 }
 
 /// True when groups may use the new consumer protocol.
@@ -69,7 +91,12 @@ pub fn update_features(
         match check(image, update, node) {
             Err(error) => return Decision { records: Vec::new(), answer: Err(error) },
             Ok(current) if current != update.level => {
-                let level = if update.name == TRANSACTION_VERSION_FEATURE && update.level == 0 { SWITCHED_OFF } else { update.level };
+                let level = match (update.name.as_str(), update.level) {
+                    (name, 0) if name == TRANSACTION_VERSION_FEATURE || needs_all_nodes(name) => SWITCHED_OFF,
+                    // Older nodes may have joined meanwhile, so `after_upgrade` sets it.
+                    (CORELINE, _) if image.is_cluster() => 0,
+                    (_, level) => level,
+                };
                 records.push(MetadataRecord::FeatureLevel { name: update.name.clone(), level });
             }
             Ok(_) => {}
@@ -106,6 +133,12 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         (std::cmp::Ordering::Less, UpgradeType::Upgrade) => refuse("that is a downgrade, and the request asks for an upgrade".to_owned()),
         (std::cmp::Ordering::Greater, UpgradeType::SafeDowngrade | UpgradeType::UnsafeDowngrade) => {
             refuse("that is an upgrade, and the request asks for a downgrade".to_owned())
+        }
+        (std::cmp::Ordering::Greater, _) if needs_all_nodes(feature.name) && image.feature(CORELINE).is_none() => {
+            refuse("it comes on by itself once every node is upgraded and running".to_owned())
+        }
+        (std::cmp::Ordering::Less, UpgradeType::SafeDowngrade) if feature.name == CORELINE => {
+            refuse("older nodes cannot read what newer features have stored, so the downgrade must be marked as unsafe".to_owned())
         }
         _ => Ok(current),
     }

@@ -13,6 +13,7 @@ pub mod client_quota;
 pub mod config;
 pub mod delta;
 pub mod disks;
+pub mod feature;
 pub mod image;
 pub mod node;
 pub mod partition;

@@ -1,9 +1,16 @@
-//! Decides whether a node that registers may go on with its metadata log. Pure.
+//! Decides whether a node that registers is new enough, and may go on with its metadata log. Pure.
 //!
 //! A log that has lost a vote or an entry must not vote under its old member id.
 
 use crate::controller::api::NodeRegistration;
 use crate::metadata::MetadataImage;
+use crate::peer::Hello;
+
+/// Why the node's release cannot take part, if it cannot.
+pub(super) fn is_too_old(image: &MetadataImage, node: &Hello) -> Option<&'static str> {
+    (image.has_level(coreline_metadata::feature::CORELINE, 1) && !node.is_upgraded())
+        .then_some("the cluster is at coreline.version 1, which this node's release lacks: install the release of the other nodes")
+}
 
 /// Why the node's log must be replaced, if it must. `generations` are that of the node's log and that of the leader's.
 pub(super) fn log_is_outdated(image: &MetadataImage, node: &NodeRegistration, generations: (u64, u64)) -> Option<&'static str> {

@@ -57,6 +57,9 @@ impl<D: Disk> Node<D> {
         let member = self.member();
         if let Call::Heartbeat { id, epoch } | Call::HeartbeatOfFull { id, epoch } = call {
             self.sessions.borrow_mut().beat((id, epoch), matches!(call, Call::HeartbeatOfFull { .. }), time::now());
+            if caller.is_upgraded() {
+                self.sessions.borrow_mut().note_upgraded((id, epoch));
+            }
         }
         match (call, member.clone().filter(|_| self.leads())) {
             (Call::Ask, leading) => {
@@ -71,13 +74,18 @@ impl<D: Disk> Node<D> {
             (Call::Inquire(inquiry), _) => Box::pin(self.answer_inquiry(inquiry)).await.unwrap_or(Reply::NotLeader),
             (_, None) => Reply::NotLeader,
             (Call::Register { registration, old_log }, Some(member)) => {
+                let too_old = || admission::is_too_old(&member.quorum.image(), caller).map(|why| Admission::Refused(why.to_owned()));
+                if let Some(refusal) = too_old() {
+                    return Reply::Admission(refusal);
+                }
                 let (address, call) = (registration.facts.address.clone(), Rc::new(()));
                 self.registering.borrow_mut().insert(address.clone(), Rc::clone(&call));
                 let admission = self.admit(&member, *registration, old_log, &call).await;
                 if self.is_registering(&address, &call) {
                     self.registering.borrow_mut().remove(&address);
                 }
-                Reply::Admission(admission)
+                // The features may have come on just before its registration.
+                Reply::Admission(too_old().unwrap_or(admission))
             }
             (Call::Heartbeat { id, .. } | Call::HeartbeatOfFull { id, .. }, Some(member)) => {
                 let image = member.quorum.image();
@@ -139,7 +147,8 @@ impl<D: Disk> Node<D> {
 
 /// True for the requests that the leader makes after its own checks. No node forwards them.
 pub(super) fn is_leaders_own(request: &ControllerRequest) -> bool {
-    use ControllerRequest::{FenceBroker, Maintain, OnBehalf, RegisterBroker, RegisterNode, ReportRoom};
+    use ControllerRequest::{FenceBroker, FinishUpgrade, Maintain, OnBehalf, RegisterBroker, RegisterNode, ReportRoom};
     matches!(request, RegisterBroker(_) | RegisterNode(_) | FenceBroker { .. } | Maintain { .. } | ReportRoom { .. })
+        || matches!(request, FinishUpgrade { .. })
         || matches!(request, OnBehalf { request, .. } if is_leaders_own(request))
 }

@@ -10,7 +10,7 @@ use coreline_storage::io::Disk;
 use super::describing::node_of;
 use super::sessions::{Run, Sessions};
 use super::{Member, Node, RETRY, TICK, voters};
-use crate::controller::ControllerRequest;
+use crate::controller::{ControllerRequest, features};
 use crate::error::Fatal;
 use crate::metadata::MetadataImage;
 use crate::peer::Purpose;
@@ -137,6 +137,13 @@ impl<D: Disk> Node<D> {
         loop {
             clock::sleep(MAINTAINED_EVERY).await;
             let Some((member, status)) = self.leading() else { continue };
+            let upgraded = self.sessions.borrow().upgraded();
+            if !features::after_upgrade(&member.quorum.image(), &upgraded).is_empty()
+                && member.controller.client().submit(ControllerRequest::FinishUpgrade { upgraded }).await.is_ok()
+            {
+                tracing::info!("all nodes are upgraded: the new features are on");
+                continue;
+            }
             let (steady, voters) = (self.sessions.borrow().steady(time::now()), status.voters.into_iter().flatten().collect());
             let input = (member.quorum.image().position, ControllerRequest::Maintain { steady, voters });
             // What is not done now is due in the next round.

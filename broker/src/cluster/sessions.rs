@@ -24,19 +24,29 @@ struct Session {
     heard_at: Instant,
     /// Whether its disk is full, from a heartbeat since the last [`Sessions::take_reports`].
     full: Option<bool>,
+    /// Its heartbeats come from a release that has all features of this one.
+    upgraded: bool,
 }
 
 impl Sessions {
     /// Notes a heartbeat, which says whether the node's disk is full. One with an old broker epoch has no effect.
     pub(super) fn beat(&mut self, run: Run, full: bool, now: Instant) {
         if let Some(session) = self.live.get_mut(&run) {
-            *session = Session { since: if full { now } else { session.since }, heard_at: now, full: Some(full) };
+            *session = Session { since: if full { now } else { session.since }, heard_at: now, full: Some(full), ..*session };
         }
     }
 
     /// The nodes that have sent a heartbeat since the last call, each with whether its disk is full.
     pub(super) fn take_reports(&mut self) -> Vec<(Run, bool)> {
         self.live.iter_mut().filter_map(|(run, session)| Some((*run, session.full.take()?))).collect()
+    }
+
+    pub(super) fn note_upgraded(&mut self, run: Run) {
+        self.live.entry(run).and_modify(|session| session.upgraded = true);
+    }
+
+    pub(super) fn upgraded(&self) -> Vec<Run> {
+        self.live.iter().filter(|(_, session)| session.upgraded).map(|(run, _)| *run).collect()
     }
 
     /// Gives a node a whole session again.
@@ -50,7 +60,8 @@ impl Sessions {
     /// whole session. So do all if this call is late, because their heartbeats may then be unread.
     pub(super) fn review(&mut self, live: impl Iterator<Item = Run>, now: Instant, timeout: Duration) -> Vec<Run> {
         let late = self.reviewed_at.replace(now).is_some_and(|before| now - before > (timeout / 2).max(Duration::from_millis(500)));
-        let known = |run: Run| (run, self.live.get(&run).copied().unwrap_or(Session { since: now, heard_at: now, full: None }));
+        let known =
+            |run: Run| (run, self.live.get(&run).copied().unwrap_or(Session { since: now, heard_at: now, full: None, upgraded: false }));
         self.live = live.map(known).collect();
         if late {
             self.live.values_mut().for_each(|session| session.heard_at = now);

@@ -1,0 +1,17 @@
+//! The features that hold back new records and messages until every node can read them. `controller/src/features.rs` sets their levels.
+
+use crate::MetadataImage;
+
+/// Level 1: every node speaks version 3 of the protocol between nodes, and reads the records that came with it.
+pub const CORELINE: &str = "coreline.version";
+/// Level 1: share groups (KIP-932). Level 2: their dead-letter topics (KIP-1191).
+pub const SHARE: &str = "share.version";
+/// Level 1: streams groups (KIP-1071).
+pub const STREAMS: &str = "streams.version";
+
+impl MetadataImage {
+    /// True if one of these features is finalized at `level` or above. None counts while older nodes are admitted.
+    pub fn has_level(&self, name: &str, level: i16) -> bool {
+        self.feature(CORELINE) >= Some(1) && self.feature(name) >= Some(level)
+    }
+}
