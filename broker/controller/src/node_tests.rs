@@ -377,6 +377,28 @@ fn placement_spreads_over_racks_nodes_and_successors() {
 }
 
 #[test]
+fn a_layout_holds_for_a_run_and_is_round_robin_while_older_nodes_may_follow() {
+    use coreline_metadata::placement::{LAYOUT_KEY, Layout};
+    use coreline_metadata::record::MetadataRecord::FeatureLevel;
+    let mut world = World::cluster(0);
+    let start = |world: &mut World, id, shards| {
+        let mut node = world.registration(id);
+        node.facts.shards = shards;
+        world.start(node.clone()).expect("registered");
+        (world.image.layout(BrokerId::new(id)).expect("a node"), node)
+    };
+    assert_eq!(start(&mut world, 1, 64).0, Layout::alone(64));
+    let (adapted, mut run) = start(&mut world, 2, 17);
+    assert_ne!(adapted, Layout::round_robin(17));
+    assert!(world.set(ConfigResource::broker(BrokerId::new(2)), LAYOUT_KEY, None).is_err());
+    world.apply(&[FeatureLevel { name: coreline_metadata::feature::CORELINE.to_owned(), level: 0 }]);
+    assert_eq!(start(&mut world, 1, 64).0, Layout::round_robin(64));
+    run.damaged.push(crate::api::NodeRegistration::COPY);
+    world.start(run).expect("registered again");
+    assert_eq!(world.image.layout(BrokerId::new(2)), Some(adapted));
+}
+
+#[test]
 fn small_topics_go_where_the_shards_have_least() {
     let mut world = World::cluster(0);
     for (id, shards) in [(1, 2), (2, 2), (3, 8)] {
@@ -389,8 +411,7 @@ fn small_topics_go_where_the_shards_have_least() {
     }
     let mut counts = BTreeMap::new();
     for (tp, partition) in world.image.partitions() {
-        let shards = if partition.leader.get() == 3 { 8 } else { 2 };
-        *counts.entry((partition.leader, coreline_metadata::placement::owner_shard(tp, shards))).or_insert(0) += 1;
+        *counts.entry((partition.leader, world.image.layout(partition.leader).expect("a node").owner(tp))).or_insert(0) += 1;
     }
     assert!(counts.len() == 12 && counts.values().all(|count| (15..=25).contains(count)), "{counts:?}");
 }

@@ -16,7 +16,9 @@ use std::collections::BTreeSet;
 
 use coreline_metadata::config::promise::CLUSTER_WIDE_KEYS;
 use coreline_metadata::disks::DAMAGED_KEY;
+use coreline_metadata::feature::CORELINE;
 use coreline_metadata::partition::{copy_mark, directory_mark};
+use coreline_metadata::placement::{LAYOUT_KEY, Layout};
 use coreline_metadata::planted::planted;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
@@ -58,10 +60,24 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
         // The files may have been repaired. The new broker epoch voids what leaders know of the node.
         records.extend(disks::set(&image, id, DAMAGED_KEY, None));
     }
+    if previous.is_none_or(|previous| previous.incarnation != node.incarnation) {
+        records.extend(disks::set(image, id, LAYOUT_KEY, choose_layout(image, &records, id, node).setting(node.incarnation)));
+    }
     let epoch = (highest_epoch(image) + 1).max(image.position.index as i64 + 1);
     let (endpoints, rack, facts) = (node.endpoints.clone(), node.rack.clone(), Box::new(node.facts.clone()));
     records.push(MetadataRecord::RegisterNode { id, incarnation: node.incarnation, epoch, endpoints, rack, facts });
     Decision { records, answer: Ok((id, epoch)) }
+}
+
+/// The layout of a new run. `records` come before its registration, and may found the cluster.
+fn choose_layout(image: &MetadataImage, records: &[MetadataRecord], id: BrokerId, node: &NodeRegistration) -> Layout {
+    let finalizes = |record: &MetadataRecord| matches!(record, MetadataRecord::FeatureLevel { name, level: 1.. } if name == CORELINE);
+    let shards = node.facts.shards.max(1);
+    if !image.has_level(CORELINE, 1) && !records.iter().any(finalizes) {
+        return Layout::round_robin(shards);
+    }
+    let others: Vec<Layout> = image.brokers().filter(|other| other.id != id).filter_map(|other| image.layout(other.id)).collect();
+    Layout::beside(shards, &others)
 }
 
 /// The highest broker epoch of all nodes. Every later registration gets a higher one.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
 use coreline_metadata::MetadataImage;
-use coreline_metadata::placement::owner_shard;
+use coreline_metadata::placement::Layout;
 
 /// The nodes that take new replicas, by id, with their load.
 pub(super) struct Spread {
@@ -23,6 +23,7 @@ struct Load {
     rack: Option<Arc<str>>,
     active: bool,
     full: bool,
+    layout: Layout,
     /// Replicas of the current topic, and of all topics.
     replicas: [usize; 2],
     /// Partitions that prefer it as leader, of the current topic and of all topics.
@@ -33,7 +34,7 @@ struct Load {
 
 impl Load {
     fn shard(&self, tp: TopicPartition) -> usize {
-        owner_shard(tp, self.shards.len() as u16).index()
+        self.layout.owner(tp).index()
     }
 
     fn add(&mut self, tp: TopicPartition, leads: bool, levels: std::ops::Range<usize>) {
@@ -58,6 +59,7 @@ impl Spread {
             rack: broker.rack.clone(),
             active: broker.is_active(),
             full: image.is_full(broker.id),
+            layout: image.layout(broker.id).unwrap_or(Layout::round_robin(1)),
             replicas: [0; 2],
             leaders: [0; 2],
             shards: vec![(0, 0); broker.node.as_ref().map_or(1, |node| node.shards.max(1).into())],

@@ -35,7 +35,6 @@ use crate::partition::messages::{FetchPart, Fetched, PartitionReply, PartitionRe
 use crate::request::{Chunk, HandlerResult, RequestContext, Response};
 use crate::runtime::clock;
 use crate::runtime::mesh::MeshError;
-use crate::runtime::placement::owner_shard;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::security::gate::Gate;
 use crate::shard::{Shard, ask, route};
@@ -159,7 +158,7 @@ fn locate_time(shard: &Shard, ctx: &RequestContext, rows: &[Row]) {
     let read = rows.iter().filter_map(|row| Some((row.target.ok()?, &row.fetched)));
     let Some((partition, _)) = read.clone().max_by_key(|(_, fetched)| (fetched.disk_us, fetched.bytes)) else { return };
     ctx.stamp(|stamps| {
-        stamps.locate(partition, owner_shard(partition, shard.count).0, None);
+        stamps.locate(partition, shard.layout.owner(partition).0, None);
         stamps.shift(Stage::Validate, Stage::DiskRead, read.map(|(_, fetched)| fetched.disk_us).sum());
     });
 }
@@ -291,7 +290,7 @@ async fn wait_at_end(
         let (partition, told) = (row.target.ok()?, shard.sessions.borrow().told(session_id, &row.key));
         Some((i, partition, (row.part(partition), told)))
     });
-    let shares = route::split(parts, shard.count);
+    let shares = route::split(parts, shard.layout);
     ctx.mark(Stage::Validate);
     let answers = {
         let first =
@@ -393,7 +392,7 @@ async fn read(shard: &Rc<Shard>, rows: &mut [Row], max_bytes: i32) -> Result<(),
         let partition = row.target.ok()?;
         Some((i, partition, row.part(partition)))
     });
-    let shares = route::split(parts, shard.count);
+    let shares = route::split(parts, shard.layout);
     Pace::new().steps(rows.len() / 2).await;
     let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchRead { parts, max_bytes }).await?;
     take_answers(rows, asked.answers().await?, max_bytes).await;
@@ -433,7 +432,7 @@ async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result
         let partition = row.target.ok()?;
         Some((i, partition, (row.part(partition), known.next())))
     });
-    let shares = route::split(parts, shard.count);
+    let shares = route::split(parts, shard.layout);
     Pace::new().steps(rows.len() / 2).await;
     let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchWait { parts, then_read }).await?;
     asked.at_least(1).await

@@ -122,7 +122,7 @@ async fn ask(
     outcomes: &mut [Option<OffsetFound>],
     pace: &mut Pace,
 ) -> Result<(), HandlerError> {
-    let shares = route::split(parts, shard.count);
+    let shares = route::split(parts, shard.layout);
     pace.steps(outcomes.len() / 2).await;
     for (places, reply) in ask::send(shard, shares, PartitionRequest::ListOffsets).await?.answers().await? {
         if let PartitionReply::Offsets(found) = reply {

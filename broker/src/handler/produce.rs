@@ -80,7 +80,7 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     let acks = acks.unwrap_or(Acks::All);
     let appender = Appender::Client { zstd_allowed: version >= ZSTD_VERSION_MIN };
     let all = parts.len();
-    let shares = route::split(parts, shard.count);
+    let shares = route::split(parts, shard.layout);
     pace.steps(all / 2).await;
     let stamps = ctx.stamps();
     let claim = |id: &str| Arc::new(Claim::Client { transactional_id: id.into(), adds: version >= ADDING_VERSION_MIN });

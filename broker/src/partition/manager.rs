@@ -26,7 +26,7 @@ use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, Partitio
 use crate::metrics::{Counter, ShardMetrics};
 use crate::purgatory::AppendQueue;
 use crate::runtime::ShardId;
-use crate::runtime::placement::owner_shard;
+use crate::runtime::placement::Layout;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 
 /// Determines the configuration of a topic's partitions.
@@ -70,7 +70,7 @@ impl TopicConfigs<'_> {
 /// All partitions that a shard owns.
 pub struct PartitionManager<D: Disk> {
     shard: ShardId,
-    shards: u16,
+    layout: Layout,
     pub(super) broker: BrokerId,
     store: Store<D>,
     pub(super) resolve: ResolveConfig,
@@ -105,7 +105,7 @@ impl<D: Disk> PartitionManager<D> {
     /// An empty manager over a shard's store.
     pub fn new(
         shard: ShardId,
-        shards: u16,
+        layout: Layout,
         broker: BrokerId,
         store: Store<D>,
         resolve: ResolveConfig,
@@ -113,7 +113,7 @@ impl<D: Disk> PartitionManager<D> {
     ) -> PartitionManager<D> {
         PartitionManager {
             shard,
-            shards,
+            layout,
             broker,
             store,
             resolve,
@@ -234,7 +234,7 @@ impl<D: Disk> PartitionManager<D> {
         // Roles come first, because clients wait for new leaders.
         for &id in &delta.partitions_changed {
             pace.step().await;
-            let Some(changed) = image.partition(id).filter(|_| owner_shard(id, self.shards) == self.shard) else { continue };
+            let Some(changed) = image.partition(id).filter(|_| self.layout.owner(id) == self.shard) else { continue };
             if let Ok(partition) = self.get(id) {
                 let config = if delta.configs_changed.is_empty() { partition.config() } else { configs.of(id.topic, &partition.topic) };
                 self.change(&partition, changed, config);
@@ -260,7 +260,7 @@ impl<D: Disk> PartitionManager<D> {
         let mut wanted = Vec::new();
         for &id in delta.partitions_created.union(&delta.partitions_changed) {
             pace.step().await;
-            if owner_shard(id, self.shards) == self.shard
+            if self.layout.owner(id) == self.shard
                 && let Some(topic) = image.topic(id.topic)
                 && topic.partition(id.partition).is_some_and(|partition| partition.replicas.contains(&self.broker))
                 && !self.partitions.borrow().contains_key(&id)
@@ -316,7 +316,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     pub(super) async fn open(&self, id: TopicPartition, topic: &Arc<TopicImage>, config: Rc<PartitionConfig>) -> Result<(), StorageError> {
-        assert_eq!(owner_shard(id, self.shards), self.shard, "partition {id} is opened on a shard that does not own it");
+        assert_eq!(self.layout.owner(id), self.shard, "partition {id} is opened on a shard that does not own it");
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
         let log = match self.store.open_log_unloaded(id, config.log.clone()).await {
             Ok(log) => log,

@@ -46,7 +46,6 @@ use crate::partition::manager::Replicator;
 use crate::partition::{Partition, PartitionManager};
 use crate::peer::{Peers, Purpose};
 use crate::purgatory::Watermark;
-use crate::runtime::placement::owner_shard;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, clock};
 use crate::shard::Shard;
@@ -172,9 +171,9 @@ impl<D: Disk> Replicas<D> {
     }
 
     fn leader_shard(&self, partition: &Partition<D>, node: BrokerId) -> Option<LeaderShard> {
-        let shards = self.partitions.image().broker(node)?.node.as_ref()?.shards;
+        let layout = self.partitions.image().layout(node)?;
         let catches_up = !partition.isr().contains(&self.shard.node_id());
-        Some(LeaderShard { node, shard: owner_shard(partition.id, shards.max(1)), catches_up })
+        Some(LeaderShard { node, shard: layout.owner(partition.id), catches_up })
     }
 
     fn fetcher(&self, leader: LeaderShard) -> Rc<RefCell<FetcherState>> {

@@ -45,6 +45,7 @@ use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
 use crate::random;
 use crate::request::RequestContext;
+use crate::runtime::placement::Layout;
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, task_queue};
 use crate::security::authorizer::{Authorizer, Policy};
@@ -70,6 +71,8 @@ pub struct Shard {
     pub id: ShardId,
     /// Number of shards.
     pub count: u16,
+    /// Which of them owns a partition.
+    pub layout: Layout,
     /// This shard's end of the mesh.
     pub mesh: Mesh,
     /// Activity of this shard, for the watchdog.

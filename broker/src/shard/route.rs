@@ -5,7 +5,7 @@
 use coreline_wire::TopicPartition;
 
 use crate::runtime::ShardId;
-use crate::runtime::placement::owner_shard;
+use crate::runtime::placement::Layout;
 use crate::spare::List;
 
 /// The parts of one request that go to one shard, each with its place in the request.
@@ -21,10 +21,10 @@ pub struct Share<T: 'static> {
 
 /// Splits `parts` by owner shard. The shares have the order in which their shards first appear. Usually a request concerns only one shard
 /// and results in one share.
-pub fn split<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, shards: u16) -> List<Share<T>> {
+pub fn split<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, layout: Layout) -> List<Share<T>> {
     let mut shares: List<Share<T>> = List::default();
     for (place, partition, part) in parts {
-        let shard = owner_shard(partition, shards);
+        let shard = layout.owner(partition);
         let share = match shares.iter_mut().find(|s| s.shard == shard) {
             Some(share) => share,
             None => {
@@ -58,7 +58,7 @@ mod tests {
     fn what_is_split_comes_back_in_request_order() {
         for shards in 1..5 {
             let parts = (0..20).map(|p| (p as usize, TopicPartition { topic: TopicId([3; 16]), partition: p }, p));
-            let shares = split(parts, shards);
+            let shares = split(parts, Layout::alone(shards));
             assert_eq!(shares.len(), usize::from(shards));
             let mut out = vec![None; 20];
             for share in shares.into_iter().collect::<Vec<_>>().into_iter().rev() {

@@ -26,7 +26,6 @@ use crate::partition::messages::{
 };
 use crate::planted::planted;
 use crate::request::Chunk;
-use crate::runtime::placement::owner_shard;
 use crate::runtime::{blocking, clock};
 use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::spare::List;
@@ -67,7 +66,7 @@ impl TopicLog {
 
     async fn ask(&self, id: TopicPartition, request: PartitionRequest) -> Result<PartitionReply, ErrorCode> {
         let shard = self.shard()?;
-        let owner = owner_shard(id, shard.count);
+        let owner = shard.layout.owner(id);
         match shard.mesh.call(owner, ShardRequest::Partition(request)).await {
             Ok(ShardReply::Partition(reply)) => Ok(reply),
             Ok(_) => Err(ErrorCode::UnknownServerError),

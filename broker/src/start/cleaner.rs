@@ -15,7 +15,6 @@ use coreline_wire::TopicPartition;
 use crate::config::effective;
 use crate::partition::PartitionManager;
 use crate::runtime::clock;
-use crate::runtime::placement::owner_shard;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::shard::Shard;
 use crate::time;
@@ -24,7 +23,7 @@ use crate::time;
 /// after `Store::stop_cleaning`.
 pub fn start<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>, removed: &[TopicPartition]) -> [Task<()>; 3] {
     let store = partitions.store();
-    let mine = removed.iter().copied().filter(|id| owner_shard(*id, shard.count) == shard.id).collect();
+    let mine = removed.iter().copied().filter(|id| shard.layout.owner(*id) == shard.id).collect();
     let (retaining, compacting, scrubbing) = (Rc::clone(shard), Rc::clone(shard), Rc::clone(shard));
     [
         task_queue::spawn(Queue::Background, "retention", retain(retaining, store.clone(), mine)),

@@ -27,7 +27,7 @@ use crate::quorum::QuorumHandle;
 use crate::quota::{QuotaRegistry, ShardQuotas};
 use crate::random;
 use crate::replication::Replication;
-use crate::runtime::placement::owner_shard;
+use crate::runtime::placement::Layout;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, simulation};
@@ -154,10 +154,15 @@ impl<D: Disk> Core<D> {
             None => ControllerClient::new(Rc::new(MeshController(mesh.clone()))),
         };
         let groups = metadata.as_ref().map(|_| group::driver(&config, Rc::clone(&known)));
-        let partitions = Rc::new(PartitionManager::new(id, mesh.count(), config.broker_id(), store, resolve, Rc::clone(&metrics)));
+        let layout = peers.as_ref().and_then(|_| opened.image.layout(config.broker_id())).unwrap_or(Layout::alone(mesh.count()));
+        if layout.shards() != mesh.count() {
+            return Err(failed("start", &"another process has registered as this node meanwhile"));
+        }
+        let partitions = Rc::new(PartitionManager::new(id, layout, config.broker_id(), store, resolve, Rc::clone(&metrics)));
         let shard = Rc::new(Shard {
             id,
             count: mesh.count(),
+            layout,
             groups: match &groups {
                 Some(groups) if peers.is_some() => GroupClient::new(Rc::new(CheckedGroups(groups.clone(), Rc::clone(&known)))),
                 Some(groups) => GroupClient::local(groups),
@@ -194,7 +199,7 @@ impl<D: Disk> Core<D> {
         let storing = run_store(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.
-            for &gone in opened.removed.iter().filter(|gone| owner_shard(**gone, shard.count) == id) {
+            for &gone in opened.removed.iter().filter(|gone| shard.layout.owner(**gone) == id) {
                 partitions.store().give_up_log(gone).await.map_err(|error| failed("cannot remove a partition", &error))?;
             }
         }

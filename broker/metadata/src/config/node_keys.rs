@@ -3,6 +3,7 @@
 use super::key::{Key, Kind, Spec};
 use crate::disks::{DAMAGED_KEY, FULL_KEY};
 use crate::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
+use crate::placement::LAYOUT_KEY;
 
 /// The declarations. The controller reads the values through `metadata/src/node.rs`.
 pub static NODE_KEYS: &[Key] = &[
@@ -17,6 +18,13 @@ pub static NODE_KEYS: &[Key] = &[
         kind: Kind::String,
         optional: false,
         doc: "The replicas that the node cannot read completely, until it has begun to copy them again. Only the cluster sets it.",
+        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
+    },
+    Key {
+        name: LAYOUT_KEY,
+        kind: Kind::String,
+        optional: false,
+        doc: "How a large or unequal node spreads partitions over its shards. Only the cluster sets it.",
         spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
     },
     Key {

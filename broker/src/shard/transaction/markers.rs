@@ -22,7 +22,6 @@ use crate::metrics::Timing;
 use crate::partition::claim::{Claim, Marker};
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart};
 use crate::runtime::clock;
-use crate::runtime::placement::owner_shard;
 use crate::shard::{Shard, ShardReply, ShardRequest};
 use crate::spare::List;
 use crate::stage::StageStamps;
@@ -139,7 +138,7 @@ pub async fn write(shard: &Rc<Shard>, marker: Marker, id: TopicPartition, leader
                 stamps: StageStamps::start(monotonic_us()),
                 parts: List::of(ProducePart { partition: id, records: marker.batch(time::now_ms()) }),
             };
-            match shard.mesh.call(owner_shard(id, shard.count), ShardRequest::Partition(request)).await {
+            match shard.mesh.call(shard.layout.owner(id), ShardRequest::Partition(request)).await {
                 Ok(ShardReply::Partition(PartitionReply::Produced(answers, _))) => {
                     answers.first().map_or(ErrorCode::UnknownServerError, |produced| produced.error)
                 }
