@@ -30,8 +30,6 @@ pub const HELD_UP_BYTES_MAX: usize = 1 << 20;
 pub const HELD_UP_SECONDS: u64 = 30;
 /// Most bytes of completed responses that wait for the socket of a connection; above it, no further request is started.
 pub const PENDING_RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Most bytes of requests in flight per shard; above it, no connection of the shard is read.
-pub const SHARD_REQUEST_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Requests that a connection starts before it yields to others.
 pub const REQUESTS_PER_TURN: usize = 32;
 /// Time after which a connection or a lane of the mesh yields before its next request or step.
@@ -119,6 +117,8 @@ pub const SPARE_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 
 /// Messages in one lane of the mesh (one ordered pair of shards), a power of two. When it is full, the sender queues within its credits.
 pub const MESH_LANE_MESSAGES: usize = 256;
+/// Messages in all lanes to one shard: with many shards each lane is shorter, because their number grows with the square.
+pub const MESH_SHARD_MESSAGES: usize = 2048;
 /// Most open ordinary requests from one shard to another, and the same number of appends; further callers wait.
 pub const MESH_CREDITS: usize = 1024;
 /// Most open long polls from one shard to another; further callers wait.

@@ -135,6 +135,15 @@ pub fn give_back_memory() {
     unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
+/// Keeps the allocator from asking for huge pages for what it maps from now on. Many threads each touch a little of much address space.
+pub(crate) fn keep_heap_in_small_pages() {
+    /// `mi_option_allow_thp`, which the bindings do not name.
+    const ALLOW_HUGE_PAGES: libmimalloc_sys::mi_option_t = 43;
+    const _: () = assert!(libmimalloc_sys::_mi_option_last == 47, "mimalloc's options have changed: look this one up again");
+    // SAFETY: stores one integer, which the allocator reads only when it maps memory; no shard runs yet.
+    unsafe { libmimalloc_sys::mi_option_set_enabled(ALLOW_HUGE_PAGES, false) };
+}
+
 /// Asks the kernel not to use huge pages for these addresses. A failure only costs memory.
 pub(crate) fn advise_small_pages(addresses: std::ops::Range<usize>) {
     // SAFETY: this advice changes no content and no mapping, and the kernel checks the addresses.

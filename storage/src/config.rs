@@ -219,6 +219,8 @@ pub struct StoreConfig {
     pub uncached_budget_bytes: usize,
     /// Memory beyond the tail budget in which a busy store keeps flushed records, bytes; `None` = as the host has some to spare. Default 0.
     pub tail_spare_bytes: Option<usize>,
+    /// A client's batch up to this size raises the bounds of tail and journal if it could never pass them, bytes. Default 0.
+    pub widening_bytes_max: usize,
 }
 
 impl Default for StoreConfig {
@@ -244,6 +246,7 @@ impl Default for StoreConfig {
             copied_read_bytes_max: 1 << 20,
             uncached_budget_bytes: 32 << 20,
             tail_spare_bytes: Some(0),
+            widening_bytes_max: 0,
         }
     }
 }

@@ -23,6 +23,7 @@ pub mod prove;
 pub mod snapshot;
 pub mod startup;
 pub mod sysfs;
+pub mod topology;
 pub mod transaction;
 pub mod tree;
 pub mod value;

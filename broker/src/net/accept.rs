@@ -19,6 +19,7 @@ use socket2::{Domain, SockRef, Socket, Type};
 use super::connection::{self, Connection};
 use super::handshake::{self, HandshakeError, Other};
 use super::quota::{AcceptRate, ConnectionLimits, ConnectionPlace, ConnectionQuota};
+pub use super::request_memory::{HeldMemory, RequestMemory};
 use super::strangers::{NoPlace, Stranger};
 use super::transport::Transport;
 use crate::config::{Config, Protocol, Settings};
@@ -63,7 +64,7 @@ impl Net {
             request_bytes_max: usize::try_from(config.socket_request_max_bytes).unwrap_or(0),
             idle_ms: config.idle_ms(),
             connections: RefCell::default(),
-            memory: RequestMemory::default(),
+            memory: RequestMemory::new(usize::try_from(config.request_memory_bytes).unwrap_or(usize::MAX)),
             metrics,
             certificates: OnceCell::new(),
             lifecycle: OnceCell::new(),
@@ -158,60 +159,6 @@ impl Connections for Net {
 
 /// Connections that the sweep checks before it yields to other tasks.
 const SWEPT_PER_TURN: usize = 512;
-
-/// Memory of the requests that a shard has in flight. Above the bound no connection is read, until requests in flight have ended.
-#[derive(Default)]
-pub struct RequestMemory {
-    used: Rc<Cell<usize>>,
-    waiting: Rc<RefCell<Vec<std::task::Waker>>>,
-}
-
-impl RequestMemory {
-    /// Bytes in use.
-    pub fn used(&self) -> usize {
-        self.used.get()
-    }
-
-    /// Counts a request's bytes until the guard is dropped.
-    pub fn hold(&self, bytes: usize) -> HeldMemory {
-        self.used.set(self.used.get() + bytes);
-        HeldMemory { used: Rc::clone(&self.used), waiting: Rc::clone(&self.waiting), bytes }
-    }
-
-    /// Whether the shard is below its bound.
-    pub fn has_room(&self) -> bool {
-        self.used.get() <= limits::SHARD_REQUEST_BYTES_MAX
-    }
-
-    /// Waits until the shard is below its bound.
-    pub async fn wait_for_room(&self) {
-        std::future::poll_fn(|cx| {
-            if self.has_room() {
-                return std::task::Poll::Ready(());
-            }
-            self.waiting.borrow_mut().push(cx.waker().clone());
-            std::task::Poll::Pending
-        })
-        .await;
-    }
-}
-
-/// See [`RequestMemory::hold`].
-pub struct HeldMemory {
-    used: Rc<Cell<usize>>,
-    waiting: Rc<RefCell<Vec<std::task::Waker>>>,
-    bytes: usize,
-}
-
-impl Drop for HeldMemory {
-    fn drop(&mut self) {
-        self.used.set(self.used.get() - self.bytes);
-        if self.used.get() <= limits::SHARD_REQUEST_BYTES_MAX && !self.waiting.borrow().is_empty() {
-            let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
-            waiting.into_iter().for_each(std::task::Waker::wake);
-        }
-    }
-}
 
 /// Binds one socket per shard to the same address, without listening yet. Port 0 selects a free port, the same for all shards.
 pub fn bind(address: SocketAddr, shards: u16, setting: &str) -> Result<(Vec<Socket>, SocketAddr), Fatal> {

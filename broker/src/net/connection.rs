@@ -297,6 +297,7 @@ impl Reader {
     async fn run(&mut self) -> Closing {
         let mut buffer = ReceiveBuffer::new(self.net.request_bytes_max);
         let mut started = 0;
+        let mut arriving = self.net.memory.arriving();
         loop {
             loop {
                 buffer.is_of_stranger = !self.connection.stranger.is_known();
@@ -312,6 +313,7 @@ impl Reader {
                 if self.connection.is_closing() || self.connection.draining.get() {
                     return self.drained().await;
                 }
+                arriving.end();
                 let outcome = match self.sasl_turn(&frame) {
                     None => self.start(kind, frame).await,
                     // Boxed, so that connections without SASL do not carry its size.
@@ -326,11 +328,11 @@ impl Reader {
                     task_queue::reactor_turn().await;
                 }
             }
-            if !self.net.memory.has_room() {
+            if !arriving.may_read(&mut buffer) {
                 // Let some requests of this shard end first. The client is not responsible for this wait.
                 self.connection.progress.frame_at.set(None);
                 let closing = self.connection.room.wait_until(|| self.connection.is_closing());
-                futures_lite::future::or(self.net.memory.wait_for_room(), closing).await;
+                futures_lite::future::or(Box::pin(arriving.wait(&buffer)), closing).await;
             }
             self.muted().await;
             self.expect_progress(&buffer);

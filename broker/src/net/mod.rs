@@ -11,6 +11,7 @@ pub mod pipeline;
 pub mod quota;
 pub mod read_ahead;
 pub mod receive_buffer;
+mod request_memory;
 pub mod send;
 pub mod sendfile;
 pub mod strangers;

@@ -131,6 +131,19 @@ impl ReceiveBuffer {
         self.bytes = larger;
     }
 
+    /// The memory that it holds while a frame arrives that is too big for the smallest buffer; otherwise 0.
+    pub fn big_frame_capacity(&self) -> usize {
+        if matches!(self.frame_bytes(), Ok(Some(size)) if size > RECEIVE_BUFFER_BYTES) { self.bytes.capacity() } else { 0 }
+    }
+
+    /// When memory is short: gives up the space that was reserved ahead, and reserves none for the next frame.
+    pub fn tighten(&mut self) {
+        self.recent_frame_bytes = 0;
+        if self.bytes.capacity() > (2 * self.bytes.len()).max(RECEIVE_BUFFER_BYTES) {
+            self.bytes = BytesMut::from(&self.bytes[..]);
+        }
+    }
+
     /// Frees memory while the connection is quiet. Space for frames of up to [`RECEIVE_TRUST_BYTES`] is still reserved at once later, but
     /// only when bytes arrive.
     pub fn shrink(&mut self) {

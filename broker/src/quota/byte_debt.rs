@@ -14,6 +14,8 @@ pub struct CatchUpDebts {
     pub received: ByteDebt,
     /// What the pace of catching up follows.
     pub producers: ProducerWaits,
+    /// The connections that share that pace.
+    pub paced: AtomicU64,
 }
 
 /// The produce requests of all shards of a node. Each shard adds its own a few times a second.

@@ -6,6 +6,8 @@
 
 /// Bytes per second of a connection: at the beginning, at least, and at most. New records of the same partitions come on top.
 const RATE: (f64, f64, f64) = (8e6, 2e6, 1e9);
+/// A node has the rate of so many connections, however many shards it has. If more catch up, they share it.
+pub(super) const NODE_CONNECTIONS: u64 = 2;
 /// Without slow requests the rate doubles in this time.
 const DOUBLES_IN_US: f64 = 3e6;
 /// The part of the requests that may be slow.

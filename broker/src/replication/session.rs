@@ -90,9 +90,11 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
     let changes = Rc::clone(state.borrow().changes());
     let allowed_us = || if state.borrow().has_throttled() { leader.throttles.sending_allowed_us(monotonic_us()) } else { 0 };
     let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
+    let mut paced = None;
     loop {
         until_due(&changes, || state.borrow().answer_due_us(allowed_us())).await;
         let now_us = monotonic_us();
+        paced = state.borrow().is_catching_up().then(|| paced.take().unwrap_or_else(|| leader.throttles.share_pace()));
         state.borrow_mut().set_pace(|| leader.throttles.pace(now_us), now_us);
         // Asked also without a waiting replica, because this answer may find one.
         state.borrow_mut().begin_answer(leader.throttles.sending_allowed_us(now_us), now_us);

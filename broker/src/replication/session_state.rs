@@ -199,9 +199,14 @@ impl SessionState {
         !self.throttled.is_empty()
     }
 
+    /// True if a replica waits for old records.
+    pub(super) fn is_catching_up(&self) -> bool {
+        !self.behind.is_empty() || !self.throttled.is_empty()
+    }
+
     /// Limits catching up to `rate` bytes per second, if any replica waits for that.
     pub(super) fn set_pace(&mut self, rate: impl FnOnce() -> Option<u64>, now_us: u64) {
-        if !self.behind.is_empty() || !self.throttled.is_empty() {
+        if self.is_catching_up() {
             self.allowance.set_rate(rate(), now_us);
         }
     }

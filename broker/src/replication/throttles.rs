@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::pace::{IDLE_US, Rate, Requests, Waits};
+use super::pace::{IDLE_US, NODE_CONNECTIONS, Rate, Requests, Waits};
 use crate::config::Settings;
 use crate::quota::byte_debt::{ByteDebt, CatchUpDebts};
 
@@ -63,7 +63,13 @@ impl Throttles {
         if !pace.is_stuck(now_us) && shared.disturbed_until_us.load(Relaxed) < now_us + IDLE_US / 2 {
             shared.disturbed_until_us.store(now_us + IDLE_US, Relaxed);
         }
-        Some(rate)
+        Some(rate * NODE_CONNECTIONS / self.debts.paced.load(Relaxed).max(NODE_CONNECTIONS))
+    }
+
+    /// Counts a connection among those that share the node's pace, until the result is dropped.
+    pub(super) fn share_pace(&self) -> Paced<'_> {
+        self.debts.paced.fetch_add(1, Relaxed);
+        Paced(&self.debts)
     }
 
     pub(super) fn set_rates(&self, settings: &Settings) {
@@ -95,6 +101,32 @@ impl Throttles {
     }
 }
 
+/// See [`Throttles::share_pace`].
+pub(super) struct Paced<'a>(&'a CatchUpDebts);
+
+impl Drop for Paced<'_> {
+    fn drop(&mut self) {
+        self.0.paced.fetch_sub(1, Relaxed);
+    }
+}
+
 fn pause_us(debt: &ByteDebt, bytes: u32, rate: Option<i64>, now_us: u64) -> u64 {
     rate.map_or(0, |rate| debt.add(bytes, rate.unsigned_abs(), now_us).min(PAUSE_MAX_US))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pace_of_a_node_does_not_grow_with_its_shards() {
+        let node = Arc::<CatchUpDebts>::default();
+        let of_all = |count| {
+            let shards: Vec<_> = (0..count).map(|_| Throttles::new(Arc::clone(&node))).collect();
+            let _copying: Vec<_> = shards.iter().map(Throttles::share_pace).collect();
+            shards[0].produced(100, 1);
+            shards.iter().filter_map(|shard| shard.pace(2)).sum::<u64>()
+        };
+        assert_eq!([64, 2, 1].map(of_all), [16_000_000, 16_000_000, 8_000_000]);
+    }
 }

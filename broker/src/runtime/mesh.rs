@@ -84,9 +84,10 @@ pub fn ends<Q: MeshRequest, R: Send + 'static>(pulses: &[Arc<Pulse>]) -> Vec<Mes
     let count = pulses.len();
     let mut ends: Vec<MeshEnd<Q, R>> =
         pulses.iter().enumerate().map(|(i, pulse)| MeshEnd::new(ShardId(i as u16), Arc::clone(pulse), count)).collect();
+    let messages = (limits::MESH_SHARD_MESSAGES / count.next_power_of_two()).clamp(16, limits::MESH_LANE_MESSAGES);
     for from in 0..count {
         for to in (0..count).filter(|to| *to != from) {
-            let (sender, receiver) = link::new(limits::MESH_LANE_MESSAGES);
+            let (sender, receiver) = link::new(messages);
             let lane = pulses[to].inbound_lane();
             ends[from].senders[to] = Some((sender, Arc::clone(&lane)));
             ends[to].receivers[from] = Some((receiver, lane));

@@ -1,6 +1,6 @@
 //! Buffers for requests and responses. A thread keeps an empty handle on each, and uses the memory again when all slices of it are dropped.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
@@ -16,6 +16,13 @@ const TRIES_MAX: usize = 32;
 thread_local! {
     /// By size; the last one was used last.
     static HANDLES: RefCell<[VecDeque<BytesMut>; SIZES]> = const { RefCell::new([const { VecDeque::new() }; SIZES]) };
+    /// Of one size.
+    static KEPT_BYTES_MAX: Cell<usize> = const { Cell::new(SPARE_BUFFER_BYTES) };
+}
+
+/// Lets this thread keep buffers of about so many bytes in all. The eight largest sizes make up most of that.
+pub fn keep_buffers_within(bytes: usize) {
+    KEPT_BYTES_MAX.set(SPARE_BUFFER_BYTES.min(bytes / 8));
 }
 
 /// An empty buffer for at least `len` bytes.
@@ -34,7 +41,7 @@ pub fn buffer(len: usize) -> BytesMut {
         }
         let mut handle = BytesMut::with_capacity(size);
         let buffer = handle.split_off(0);
-        if handles.len() < SPARES_MAX.min(SPARE_BUFFER_BYTES / size) {
+        if handles.len() < SPARES_MAX.min(KEPT_BYTES_MAX.get() / size) {
             handles.push_back(handle);
         }
         buffer

@@ -11,7 +11,7 @@ use std::cell::RefCell;
 
 use hashbrown::HashMap;
 
-pub use buffer::buffer;
+pub use buffer::{buffer, keep_buffers_within};
 pub use future::BoxedFuture;
 pub use list::{HeapList, List};
 

@@ -258,6 +258,9 @@ struct Options {
     /// Number of shards, one core each [default: all CPUs the process may use].
     #[arg(long, value_name = "N")]
     shards: Option<String>,
+    /// CPUs to run on, by number, such as 0-7,16 [default: all; shards avoid those of other brokers].
+    #[arg(long, value_name = "LIST")]
+    cpus: Option<String>,
     /// Run as part of a cluster with these nodes; the same list on all of them.
     #[arg(long, value_name = "HOST[:PORT],...")]
     join: Option<String>,
@@ -294,6 +297,7 @@ impl Options {
             ("--console-listen", "console.listen", self.console_listen),
             ("--advertise", "advertised.listeners", self.advertise),
             ("--shards", "shards", self.shards),
+            ("--cpus", "cpus", self.cpus),
             ("--join", "cluster.join", self.join),
             ("--cluster-listen", "cluster.listen", self.cluster_listen),
             ("--node-id", "node.id", self.node_id),

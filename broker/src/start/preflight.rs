@@ -16,10 +16,8 @@ use coreline_tuning::process_settings::{self as hold, DmaLatency};
 use coreline_tuning::startup::{self, LOCKED_BYTES_MIN, LOCKED_BYTES_PER_SHARD, OPEN_FILES_MIN, OPEN_FILES_WANTED};
 use coreline_tuning::sysfs::Root;
 use nix::errno::Errno;
-use nix::sched::{CpuSet, sched_getaffinity};
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::unistd::Pid;
 
 use crate::error::Fatal;
 use crate::sys;
@@ -75,8 +73,9 @@ pub fn set_huge_pages(wanted: bool) {
     }
 }
 
-/// After `set_huge_pages(false)`: allows them again for memory that asks for them from now on, which the allocator's first GiB does not.
+/// After `set_huge_pages(false)`: allows them again for memory that asks for them from now on, which the allocator's does not.
 pub fn allow_huge_pages_for_records() {
+    sys::keep_heap_in_small_pages();
     let Ok(maps) = std::fs::read_to_string("/proc/self/maps") else { return };
     for (from, to) in maps.lines().filter_map(|line| line.split(' ').next()?.split_once('-')) {
         if let (Ok(from), Ok(to)) = (usize::from_str_radix(from, 16), usize::from_str_radix(to, 16)) {
@@ -170,21 +169,14 @@ fn check_host(shards: i32) -> Result<Plan, Fatal> {
             "{CPU_TOPOLOGY} does not exist, so the CPU layout is unknown: mount /sys (`mount -t sysfs sysfs /sys`)"
         )));
     }
-    let cpus = plan_cpus(&allowed_cpus()?, shards)?;
+    let cpus = plan_cpus(&super::cpus::allowed()?, shards)?;
     judge_io_uring(sys::probe_io_uring().map_err(|error| error.raw_os_error().unwrap_or(0)), io_uring_disabled())?;
     let io_memory = prepare_locked_memory(cpus.len() as u64)?;
     let descriptors = prepare_descriptors()?;
     Ok(Plan { cpus, io_memory, descriptors, reports_residency: false })
 }
 
-/// CPUs that this process may run on (`taskset`, cpusets and containers restrict them).
-fn allowed_cpus() -> Result<Vec<usize>, Fatal> {
-    let set = sched_getaffinity(Pid::from_raw(0))
-        .map_err(|error| Fatal::new(format!("cannot read the CPU affinity of this process: {error}")))?;
-    Ok((0..CpuSet::count()).filter(|cpu| set.is_set(*cpu).unwrap_or(false)).collect())
-}
-
-/// Which CPU each shard is pinned to.
+/// One CPU for each shard, by number. A start has the better order of `cpu_plan.rs`.
 fn plan_cpus(allowed: &[usize], shards: i32) -> Result<Vec<usize>, Fatal> {
     if allowed.is_empty() {
         return Err(Fatal::new("no CPU is available to this process: check taskset, cpusets or the container's CPU setting"));
@@ -209,8 +201,9 @@ const RAISE_LOCKED_MEMORY: &str = "raise the locked memory limit, which all proc
     LimitMEMLOCK=infinity in the unit file)";
 
 /// The error for an executor that does not start after all checks.
-pub(super) fn no_executor(shard: u16, cpu: usize, error: &io::Error) -> Fatal {
-    let sentence = format!("cannot start the executor of shard {shard} on CPU {cpu}: {error}");
+pub(super) fn no_executor(shard: u16, cpu: Option<usize>, error: &io::Error) -> Fatal {
+    let place = cpu.map(|cpu| format!(" on CPU {cpu}")).unwrap_or_default();
+    let sentence = format!("cannot start the executor of shard {shard}{place}: {error}");
     Fatal::new(if error.kind() == io::ErrorKind::OutOfMemory { format!("{sentence}: {RAISE_LOCKED_MEMORY}") } else { sentence })
 }
 
@@ -301,7 +294,7 @@ fn prepare_locked_memory(shards: u64) -> Result<usize, Fatal> {
 }
 
 /// Raises the limit of file descriptors as far as the host allows, and returns it.
-fn prepare_descriptors() -> Result<u64, Fatal> {
+pub(super) fn prepare_descriptors() -> Result<u64, Fatal> {
     let (soft, hard) =
         getrlimit(Resource::RLIMIT_NOFILE).map_err(|error| Fatal::new(format!("cannot read the open files limit: {error}")))?;
     let now = if soft < hard && setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok() { hard } else { soft };

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use coreline_reactor::Executor;
+use coreline_reactor::{Crew, Executor, run_on_cpus};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::HostDisk;
 use socket2::Socket;
@@ -53,6 +53,7 @@ use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::addresses::{resolve, resolve_port};
 use crate::start::admin;
 use crate::start::core::{Core, Place, Process};
+use crate::start::cpu_plan::Seat;
 use crate::start::metadata::no_randomness;
 use crate::start::preflight;
 use crate::start::{logging, memory_dir, private_files, shutdown};
@@ -70,9 +71,14 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     for port in config.open_ports() {
         tracing::warn!("{}", port.warning);
     }
+    let (budget, mut cpus) = super::resources::divide(&config)?;
+    budget.notes.iter().for_each(|note| tracing::info!("{note}"));
+    budget.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let (config, read_again) = (Arc::new(config.within(&budget)), || read_again().map(|fresh| fresh.within(&budget)));
+    let seats = cpus.take(budget.shards as usize);
     let certificates = Arc::new(Certificates::load(&config).map_err(Fatal::new)?);
     let guard = admin::Guard::new(&config, certificates.admin.clone()).map_err(Fatal::new)?;
-    let plan = preflight::check_beside(config.shards, &config.data_dir(), &preflight::named_files::in_data_dir(&config))?;
+    let plan = preflight::check_beside(budget.shards as i32, &config.data_dir(), &preflight::named_files::in_data_dir(&config))?;
     // Held until the process ends.
     let _idle_bound = preflight::hold_cpu_latency(config.runtime_cpu_latency_us);
     let _lock = DataDir::new(config.data_dir()).lock().map_err(|error| judge_storage(&error))?;
@@ -131,7 +137,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     for (i, ((mesh, listeners), pulse)) in ends.into_iter().zip(listeners).zip(&pulses).enumerate() {
         let setup = Setup {
             id: ShardId(i as u16),
-            cpu: plan.cpus[i],
+            seat: seats[i].0.clone(),
+            crew: seats[i].1.clone(),
             io_memory: plan.io_memory,
             segment_files: effective::segment_files_max(&config, plan.descriptors, u64::from(count)),
             sendfile: plan.reports_residency,
@@ -296,7 +303,8 @@ fn boot_id() -> [u8; 16] {
 /// The arguments of a shard's thread.
 struct Setup {
     id: ShardId,
-    cpu: usize,
+    seat: Seat,
+    crew: Option<Arc<Crew>>,
     io_memory: usize,
     /// Segment files it may keep open.
     segment_files: usize,
@@ -335,11 +343,14 @@ fn name_this_thread(name: &str) {
 fn thread_main(setup: Setup) {
     let (id, lifecycle, pulse) = (setup.id, Arc::clone(&setup.process.lifecycle), Arc::clone(&setup.pulse));
     let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        // The executor's pool threads inherit this name. Unlike the shard, they are not pinned.
+        // The executor's pool threads inherit this name, and the CPUs of the shard's NUMA node if the kernel allows them.
+        let _ = run_on_cpus(0, &setup.seat.near);
         name_this_thread(&format!("pool-{}", id.0));
-        let (config, cpu) = (Arc::clone(&setup.process.config), setup.cpu);
+        let (config, cpu) = (Arc::clone(&setup.process.config), setup.seat.cpu);
+        crate::spare::keep_buffers_within(config.request_memory_bytes.unsigned_abs() as usize);
         let executor = Executor {
-            cpu: Some(cpu),
+            cpu,
+            crew: setup.crew.clone(),
             io_memory: setup.io_memory,
             ring_entries: limits::RING_ENTRIES as u32,
             pool_threads: limits::BLOCKING_THREADS,

@@ -55,6 +55,8 @@ pub struct Cluster {
     pub rng: Rng,
     /// Further arguments of the nodes that start from now on.
     pub arguments: Vec<String>,
+    /// The shards of the first nodes. The others have one or two.
+    pub shards: Vec<usize>,
     /// Another program for the nodes that start from now on.
     pub program: Option<String>,
     /// If set, each node runs in a network namespace of its own and uses the default ports.
@@ -77,6 +79,7 @@ impl Cluster {
             sockets: Sockets::new(),
             seed,
             rng: Rng::new(seed),
+            shards: Vec::new(),
             program: None,
             arguments,
             namespaces,
@@ -141,7 +144,7 @@ impl Cluster {
             command.args(kafka::prepare(node, &self.data_dir(node), listen, join));
         } else {
             command.args(["serve", "--listen", listen, "--admin-listen", admin_listen, "--data-dir"]).arg(self.data_dir(node));
-            command.args(["--shards", &(1 + node % 2).min(cores).to_string()]);
+            command.args(["--shards", &self.shards.get(node).copied().unwrap_or((1 + node % 2).min(cores)).to_string()]);
             if !join.is_empty() {
                 command.args(["--join", &join.join(",")]);
                 command.args(["--cluster-listen", cluster_listen].iter().filter(|_| self.namespaces.is_none()));

@@ -28,6 +28,7 @@ mod stock;
 mod times;
 mod traffic;
 mod transactions;
+mod unequal;
 mod upgrade;
 
 /// The program under test.

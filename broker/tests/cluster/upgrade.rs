@@ -60,6 +60,8 @@ impl Upgrade {
         let mut cluster = Cluster::empty(CORELINE);
         cluster.program = Some(old.clone());
         cluster.arguments = ["--set", "transaction.state.log.num.partitions=3"].map(String::from).into();
+        // Unequal enough for other layouts than the older release knows.
+        cluster.shards = vec![1, 4, 5];
         cluster.found(3);
         cluster.coreline(&["topic", "create", LEDGER, "-p", "3"]);
         let traffic = Traffic::start(&mut cluster);

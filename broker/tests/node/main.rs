@@ -9,6 +9,7 @@ mod bundle;
 mod damage;
 mod differential;
 mod figures;
+mod host;
 mod listeners;
 mod many_connections;
 mod mesh;

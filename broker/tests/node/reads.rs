@@ -19,12 +19,12 @@ use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use crate::CORELINE;
 
 /// CreateTopics v2 of one topic.
-fn create(stream: &mut TcpStream, topic: &str, partitions: i32) {
+pub(crate) fn create(stream: &mut TcpStream, topic: &str, partitions: i32) {
     create_with(stream, topic, partitions, &[]);
 }
 
 /// The same with configurations.
-fn create_with(stream: &mut TcpStream, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
+pub(crate) fn create_with(stream: &mut TcpStream, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
     let mut body = 1i32.to_be_bytes().to_vec();
     body.extend(string(topic));
     body.extend(partitions.to_be_bytes());
@@ -42,7 +42,7 @@ fn create_with(stream: &mut TcpStream, topic: &str, partitions: i32, configs: &[
 }
 
 /// Produce v7 with acks=all of one batch to each of these partitions; all must take it.
-fn produce(stream: &mut TcpStream, topic: &str, partitions: impl ExactSizeIterator<Item = i32>, batch: &[u8]) {
+pub(crate) fn produce(stream: &mut TcpStream, topic: &str, partitions: impl ExactSizeIterator<Item = i32>, batch: &[u8]) {
     let count = partitions.len();
     let mut body = (-1i16).to_be_bytes().to_vec();
     body.extend((-1i16).to_be_bytes());
@@ -96,7 +96,7 @@ fn whole(records: &[u8]) -> Option<(i64, usize)> {
     next
 }
 
-fn batch(fill: u8, len: usize) -> Vec<u8> {
+pub(crate) fn batch(fill: u8, len: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
     builder.push(1_700_000_000_000, None, Some(&vec![fill; len]), &[]);
     builder.build().unwrap().to_vec()

@@ -20,6 +20,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let users = [
         "broker/metadata/src/config/mod.rs",
         "broker/metadata/src/config/authorization.rs",
+        "broker/metadata/src/config/budget.rs",
         "broker/metadata/src/config/console.rs",
         "broker/metadata/src/config/effective.rs",
         "broker/metadata/src/config/exposure.rs",

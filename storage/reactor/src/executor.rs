@@ -3,13 +3,16 @@
 use std::future::poll_fn;
 use std::io;
 use std::panic::resume_unwind;
+use std::path::Path;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 
+use crate::crew::Crew;
 use crate::pages;
 use crate::pool::Pool;
 use crate::reactor::Reactor;
@@ -28,6 +31,8 @@ pub struct Executor {
     pub ring_entries: u32,
     /// Threads for [`crate::spawn_blocking`]. They have the name and the CPUs that the calling thread had before.
     pub pool_threads: usize,
+    /// With a crew the pool is shared, and has that many threads for each executor only while it needs them.
+    pub crew: Option<Arc<Crew>>,
     /// How long it looks for events before it sleeps.
     pub spin: Duration,
     /// How long tasks that keep each other ready may delay events and other queues.
@@ -38,7 +43,7 @@ impl Default for Executor {
     /// Small, for tools and tests.
     fn default() -> Executor {
         let busy_max = Duration::from_millis(10);
-        Executor { cpu: None, io_memory: 64 * 1024, ring_entries: 32, pool_threads: 1, spin: Duration::ZERO, busy_max }
+        Executor { cpu: None, io_memory: 64 * 1024, ring_entries: 32, pool_threads: 1, crew: None, spin: Duration::ZERO, busy_max }
     }
 }
 
@@ -69,12 +74,17 @@ impl Executor {
 
     pub(crate) fn run_on<T>(&self, kernel: Kernel, main: impl Future<Output = T>) -> io::Result<T> {
         // Before the thread is pinned. The ring comes after that, so that its memory is on the CPU's NUMA node.
-        let pool = Pool::start(self.pool_threads, |_| std::thread::Builder::new(), || ())?;
+        let start = |threads| Pool::start(threads, |_| std::thread::Builder::new(), || ());
+        let pool = match &self.crew {
+            Some(crew) => crew.shared(Path::new(""), || start(crew.threads()))?,
+            None => Arc::new(start(self.pool_threads)?),
+        };
         let glommio = LocalExecutorBuilder::new(self.cpu.map_or(Placement::Unbound, Placement::Fixed))
             .io_memory(self.io_memory)
             .ring_depth(IDLE_RING_ENTRIES)
             .preempt_timer(NEVER)
-            .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
+            // No threads: its pool is never used.
+            .blocking_thread_pool_placement(PoolPlacement::Custom(Vec::new()))
             .make()?;
         let reactor = Reactor::start(self, kernel, pool)?;
         // On the heap, because each move of a large future would touch more of the stack.

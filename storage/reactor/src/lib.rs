@@ -13,6 +13,7 @@
 
 mod bell;
 pub mod channel;
+mod crew;
 pub mod deadlines;
 mod executor;
 mod file;
@@ -31,6 +32,7 @@ mod tests;
 mod timer;
 
 pub use bell::Alarm;
+pub use crew::{Crew, run_on_cpus};
 pub use executor::{Executor, prepare_process};
 pub use file::{DirectFile, Parts};
 pub use glommio::allocate_dma_buffer;

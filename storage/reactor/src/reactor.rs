@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 
 use crate::bell::Bell;
+use crate::crew::Crew;
 use crate::executor::Executor;
 use crate::pool::Pool;
 use crate::ready::Ready;
@@ -36,7 +37,9 @@ pub(crate) struct Reactor {
     pub(crate) bell: Arc<Bell>,
     pub(crate) ready: Ready,
     pub(crate) timers: Timers,
-    pub(crate) pool: Pool<()>,
+    pub(crate) pool: Arc<Pool<()>>,
+    pub(crate) pool_threads: usize,
+    pub(crate) crew: Option<Arc<Crew>>,
     pub(crate) idle_slots: RefCell<IdleSlots>,
     /// For tasks that the main future starts.
     pub(crate) main_queue: Cell<TaskQueue>,
@@ -85,7 +88,7 @@ pub(crate) fn leave_queue() {
 
 impl Reactor {
     /// Creates the reactor of this thread. `finish` must follow.
-    pub(crate) fn start(settings: &Executor, kernel: Kernel, pool: Pool<()>) -> io::Result<Rc<Reactor>> {
+    pub(crate) fn start(settings: &Executor, kernel: Kernel, pool: Arc<Pool<()>>) -> io::Result<Rc<Reactor>> {
         assert!(Reactor::try_current().is_none(), "this thread has an executor already");
         let (bell, now) = (Bell::new()?, Instant::now());
         let reactor = Rc::new(Reactor {
@@ -94,6 +97,8 @@ impl Reactor {
             ready: Ready::default(),
             timers: Timers::new(now),
             pool,
+            pool_threads: settings.pool_threads,
+            crew: settings.crew.clone(),
             idle_slots: RefCell::default(),
             main_queue: Cell::default(),
             yielded: RefCell::default(),

@@ -2,24 +2,33 @@
 //! pool for small files and directories, so the shard's other requests never wait for them.
 
 use std::io;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use coreline_reactor::Pool;
+use coreline_reactor::{Crew, Pool, spawn_blocking};
 
 use super::{ReadThrottle, priority};
 
-/// The check threads of one shard; they end when this is dropped. Each reader of old records waits for one job at a time, so there are
-/// never more jobs than readers.
-pub(super) struct CheckThreads(Pool<ReadThrottle>);
+/// The check threads of one shard, or of its crew, for one disk. Each reader of old records waits for one job at a time, so there are never
+/// more jobs than readers.
+pub(super) struct CheckThreads {
+    count: usize,
+    pool: Arc<OnceLock<Pool<ReadThrottle>>>,
+}
 
 impl CheckThreads {
+    /// Starts the threads of the calling shard. Those of a crew start with their first job.
+    pub(super) async fn of_disk(root: &Path, count: usize) -> io::Result<CheckThreads> {
+        match Crew::current() {
+            Some(crew) => Ok(CheckThreads { count: crew.threads(), pool: crew.shared(root, || Ok(OnceLock::new()))? }),
+            None => spawn_blocking(move || CheckThreads::start(count)).await,
+        }
+    }
+
     /// Starts the threads. They inherit the CPU affinity of the caller, which therefore should not be a shard.
-    pub(super) fn start(count: usize) -> io::Result<CheckThreads> {
-        let begin = || {
-            priority::behind_shards();
-            ReadThrottle::new(Instant::now())
-        };
-        Pool::start(count, |number| std::thread::Builder::new().name(format!("check-{number}")), begin).map(CheckThreads)
+    fn start(count: usize) -> io::Result<CheckThreads> {
+        Ok(CheckThreads { count, pool: Arc::new(start_pool(count)?.into()) })
     }
 
     /// Runs `work` on one of the threads and waits for the result. Skipped if the caller has stopped waiting.
@@ -31,8 +40,23 @@ impl CheckThreads {
             throttle.window(Instant::now());
             work(throttle)
         };
-        self.0.run(job).await.unwrap_or_else(|_| Err(io::Error::other("the check of old records panicked")))
+        let (count, shared) = (self.count, &self.pool);
+        if shared.get().is_none() {
+            let shared = Arc::clone(shared);
+            // If two shards start them at once, the threads of one end again.
+            spawn_blocking(move || if shared.get().is_some() { Ok(()) } else { start_pool(count).map(|pool| drop(shared.set(pool))) })
+                .await?;
+        }
+        shared.get().expect("started above").run(job).await.unwrap_or_else(|_| Err(io::Error::other("the check of old records panicked")))
     }
+}
+
+fn start_pool(count: usize) -> io::Result<Pool<ReadThrottle>> {
+    let begin = || {
+        priority::behind_shards();
+        ReadThrottle::new(Instant::now())
+    };
+    Pool::start(count, |number| std::thread::Builder::new().name(format!("check-{number}")), begin)
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ impl GlommioDisk {
     /// below `root` must be on one file system.
     pub async fn open(root: &Path) -> IoResult<GlommioDisk> {
         let path = root.to_path_buf();
-        let (probe, dir, flush_file, check_threads) = blocking(IoOp::Open, root, move || {
+        let (probe, dir, flush_file) = blocking(IoOp::Open, root, move || {
             let dir = File::open(&path)?;
             let flush_file = regular::open(File::options().write(true).create(true).truncate(false), &path.join(FLUSH_FILE));
             let flush_file = flush_file.map_err(|e| match e.kind() {
@@ -117,10 +117,12 @@ impl GlommioDisk {
             let probe = DiskProbe::of(&path)?;
             // The pool's threads are not pinned to a CPU.
             closer::start();
-            Ok((probe, dir, flush_file, CheckThreads::start(CHECK_THREADS)?))
+            Ok((probe, dir, flush_file))
         })
         .await?;
-        let write_threads = WriteThreads::start(WRITE_THREADS);
+        let no_threads = |error| IoError::new(IoOp::Open, root, None, error);
+        let check_threads = CheckThreads::of_disk(root, CHECK_THREADS).await.map_err(no_threads)?;
+        let write_threads = WriteThreads::of_disk(root, WRITE_THREADS).map_err(no_threads)?;
         Ok(GlommioDisk(Rc::new(Inner {
             probe,
             started: Instant::now(),

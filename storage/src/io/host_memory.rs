@@ -43,6 +43,11 @@ impl HostMemory {
     }
 }
 
+/// The memory that this process may have, if it can be read. Blocks.
+pub fn limit_bytes() -> Option<u64> {
+    Some(HostMemory::now().total as u64).filter(|bytes| *bytes > 0)
+}
+
 fn number(text: &str, name: &str) -> Option<usize> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }

@@ -24,7 +24,7 @@ mod gathered;
 pub mod glommio;
 #[cfg(test)]
 mod glommio_tests;
-pub(crate) mod host_memory;
+pub mod host_memory;
 pub mod in_flight;
 mod lost_cpu;
 mod memory_files;

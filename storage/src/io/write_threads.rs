@@ -12,13 +12,14 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::ManuallyDrop;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use coreline_reactor::DmaBuffer;
+use coreline_reactor::{Crew, DmaBuffer};
 use futures_util::task::AtomicWaker;
 use nix::errno::Errno;
 use nix::sys::uio::pwrite;
@@ -27,11 +28,22 @@ use nix::unistd::fdatasync;
 use super::priority;
 use super::shared_memory::Piece;
 
-/// The idle write threads of one shard.
-pub(super) struct WriteThreads(RefCell<Vec<WriteThread>>);
+/// The idle write threads for one disk.
+pub(super) enum WriteThreads {
+    OfShard(RefCell<Vec<WriteThread>>),
+    OfCrew(Arc<Crew>, Arc<Stock>),
+}
+
+/// The write threads of a crew. They start when they are needed.
+pub(super) struct Stock {
+    /// A place for each thread. Nobody waits for these locks: a place that is locked is passed over.
+    idle: Vec<Mutex<Option<WriteThread>>>,
+    /// Each thread holds a clone.
+    running: Arc<()>,
+}
 
 /// The shard's handle of a thread. The thread ends when this is dropped.
-struct WriteThread {
+pub(super) struct WriteThread {
     /// The thread parks instead of waiting on the channel, which would make the shard take a lock.
     jobs: SyncSender<Job>,
     /// After `jobs`, so that it finds the channel closed.
@@ -93,16 +105,53 @@ impl<F, B> Lent<F, B> {
 }
 
 impl WriteThreads {
+    /// The threads of the calling shard, or those of its crew.
+    pub(super) fn of_disk(root: &Path, count: usize) -> io::Result<WriteThreads> {
+        let Some(crew) = Crew::current() else { return Ok(WriteThreads::start(count)) };
+        let stock =
+            crew.shared(root, || Ok(Stock { idle: (0..crew.threads()).map(|_| Mutex::new(None)).collect(), running: Arc::default() }))?;
+        Ok(WriteThreads::OfCrew(crew, stock))
+    }
+
     /// Starts the threads. Must be called on the shard's own thread, because they share its CPU. Writes without a thread go through the
     /// ring.
-    pub(super) fn start(count: usize) -> WriteThreads {
+    fn start(count: usize) -> WriteThreads {
         let started = (0..count).map_while(|number| {
-            let thread = WriteThread::start(number);
+            let thread = WriteThread::start(number, || ());
             thread
                 .inspect_err(|error| tracing::warn!(%error, "cannot start a thread for journal writes, they use io_uring and take longer"))
                 .ok()
         });
-        WriteThreads(RefCell::new(started.collect()))
+        WriteThreads::OfShard(RefCell::new(started.collect()))
+    }
+
+    fn take(&self) -> Option<WriteThread> {
+        match self {
+            WriteThreads::OfShard(idle) => idle.borrow_mut().pop(),
+            WriteThreads::OfCrew(crew, stock) => stock.idle.iter().find_map(|place| place.try_lock().ok()?.take()).or_else(|| {
+                let counted = Arc::clone(&stock.running);
+                let number = Some(Arc::strong_count(&counted) - 2).filter(|number| *number < stock.idle.len())?;
+                let crew = Arc::clone(crew);
+                let begin = move || {
+                    crew.enter();
+                    counted
+                };
+                WriteThread::start(number, begin).ok()
+            }),
+        }
+    }
+
+    /// A thread that finds no place ends, and another one starts later.
+    fn put_back(&self, thread: WriteThread) {
+        match self {
+            WriteThreads::OfShard(idle) => idle.borrow_mut().push(thread),
+            WriteThreads::OfCrew(_, stock) => {
+                let places = stock.idle.iter().cycle().take(8 * stock.idle.len());
+                if let Some(mut place) = places.filter_map(|place| place.try_lock().ok()).find(|place| place.is_none()) {
+                    *place = Some(thread);
+                }
+            }
+        }
     }
 
     /// Writes the buffer to a file, which stays open as long as its `owner` lives, and flushes the file if asked to. `None` when no thread
@@ -115,7 +164,7 @@ impl WriteThreads {
         sync: bool,
     ) -> Option<io::Result<Written>> {
         let position = i64::try_from(position).ok()?;
-        let thread = self.0.borrow_mut().pop()?;
+        let thread = self.take()?;
         let lent = Lent(ManuallyDrop::new((owner.clone(), Rc::clone(buffer))));
         let (file, bytes) = (owner.as_fd().as_raw_fd(), buffer.lendable());
         // SAFETY: `lent` keeps the open file and the buffer until the thread has answered, and forever if nobody waits for the answer; a
@@ -129,7 +178,7 @@ impl WriteThreads {
         let result = thread.answer().await;
         if let Ok(result) = result {
             lent.take_back();
-            self.0.borrow_mut().push(thread);
+            self.put_back(thread);
             return Some(result);
         }
         Some(Err(io::Error::other("a thread that writes does not answer")))
@@ -137,12 +186,16 @@ impl WriteThreads {
 }
 
 impl WriteThread {
-    fn start(number: usize) -> io::Result<WriteThread> {
+    /// The thread calls `begin` first, and keeps the result until it ends.
+    fn start<T>(number: usize, begin: impl FnOnce() -> T + Send + 'static) -> io::Result<WriteThread> {
         let answered = Arc::new(AtomicWaker::new());
         let (jobs, to_do) = sync_channel(1);
         let (answers, results) = sync_channel(1);
         let wake = answered.clone();
-        let started = std::thread::Builder::new().name(format!("write-{number}")).spawn(move || serve(&to_do, &answers, &wake))?;
+        let started = std::thread::Builder::new().name(format!("write-{number}")).spawn(move || {
+            let _kept = begin();
+            serve(&to_do, &answers, &wake);
+        })?;
         Ok(WriteThread { jobs, thread: Unparked(started.thread().clone()), results, answered })
     }
 
@@ -239,6 +292,20 @@ mod tests {
             assert!(threads.write(&file, &c, 8192, false).await.is_some(), "they are idle again");
             assert_eq!((Rc::strong_count(&a), Rc::strong_count(&c), Arc::strong_count(&file)), (1, 1, 1), "what was lent came back");
         });
+    }
+
+    #[test]
+    fn the_shards_of_a_crew_share_the_threads_of_a_disk_and_leave_those_of_another_alone() {
+        let test = async {
+            let [one, same, other] = ["a", "a", "b"].map(|disk| WriteThreads::of_disk(Path::new(disk), 9).unwrap());
+            let [first, _second] = [one.take().unwrap(), same.take().unwrap()];
+            let file = Arc::new(tempfile::tempfile().unwrap());
+            assert!(same.write(&file, &buffer(1), 0, false).await.is_none());
+            assert!(other.write(&file, &buffer(1), 0, false).await.is_some());
+            one.put_back(first);
+            assert!(same.write(&file, &buffer(1), 0, false).await.is_some());
+        };
+        Executor { crew: Some(Crew::new(8, Vec::new())), ..Executor::default() }.run(test).unwrap();
     }
 
     #[test]

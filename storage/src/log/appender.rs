@@ -30,8 +30,9 @@ pub(super) fn append<D: Disk>(
     ctx: &AppendContext,
 ) -> Result<Appended, AppendError> {
     store.poison.check()?;
-    if ctx.origin.is_replica() {
-        widen_for_copy(log, store, batch.size_bytes());
+    let may_widen = |bytes| bytes <= store.config.widening_bytes_max && bytes <= log.config.borrow().max_message_bytes as usize;
+    if ctx.origin.is_replica() || may_widen(batch.size_bytes()) {
+        widen_for(log, store, batch.size_bytes());
     }
     match try_append(log, store, batch, ctx) {
         Err(Refusal::NoMemory(NoRoom { bytes })) => {
@@ -53,9 +54,10 @@ pub(super) fn append<D: Disk>(
     }
 }
 
-/// A follower has to take what its leader has taken, so a bound of this node that the batch could never pass is raised.
-fn widen_for_copy<D: Disk>(log: &LogInner<D>, store: &ShardLogs<D>, bytes: usize) {
-    let warn = |setting| tracing::warn!(partition = %log.tp, bytes, "a leader's batch needs more than {setting}: this node exceeds the setting until it restarts");
+/// A follower has to take what its leader has taken, so a bound of this node that the batch could never pass is raised. So is one
+/// that the operator has not chosen.
+fn widen_for<D: Disk>(log: &LogInner<D>, store: &ShardLogs<D>, bytes: usize) {
+    let warn = |setting| tracing::warn!(partition = %log.tp, bytes, "a batch needs more than {setting}: this node exceeds the setting until it restarts");
     if bytes > store.memory.pool().budget_bytes() {
         store.memory.pool().raise_budget(bytes + store.config.tail_budget_bytes);
         warn("tail.memory.bytes");

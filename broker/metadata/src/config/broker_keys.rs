@@ -55,9 +55,15 @@ settings! {
         console_read_only: bool = "console.read.only" => Spec::new("false");
         /// Further host names by which browsers reach the console, such as that of a proxy. Coreline's own.
         console_host_names: Option<Vec<String>> = "console.host.names" => Spec::unset();
-        /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process may run on. Can change at any
+        /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process's limits allow. Can change at any
         /// restart: data does not depend on it.
         shards: i32 = "shards" => Spec::new("0").range(0, 1024);
+        /// CPUs of the process, such as `0-7,16`. Shards take physical cores first. Coreline's own.
+        cpus: Option<String> = "cpus" => Spec::unset().check(super::budget::check_cpus);
+        /// Memory of the process; 0 takes that of the host or the cgroup. Defaults per shard are lowered to fit it. Coreline's own.
+        process_memory_bytes: i64 = "process.memory.bytes" => Spec::new("0").at_least(0).unit(Unit::Bytes);
+        /// Memory per shard for requests in flight, and as much for those that are arriving. At the limit clients wait. Coreline's own.
+        request_memory_bytes: i64 = "request.memory.bytes" => Spec::new("536870912").at_least(1024 * 1024).unit(Unit::Bytes);
         /// Rack of this broker, as clients see it in metadata.
         broker_rack: Option<String> = "broker.rack" => Spec::unset();
 

@@ -165,7 +165,15 @@ pub fn store_config(config: &Config, segment_files: usize) -> StoreConfig {
         _ => 0,
     };
     let arena_bytes = (bytes(config.journal_bypass_memory_bytes) as usize).next_multiple_of(ALIGNMENT_MAX);
+    // A budget must not refuse a batch that the usual defaults take.
+    let usual = StoreConfig::default();
+    let [tail, journal] = ["tail.memory.bytes", "journal.max.bytes"].map(|name| config.lowered(name).is_some());
+    let tail_bytes = bytes(config.tail_memory_bytes) as usize;
+    let by_tail = if tail { usual.tail_budget_bytes } else { tail_bytes };
+    let by_journal = if journal { usual.journal_bytes_max } else { bytes(config.journal_max_bytes) } / 2;
     StoreConfig {
+        widening_bytes_max: if tail || journal { by_tail.min(by_journal as usize) } else { 0 },
+        flush_concurrency: (if tail { tail_bytes / 4 / usual.flush_chunk_bytes } else { usize::MAX }).clamp(2, usual.flush_concurrency),
         journal_file_bytes: file,
         journal_bytes_max: bytes(config.journal_max_bytes).max(3 * file),
         journal_sync_mode: match config.journal_sync_mode.as_str() {

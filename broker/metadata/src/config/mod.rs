@@ -10,6 +10,7 @@
 pub mod alter;
 pub mod authorization;
 pub mod broker_keys;
+pub mod budget;
 pub mod certificate_reload;
 mod cluster;
 mod console;

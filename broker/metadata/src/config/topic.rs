@@ -151,8 +151,8 @@ impl Config {
         {
             synonyms.push(Synonym { name: key.name, value: entry.value.clone(), source: ConfigSource::StaticBroker });
         }
-        if let value @ (Value::Bool(_) | Value::Int(_) | Value::Double(_) | Value::Text(_) | Value::List(_)) = default_value(key, overrides)
-        {
+        let default = self.lowered(key.name).cloned().unwrap_or_else(|| default_value(key, overrides));
+        if let value @ (Value::Bool(_) | Value::Int(_) | Value::Double(_) | Value::Text(_) | Value::List(_)) = default {
             synonyms.push(Synonym { name: key.name, value, source: ConfigSource::Default });
         }
     }

@@ -14,7 +14,7 @@ use super::{data_dir, named_files};
 use crate::config::{Config, HostPort};
 use crate::error::Fatal;
 use crate::security::oauth::Providers;
-use crate::start::{admin, first_user};
+use crate::start::{admin, first_user, resources};
 use crate::tls::Certificates;
 
 /// What is wrong with the files that the settings name, in the words of the start. Starting again does not mend it.
@@ -43,7 +43,7 @@ pub fn of_host(config: &Config) -> Vec<String> {
     let addresses = addresses.chain(config.chosen_console_address().map(|address| ("console.listen", address)));
     let binds = addresses.map(|(key, address)| may_bind(&address).map_err(|error| format!("{key}: cannot listen on {address}: {error}")));
     let outcomes = [
-        super::check_host(config.shards).map(drop).map_err(|fatal| fatal.sentence),
+        resources::divide(config).and_then(|(budget, _)| super::check_host(budget.shards as i32)).map(drop).map_err(|fatal| fatal.sentence),
         data_dir::inspect(&config.data_dir(), &named_files::in_data_dir(config)).map_err(|fatal| fatal.sentence),
         Providers::check_addresses(config),
     ];
