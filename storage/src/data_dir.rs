@@ -28,6 +28,8 @@ use crate::snapshot_file::{Snapshot, SnapshotFile, SnapshotKind};
 
 /// Version of the data directory's format; a directory of a newer one is refused.
 pub const FORMAT_VERSION: u32 = 1;
+/// The same layout in one of several directories. A release that knows only one would take the partitions of the others for empty.
+const VERSION_OF_SEVERAL: u32 = 2;
 
 pub(crate) const META_KIND: SnapshotKind = *b"META";
 pub(crate) const CLEAN_KIND: SnapshotKind = *b"CLSD";
@@ -111,7 +113,12 @@ impl DataDir {
         &self.root
     }
 
-    /// Directory of all journals.
+    /// Its name for operators and Kafka's tools: absolute and without a slash at the end, but otherwise as configured.
+pub fn absolute(&self) -> String {
+std::path::absolute(&self.root).as_ref().unwrap_or(&self.root).components().as_path().display().to_string()
+}
+
+/// Directory of all journals.
     pub fn journals(&self) -> PathBuf {
         self.root.join("journal")
     }
@@ -212,7 +219,7 @@ impl DataDir {
             self.create_dirs(disk).await?;
             if found.sequence == 1 || found.alone || found.damaged.or(found.older_damaged).is_some() {
                 // It never changes: two copies, so that damage to one is no harm.
-                match file.write(disk, FORMAT_VERSION, &found.bytes).await {
+                match file.write(disk, found.version, &found.bytes).await {
                     Err(error) if !error.is_disk_full() => return Err(error),
                     _ => {}
                 }
@@ -242,8 +249,19 @@ impl DataDir {
         Ok(wanted.clone())
     }
 
-    async fn meta_file<D: Disk>(&self, disk: &D) -> StorageResult<(SnapshotFile, Option<Snapshot>)> {
-        SnapshotFile::open(disk, &self.root, "meta", META_KIND, FORMAT_VERSION, SMALL_FILE_BYTES_MAX).await
+    pub(crate) async fn is_one_of_several<D: Disk>(&self, disk: &D) -> StorageResult<bool> {
+Ok(self.meta_file(disk).await?.1.is_some_and(|found| found.version == VERSION_OF_SEVERAL))
+}
+
+pub(crate) async fn mark_one_of_several<D: Disk>(&self, disk: &D) -> StorageResult<()> {
+let (mut file, found) = self.meta_file(disk).await?;
+let Some(found) = found.filter(|found| found.version < VERSION_OF_SEVERAL) else { return Ok(()) };
+file.write(disk, VERSION_OF_SEVERAL, &found.bytes).await?;
+file.write(disk, VERSION_OF_SEVERAL, &found.bytes).await
+}
+
+async fn meta_file<D: Disk>(&self, disk: &D) -> StorageResult<(SnapshotFile, Option<Snapshot>)> {
+        SnapshotFile::open(disk, &self.root, "meta", META_KIND, VERSION_OF_SEVERAL, SMALL_FILE_BYTES_MAX).await
     }
 
     /// Creates the directories below the root; durable when it returns.
@@ -460,7 +478,7 @@ mod tests {
     fn a_newer_format_is_refused_with_a_sentence() {
         block_on(async {
             let (disk, dir) = disk();
-            let newer = crate::snapshot_file::seal_envelope(META_KIND, FORMAT_VERSION + 1, 1, b"from the future");
+            let newer = crate::snapshot_file::seal_envelope(META_KIND, VERSION_OF_SEVERAL + 1, 1, b"from the future");
             disk.write_file(Path::new("/d/meta.b"), &newer).await.unwrap();
             let error = dir.open_or_format(&disk, &meta()).await.unwrap_err();
             let expected = "/d/meta.b has format version 2, this version reads up to 1: start the newer version, or restore a backup";

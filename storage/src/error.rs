@@ -183,7 +183,15 @@ impl StorageError {
         StorageError::Corrupt { path: path.to_path_buf(), position, why: why.into() }
     }
 
-    /// True for bytes that cannot be read or are not what was written: it concerns one log; the others continue.
+    /// The same error for one more caller of a shared write in `dir`.
+pub(crate) fn repeated(&self, dir: &Path) -> StorageError {
+match self {
+StorageError::Closed => StorageError::Closed,
+StorageError::Poisoned { cause } => StorageError::Poisoned { cause: cause.clone() },
+other => IoError::new(IoOp::Write, dir, None, std::io::Error::other(other.to_string())).into(),
+}}
+
+/// True for bytes that cannot be read or are not what was written: it concerns one log; the others continue.
     pub fn is_of_one_log(&self) -> bool {
         match self {
             StorageError::Corrupt { .. } => true,

@@ -20,6 +20,7 @@ pub mod checkpoint;
 pub mod cleaner;
 pub mod config;
 pub mod data_dir;
+pub mod disks;
 pub mod error;
 pub mod io;
 pub mod journal;

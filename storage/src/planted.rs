@@ -131,6 +131,12 @@ BulkDuringCut,
 CutKeepsArena,
     /// Retention removes records above the high watermark. The broker's simulation of a cluster finds this one.
     RetentionAboveWatermark,
+    /// A shard relies on a flush of the file system that began before its writes.
+    EarlierSyncCounts,
+    /// The copy of a log on another disk counts without a flush.
+    MovedBeforeSync,
+    /// A log that has moved stays among the partitions of its old disk.
+    MovedLogStays,
     /// A start does not notice that the shared memory of a journal is gone. Found like the one before.
     LostMemoryUnnoticed,
     /// A batch with the sequences of an ended transaction is taken for a retry. Found like the one before.

@@ -31,6 +31,7 @@ use crate::log::{Log, ReadError};
 use crate::recovery::open_log::open_log;
 use crate::recovery::run::SegmentListing;
 use crate::space::budget::Claims;
+use crate::space::volume::Volume;
 
 /// Counters and gauges of a store.
 #[derive(Clone, Copy, Debug)]
@@ -111,6 +112,12 @@ impl<D: Disk> Store<D> {
         poison: Poison,
         claims: Claims,
     ) -> Result<Self, StorageError> {
+Store::open_on(disk, Arc::new(Volume::new(dir.clone(), poison, claims)), journal_id, config).await
+}
+
+/// As `open`, beside the stores of other shards on the same volume.
+pub async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
+let Volume { dir, poison, claims, .. } = &*volume;
         config.validate().map_err(|why| StorageError::InvalidConfig { name: "store", value: 0, why })?;
         let (base, recovered) = CheckpointFile::open(&disk, dir, BASE_NAME).await?;
         let recovered = recovered.ok_or_else(|| {
@@ -120,7 +127,7 @@ impl<D: Disk> Store<D> {
         table.start_after(base.sequence());
         let journal_config = JournalConfig { base_table: base.sequence(), ..JournalConfig::of(&config, poison.clone(), claims.clone()) };
         let journal = Journal::open(disk.clone(), dir.journal(journal_id), journal_config).await?;
-        let logs = Rc::new(ShardLogs::new(disk, dir.clone(), config, journal, poison, claims));
+        let logs = Rc::new(ShardLogs::new(disk, volume, config, journal));
         let checkpoints = Rc::new(Checkpoints::new(logs.clone(), table, journal_id));
         let cleaner = Cleaner::new(logs.clone(), checkpoints.clone());
         Ok(Store(Rc::new(Parts { logs, checkpoints, cleaner, recovered: RefCell::new(recovered), listing: RefCell::default() })))
@@ -211,7 +218,7 @@ impl<D: Disk> Store<D> {
 
     /// The same for many logs with one write, answered in order.
     pub async fn delete_records_of_many(&self, moves: &[(&Log<D>, Offset)]) -> Result<Vec<Result<Offset, ReadError>>, StorageError> {
-        let moves: Vec<_> = moves.iter().map(|(log, before)| (log.inner().clone(), *before)).collect();
+        let moves: Vec<_> = moves.iter().map(|(log, before)| (log.current().clone(), *before)).collect();
         log_start::delete_before(&self.0.checkpoints, &moves).await
     }
 
@@ -356,12 +363,12 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    #[cfg(test)]
-    pub(crate) fn logs(&self) -> &ShardLogs<D> {
+    pub(crate) fn cleaner(&self) -> &Cleaner<D> { &self.0.cleaner }
+
+pub(crate) fn logs(&self) -> &Rc<ShardLogs<D>> {
         &self.0.logs
     }
 
-    #[cfg(test)]
     pub(crate) fn checkpoints(&self) -> &Checkpoints<D> {
         &self.0.checkpoints
     }

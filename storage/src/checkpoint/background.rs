@@ -75,7 +75,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             }
             store.space.note_written();
             last_completed = completed;
-            last_cycle = store.disk.now();
+            last_cycle = store.disk.now().saturating_sub(checkpoints.idled.take());
             // What was written meanwhile counts for the next one.
             last_bytes = bytes;
             last_awaited = [frames_awaited, last_awaited[0]];
@@ -130,7 +130,7 @@ const PAUSE_MAX: std::time::Duration = std::time::Duration::from_millis(250);
 const LAST_BLOCK_SHARE: u64 = 16;
 
 /// Waits for a wake-up, for pressure in the journal, or for a while.
-async fn wait<D: Disk>(store: &ShardLogs<D>, since: u64) {
+pub(super) async fn wait<D: Disk>(store: &ShardLogs<D>, since: u64) {
     let pause = (store.config.flush_interval / 4).clamp(PAUSE_MIN, PAUSE_MAX);
     let wake = std::pin::pin!(store.work().changed(since));
     let sleep = std::pin::pin!(store.disk.sleep(pause));

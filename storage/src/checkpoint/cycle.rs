@@ -51,7 +51,7 @@ pub(super) async fn cycle<D: Disk>(
     // When the disk is full nothing of it comes into a table.
     gather(checkpoints, &logs, last, &mut flushed).await?;
     if !planted!(CheckpointBeforeFlush) {
-        store.poison.guard(store.disk.sync_all().await)?;
+        super::sync::sync_all(checkpoints).await?;
     }
     let (mut stale_snapshots, mut swept) = (Vec::new(), Vec::new());
     checkpoints.table_behind.set(true);
@@ -426,6 +426,7 @@ pub(crate) async fn write_table<D: Disk>(
         |(tp, cut): (&TopicPartition, &SavedCut)| (*tp, CheckpointEntry { cut: Some(*cut), ..CheckpointEntry::empty(Offset::ZERO) });
     let mut entries: Vec<(TopicPartition, CheckpointEntry)> = checkpoints.departed.borrow().iter().map(departed).collect();
     checkpoints.has_departure.set(false);
+entries.extend(checkpoints.expected.borrow().clone());
     for (index, log) in store.open_logs().iter().enumerate() {
         store.give_way(index).await;
         let tp = log.inner().tp;

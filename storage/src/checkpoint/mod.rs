@@ -4,6 +4,8 @@
 pub(crate) mod background;
 pub(crate) mod cycle;
 pub(crate) mod log_start;
+mod moving;
+mod sync;
 pub mod table;
 
 use std::cell::{Cell, RefCell};
@@ -46,6 +48,12 @@ pub(crate) struct Checkpoints<D: Disk> {
     departed: RefCell<BTreeMap<TopicPartition, SavedCut>>,
     /// One of them is in no table yet.
     has_departure: Cell<bool>,
+/// Logs that are about to arrive from another disk, with their entries.
+expected: RefCell<BTreeMap<TopicPartition, table::CheckpointEntry>>,
+/// Tasks that wait for the running checkpoint.
+awaited: Cell<usize>,
+/// How long the last checkpoint has waited for other shards.
+idled: Cell<std::time::Duration>,
 }
 
 impl<D: Disk> Checkpoints<D> {
@@ -63,13 +71,15 @@ impl<D: Disk> Checkpoints<D> {
             removing: Cell::new(0),
             removal_ended: Notify::default(),
             departed: RefCell::default(),
-            has_departure: Cell::new(false),
+            has_departure: Cell::new(false), expected: RefCell::default(), awaited: Cell::new(0), idled: Cell::default(),
         }
     }
 
     /// While it is held no segment of any log is written, exchanged or removed by others.
     pub(crate) async fn lock(&self) -> MutexGuard<'_, CheckpointFile> {
-        self.file.lock().await
+        if let Some(file) = self.file.try_lock() { return file; }
+let _awaited = sync::Awaited::begin(self);
+self.file.lock().await
     }
 
     /// Waits until the files of all segments below a log start are removed, so that their names can be used again. The caller holds the
@@ -82,7 +92,8 @@ impl<D: Disk> Checkpoints<D> {
 
     /// Makes the next tables say that nothing is left of a log, until it is opened again.
     pub(crate) fn note_departure(&self, tp: TopicPartition) {
-        let (journal, mut departed) = (&self.logs.journal, self.departed.borrow_mut());
+        self.expected.borrow_mut().remove(&tp);
+let (journal, mut departed) = (&self.logs.journal, self.departed.borrow_mut());
         if departed.len() < DEPARTED_MAX {
             let frame = FrameId { generation: journal.generation(), sequence: journal.usage().newest };
             departed.insert(tp, SavedCut { journal: self.journal_id.0, frame, unfinished: true });
@@ -92,7 +103,7 @@ impl<D: Disk> Checkpoints<D> {
 
     /// Notes that a log is open, and so has an entry of its own.
     pub(crate) fn note_arrival(&self, tp: TopicPartition) {
-        self.departed.borrow_mut().remove(&tp);
+        self.departed.borrow_mut().remove(&tp); self.expected.borrow_mut().remove(&tp);
     }
 
     /// The journal of the logs.

@@ -60,7 +60,9 @@ impl<D: Disk> Cleaner<D> {
         self.stopped.set(true);
     }
 
-    fn is_stopped(&self) -> bool {
+    pub(crate) fn is_compacting(&self, tp: TopicPartition) -> bool { self.compacting.get() == Some(tp) }
+
+fn is_stopped(&self) -> bool {
         self.stopped.get() || self.logs.is_closing()
     }
 

@@ -30,7 +30,7 @@ pub(super) async fn blocking_as<T: Send + 'static>(
     outcome.unwrap_or_else(|_| Err(io::Error::other("the blocking call panicked"))).map_err(|e| IoError::new(op, path, None, e))
 }
 
-pub(super) async fn write_small(path: &Path, bytes: &[u8], sync: bool) -> IoResult<()> {
+pub(super) async fn write_small(calls: &super::device::Calls, path: &Path, bytes: &[u8], sync: bool) -> IoResult<()> {
     let (owned, bytes): (PathBuf, Vec<u8>) = (path.to_path_buf(), bytes.to_vec());
     let write = move || {
         let file = regular::open(File::options().write(true).create(true).truncate(true).mode(mode_of_new(&owned)), &owned);
@@ -38,7 +38,7 @@ pub(super) async fn write_small(path: &Path, bytes: &[u8], sync: bool) -> IoResu
         file.write_all(&bytes).map_err(|e| (IoOp::Write, e))?;
         if sync { file.sync_all().map_err(|e| (IoOp::Sync, e)) } else { Ok(()) }
     };
-    let outcome = blocking(IoOp::Write, path, move || Ok(write())).await?;
+    let outcome = calls.blocking(IoOp::Write, path, move || Ok(write())).await?;
     outcome.map_err(|(op, e)| IoError::new(op, path, None, e))
 }
 

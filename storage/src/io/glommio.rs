@@ -23,10 +23,11 @@ use nix::fcntl::{OFlag, PosixFadviseAdvice, posix_fadvise};
 use crate::io::DiskSpace;
 
 use super::block_sums;
-use super::blocking::{blocking, blocking_as, fine_if_absent, too_long, write_small};
+use super::blocking::{blocking, fine_if_absent, too_long, write_small};
 use super::check_threads::CheckThreads;
 use super::disk_stats::DiskStats;
-use super::in_flight::{Watched, Work};
+use super::in_flight::Work;
+use super::device::{Calls, Device};
 use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::{Piece, SharedMemory};
@@ -57,7 +58,7 @@ struct Inner {
     flush_file: Arc<File>,
     write_threads: WriteThreads,
     check_threads: CheckThreads,
-    memory: MemoryFiles,
+    memory: MemoryFiles, calls: Calls,
 }
 
 /// A file open for direct I/O. Clones share the descriptor.
@@ -123,13 +124,13 @@ impl GlommioDisk {
         let write_threads = WriteThreads::start(WRITE_THREADS);
         Ok(GlommioDisk(Rc::new(Inner {
             probe,
-            started: Instant::now(),
+            started: super::in_flight::start(),
             stats: Cell::default(),
             root: Arc::new(dir),
             flush_file: Arc::new(flush_file),
             write_threads,
             check_threads,
-            memory: MemoryFiles::default(),
+            memory: MemoryFiles::default(), calls: Calls::default(),
         })))
     }
 
@@ -138,7 +139,10 @@ impl GlommioDisk {
         self.0.memory.set_dir(dir);
     }
 
-    /// What the device said about itself.
+    /// Keeps this disk apart from the others of its node. Only the first call counts.
+pub fn set_device(&self, device: Arc<Device>) { self.0.calls.0.get_or_init(|| device); }
+
+/// What the device said about itself.
     pub fn probe(&self) -> &DiskProbe {
         &self.0.probe
     }
@@ -199,7 +203,7 @@ impl Disk for GlommioDisk {
             OpenMode::CreateNew => OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL,
             OpenMode::ReadWriteDsync => OFlag::O_RDWR | OFlag::O_DSYNC,
         };
-        let watched = Watched::begin(if mode == OpenMode::CreateNew { Work::FileSystem } else { Work::Lookup });
+        let watched = self.0.calls.begin(if mode == OpenMode::CreateNew { Work::FileSystem } else { Work::Lookup });
         let opened = watched.during(DirectFile::open(path, flags, super::blocking::mode_of_new(path))).await;
         let opened = opened.map_err(|e| IoError::new(IoOp::Open, path, None, e));
         let file = self.count(opened, 0)?;
@@ -220,7 +224,7 @@ impl Disk for GlommioDisk {
 
     async fn open_for_send(&self, path: &Path) -> IoResult<Arc<OwnedFd>> {
         let owned = path.to_path_buf();
-        let file = blocking(IoOp::Open, path, move || {
+        let file = self.0.calls.blocking(IoOp::Open, path, move || {
             let file = File::options().read(true).custom_flags(libc::O_NOATIME).open(&owned).or_else(|e| {
                 // Only the owner may use O_NOATIME.
                 if e.raw_os_error() == Some(libc::EPERM) { File::open(&owned) } else { Err(e) }
@@ -236,14 +240,15 @@ impl Disk for GlommioDisk {
 
     async fn block_sums(&self, file: &Arc<OwnedFd>, path: &Path, range: Range<u64>, block: u32) -> IoResult<(Vec<u32>, u64)> {
         let file = file.clone();
-        let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, range, block, throttle))).await;
+        let _watched = self.0.calls.begin_if_apart(Work::Read);
+let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, range, block, throttle))).await;
         let read = read.map_err(|e| IoError::new(IoOp::Read, path, None, e));
         self.count(read.and_then(|sums| sums.map_err(|(at, e)| IoError::new(IoOp::Read, path, Some(at), e))), 0)
     }
 
     async fn read_file(&self, path: &Path, len_max: usize) -> IoResult<Option<Vec<u8>>> {
         let owned = path.to_path_buf();
-        let read = blocking(IoOp::Read, path, move || {
+        let read = self.0.calls.blocking(IoOp::Read, path, move || {
             let file = match regular::open(File::options().read(true), &owned) {
                 Ok(file) => file,
                 Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -266,30 +271,30 @@ impl Disk for GlommioDisk {
     }
 
     async fn write_file(&self, path: &Path, bytes: &[u8]) -> IoResult<()> {
-        let result = write_small(path, bytes, true).await;
+        let result = write_small(&self.0.calls, path, bytes, true).await;
         self.count(result, 1)
     }
 
     async fn write_file_unsynced(&self, path: &Path, bytes: &[u8]) -> IoResult<()> {
-        let result = write_small(path, bytes, false).await;
+        let result = write_small(&self.0.calls, path, bytes, false).await;
         self.count(result, 0)
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         let (source, target) = (from.to_path_buf(), to.to_path_buf());
-        let result = blocking(IoOp::Rename, from, move || std::fs::rename(source, target)).await;
+        let result = self.0.calls.blocking(IoOp::Rename, from, move || std::fs::rename(source, target)).await;
         self.count(result, 0)
     }
 
     async fn remove_file(&self, path: &Path) -> IoResult<()> {
         let owned = path.to_path_buf();
-        let result = blocking(IoOp::Remove, path, move || fine_if_absent(std::fs::remove_file(owned))).await;
+        let result = self.0.calls.blocking(IoOp::Remove, path, move || fine_if_absent(std::fs::remove_file(owned))).await;
         self.count(result, 0)
     }
 
     async fn create_dir(&self, path: &Path) -> IoResult<()> {
         let owned = path.to_path_buf();
-        let result = blocking(IoOp::CreateDir, path, move || match std::fs::create_dir(&owned) {
+        let result = self.0.calls.blocking(IoOp::CreateDir, path, move || match std::fs::create_dir(&owned) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists && owned.is_dir() => Ok(()),
             other => other,
         })
@@ -299,13 +304,13 @@ impl Disk for GlommioDisk {
 
     async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
         let owned = path.to_path_buf();
-        let result = blocking(IoOp::Remove, path, move || fine_if_absent(std::fs::remove_dir_all(owned))).await;
+        let result = self.0.calls.blocking(IoOp::Remove, path, move || fine_if_absent(std::fs::remove_dir_all(owned))).await;
         self.count(result, 0)
     }
 
     async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
         let owned = path.to_path_buf();
-        let result = blocking(IoOp::List, path, move || regular::list(&owned)).await;
+        let result = self.0.calls.blocking(IoOp::List, path, move || regular::list(&owned)).await;
         self.count(result, 0)
     }
 
@@ -313,7 +318,7 @@ impl Disk for GlommioDisk {
         // One call to the pool for all directories.
         let owned = paths.to_vec();
         let listed =
-            blocking(IoOp::List, &self.0.probe.root, move || Ok(owned.iter().map(|path| regular::list(path)).collect::<Vec<_>>())).await;
+            self.0.calls.blocking(IoOp::List, &self.0.probe.root, move || Ok(owned.iter().map(|path| regular::list(path)).collect::<Vec<_>>())).await;
         let whole = |path: &PathBuf, list: io::Result<_>| self.count(list.map_err(|e| IoError::new(IoOp::List, path, None, e)), 0);
         match listed {
             Ok(lists) => paths.iter().zip(lists).map(|(path, list)| whole(path, list)).collect(),
@@ -323,13 +328,13 @@ impl Disk for GlommioDisk {
 
     async fn sync_dir(&self, path: &Path) -> IoResult<()> {
         let owned = path.to_path_buf();
-        let result = blocking(IoOp::Sync, path, move || File::open(owned)?.sync_all()).await;
+        let result = self.0.calls.blocking(IoOp::Sync, path, move || File::open(owned)?.sync_all()).await;
         self.count(result, 1)
     }
 
     async fn sync_all(&self) -> IoResult<()> {
         let (root, flush_file) = (self.0.root.clone(), self.0.flush_file.clone());
-        let result = blocking_as(Work::SyncAll, IoOp::Sync, &self.0.probe.root, move || {
+        let result = self.0.calls.blocking_as(Work::SyncAll, IoOp::Sync, &self.0.probe.root, move || {
             nix::unistd::syncfs(&*root)?;
             // If direct overwrites changed no metadata, XFS considers its log clean and `syncfs` sends no flush to the device. `fdatasync`
             // of a regular file always sends one, also on ext4.
@@ -345,23 +350,25 @@ impl Disk for GlommioDisk {
 
     async fn modified_ms(&self, path: &Path) -> IoResult<Option<i64>> {
         let owned = path.to_path_buf();
-        let found = blocking(IoOp::List, path, move || std::fs::metadata(&owned)?.modified()).await;
+        let found = self.0.calls.blocking(IoOp::List, path, move || std::fs::metadata(&owned)?.modified()).await;
         let since = self.count(found, 0)?.duration_since(std::time::UNIX_EPOCH).ok();
         Ok(since.and_then(|since| i64::try_from(since.as_millis()).ok()))
     }
 
     async fn place_of(&self, file: &Path) -> IoResult<String> {
         let owned = file.to_path_buf();
-        blocking(IoOp::List, file, move || super::place::describe(&owned)).await
+        self.0.calls.blocking(IoOp::List, file, move || super::place::describe(&owned)).await
     }
 
     fn note_full_journal(&self) {
-        super::in_flight::note_full_journal();
+        self.0.calls.note_full_journal();
     }
 
-    async fn space(&self) -> IoResult<DiskSpace> {
+    fn silent_work(&self, limit: Duration) -> Option<(Work, Duration)> { self.0.calls.hung(limit) }
+
+async fn space(&self) -> IoResult<DiskSpace> {
         let root = self.0.root.clone();
-        let found = blocking(IoOp::List, &self.0.probe.root, move || {
+        let found = self.0.calls.blocking(IoOp::List, &self.0.probe.root, move || {
             let found = nix::sys::statvfs::fstatvfs(&*root)?;
             // Without free inodes no file can be created. Some file systems do not count inodes.
             let has_inodes = found.files() == 0 || found.files_available() > 0;
@@ -484,12 +491,12 @@ impl DiskFile for GlommioFile {
     type Buffer = DmaBuffer;
 
     async fn write_at(&self, buffer: Rc<DmaBuffer>, position: u64) -> IoResult<()> {
-        let _watched = Watched::begin(Work::Write);
+        let _watched = self.0.disk.calls.begin(Work::Write);
         self.count_write(self.0.write_whole(buffer, position).await)
     }
 
     async fn write_gathered(&self, bytes: Rc<Gathered<DmaBuffer>>, position: u64) -> IoResult<()> {
-        let _watched = Watched::begin(Work::Write);
+        let _watched = self.0.disk.calls.begin(Work::Write);
         self.0.check_aligned(IoOp::Write, position, bytes.buffer.len())?;
         let written = self.0.file.write_parts_at(bytes.clone(), position).await;
         self.count_write(match written.map_err(|e| self.0.error(IoOp::Write, Some(position), e)) {
@@ -499,7 +506,7 @@ impl DiskFile for GlommioFile {
     }
 
     async fn write_now(&self, buffer: Rc<DmaBuffer>, position: u64, sync: bool) -> IoResult<Duration> {
-        let _watched = Watched::begin(Work::Write);
+        let _watched = self.0.disk.calls.begin(Work::Write);
         self.0.check_aligned(IoOp::Write, position, buffer.as_bytes().len())?;
         let Some(written) = self.0.disk.write_threads.write(self, &buffer, position, sync).await else {
             self.write_at(buffer, position).await?;
@@ -509,7 +516,8 @@ impl DiskFile for GlommioFile {
     }
 
     async fn write_piece_now(&self, piece: Rc<Piece>, position: u64, sync: bool) -> IoResult<Duration> {
-        self.0.check_aligned(IoOp::Write, position, piece.len())?;
+        let _watched = self.0.disk.calls.begin_if_apart(Work::Write);
+self.0.check_aligned(IoOp::Write, position, piece.len())?;
         if let Some(written) = self.0.disk.write_threads.write(self, &piece, position, sync).await {
             return self.finish_write(written, piece.bytes(), position, sync).await;
         }
@@ -520,7 +528,7 @@ impl DiskFile for GlommioFile {
     }
 
     async fn read_at(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
-        let read = Watched::begin(Work::Read).during(self.0.read_some(position, len)).await;
+        let read = self.0.disk.calls.begin(Work::Read).during(self.0.read_some(position, len)).await;
         self.0.disk.count(read, |stats, bytes| {
             stats.reads += 1;
             stats.bytes_read += bytes.len() as u64;
@@ -535,7 +543,8 @@ impl DiskFile for GlommioFile {
         if descriptors::is_reserved(&file) {
             return Err(failed(io::Error::from_raw_os_error(libc::EMFILE)));
         }
-        let read = disk.check_threads.run(move |throttle| block_sums::read_direct(&file, range, (block, alignment), memory, throttle));
+        let _watched = disk.calls.begin_if_apart(Work::Read);
+let read = disk.check_threads.run(move |throttle| block_sums::read_direct(&file, range, (block, alignment), memory, throttle));
         disk.count(read.await.map_err(failed), |stats, _| {
             stats.reads += 1;
             stats.bytes_read += end - start;
@@ -543,7 +552,7 @@ impl DiskFile for GlommioFile {
     }
 
     async fn sync(&self) -> IoResult<()> {
-        let _watched = Watched::begin(Work::Write);
+        let _watched = self.0.disk.calls.begin(Work::Write);
         let result = self.0.file.sync_data().await;
         let result = result.map_err(|e| self.0.error(IoOp::Sync, None, e));
         self.0.disk.count(result, |stats, _| stats.syncs += 1)
@@ -555,7 +564,7 @@ impl DiskFile for GlommioFile {
     }
 
     async fn allocate(&self, position: u64, len: u64) -> IoResult<()> {
-        let _watched = Watched::begin(Work::Write);
+        let _watched = self.0.disk.calls.begin(Work::Write);
         let result = self.0.file.reserve(position + len).await;
         let result = match result {
             // Some file systems, for example NFS, cannot reserve space; then there is no reservation.
@@ -567,8 +576,13 @@ impl DiskFile for GlommioFile {
     }
 
     async fn truncate(&self, size: u64) -> IoResult<()> {
-        let _watched = Watched::begin(Work::Write);
-        let result = self.0.file.truncate(size).await;
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        if self.0.disk.calls.0.get().is_some() && let Ok(copy) = self.as_fd().try_clone_to_owned() {
+// The executor's pool serves the other disks too.
+let result = self.0.disk.calls.blocking(IoOp::Truncate, self.path(), move || File::from(copy).set_len(size)).await;
+return self.0.disk.count(result, |_, _| ());
+}
+let result = self.0.file.truncate(size).await;
         let result = result.map_err(|e| self.0.error(IoOp::Truncate, Some(size), e));
         self.0.disk.count(result, |_, _| ())
     }

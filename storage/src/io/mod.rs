@@ -18,6 +18,7 @@ pub(crate) mod buffers;
 mod check_threads;
 pub(crate) mod closer;
 pub mod descriptors;
+mod device;
 pub mod disk_space;
 mod disk_stats;
 mod gathered;
@@ -49,6 +50,7 @@ use bytes::Bytes;
 
 pub use crate::error::{IoError, IoOp, IoResult};
 pub use aligned::{Chunk, ChunkPool, Slice};
+pub use device::Device;
 pub use disk_space::DiskSpace;
 pub use disk_stats::DiskStats;
 pub use gathered::Gathered;
@@ -231,6 +233,8 @@ pub trait Disk: Clone + 'static {
     }
     /// Notes that an append waits for a checkpoint, so that the calls of that checkpoint count as hung sooner.
     fn note_full_journal(&self) {}
+/// Work on this disk that hangs, and for how long it has. `limit` is the time that a write may take.
+fn silent_work(&self, _limit: Duration) -> Option<(in_flight::Work, Duration)> { None }
     /// Free and total space of the file system.
     fn space(&self) -> impl Future<Output = IoResult<DiskSpace>>;
     /// Waits. With a duration of zero, lets the reactor and all other tasks of the shard run. Simulated disks may use virtual time.

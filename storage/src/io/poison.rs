@@ -18,7 +18,10 @@ impl Poison {
         Poison::default()
     }
 
-    /// Fails with `Poisoned` and the first failure, if there was one.
+    /// Of a directory that is known to be unusable.
+pub fn with_cause(cause: &str) -> Poison { Poison(Arc::new(OnceLock::from(Arc::from(cause)))) }
+
+/// Fails with `Poisoned` and the first failure, if there was one.
     pub fn check(&self) -> StorageResult<()> {
         match self.0.get() {
             None => Ok(()),

@@ -12,6 +12,7 @@ use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
 use super::bulk::loose::Run;
+use super::moving::Stage;
 use super::state::LogState;
 use super::tail::{NoRoom, TailBatch};
 use super::{AppendContext, AppendError, Appended, LogInner};
@@ -29,7 +30,7 @@ pub(super) fn append<D: Disk>(
     batch: &ValidBatch,
     ctx: &AppendContext,
 ) -> Result<Appended, AppendError> {
-    store.poison.check()?;
+    store.volume.check()?;
     if ctx.origin.is_replica() {
         widen_for_copy(log, store, batch.size_bytes());
     }
@@ -85,7 +86,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     let mut state = log.state.borrow_mut();
     let state = &mut *state;
     if state.closed {
-        return Err(StorageError::Closed.into());
+        return Err(if log.moving.stage() >= Stage::Held { AppendError::NotLoaded.into() } else { StorageError::Closed.into() });
     }
     if state.head_missing || state.producers_missing || state.cuts.is_running() {
         return Err(AppendError::NotLoaded.into());

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use coreline_wire::ids::Offset;
 use futures_channel::oneshot;
 
+use super::moving::Stage;
 use super::{Log, LogInner};
 use crate::error::StorageError;
 use crate::io::Disk;
@@ -63,9 +64,9 @@ impl<D: Disk> Log<D> {
         answered.await.unwrap_or_else(|_| store.poison.check().and(Err(StorageError::Closed)))
     }
 
-    /// Waits until no cut of this log is running.
+    /// Waits until no cut of this log is running, and no move holds it.
     pub(super) async fn wait_for_cut(&self) {
-        while self.0.state.borrow().cuts.running {
+        while self.0.state.borrow().cuts.running || self.0.moving.stage() >= Stage::Held {
             self.0.durable.changed(self.0.durable.generation()).await;
         }
     }

@@ -22,6 +22,7 @@ pub(crate) mod index_loader;
 pub mod leader_epoch;
 pub(crate) mod load;
 pub(crate) mod locate;
+pub(crate) mod moving;
 mod open_files;
 pub(crate) mod pieces;
 pub mod producer_state;
@@ -168,7 +169,7 @@ pub struct TimestampOffset {
 }
 
 /// One partition's log. Clones share it.
-pub struct Log<D: Disk>(Rc<LogInner<D>>);
+pub struct Log<D: Disk>(moving::Handle<D>);
 
 pub(crate) struct LogInner<D: Disk> {
     pub(crate) tp: TopicPartition,
@@ -190,14 +191,14 @@ pub(crate) struct LogInner<D: Disk> {
     /// See [`Log::hold_deletions`].
     pub(crate) holds_deletions: Cell<bool>,
     /// The flusher or the binder is writing to a segment; the other one waits.
-    is_written: Cell<bool>,
+    is_written: Cell<bool>, pub(crate) moving: moving::Moving<D>,
 }
 
 type AckEndCallback = Rc<dyn Fn(Offset)>;
 
 impl<D: Disk> Clone for Log<D> {
     fn clone(&self) -> Self {
-        Log(self.0.clone())
+        Log(moving::Handle { opened: self.inner().clone() })
     }
 }
 
@@ -209,7 +210,7 @@ impl<D: Disk> std::fmt::Debug for Log<D> {
 
 impl<D: Disk> Log<D> {
     pub(crate) fn new(store: &Rc<ShardLogs<D>>, tp: TopicPartition, state: LogState, config: LogConfig) -> Log<D> {
-        Log(Rc::new(LogInner {
+        let opened = Rc::new(LogInner {
             tp,
             dir: store.dir.partition(tp),
             store: Rc::downgrade(store),
@@ -222,12 +223,12 @@ impl<D: Disk> Log<D> {
             completed_end: Cell::new(None),
             front: Cell::new(None),
             holds_deletions: Cell::new(false),
-            is_written: Cell::new(false),
-        }))
+            is_written: Cell::new(false), moving: moving::Moving::new(), });
+Log(moving::Handle { opened })
     }
 
     pub(crate) fn inner(&self) -> &Rc<LogInner<D>> {
-        &self.0
+        &self.0.opened
     }
 
     /// Marks the log as deleted and releases its memory. Returns the number of unflushed bytes and the ids of its chunks.
@@ -262,7 +263,8 @@ impl<D: Disk> Log<D> {
     /// truncation that is running.
     pub async fn load(&self) -> Result<(), StorageError> {
         self.wait_for_cut().await;
-        let store = self.0.store()?;
+        let _reading = self.begin_read().await;
+let store = self.0.store()?;
         load::load(&store, &self.0).await.inspect_err(|error| self.note_failed_read(error))
     }
 
@@ -319,7 +321,7 @@ impl<D: Disk> Log<D> {
             }
             let store = self.0.store()?;
             store.poison.check()?;
-            if self.0.state.borrow().closed {
+            if self.0.state.borrow().closed && self.0.moving.stage() < moving::Stage::Held {
                 return Err(StorageError::Closed);
             }
             store.want_durable(self.0.state.borrow().last_ticket);
@@ -335,7 +337,9 @@ impl<D: Disk> Log<D> {
 
     /// As `read`, in the way that suits the reader.
     pub async fn read_for(&self, reader: Reader, request: ReadRequest) -> Result<ReadPlan, ReadError> {
-        reader::read(&self.0, request, reader).await.inspect_err(|e| self.note_read_error(e))
+        let _reading = self.begin_read().await;
+if self.is_disk_hung() && self.is_only_on_disk(request.offset) { self.0.store()?.volume.check()?; }
+reader::read(&self.0, request, reader).await.inspect_err(|e| self.note_read_error(e))
     }
 
     /// Whether the log has this offset, but not in memory.
@@ -359,12 +363,14 @@ impl<D: Disk> Log<D> {
 
     /// First record below `upper` whose timestamp is at least `timestamp_ms`, exact to the record.
     pub async fn offset_for_timestamp(&self, timestamp_ms: i64, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
-        timestamp::first_at_or_after(&self.0, timestamp_ms, upper).await
+        let _reading = self.begin_read().await;
+timestamp::first_at_or_after(&self.0, timestamp_ms, upper).await
     }
 
     /// First record with the largest timestamp below `upper`.
     pub async fn max_timestamp(&self, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
-        timestamp::largest(&self.0, upper).await
+        let _reading = self.begin_read().await;
+timestamp::largest(&self.0, upper).await
     }
 
     /// Answer to OffsetForLeaderEpoch by a leader of epoch `current`: (largest epoch not above the asked one, where it ended); (-1, -1)

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_wire::ids::{Offset, TopicPartition};
@@ -29,13 +30,13 @@ use crate::io::{Disk, Poison};
 use crate::journal::{Journal, Ticket};
 use crate::limits::ALIGNMENT_MIN;
 use crate::notify::Notify;
-use crate::space::budget::Claims;
+use crate::space::volume::Volume;
 use crate::space::guard::{SpaceGuard, Usage};
 
 /// See the module documentation.
 pub(crate) struct ShardLogs<D: Disk> {
     pub(crate) disk: D,
-    pub(crate) dir: DataDir,
+    pub(crate) dir: DataDir, pub(crate) volume: Arc<Volume>,
     pub(crate) config: StoreConfig,
     pub(crate) journal: Journal<D>,
     pub(crate) poison: Poison,
@@ -61,7 +62,8 @@ pub(crate) struct ShardLogs<D: Disk> {
 
 impl<D: Disk> ShardLogs<D> {
     /// A shard without logs.
-    pub(crate) fn new(disk: D, dir: DataDir, config: StoreConfig, journal: Journal<D>, poison: Poison, claims: Claims) -> ShardLogs<D> {
+    pub(crate) fn new(disk: D, volume: Arc<Volume>, config: StoreConfig, journal: Journal<D>) -> ShardLogs<D> {
+let (dir, poison, claims) = (volume.dir.clone(), volume.poison.clone(), volume.claims.clone());
         ShardLogs {
             memory: TailMemory::new(config.tail_budget_bytes.next_multiple_of(ALIGNMENT_MIN)),
             pieces: Pieces::new(config.uncached_budget_bytes),
@@ -72,7 +74,7 @@ impl<D: Disk> ShardLogs<D> {
             damage: Damage::default(),
             cuts: CutQueue::default(),
             disk,
-            dir,
+            dir, volume,
             config,
             journal,
             poison,
@@ -271,8 +273,7 @@ impl<D: Disk> ShardLogs<D> {
         }
         loop {
             let since = self.freed.generation();
-            self.poison.check()?;
-            if self.is_closing() {
+            self.volume.check()?; if self.is_closing() {
                 return Err(StorageError::Closed);
             }
             if !self.journal.try_reserve(journal_bytes) {

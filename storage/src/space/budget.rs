@@ -40,7 +40,10 @@ impl Claims {
         self.0.short.fetch_add(u64::from(now).wrapping_sub(u64::from(before)), Relaxed);
     }
 
-    /// One store more shares what is left.
+    /// The number of stores that share it.
+pub(crate) fn stores(&self) -> u64 { self.0.stores.load(Relaxed) }
+
+/// One store more shares what is left.
     pub(crate) fn join(&self) {
         self.0.stores.fetch_add(1, Relaxed);
     }

@@ -2,3 +2,5 @@
 
 pub mod budget;
 pub mod guard;
+mod syncs;
+pub mod volume;

@@ -16,6 +16,7 @@ use coreline_wire::record::BatchHeader;
 use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, SavedProducers, table_names};
 use crate::cleaner::compaction::swap::{self, Exchange, SwapContent};
 use crate::data_dir::{DataDir, JournalId};
+use crate::disks::staging;
 use crate::error::StorageError;
 use crate::io::{DirEntry, Disk, OfflineDisk};
 use crate::journal::EntryHeader;
@@ -258,7 +259,12 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), Storag
         }
     }
     let mut partitions: Vec<TopicPartition> = dir.list_partitions(&disk).await?;
-    partitions.extend(table.keys().chain(all_held.keys()).copied());
+    let staged = staging::list(&disk, dir).await?;
+for (tp, state) in &staged {
+let why = "the partition was moving between data directories; the next start goes on with that".to_string();
+visitor.item(Item::Finding(Finding { severity: Severity::Note, path: state.path(dir, *tp), position: None, why }));
+}
+partitions.extend(table.keys().chain(all_held.keys()).filter(|tp| staged.iter().all(|(moving, _)| moving != *tp)));
     partitions.sort();
     partitions.dedup();
     for tp in partitions {

@@ -4,6 +4,7 @@ mod bulk;
 mod crash_explorer;
 mod damage;
 mod device_rules;
+mod disks;
 mod durability;
 mod explorer;
 mod follower;

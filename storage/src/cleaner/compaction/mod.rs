@@ -25,6 +25,7 @@ use super::Cleaner;
 use crate::cleaner::retention::first_timestamp;
 use crate::error::StorageError;
 use crate::io::Disk;
+use crate::log::moving::Stage;
 use crate::log::cut::Cuts;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, index_loader};
@@ -74,7 +75,7 @@ impl<D: Disk> Cleaner<D> {
     pub(crate) async fn compact_next(&self, now_ms: i64, config: &CompactionConfig) -> Result<Option<CompactionReport>, StorageError> {
         let store = &self.logs;
         let Some((log, dirty, cuts)) = find_dirtiest(self, now_ms).await? else { return Ok(None) };
-        if !log.state.borrow().cuts.none_since(cuts) {
+        if !log.state.borrow().cuts.none_since(cuts) || log.moving.stage() != Stage::Resting {
             return Ok(None);
         }
         self.compacting.set(Some(log.tp));
@@ -157,7 +158,7 @@ async fn judge_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, cuts: C
     for _ in 0..SEGMENTS_MAX {
         let judgement = {
             let state = log.state.borrow();
-            if state.closed || state.uncompactable {
+            if state.closed || state.uncompactable || log.moving.stage() != Stage::Resting {
                 return Ok(None);
             }
             let segments = facts(log);
