@@ -249,20 +249,20 @@ impl Default for StoreConfig {
 }
 
 impl StoreConfig {
-/// A store's part of its shard's memory and descriptors, on a node with so many disks.
-pub fn for_one_of(&self, disks: usize) -> StoreConfig {
-let part = |whole: usize, least: usize| (whole / disks).max(least.min(whole));
-StoreConfig {
-shared_memory_bytes: part(self.shared_memory_bytes, SHARED_MEMORY_BYTES_MIN).next_multiple_of(ALIGNMENT_MAX),
-arena_bytes: part(self.arena_bytes, 0).next_multiple_of(ALIGNMENT_MAX),
-tail_budget_bytes: part(self.tail_budget_bytes, 4 << 20),
-open_files_max: part(self.open_files_max, 8),
-index_cache_bytes: part(self.index_cache_bytes, 64 << 10),
-uncached_budget_bytes: part(self.uncached_budget_bytes, 0),
-tail_spare_bytes: self.tail_spare_bytes.map(|bytes| part(bytes, 0)),
-..self.clone()
-}}
-
+    /// A store's part of its shard's memory and descriptors, on a node with so many disks.
+    pub fn for_one_of(&self, disks: usize) -> StoreConfig {
+        let part = |whole: usize, least: usize| (whole / disks).max(least.min(whole));
+        StoreConfig {
+            shared_memory_bytes: part(self.shared_memory_bytes, SHARED_MEMORY_BYTES_MIN).next_multiple_of(ALIGNMENT_MAX),
+            arena_bytes: part(self.arena_bytes, 0).next_multiple_of(ALIGNMENT_MAX),
+            tail_budget_bytes: part(self.tail_budget_bytes, 4 << 20),
+            open_files_max: part(self.open_files_max, 8),
+            index_cache_bytes: part(self.index_cache_bytes, 64 << 10),
+            uncached_budget_bytes: part(self.uncached_budget_bytes, 0),
+            tail_spare_bytes: self.tail_spare_bytes.map(|bytes| part(bytes, 0)),
+            ..self.clone()
+        }
+    }
 
     /// Refuses values out of their range; the text names the field.
     pub fn validate(&self) -> Result<(), &'static str> {

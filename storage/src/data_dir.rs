@@ -114,11 +114,11 @@ impl DataDir {
     }
 
     /// Its name for operators and Kafka's tools: absolute and without a slash at the end, but otherwise as configured.
-pub fn absolute(&self) -> String {
-std::path::absolute(&self.root).as_ref().unwrap_or(&self.root).components().as_path().display().to_string()
-}
+    pub fn absolute(&self) -> String {
+        std::path::absolute(&self.root).as_ref().unwrap_or(&self.root).components().as_path().display().to_string()
+    }
 
-/// Directory of all journals.
+    /// Directory of all journals.
     pub fn journals(&self) -> PathBuf {
         self.root.join("journal")
     }
@@ -250,17 +250,17 @@ std::path::absolute(&self.root).as_ref().unwrap_or(&self.root).components().as_p
     }
 
     pub(crate) async fn is_one_of_several<D: Disk>(&self, disk: &D) -> StorageResult<bool> {
-Ok(self.meta_file(disk).await?.1.is_some_and(|found| found.version == VERSION_OF_SEVERAL))
-}
+        Ok(self.meta_file(disk).await?.1.is_some_and(|found| found.version == VERSION_OF_SEVERAL))
+    }
 
-pub(crate) async fn mark_one_of_several<D: Disk>(&self, disk: &D) -> StorageResult<()> {
-let (mut file, found) = self.meta_file(disk).await?;
-let Some(found) = found.filter(|found| found.version < VERSION_OF_SEVERAL) else { return Ok(()) };
-file.write(disk, VERSION_OF_SEVERAL, &found.bytes).await?;
-file.write(disk, VERSION_OF_SEVERAL, &found.bytes).await
-}
+    pub(crate) async fn mark_one_of_several<D: Disk>(&self, disk: &D) -> StorageResult<()> {
+        let (mut file, found) = self.meta_file(disk).await?;
+        let Some(found) = found.filter(|found| found.version < VERSION_OF_SEVERAL) else { return Ok(()) };
+        file.write(disk, VERSION_OF_SEVERAL, &found.bytes).await?;
+        file.write(disk, VERSION_OF_SEVERAL, &found.bytes).await
+    }
 
-async fn meta_file<D: Disk>(&self, disk: &D) -> StorageResult<(SnapshotFile, Option<Snapshot>)> {
+    async fn meta_file<D: Disk>(&self, disk: &D) -> StorageResult<(SnapshotFile, Option<Snapshot>)> {
         SnapshotFile::open(disk, &self.root, "meta", META_KIND, VERSION_OF_SEVERAL, SMALL_FILE_BYTES_MAX).await
     }
 

@@ -184,14 +184,15 @@ impl StorageError {
     }
 
     /// The same error for one more caller of a shared write in `dir`.
-pub(crate) fn repeated(&self, dir: &Path) -> StorageError {
-match self {
-StorageError::Closed => StorageError::Closed,
-StorageError::Poisoned { cause } => StorageError::Poisoned { cause: cause.clone() },
-other => IoError::new(IoOp::Write, dir, None, std::io::Error::other(other.to_string())).into(),
-}}
+    pub(crate) fn repeated(&self, dir: &Path) -> StorageError {
+        match self {
+            StorageError::Closed => StorageError::Closed,
+            StorageError::Poisoned { cause } => StorageError::Poisoned { cause: cause.clone() },
+            other => IoError::new(IoOp::Write, dir, None, std::io::Error::other(other.to_string())).into(),
+        }
+    }
 
-/// True for bytes that cannot be read or are not what was written: it concerns one log; the others continue.
+    /// True for bytes that cannot be read or are not what was written: it concerns one log; the others continue.
     pub fn is_of_one_log(&self) -> bool {
         match self {
             StorageError::Corrupt { .. } => true,

@@ -112,12 +112,12 @@ impl<D: Disk> Store<D> {
         poison: Poison,
         claims: Claims,
     ) -> Result<Self, StorageError> {
-Store::open_on(disk, Arc::new(Volume::new(dir.clone(), poison, claims)), journal_id, config).await
-}
+        Store::open_on(disk, Arc::new(Volume::new(dir.clone(), poison, claims)), journal_id, config).await
+    }
 
-/// As `open`, beside the stores of other shards on the same volume.
-pub async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
-let Volume { dir, poison, claims, .. } = &*volume;
+    /// As `open`, beside the stores of other shards on the same volume.
+    pub async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
+        let Volume { dir, poison, claims, .. } = &*volume;
         config.validate().map_err(|why| StorageError::InvalidConfig { name: "store", value: 0, why })?;
         let (base, recovered) = CheckpointFile::open(&disk, dir, BASE_NAME).await?;
         let recovered = recovered.ok_or_else(|| {
@@ -363,9 +363,11 @@ let Volume { dir, poison, claims, .. } = &*volume;
         }
     }
 
-    pub(crate) fn cleaner(&self) -> &Cleaner<D> { &self.0.cleaner }
+    pub(crate) fn cleaner(&self) -> &Cleaner<D> {
+        &self.0.cleaner
+    }
 
-pub(crate) fn logs(&self) -> &Rc<ShardLogs<D>> {
+    pub(crate) fn logs(&self) -> &Rc<ShardLogs<D>> {
         &self.0.logs
     }
 

@@ -157,6 +157,15 @@ pub enum ControllerRequest {
         /// The ids and broker epochs of the nodes that are known to have them.
         upgraded: Vec<(BrokerId, i64)>,
     },
+    /// Note which replicas of a node are on a disk that does not work, and move their leaders. The answer is `DiskReported`.
+    ReportHindered {
+        /// Its node id.
+        id: BrokerId,
+        /// The broker epoch from its registration. A request with another epoch changes nothing.
+        epoch: i64,
+        /// `None` for a replica that works again, or has left.
+        changes: Vec<(TopicPartition, Option<coreline_metadata::disks::Hindrance>)>,
+    },
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.

@@ -67,6 +67,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::FinishUpgrade { upgraded } => {
             Decision { records: features::after_upgrade(image, upgraded), answer: ControllerResponse::Maintained }
         }
+        ControllerRequest::ReportHindered { id, epoch, changes } => disks::report_hindered(image, (*id, *epoch), changes),
         ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),
         ControllerRequest::ReportDamage { id, epoch, damaged, mended } => disks::report_damage(image, (*id, *epoch), damaged, mended),
         ControllerRequest::ElectLeaders { kind, topics } => {

@@ -4,13 +4,14 @@
 //! |---|---|---|
 //! | is on a full disk | only if all others in sync are too | the same; for `__consumer_offsets` also while min ISR needs it |
 //! | is damaged | only if no intact one with room is in sync | while min ISR needs it. Once out, it is emptied before it may return |
+//! | is on one of several disks that is offline | never | never |
 //!
 //! A full leader also gives way to a member of the ELR, if the others are enough for min ISR.
 //! A lead only ever moves to a replica that is better off, so nothing moves when all disks are full.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_metadata::disks::{DAMAGED_KEY, Disks, FULL_KEY};
+use coreline_metadata::disks::{DAMAGED_KEY, Disks, FULL_KEY, Hindrance};
 use coreline_metadata::image::is_coordinator_topic;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
@@ -61,6 +62,22 @@ pub(super) fn report_damage(
     })
 }
 
+/// Notes changes of the replicas whose disk is one of several and does not work. The lists outlast a restart of the node, as its disks do.
+pub(super) fn report_hindered(
+    image: &MetadataImage,
+    (id, epoch): (BrokerId, i64),
+    changed: &[(TopicPartition, Option<Hindrance>)],
+) -> Decision<ControllerResponse> {
+    let mut all: BTreeMap<_, _> = Disks::of(image).hindered_on(id).map(|(tp, hindrance)| (tp, Some(hindrance))).collect();
+    all.extend(changed.iter().copied());
+    let record = |hindrance: Hindrance| {
+        let listed: Vec<_> = all.iter().filter(|(tp, its)| **its == Some(hindrance) && image.contains(**tp)).map(|(tp, _)| *tp).collect();
+        current(image, id, epoch).and_then(|_| set(image, id, hindrance.key(), Hindrance::list(image, &listed)))
+    };
+    // An edit ends with an election, which a replica that is back may win.
+    follow(image, Hindrance::ALL.into_iter().filter_map(record), |changes| changed.iter().for_each(|(tp, _)| _ = changes.edit(*tp, |_| ())))
+}
+
 /// The record that gives a setting of a node this value, unless it has it.
 pub(super) fn set(image: &MetadataImage, id: BrokerId, key: &str, value: Option<String>) -> Option<MetadataRecord> {
     let stored = image.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(key));
@@ -73,8 +90,12 @@ pub(super) fn set(image: &MetadataImage, id: BrokerId, key: &str, value: Option<
 }
 
 /// A changed report, with the changes of partitions that follow from it.
-fn follow(image: &MetadataImage, record: Option<MetadataRecord>, first: impl FnOnce(&mut Changes<'_>)) -> Decision<ControllerResponse> {
-    let mut records = Vec::from_iter(record);
+fn follow(
+    image: &MetadataImage,
+    report: impl IntoIterator<Item = MetadataRecord>,
+    first: impl FnOnce(&mut Changes<'_>),
+) -> Decision<ControllerResponse> {
+    let mut records = Vec::from_iter(report);
     if !records.is_empty() {
         let mut image = image.clone();
         replay_batch(&mut image, &mut MetadataDelta::default(), &records);
@@ -95,7 +116,7 @@ pub(super) fn avoid_bad_disks(changes: &mut Changes<'_>) {
     }
 
     for (tp, partition) in image.partitions() {
-        if partition.isr.iter().any(|id| disks.full.contains(id) || disks.damaged.contains(&(*id, tp))) {
+        if partition.isr.iter().any(|id| disks.refuses(*id, tp) || disks.damaged.contains(&(*id, tp))) {
             changes.edit(tp, |state| avoid(state, image.topic_name(tp.topic).is_some_and(|name| is_coordinator_topic(name))));
         }
     }
@@ -105,10 +126,10 @@ fn avoid(state: &mut ReplicaState<'_>, uses_reserve: bool) {
     let (nodes, tp, min_isr) = (state.nodes, state.id, state.now.min_isr(state.promise.min_insync_replicas));
     let active: Vec<BrokerId> = state.now.isr.iter().copied().filter(|id| nodes.is_active(*id)).collect();
     let is_damaged = |id: BrokerId| nodes.disks.damaged.contains(&(id, tp));
-    let intact = active.iter().filter(|id| !is_damaged(**id) && !nodes.disks.full.contains(id)).count();
+    let intact = active.iter().filter(|id| !is_damaged(**id) && !nodes.disks.refuses(**id, tp)).count();
     let isr = state.now.isr.clone();
     for &id in isr.iter() {
-        if nodes.disks.lacks_room(id, &active, if uses_reserve { min_isr } else { 1 }) || is_damaged(id) && intact >= min_isr {
+        if nodes.disks.stays_out((id, tp), &active, if uses_reserve { min_isr } else { 1 }) || is_damaged(id) && intact >= min_isr {
             state.leave_isr(id);
         }
     }
@@ -116,7 +137,7 @@ fn avoid(state: &mut ReplicaState<'_>, uses_reserve: bool) {
         state.lead(better);
     }
     // A leader that cannot store the metadata never admits a follower to the ISR.
-    if nodes.disks.full.contains(&state.now.leader)
+    if nodes.disks.refuses(state.now.leader, tp)
         && let Some(eligible) = state.now.elr.iter().copied().find(|id| may_take_over(state, *id))
     {
         state.set_isr(&[eligible]);

@@ -66,7 +66,8 @@ fn check(image: &MetadataImage, state: &ReplicaState<'_>, sender: (BrokerId, i64
     }
     // A member that stays needs no check: fencing or a new registration would have moved the partition epoch.
     // A damaged replica that is out of the ISR may be emptied at any time.
-    let may_join = |(id, epoch)| image.is_active(id) && is_current((id, epoch)) && !disks.damaged.contains(&(id, change.partition));
+    let is_usable = |id| !disks.damaged.contains(&(id, change.partition)) && !disks.is_offline(id, change.partition);
+    let may_join = |(id, epoch)| image.is_active(id) && is_current((id, epoch)) && is_usable(id);
     let is_ineligible = |member: &&(BrokerId, i64)| !(now.isr.contains(&member.0) || may_join(**member));
     match change.isr.iter().find(is_ineligible) {
         Some((id, _)) => refuse(ErrorCode::IneligibleReplica, format!("Node {id} is fenced, is stopping, has restarted or is damaged.")),

@@ -52,9 +52,13 @@ impl Nodes {
         self.first_epoch(id).is_some()
     }
 
+    fn can_lead(&self, tp: TopicPartition, id: BrokerId) -> bool {
+        self.is_active(id) && !self.disks.is_offline(id, tp)
+    }
+
     pub(super) fn fitness(&self, tp: TopicPartition, id: BrokerId) -> Fitness {
         match id {
-            _ if self.disks.full.contains(&id) => Fitness::Full,
+            _ if self.disks.refuses(id, tp) => Fitness::Full,
             _ if self.disks.damaged.contains(&(id, tp)) => Fitness::Damaged,
             _ if self.drained.contains(&id) => Fitness::Drained,
             _ => Fitness::Welcome,
@@ -74,7 +78,7 @@ impl Nodes {
 
     /// The best leader among `candidates`: the first of the fittest active ones in the order of the replicas.
     fn best(&self, tp: TopicPartition, partition: &PartitionImage, candidates: &[BrokerId]) -> Option<BrokerId> {
-        let able = partition.replicas.iter().copied().filter(|id| candidates.contains(id) && self.is_active(*id));
+        let able = partition.replicas.iter().copied().filter(|id| candidates.contains(id) && self.can_lead(tp, *id));
         able.min_by_key(|id| self.fitness(tp, *id))
     }
 
@@ -147,12 +151,12 @@ impl<'a> ReplicaState<'a> {
         }
         // A node that is stopping may still be in the ISR.
         self.set_isr(&[]);
-        let last = Some(self.now.last_leader).filter(|id| self.nodes.is_active(*id) && (unclean || self.now.elr.is_empty()));
+        let last = Some(self.now.last_leader).filter(|id| self.nodes.can_lead(self.id, *id) && (unclean || self.now.elr.is_empty()));
         // Any other replica may have more than a copy. The one that is elected compares the logs, so all must be there.
-        let can_compare = self.now.elr.is_empty() && self.now.replicas.iter().all(|id| self.nodes.is_active(*id));
-        let last = last.or(self.now.copy_holder().filter(|id| can_compare || unclean && self.nodes.is_active(*id)));
+        let can_compare = self.now.elr.is_empty() && self.now.replicas.iter().all(|id| self.nodes.can_lead(self.id, *id));
+        let last = last.or(self.now.copy_holder().filter(|id| can_compare || unclean && self.nodes.can_lead(self.id, *id)));
         // The lengths of the logs are unknown here. A replica that is being added, or is on a newer disk, probably has less.
-        let active = self.now.replicas.iter().copied().filter(|id| unclean && self.nodes.is_active(*id));
+        let active = self.now.replicas.iter().copied().filter(|id| unclean && self.nodes.can_lead(self.id, *id));
         if let Some(id) = last.or_else(|| active.min_by_key(|id| (self.now.adding.contains(id), self.nodes.first_epoch(*id)))) {
             (self.now.isr, self.now.elr, self.unclean) = (Arc::from([id]), Arc::default(), true);
             self.lead(id);

@@ -1,8 +1,8 @@
 //! What the nodes of a cluster have reported of their disks, and what that means for the ISR.
 //!
-//! It is stored as two settings of each node that only the controller writes, so that Kafka's tools show it.
+//! It is stored as settings of each node that only the controller writes. Kafka's tools show those that are short.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
@@ -13,6 +13,37 @@ pub const FULL_KEY: &str = "broker.disk.full";
 /// The setting that lists the replicas of a node that cannot be read completely, as `TOPIC:PARTITION,...`.
 pub const DAMAGED_KEY: &str = "broker.damaged.replicas";
 
+/// Why a replica on one of the several disks of a node takes no records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Hindrance {
+    /// Its disk is full or hangs. It is treated like a replica of a full node.
+    Blocked,
+    /// Its disk has failed or is missing. It keeps its place in the ELR, but is neither in sync nor elected.
+    Offline,
+}
+
+impl Hindrance {
+    /// Both.
+    pub const ALL: [Hindrance; 2] = [Hindrance::Blocked, Hindrance::Offline];
+
+    /// The setting that lists such replicas of a node, as `TOPIC:PARTITION+PARTITION,...`.
+    pub const fn key(self) -> &'static str {
+        match self {
+            Hindrance::Blocked => "broker.blocked.replicas",
+            Hindrance::Offline => "broker.offline.replicas",
+        }
+    }
+
+    /// The value of that setting, from partitions in order.
+    pub fn list(image: &MetadataImage, partitions: &[TopicPartition]) -> Option<String> {
+        let topic = |some: &[TopicPartition]| {
+            let numbers: Vec<String> = some.iter().map(|tp| tp.partition.to_string()).collect();
+            Some(format!("{}:{}", image.topic_name(some[0].topic)?, numbers.join("+")))
+        };
+        Some(partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(topic).collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty())
+    }
+}
+
 /// The full disks and damaged replicas of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disks {
@@ -20,6 +51,8 @@ pub struct Disks {
     pub full: BTreeSet<BrokerId>,
     /// Replicas that cannot be read completely.
     pub damaged: BTreeSet<(BrokerId, TopicPartition)>,
+    /// Replicas on one of several disks that does not work.
+    pub hindered: BTreeMap<(BrokerId, TopicPartition), Hindrance>,
 }
 
 impl Disks {
@@ -34,13 +67,21 @@ impl Disks {
                 Some((id, TopicPartition { topic: image.topic_id(topic)?, partition: partition.parse().ok()? }))
             };
             disks.damaged.extend(settings.get(DAMAGED_KEY).into_iter().flat_map(|list| list.split(',')).filter_map(replica));
+            for hindrance in Hindrance::ALL {
+                let topics =
+                    settings.get(hindrance.key()).into_iter().flat_map(|list| list.split(',')).filter_map(|item| item.split_once(':'));
+                for (topic, numbers) in topics.filter_map(|(name, numbers)| Some((image.topic_id(name)?, numbers))) {
+                    let numbers = numbers.split('+').filter_map(|number| number.parse().ok());
+                    disks.hindered.extend(numbers.map(|partition| ((id, TopicPartition { topic, partition }), hindrance)));
+                }
+            }
         }
         disks
     }
 
     /// True if no node has reported anything.
     pub fn are_well(&self) -> bool {
-        self.full.is_empty() && self.damaged.is_empty()
+        self.full.is_empty() && self.damaged.is_empty() && self.hindered.is_empty()
     }
 
     /// The damaged replicas of one node.
@@ -52,5 +93,25 @@ impl Disks {
     /// `needed` is higher for a log that may use the reserve of a full disk, which then keeps working.
     pub fn lacks_room(&self, id: BrokerId, isr: &[BrokerId], needed: usize) -> bool {
         self.full.contains(&id) && isr.iter().filter(|member| !self.full.contains(member)).count() >= needed
+    }
+
+    /// The same where nodes may have several disks.
+    pub fn stays_out(&self, (id, tp): (BrokerId, TopicPartition), isr: &[BrokerId], needed: usize) -> bool {
+        self.is_offline(id, tp) || self.refuses(id, tp) && isr.iter().filter(|member| !self.refuses(**member, tp)).count() >= needed
+    }
+
+    /// True if a replica takes no records, because of its node or its own disk.
+    pub fn refuses(&self, id: BrokerId, tp: TopicPartition) -> bool {
+        self.full.contains(&id) || self.hindered.contains_key(&(id, tp))
+    }
+
+    /// True if the disk of a replica has failed or is missing.
+    pub fn is_offline(&self, id: BrokerId, tp: TopicPartition) -> bool {
+        self.hindered.get(&(id, tp)) == Some(&Hindrance::Offline)
+    }
+
+    /// The hindered replicas of one node.
+    pub fn hindered_on(&self, id: BrokerId) -> impl Iterator<Item = (TopicPartition, Hindrance)> {
+        self.hindered.iter().filter(move |((node, _), _)| *node == id).map(|((_, tp), hindrance)| (*tp, *hindrance))
     }
 }

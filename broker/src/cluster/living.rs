@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use coreline_storage::Claims;
 use coreline_storage::io::Disk;
+use coreline_wire::ids::BrokerId;
 
 use super::calls::{Call, Reply, exchange};
 use super::finding::{Leader, REPLY_WITHIN};
@@ -12,6 +13,7 @@ use super::forwarding::replaced;
 use super::{Node, RETRY, TICK, voters};
 use crate::controller::{ControllerRequest, ControllerResponse, ControllerTransport};
 use crate::error::Fatal;
+use crate::metadata::feature::CORELINE;
 use crate::peer::{Link, Purpose};
 use crate::planted::planted;
 use crate::quorum::MetadataLog;
@@ -43,7 +45,7 @@ impl<D: Disk> Node<D> {
                 return self.lifecycle.fail(Fatal::new(why));
             }
             let (id, epoch) = (own.node_id, own.broker_epoch);
-            let refuses_records = self.room.get().map_or_else(|| self.image().is_full(id), Claims::is_short);
+            let refuses_records = self.refuses_records(id);
             // A node that cannot follow the metadata would not know that it leads.
             let is_full =
                 self.watch_disk(&mut hung_looks) || refuses_records || self.member().is_some_and(|member| member.quorum.waits_for_room());
@@ -79,6 +81,15 @@ impl<D: Disk> Node<D> {
                 }
             }
         }
+    }
+
+    /// With several disks, the replicas of those that do not work are reported one by one, once the controller understands that.
+    fn refuses_records(&self, id: BrokerId) -> bool {
+        let Some(shard) = self.shard().filter(|shard| shard.disks.are_several()) else {
+            return self.room.get().map_or_else(|| self.image().is_full(id), Claims::is_short);
+        };
+        let troubled = shard.disks.volumes().iter().filter(|volume| volume.trouble().is_some()).count();
+        troubled == shard.disks.volumes().len() || troubled > 0 && !self.image().has_level(CORELINE, 1)
     }
 
     /// True while the disk hangs. `looks` counts how often in a row it has seemed to.

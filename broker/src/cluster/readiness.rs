@@ -4,6 +4,7 @@ use coreline_wire::ids::BrokerId;
 
 use super::describing::node_of;
 use crate::metadata::MetadataImage;
+use crate::metadata::disks::Disks;
 use crate::quorum::member::QuorumStatus;
 
 /// How far a node is.
@@ -11,16 +12,16 @@ use crate::quorum::member::QuorumStatus;
 pub(super) enum Readiness {
     /// The sentence says what it waits for.
     Behind(String),
-    /// Some replicas have no leader to copy from. That must not hold up a start of all nodes, which may be what brings the leader back.
+    /// Some replicas have no disk, or no leader to copy from. That must not hold up a start of all nodes, which may bring the leader back.
     ForNow,
     CaughtUp,
 }
 
 /// `member` is the node's log in the quorum.
 pub(super) fn decide(image: &MetadataImage, status: &QuorumStatus, (id, member): (BrokerId, u64)) -> Readiness {
-    let (mut behind, mut leaderless) = (0, 0);
-    for (_, p) in image.partitions().filter(|(_, p)| p.replicas.contains(&id) && !p.adding.contains(&id) && !p.isr.contains(&id)) {
-        *(if p.leader == BrokerId::NONE { &mut leaderless } else { &mut behind }) += 1;
+    let (mut behind, mut leaderless, disks) = (0, 0, Disks::of(image));
+    for (tp, p) in image.partitions().filter(|(_, p)| p.replicas.contains(&id) && !p.adding.contains(&id) && !p.isr.contains(&id)) {
+        *(if p.leader == BrokerId::NONE || disks.is_offline(id, tp) { &mut leaderless } else { &mut behind }) += 1;
     }
     // While the log of a lost disk is still a voter, the loss of one more disk ends the quorum for good.
     let has_lost_voter = status.voters.iter().flatten().any(|voter| node_of(image, *voter).is_none());

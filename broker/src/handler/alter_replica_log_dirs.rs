@@ -2,31 +2,43 @@
 //!
 //! - v2: flexible
 //!
-//! There is only one directory: it is accepted for every partition in it, and any other returns LOG_DIR_NOT_FOUND.
+//! It responds when the moves have begun; DescribeLogDirs shows their progress. The present directory cancels a move.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName};
 
 use super::codec;
-use super::describe_log_dirs::absolute_dir;
 use crate::metadata::MetadataImage;
+use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
+use crate::shard::{Shard, ask, route};
 
-/// Responds immediately, since nothing can move.
+/// A partition by name and number, with its id and the index of its new disk, or its answer.
+type Move<'a> = ((&'a str, i32), Result<(TopicPartition, usize), ErrorCode>);
+
+/// Passes the moves to the owner shards.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: AlterReplicaLogDirsRequest = codec::decode(ctx, body)?;
-    let dir = absolute_dir(&shard.config).display().to_string();
-    codec::encode(ctx, &answer(&shard.image(), &dir, &request))
+    let dirs: Vec<String> = shard.disks.volumes().iter().map(|volume| volume.dir.absolute()).collect();
+    let mut moves = plan(&shard.image(), &dirs, &request);
+    let parts = moves.iter().enumerate().filter_map(|(place, (_, planned))| planned.ok().map(|(id, disk)| (place, id, (id, disk))));
+    let shares = route::split(parts, shard.layout);
+    for (places, reply) in ask::send(shard, shares, PartitionRequest::MoveLogs).await?.answers().await? {
+        if let PartitionReply::LogsMoving(codes) = reply {
+            places.into_iter().zip(codes).filter(|(_, code)| !code.is_ok()).for_each(|(place, code)| moves[place].1 = Err(code));
+        }
+    }
+    codec::encode(ctx, &answer(moves))
 }
 
-fn answer(image: &MetadataImage, dir: &str, request: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
-    let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
+fn plan<'a>(image: &MetadataImage, dirs: &[String], request: &'a AlterReplicaLogDirsRequest) -> Vec<Move<'a>> {
     // If a partition occurs several times, the last directory counts.
     let mut asked: BTreeMap<(&str, i32), &str> = BTreeMap::new();
     for dir in &request.dirs {
@@ -34,12 +46,19 @@ fn answer(image: &MetadataImage, dir: &str, request: &AlterReplicaLogDirsRequest
             asked.extend(topic.partitions.iter().map(|index| ((topic.name.as_str(), *index), dir.path.as_str())));
         }
     }
-    for ((name, index), path) in asked {
-        let code = match image.topic_by_name(name).and_then(|topic| topic.partition(index)) {
-            _ if path != dir => ErrorCode::LogDirNotFound,
-            None => ErrorCode::UnknownTopicOrPartition,
-            Some(_) => ErrorCode::None,
-        };
+    let resolve = |(name, partition): (&str, i32), path: &str| {
+        // After disks have changed places, a missing one may have the path of one that works. That comes first.
+        let disk = dirs.iter().position(|dir| Path::new(dir) == Path::new(path)).ok_or(ErrorCode::LogDirNotFound)?;
+        let id = image.topic_id(name).map(|topic| TopicPartition { topic, partition }).filter(|id| image.contains(*id));
+        Ok((id.ok_or(ErrorCode::UnknownTopicOrPartition)?, disk))
+    };
+    asked.into_iter().map(|(partition, path)| (partition, resolve(partition, path))).collect()
+}
+
+fn answer(moves: Vec<Move<'_>>) -> AlterReplicaLogDirsResponse {
+    let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
+    for ((name, index), outcome) in moves {
+        let code = outcome.err().unwrap_or(ErrorCode::None);
         if results.last().is_none_or(|result| result.topic_name.as_str() != name) {
             results.push(AlterReplicaLogDirTopicResult::default().with_topic_name(TopicName(name.to_owned().into())));
         }
@@ -65,7 +84,7 @@ mod tests {
         let dir = |path: &'static str, topics| AlterReplicaLogDir::default().with_path(path.into()).with_topics(topics);
         let request = AlterReplicaLogDirsRequest::default()
             .with_dirs(vec![dir("/data", vec![topic("t", &[0, 9]), topic("u", &[0])]), dir("/other", vec![topic("t", &[1])])]);
-        let response = answer(&image, "/data", &request);
+        let response = answer(plan(&image, &["/data".to_owned()], &request));
         let codes: Vec<(String, Vec<(i32, i16)>)> = response
             .results
             .iter()

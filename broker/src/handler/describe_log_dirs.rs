@@ -1,17 +1,17 @@
-//! DescribeLogDirs (key 35, v1-5): the data directory, the size of each partition in it, and the size of its volume.
+//! DescribeLogDirs (key 35, v1-5): the data directories, the size of each partition in them, and the sizes of their volumes.
 //!
 //! - v2: flexible
 //! - v3: an error code for the whole response
 //! - v4: total and usable bytes of the volume (KIP-827)
 //! - v5: whether a directory is cordoned (KIP-1066); always false
 //!
-//! There is one directory, so no partition is ever moving to another one. The lag is that of a follower behind the high watermark.
+//! A partition that moves is listed in its target too, as a future replica. The lag is that of a follower behind the high watermark.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::rc::Rc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use coreline_storage::disks::{self, Trouble};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
@@ -19,7 +19,6 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, 
 use kafka_protocol::protocol::Encodable;
 
 use super::codec;
-use crate::config::Config;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
 use crate::partition::messages::{LogSize, PartitionReply, PartitionRequest};
@@ -38,12 +37,10 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let asked = asked(&shard.image(), &request);
     pace.steps(asked.len()).await;
     let sizes = sizes(shard, &asked).await?;
-    let dir = absolute_dir(&shard.config);
-    let volume = volume(dir.clone()).await;
-    if let Err(error) = &volume {
-        tracing::warn!(%error, dir = %dir.display(), "cannot determine the size of the data directory's volume");
+    let mut response = DescribeLogDirsResponse::default();
+    for (disk, dir) in shard.disks.volumes().iter().enumerate() {
+        response.results.push(answer((disk, dir.dir.absolute()), &asked, &sizes, size_of(shard, dir).await));
     }
-    let response = answer(&dir.display().to_string(), &asked, &sizes, volume.ok());
     pace.steps(asked.len()).await;
     if ctx.api_version < CORDONED_VERSION { codec::encode(ctx, &response) } else { encode_cordoned(&response) }
 }
@@ -71,10 +68,16 @@ fn encode_cordoned(response: &DescribeLogDirsResponse) -> HandlerResult {
     Ok(Response::Frame(body))
 }
 
-/// The data directory in the form of Kafka's tools: absolute, but otherwise as configured.
-pub(super) fn absolute_dir(config: &Config) -> PathBuf {
-    let dir = config.data_dir();
-    std::path::absolute(&dir).unwrap_or(dir)
+/// `None` if the directory does not work.
+async fn size_of(shard: &Shard, dir: &disks::Volume) -> Option<Volume> {
+    if shard.disks.are_several() {
+        // The last look will do, because one disk that hangs must not hold up the answer.
+        return (dir.trouble() <= Some(Trouble::Full)).then(|| Volume { total: dir.space().total, usable: dir.space().free });
+    }
+    let found = volume(dir.dir.root().to_owned()).await;
+    found
+        .inspect_err(|error| tracing::warn!(%error, dir = dir.dir.absolute(), "cannot determine the size of the data directory's volume"))
+        .ok()
 }
 
 /// The requested partitions that exist, without duplicates, sorted by name and number; all partitions without a list.
@@ -110,10 +113,14 @@ async fn sizes(shard: &Rc<Shard>, asked: &[Asked]) -> Result<Vec<Option<LogSize>
     Ok(sizes)
 }
 
-fn answer(dir: &str, asked: &[Asked], sizes: &[Option<LogSize>], volume: Option<Volume>) -> DescribeLogDirsResponse {
+fn answer((disk, dir): (usize, String), asked: &[Asked], sizes: &[Option<LogSize>], volume: Option<Volume>) -> DescribeLogDirsResult {
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for ((name, partition), size) in asked.iter().zip(sizes) {
-        let Some(size) = size else { continue };
+        let (bytes, lag, is_future) = match size {
+            Some(size) if size.disk == disk => (size.bytes, size.offset_lag, false),
+            Some(LogSize { future: Some((copy, lag)), .. }) if copy.disk == disk => (copy.bytes, *lag, true),
+            _ => continue,
+        };
         if topics.last().is_none_or(|topic| topic.name.as_str() != name) {
             topics.push(DescribeLogDirsTopic::default().with_name(TopicName(name.clone().into())));
         }
@@ -121,18 +128,18 @@ fn answer(dir: &str, asked: &[Asked], sizes: &[Option<LogSize>], volume: Option<
         topic.partitions.push(
             DescribeLogDirsPartition::default()
                 .with_partition_index(partition.partition)
-                .with_partition_size(i64::try_from(size.bytes).unwrap_or(i64::MAX))
-                .with_offset_lag(size.offset_lag),
+                .with_partition_size(i64::try_from(bytes).unwrap_or(i64::MAX))
+                .with_offset_lag(lag)
+                .with_is_future_key(is_future),
         );
     }
     let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-    let mut result = DescribeLogDirsResult::default().with_log_dir(dir.to_owned().into()).with_topics(topics);
-    result = match volume {
+    let result = DescribeLogDirsResult::default().with_log_dir(dir.into()).with_topics(topics);
+    match volume {
         Some(volume) => result.with_total_bytes(bytes(volume.total)).with_usable_bytes(bytes(volume.usable)),
         // Like Kafka, return -1 for both sizes and omit the rest.
         None => result.with_error_code(ErrorCode::KafkaStorageError.code()).with_topics(Vec::new()),
-    };
-    DescribeLogDirsResponse::default().with_results(vec![result])
+    }
 }
 
 #[cfg(test)]
@@ -166,14 +173,14 @@ mod tests {
     fn an_answer_fits_every_version() {
         let image = World::with_topics(&["a", "b"]).image;
         let asked = asked(&image, &request(None));
-        let size = |bytes| Some(LogSize { bytes, offset_lag: 3 });
-        let response = answer("/data", &asked, &[size(5), None, None, size(7)], Some(Volume { total: 100, usable: 60 }));
-        let result = &response.results[0];
+        let size = |bytes| Some(LogSize { bytes, offset_lag: 3, disk: 0, future: None });
+        let result = answer((0, "/data".into()), &asked, &[size(5), None, None, size(7)], Some(Volume { total: 100, usable: 60 }));
+        let response = DescribeLogDirsResponse::default().with_results(vec![result.clone()]);
         let sizes: Vec<_> = result.topics.iter().map(|t| (t.name.to_string(), t.partitions[0].partition_size)).collect();
         assert_eq!(sizes, [("a".to_string(), 5), ("b".to_string(), 7)]);
         assert_eq!((result.total_bytes, result.usable_bytes, result.topics[0].partitions[0].offset_lag), (100, 60, 3));
-        let unknown = answer("/data", &asked, &[None; 4], None);
-        assert_eq!((unknown.results[0].error_code, unknown.results[0].total_bytes), (56, -1));
+        let unknown = answer((0, "/data".into()), &asked, &[None; 4], None);
+        assert_eq!((unknown.error_code, unknown.total_bytes), (56, -1));
         for version in 1..=4 {
             assert!(codec::encode(&RequestContext::for_test(35, version), &response).is_ok(), "v{version}");
         }

@@ -18,7 +18,7 @@ use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, Describ
 
 use super::admin::{OPERATIONS_NOT_ASKED, uuid};
 use super::codec;
-use super::metadata::{leader_and_error, offline, protocol_ids};
+use super::metadata::{leader_and_error, offline, on_offline_disks, protocol_ids};
 use crate::metadata::image::is_internal_topic;
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
 use crate::request::{HandlerResult, RequestContext};
@@ -28,7 +28,15 @@ use crate::shard::Shard;
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeTopicPartitionsRequest = codec::decode(ctx, body)?;
-    codec::encode(ctx, &answer(&shard.image(), &request, shard.config.max_request_partition_size_limit, &shard.gate(ctx)))
+    let image = shard.image();
+    let (mut answer, add_offline) =
+        (answer(&image, &request, shard.config.max_request_partition_size_limit, &shard.gate(ctx)), on_offline_disks(&image));
+    for topic in &mut answer.topics {
+        for p in topic.partitions.iter_mut().filter(|p| p.isr_nodes.len() < p.replica_nodes.len()) {
+            add_offline(topic.name.as_ref(), p.partition_index, &mut p.offline_replicas);
+        }
+    }
+    codec::encode(ctx, &answer)
 }
 
 /// One page for a client, as a function of the image.

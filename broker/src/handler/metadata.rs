@@ -24,6 +24,7 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 use super::admin::{OPERATIONS_NOT_ASKED, submit, topic_id, uuid};
 use super::codec;
 use crate::controller::{ControllerRequest, NewTopic};
+use crate::metadata::disks::Disks;
 use crate::metadata::image::{PartitionImage, is_internal_topic};
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
 use crate::request::{HandlerResult, RequestContext};
@@ -56,7 +57,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         answer.controller_id = BrokerId(shard.node_id().get());
         answer.brokers = vec![MetadataResponseBroker::default().with_node_id(answer.controller_id).with_host("localhost".into())];
     }
+    let image = shard.image();
+    let add_offline = on_offline_disks(&image);
     for topic in &mut answer.topics {
+        for p in topic.partitions.iter_mut().filter(|p| ctx.api_version >= 5 && p.isr_nodes.len() < p.replica_nodes.len()) {
+            add_offline(topic.name.as_ref(), p.partition_index, &mut p.offline_replicas);
+        }
         if let Some(name) = topic.name.as_ref().and_then(|name| not_creatable.get(name.as_str())) {
             *topic = forbidden(name);
         }
@@ -245,6 +251,21 @@ pub(super) fn leader_and_error(image: &MetadataImage, partition: &PartitionImage
         None => (-1, ErrorCode::LeaderNotAvailable),
         Some(broker) if broker.endpoint(listener).is_none() => (-1, ErrorCode::ListenerNotFound),
         Some(_) => (partition.leader.get(), ErrorCode::None),
+    }
+}
+
+/// Returns what adds to the offline replicas of a partition those whose disk has failed.
+pub(super) fn on_offline_disks(image: &MetadataImage) -> impl Fn(Option<&TopicName>, i32, &mut Vec<BrokerId>) {
+    let disks = std::cell::LazyCell::new(move || Disks::of(image));
+    move |name, partition, offline| {
+        let Some(tp) = name.and_then(|name| image.topic_id(name)).map(|topic| coreline_wire::TopicPartition { topic, partition }) else {
+            return;
+        };
+        for id in image.partition(tp).iter().flat_map(|p| &*p.replicas).filter(|id| disks.is_offline(**id, tp)) {
+            if !offline.contains(&BrokerId(id.get())) {
+                offline.push(BrokerId(id.get()));
+            }
+        }
     }
 }
 

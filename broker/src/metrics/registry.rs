@@ -220,6 +220,8 @@ metrics! {
         Partitions = "coreline_partitions",
         /// Partitions with unusable files; requests for them fail with KAFKA_STORAGE_ERROR.
         FencedPartitions = "coreline_fenced_partitions",
+        /// Data directories that have failed, are missing or hang, on a node with several; on shard 0.
+        OfflineLogDirs = "coreline_offline_log_dirs",
         /// Partitions that this shard leads and that have a replica outside the ISR.
         UnderReplicated = "coreline_under_replicated_partitions",
         /// Partitions that this shard leads and whose ISR is too small for acks=all.

@@ -50,7 +50,12 @@ impl Drop for SocketFile {
 /// Creates the socket; the data directory must be locked. Connections wait until [`start`]. A file system without sockets is no reason not
 /// to start, unless `operator.socket` is set.
 pub fn bind(config: &Config) -> Result<Option<(Socket, SocketFile)>, Fatal> {
-    let path = config.operator_socket.as_ref().map_or_else(|| config.data_dir().join(SOCKET_NAME), PathBuf::from);
+    bind_in(config, &config.data_dir())
+}
+
+/// The same in one of several data directories.
+pub fn bind_in(config: &Config, dir: &Path) -> Result<Option<(Socket, SocketFile)>, Fatal> {
+    let path = config.operator_socket.as_ref().map_or_else(|| dir.join(SOCKET_NAME), PathBuf::from);
     match listen(&path, config.operator_socket.is_some()) {
         Ok(socket) => Ok(Some((socket, SocketFile(path)))),
         Err(error) if config.operator_socket.is_some() => {

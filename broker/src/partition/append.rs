@@ -300,7 +300,7 @@ pub(super) async fn place<D: Disk>(
             }
             Err(AppendError::Backpressure) => {
                 // Nothing was placed. Later requests in the append queue wait too, which keeps a producer's batches in order.
-                let waited = deadline.bound(partitions.store().wait_space(batch.size_bytes())).await;
+                let waited = deadline.bound(partition.log.wait_space(batch.size_bytes())).await;
                 partitions.disk_waited_us.set(monotonic_us());
                 match waited {
                     None => return Err(refuse(ErrorCode::RequestTimedOut)),
@@ -430,6 +430,9 @@ impl<D: Disk> Placed<D> {
             Ok(ErrorCode::None)
         } else if mark.is_closed() {
             Ok(ErrorCode::KafkaStorageError)
+        } else if matches!(appender, Appender::Client { .. }) && partition.log.is_disk_hung() {
+            // Later answers of the connection, from other disks, wait behind this one.
+            Ok(ErrorCode::RequestTimedOut)
         } else if acks == Acks::All && matches!(appender, Appender::Client { .. }) && partition.below_min_isr().is_some() {
             // A coordinator waits on, because it must know whether its batch counts.
             Ok(ErrorCode::NotEnoughReplicasAfterAppend)

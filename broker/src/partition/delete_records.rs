@@ -36,7 +36,7 @@ pub async fn delete_records<D: Disk>(
     }
     let moves: Vec<_> = checked.iter().flatten().map(|(partition, before)| (partition.log.clone(), *before)).collect();
     let count = moves.len();
-    let store = partitions.store().clone();
+    let store = partitions.stores().clone();
     // This task also completes when the client disconnects; otherwise partly removed files would remain.
     let moving = task_queue::spawn(Queue::Background, "DeleteRecords", async move {
         let moves: Vec<_> = moves.iter().map(|(log, before)| (log, *before)).collect();

@@ -32,7 +32,7 @@ const READS_AT_ONCE: usize = 30;
 /// Reads the parts in order until `max_bytes` are found. The first batch is returned even if it is larger (KIP-74).
 pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = &FetchPart>, max_bytes: i32) -> List<Fetched> {
     // Copied records use memory until the client has received them.
-    let copied_max = if partitions.store().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
+    let copied_max = if partitions.stores().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
     let mut left = i64::from(max_bytes.clamp(0, copied_max));
     let mut nothing_yet = true;
     partitions.metrics().keep_sampling();

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use coreline_storage::Store;
+use coreline_storage::disks::{Stores, Trouble};
 use coreline_storage::error::StorageError;
 use coreline_storage::io::Disk;
 use coreline_storage::journal::FrameCost;
@@ -72,16 +73,18 @@ pub struct PartitionManager<D: Disk> {
     shard: ShardId,
     layout: Layout,
     pub(super) broker: BrokerId,
-    store: Store<D>,
+    stores: Stores<D>,
     pub(super) resolve: ResolveConfig,
     metrics: Rc<ShardMetrics>,
     partitions: RefCell<HashMap<TopicPartition, Rc<Partition<D>>>>,
     /// Partitions whose files cannot be used. This does not affect other partitions.
     pub(super) fenced: RefCell<HashSet<TopicPartition>>,
-    /// Fenced partitions that could not be created because the disk was full.
+    /// Fenced partitions that are not damaged: their disk was full when they were created, hangs or is offline.
     pub(super) roomless: RefCell<HashSet<TopicPartition>>,
     /// Replicas that have come to this node or left it, and are not open; see `moves.rs`.
     pub(super) moved: RefCell<BTreeSet<TopicPartition>>,
+    /// Those that are being emptied or opened.
+    pub(super) settling: RefCell<BTreeSet<TopicPartition>>,
     /// The newest image, which the partitions match or are being changed to.
     image: RefCell<Arc<MetadataImage>>,
     replicator: RefCell<Option<Weak<dyn Replicator<D>>>>,
@@ -107,7 +110,7 @@ impl<D: Disk> PartitionManager<D> {
         shard: ShardId,
         layout: Layout,
         broker: BrokerId,
-        store: Store<D>,
+        stores: impl Into<Stores<D>>,
         resolve: ResolveConfig,
         metrics: Rc<ShardMetrics>,
     ) -> PartitionManager<D> {
@@ -115,7 +118,8 @@ impl<D: Disk> PartitionManager<D> {
             shard,
             layout,
             broker,
-            store,
+            stores: stores.into(),
+            settling: RefCell::default(),
             resolve,
             metrics,
             partitions: RefCell::new(HashMap::new()),
@@ -134,9 +138,15 @@ impl<D: Disk> PartitionManager<D> {
         }
     }
 
-    /// The shard's store.
+    /// The shard's store on the first disk.
+    #[deprecated(note = "a partition may be on another disk: use `stores`")]
     pub fn store(&self) -> &Store<D> {
-        &self.store
+        self.stores.first()
+    }
+
+    /// The shard's stores.
+    pub fn stores(&self) -> &Stores<D> {
+        &self.stores
     }
 
     /// The shard's metrics.
@@ -252,7 +262,7 @@ impl<D: Disk> PartitionManager<D> {
             for index in 0..topic.partitions.len() as i32 {
                 let id = TopicPartition { topic: topic.id, partition: index };
                 if self.remove(id) {
-                    self.store.delete_log(id).await?;
+                    self.stores.delete_log(id).await?;
                 }
                 pace.steps(STEPS_OF_A_DELETION).await;
             }
@@ -318,16 +328,16 @@ impl<D: Disk> PartitionManager<D> {
     pub(super) async fn open(&self, id: TopicPartition, topic: &Arc<TopicImage>, config: Rc<PartitionConfig>) -> Result<(), StorageError> {
         assert_eq!(self.layout.owner(id), self.shard, "partition {id} is opened on a shard that does not own it");
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
-        let log = match self.store.open_log_unloaded(id, config.log.clone()).await {
+        let log = match self.stores.open_log_unloaded(id, config.log.clone()).await {
             Ok(log) => log,
-            Err(error) if error.is_disk_full() && !self.store.has_saved(id) => {
+            Err(error) if error.is_disk_full() && !self.stores.has_saved(id) => {
                 if self.roomless.borrow_mut().insert(id) {
                     tracing::error!(partition = %id, topic = %topic.name, %error, "disk full: the partition is opened when there is space");
                 }
                 self.fenced.borrow_mut().insert(id);
                 return Ok(());
             }
-            Err(error) if error.is_of_one_log() || error.is_disk_full() => {
+            Err(error) if (error.is_of_one_log() || error.is_disk_full()) && self.stores.trouble_of(id) != Some(Trouble::Offline) => {
                 tracing::error!(
                     partition = %id, topic = %topic.name, %error,
                     "the partition is fenced and its files are not changed: see `coreline log verify`, restore them and start again, or delete the topic"
@@ -337,17 +347,25 @@ impl<D: Disk> PartitionManager<D> {
             }
             // The shard is stopping. The next start opens the partition.
             Err(StorageError::Closed) => return Ok(()),
+            Err(_) if self.stores.node().are_several() => {
+                self.wait_for_disk(id);
+                return Ok(());
+            }
             Err(error) => return Err(error),
         };
         let partition = Partition::new(id, topic.name.clone(), self.broker, partition_image, config, log);
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
+        if self.roomless.borrow_mut().remove(&id) {
+            self.fenced.borrow_mut().remove(&id);
+        }
         self.assigned(&partition);
         Ok(())
     }
 
     /// Tries again to open partitions that could not be created because the disk was full.
     pub async fn open_roomless(&self) -> Result<(), StorageError> {
-        let ids: Vec<TopicPartition> = self.roomless.borrow().iter().copied().collect();
+        let ids: Vec<TopicPartition> =
+            self.roomless.borrow().iter().copied().filter(|id| self.stores.trouble_of(*id) < Some(Trouble::Hung)).collect();
         for id in ids {
             // The lock keeps out deletions and new settings.
             let _changes = self.changes.lock().await;

@@ -253,6 +253,10 @@ pub struct LogSize {
     pub bytes: u64,
     /// Offsets from its end to the partition's high watermark.
     pub offset_lag: i64,
+    /// Index of its disk.
+    pub disk: usize,
+    /// Its copy on another disk while it moves, and about how many records that lacks.
+    pub future: Option<(coreline_storage::disks::Arrival, i64)>,
 }
 
 /// A request to the owner of partitions.
@@ -308,6 +312,8 @@ pub enum PartitionRequest {
     },
     /// Bytes of logs.
     LogSizes(List<TopicPartition>),
+    /// Move logs to the disks with these indexes.
+    MoveLogs(List<(TopicPartition, usize)>),
     /// The producers that logs remember.
     Producers(List<TopicPartition>),
 }
@@ -329,6 +335,8 @@ pub enum PartitionReply {
     Deleted(Vec<RecordsDeleted>),
     /// To `LogSizes`: `None` for a partition that is not here or cannot be used.
     LogSizes(Vec<Option<LogSize>>),
+    /// To `MoveLogs`.
+    LogsMoving(Vec<ErrorCode>),
     /// To `Producers`.
     Producers(Vec<Result<Vec<ActiveProducer>, ErrorCode>>),
 }

@@ -8,6 +8,7 @@ mod admission;
 pub mod append;
 pub mod changes;
 pub mod delete_records;
+mod disks;
 pub mod divergence;
 pub mod doubt;
 pub mod fetch;

@@ -7,6 +7,7 @@
 use std::rc::Rc;
 
 use coreline_storage::StorageError;
+use coreline_storage::disks::Trouble;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, Offset};
@@ -21,7 +22,7 @@ const MOVES_MAX: usize = 64;
 impl<D: Disk> PartitionManager<D> {
     /// True if [`PartitionManager::settle_moved`] has work.
     pub fn has_moved(&self) -> bool {
-        !self.moved.borrow().is_empty()
+        !self.moved.borrow().is_subset(&self.settling.borrow())
     }
 
     /// Gives up the damaged replicas that no election can need any more, because another node leads and has everything acknowledged.
@@ -55,17 +56,24 @@ impl<D: Disk> PartitionManager<D> {
 
     /// Handles some of the replicas that have come or left. Those with an error wait for the next call. Must not be cancelled.
     pub async fn settle_moved(&self) -> Result<(), StorageError> {
-        let ids: Vec<TopicPartition> = std::iter::from_fn(|| self.moved.borrow_mut().pop_first()).take(MOVES_MAX).collect();
-        let settle = async |id| self.settle(id).await.inspect_err(|_| self.moved.borrow_mut().extend([id]));
+        // An earlier call may still wait for a disk that hangs.
+        let ids: Vec<TopicPartition> = self.moved.borrow().difference(&self.settling.borrow()).copied().take(MOVES_MAX).collect();
+        self.settling.borrow_mut().extend(ids.iter().filter_map(|id| self.moved.borrow_mut().take(id)));
+        let settle = async |id| {
+            let settled = self.settle(id).await;
+            self.settling.borrow_mut().remove(&id);
+            settled.inspect_err(|_| self.moved.borrow_mut().extend([id]))
+        };
         join_all(ids.into_iter().map(settle)).await.into_iter().collect()
     }
 
     async fn settle(&self, id: TopicPartition) -> Result<(), StorageError> {
         // A change during the previous call has queued it again.
-        if self.get(id).is_ok() {
+        let is_offline = self.stores().trouble_of(id) == Some(Trouble::Offline);
+        if self.get(id).is_ok() || is_offline && self.fenced.borrow().contains(&id) {
             return Ok(());
         }
-        if let Some(log) = self.store().log(id) {
+        if let Some(log) = self.stores().log(id).filter(|_| !is_offline) {
             log.reset(Offset::ZERO).await?;
         }
         let wanted = || {
@@ -75,12 +83,12 @@ impl<D: Disk> PartitionManager<D> {
             Some((topic.clone(), Rc::new((self.resolve)(&image, &topic.name))))
         };
         if let Some((_, config)) = wanted() {
-            self.store().renew_log(id, config.log.clone()).await?;
+            self.stores().renew_log(id, config.log.clone()).await?;
             let _changes = self.changes.lock().await;
             if let Some((topic, config)) = wanted() {
                 return self.open(id, &topic, config).await;
             }
         }
-        self.store().give_up_log(id).await
+        self.stores().give_up_log(id).await
     }
 }

@@ -72,6 +72,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::DeleteRecords { parts, timeout_ms } => {
                 reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts, timeout_ms).await))
             }
+            PartitionRequest::MoveLogs(parts) => reply!(PartitionReply::LogsMoving(self.move_logs(&parts).await)),
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
         }
@@ -82,7 +83,16 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats) {
-        (self.fenced.borrow().iter().copied().chain(self.store().damaged_logs()).collect(), self.store().stats())
+        (
+            self.fenced
+                .borrow()
+                .iter()
+                .copied()
+                .filter(|id| self.stores().trouble_of(*id).is_none())
+                .chain(self.stores().damaged_logs())
+                .collect(),
+            self.stores().stats(),
+        )
     }
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {
@@ -102,7 +112,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn observe(&self) {
-        self.metrics().observe_store(&self.store().stats());
+        self.metrics().observe_store(&self.stores().stats());
         self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
         if let Some(replicator) = self.replicator() {
             replicator.observe();

@@ -24,8 +24,9 @@ const REPORTED_MAX: usize = 1_000;
 pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
     let (shard, partitions, id) = (&replicas.shard, &replicas.partitions, replicas.shard.node_id());
     loop {
+        super::disks::report(&replicas).await;
         clock::sleep(EVERY).await;
-        let mut found = partitions.store().damaged_logs();
+        let mut found = partitions.stores().damaged_logs();
         found.extend(partitions.fenced_ids());
         if found.is_empty() && replicas.disks.borrow().damaged.is_empty() {
             continue;

@@ -154,7 +154,7 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
         }
         follower.shard.metrics.add(Counter::ReplicaBytesReceived, bytes as u64);
         state.borrow_mut().took_answer(bytes);
-        if gives_way && bytes > 0 && follower.partitions.store().is_pressed() {
+        if gives_way && bytes > 0 && follower.partitions.stores().is_pressed() {
             clock::sleep(PRESSED_PAUSE).await;
         }
         pace.steps(STEPS_OF_AN_APPEND).await;
@@ -243,7 +243,7 @@ async fn append<D: Disk>(
     loop {
         match partition.append_from_leader(epoch()?, batch).ok_or(Failure::NotNow)? {
             Err(AppendError::Backpressure) => {
-                follower.partitions.store().wait_space(batch.size_bytes()).await.map_err(AppendError::Storage)?;
+                partition.log.wait_space(batch.size_bytes()).await.map_err(AppendError::Storage)?;
                 // Producers that wait for the same space go first.
                 task_queue::reactor_turn().await;
             }

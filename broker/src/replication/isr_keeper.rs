@@ -120,7 +120,9 @@ fn hand_over<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>) -> Optio
     let (image, disks) = (replicas.partitions.image(), replicas.disks.borrow());
     // After a clean election the controller would take the lead back from a disk that is full or hangs.
     let is_clean = image.partition(partition.id).is_some_and(|known| known.unclean_epoch != known.leader_epoch);
-    let is_unfit = |id| disks.damaged.contains(&(id, partition.id)) || is_clean && disks.full.contains(&id);
+    let is_unfit = |id| {
+        disks.damaged.contains(&(id, partition.id)) || disks.is_offline(id, partition.id) || is_clean && disks.refuses(id, partition.id)
+    };
     let able = |id| image.broker(id).filter(|node| node.is_active() && !is_unfit(id)).map(|node| node.epoch);
     let change = partition.handover(&Surroundings { able: &able, now_us: monotonic_us(), patience_us: patience_us(replicas) })?;
     if partition.should_log_error() {
@@ -134,7 +136,7 @@ fn propose<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>, lag_max: D
     let min_isr = partition.as_leader(|leader| leader.min_isr())?;
     let (image, disks, isr) = (replicas.partitions.image(), replicas.disks.borrow(), partition.isr());
     let needed = if partition.uses_reserve() { min_isr } else { 1 };
-    let is_barred = |id: BrokerId| disks.lacks_room(id, &isr, needed) || disks.damaged.contains(&(id, partition.id));
+    let is_barred = |id: BrokerId| disks.stays_out((id, partition.id), &isr, needed) || disks.damaged.contains(&(id, partition.id));
     let registration =
         |id: BrokerId| image.broker(id).map(|broker| Registration { epoch: broker.epoch, may_join: broker.is_active() && !is_barred(id) });
     let limit = LagLimit { now_us: monotonic_us(), max_us: u64::try_from(lag_max.as_micros()).unwrap_or(u64::MAX) };

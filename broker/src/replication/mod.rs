@@ -5,13 +5,14 @@
 //!  fetcher (fetcher_state)  -- Fetch: what changed -->  session (session_state) --> partition/leader.rs: high watermark
 //!     |                     <-- records, offsets -----                          --> isr_keeper --> controller
 //!  repairs: truncation, log start                       pace, throttles: how fast replicas catch up
-//!  damage: replicas that cannot be read
+//!  damage, disks: replicas that cannot be read or written
 //!  takeover: leaders that cannot be reached
 //! ```
 //! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
 //! catch up, so that those in sync never wait behind old records.
 
 mod damage;
+mod disks;
 mod fetcher;
 mod fetcher_state;
 #[cfg(any(test, debug_assertions))]

@@ -44,7 +44,7 @@ impl<D: Disk> Repairs<D> {
 
     /// Repairs a log as the leader of `epoch` requires, and subscribes the partition again afterwards.
     pub(super) fn repair(&self, partition: Rc<Partition<D>>, epoch: LeaderEpoch, mismatch: Mismatch) {
-        if partition.begin_repair(epoch) {
+        if !partition.log.is_disk_hung() && partition.begin_repair(epoch) {
             self.truncations.borrow_mut().push_back((partition, epoch, mismatch));
             self.task.wake();
         }
@@ -52,7 +52,7 @@ impl<D: Disk> Repairs<D> {
 
     /// Moves a follower's log start offset to the leader's, if that is due.
     pub(super) fn follow_log_start(&self, partition: &Partition<D>) {
-        if partition.start_to_adopt().is_some() {
+        if partition.start_to_adopt().is_some() && !partition.log.is_disk_hung() {
             self.starts.borrow_mut().insert(partition.id);
             self.task.wake();
         }
@@ -66,8 +66,12 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
     while replicas.unless_stopped(repairs.task.wait_until(has_work)).await.is_some() {
         let count = repairs.truncations.borrow().len().min(TRUNCATIONS_MAX);
         let truncations: Vec<_> = repairs.truncations.borrow_mut().drain(..count).collect();
-        join_all(truncations.into_iter().map(|truncation| truncate(&replicas, truncation))).await;
-        move_starts(&replicas).await;
+        let own = Rc::clone(&replicas);
+        let round = async move {
+            join_all(truncations.into_iter().map(|truncation| truncate(&own, truncation))).await;
+            move_starts(&own).await;
+        };
+        replicas.partitions.unless_a_disk_hangs("replica_repair", round).await;
     }
 }
 
@@ -75,7 +79,13 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
 pub(super) async fn settle_moved<D: Disk>(replicas: Rc<Replicas<D>>) {
     let mut is_logged = false;
     while replicas.unless_stopped(replicas.repairs.moves.wait_until(|| replicas.partitions.has_moved())).await.is_some() {
-        let Err(error) = replicas.partitions.settle_moved().await else {
+        let own = Rc::clone(&replicas);
+        let round = async move {
+            let settled = own.partitions.settle_moved().await;
+            own.repairs.moves.wake();
+            settled
+        };
+        let Some(Err(error)) = replicas.partitions.unless_a_disk_hangs("replica_moves", round).await else {
             is_logged = false;
             continue;
         };
@@ -116,7 +126,7 @@ async fn move_starts<D: Disk>(replicas: &Replicas<D>) {
         return;
     }
     let moves: Vec<_> = due.iter().map(|(start, partition)| (&partition.log, *start)).collect();
-    let error = match replicas.partitions.store().delete_records_of_many(&moves).await {
+    let error = match replicas.partitions.stores().delete_records_of_many(&moves).await {
         Ok(moved) => moved.into_iter().find_map(Result::err).map(|error| error.to_string()),
         Err(error) => Some(error.to_string()),
     };

@@ -195,7 +195,7 @@ impl<D: Disk> LedPartitions for Replicas<D> {
         let partition = self.partitions.get(id).ok()?;
         let standing = partition.standing(who)?;
         // A full disk would refuse records. It still has to learn the log start offset, which makes room.
-        let is_full = self.disks.borrow().full.contains(&who.replica) && !partition.uses_reserve();
+        let is_full = self.disks.borrow().refuses(who.replica, id) && !partition.uses_reserve();
         let is_spared = is_full && partition.as_leader(|leader| leader.counts(who.replica)) == Some(false);
         Some(if is_spared { Standing { log_end: standing.log_start, ..standing } } else { standing })
     }

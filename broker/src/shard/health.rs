@@ -45,7 +45,7 @@ pub fn hung_files(config: &Config) -> Option<String> {
     silent_for(hung_after(config), [Work::FileSystem, Work::Lookup])
 }
 
-fn hung_after(config: &Config) -> Duration {
+pub(crate) fn hung_after(config: &Config) -> Duration {
     // A leader has to report its disk before it blames its followers and drops them from the ISR.
     Duration::from_millis(u64::try_from(config.replica_lag_time_max_ms / 2).unwrap_or(0)).max(HUNG_AFTER_MIN)
 }
@@ -84,6 +84,13 @@ pub async fn condition(shard: &Shard) -> Condition {
         is_not_serving: shard.lifecycle.phase() != Phase::Serving,
         // Writes that stand still show as stalled partitions; reads show only here.
         failure: hung_disk(&shard.config).or_else(|| silent_for(STALLED_AFTER, [Work::Read, Work::Lookup])),
+        directories: shard
+            .disks
+            .volumes()
+            .iter()
+            .filter(|_| shard.disks.are_several())
+            .filter_map(|volume| super::disks::describe(volume))
+            .collect(),
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
         ..*own

@@ -4,6 +4,7 @@
 
 pub mod ask;
 pub mod deposed;
+pub mod disks;
 pub mod group;
 pub mod health;
 pub mod latency;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 
 use coreline_cli::inspect::Files;
 use coreline_storage::StorageError;
+use coreline_storage::disks::{NodeDisks, Trouble};
 use coreline_wire::ids::BrokerId;
 use futures_util::future::LocalBoxFuture;
 
@@ -121,6 +123,8 @@ pub struct Shard {
     pub net: Rc<dyn Connections>,
     /// Random id of the data directory.
     pub directory_id: [u8; 16],
+    /// The data directories.
+    pub disks: Arc<NodeDisks>,
     /// 0, and 1 once the broker drains; long polls wait for this value too.
     pub stopping: Watermark<i64>,
 }
@@ -220,6 +224,10 @@ impl Shard {
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);
         if self.id == ShardId::METADATA {
             self.quotas.observe();
+            metrics.set(
+                Gauge::OfflineLogDirs,
+                self.disks.volumes().iter().filter(|volume| volume.trouble() > Some(Trouble::Full)).count() as i64,
+            );
             match &self.quorum {
                 Some(quorum) => quorum.observe(metrics),
                 None => metrics.set(Gauge::QuorumHasLeader, 1),

@@ -1,4 +1,4 @@
-//! Background tasks of a shard: retention, compaction, scrubbing, and removal of deleted partitions that a shutdown interrupted.
+//! Background tasks of a shard: retention, compaction, scrubbing, moves between disks, and removals that a shutdown interrupted.
 //!
 //! Storage decides what is due (`cleaner/retention/plan.rs`, `cleaner/compaction/plan.rs`). Settings are read in each round, so that
 //! changes take effect immediately.
@@ -9,8 +9,11 @@ use std::time::{Duration, Instant};
 use coreline_storage::Store;
 use coreline_storage::cleaner::compaction::CompactionConfig;
 use coreline_storage::config::CleanupPolicy;
+use coreline_storage::disks::{Stores, Trouble};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
+use futures_lite::future::{or, zip};
+use futures_util::future::join_all;
 
 use crate::config::effective;
 use crate::partition::PartitionManager;
@@ -22,14 +25,43 @@ use crate::time;
 /// Starts the loops. `removed` are deleted partitions of any shard whose files still exist. The loops end when the shard stops: await them
 /// after `Store::stop_cleaning`.
 pub fn start<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>, removed: &[TopicPartition]) -> [Task<()>; 3] {
-    let store = partitions.store();
+    let stores = partitions.stores();
     let mine = removed.iter().copied().filter(|id| shard.layout.owner(*id) == shard.id).collect();
-    let (retaining, compacting, scrubbing) = (Rc::clone(shard), Rc::clone(shard), Rc::clone(shard));
+    let (removing, retaining) = (remove(Rc::clone(shard), stores.clone(), mine), on_each_disk(Rc::clone(shard), stores.clone(), retain));
+    let rewriting = zip(on_each_disk(Rc::clone(shard), stores.clone(), compact), move_logs(Rc::clone(shard), Rc::clone(partitions)));
     [
-        task_queue::spawn(Queue::Background, "retention", retain(retaining, store.clone(), mine)),
-        task_queue::spawn(Queue::Background, "compaction", compact(compacting, store.clone())),
-        task_queue::spawn(Queue::Background, "scrub", scrub(scrubbing, store.clone())),
+        task_queue::spawn(Queue::Background, "retention", async { _ = zip(removing, retaining).await }),
+        task_queue::spawn(Queue::Background, "compaction", async { _ = rewriting.await }),
+        task_queue::spawn(Queue::Background, "scrub", on_each_disk(Rc::clone(shard), stores.clone(), scrub)),
     ]
+}
+
+/// The loop of a further disk is dropped when that goes offline, or hangs while the shard stops.
+async fn on_each_disk<D: Disk>(shard: Rc<Shard>, stores: Stores<D>, work: impl AsyncFn(Rc<Shard>, Store<D>)) {
+    let lost = async |disk: usize| {
+        if disk == 0 {
+            return std::future::pending().await;
+        }
+        let volume = &shard.disks.volumes()[disk];
+        while volume.trouble() != Some(Trouble::Offline) && !stops_within(&shard, OFFLINE_NOTICED_MS).await {}
+        if let Err(error) = stores.unless_lost(disk, std::future::pending::<()>()).await {
+            // Nothing may be written after work that was dropped.
+            volume.poison.set(error);
+        }
+    };
+    join_all(stores.each().map(|(disk, store)| or(work(Rc::clone(&shard), store.clone()), lost(disk)))).await;
+}
+
+async fn move_logs<D: Disk>(shard: Rc<Shard>, partitions: Rc<PartitionManager<D>>) {
+    if !shard.disks.are_several() {
+        return;
+    }
+    let (own, stores) = (Rc::clone(&shard), partitions.stores().clone());
+    let rate =
+        move || effective::broker_settings(&own.config, &own.image()).replica_alter_log_dirs_io_max_bytes_per_second.map(i64::unsigned_abs);
+    let moving = task_queue::spawn(Queue::Background, "replica_moves", async move { stores.run_moves(&rate).await });
+    shard.stopping.at_least(1).await;
+    partitions.unless_a_disk_hangs("replica_moves", moving).await;
 }
 
 /// Waits this long; true if the shard is stopping.
@@ -38,7 +70,7 @@ async fn stops_within(shard: &Shard, ms: i64) -> bool {
     clock::within(pause, shard.stopping.at_least(1)).await.is_some()
 }
 
-async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>, removed: Vec<TopicPartition>) {
+async fn remove<D: Disk>(shard: Rc<Shard>, store: Stores<D>, removed: Vec<TopicPartition>) {
     // A replica may have come back to this node since the start.
     let is_back = |id| store.log(id).is_some() || shard.image().partition(id).is_some_and(|now| now.replicas.contains(&shard.node_id()));
     for id in removed.into_iter().filter(|id| !is_back(*id)) {
@@ -46,6 +78,9 @@ async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>, removed: Vec<TopicPa
             tracing::error!(partition = %id, %error, "cannot remove the files of a deleted partition");
         }
     }
+}
+
+async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
     // The first round comes early, so that a broker that restarts often also applies retention.
     let mut pause_ms = RETENTION_FIRST_MS;
     loop {
@@ -77,11 +112,12 @@ async fn compact<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
         if !settings.log_cleaner_enable {
             continue;
         }
+        let disks = shard.disks.volumes().len();
         let config = CompactionConfig {
-            keys_bytes: usize::try_from(settings.log_cleaner_dedupe_buffer_size).unwrap_or(usize::MAX),
+            keys_bytes: usize::try_from(settings.log_cleaner_dedupe_buffer_size).unwrap_or(usize::MAX) / disks,
             load_factor: settings.log_cleaner_io_buffer_load_factor,
             read_bytes: u32::try_from(settings.log_cleaner_io_buffer_size).unwrap_or(0),
-            bytes_per_second: settings.log_cleaner_io_max_bytes_per_second,
+            bytes_per_second: settings.log_cleaner_io_max_bytes_per_second / disks as f64,
         };
         match store.compact_next(time::now_ms(), &config).await {
             // More logs may be due: continue without a pause.
@@ -112,7 +148,7 @@ async fn scrub<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
         pause_ms = i64::MAX;
         let settings = effective::broker_settings(&shard.config, &shard.image());
         let Some(bytes_per_second) = u64::try_from(settings.log_scrub_bytes_per_second).ok().filter(|bytes| *bytes > 0) else { continue };
-        match store.scrub(bytes_per_second).await {
+        match store.scrub(bytes_per_second / shard.disks.volumes().len() as u64).await {
             Ok(seen) if seen.damaged > 0 => {
                 tracing::error!(?seen, "scrub found damage; stop the broker and run `coreline log verify` for details")
             }
@@ -126,5 +162,7 @@ async fn scrub<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
 const RETENTION_FIRST_MS: i64 = 30_000;
 /// Longest delay of the first scrub after a start.
 const SCRUB_FIRST_MS: i64 = 3_600_000;
+/// Time between two looks whether a disk is offline.
+const OFFLINE_NOTICED_MS: i64 = 1_000;
 /// Shortest pause between two rounds, whatever the settings say.
 const PAUSE_MIN: Duration = Duration::from_millis(10);

@@ -240,9 +240,9 @@ struct Options {
     /// Configuration file with Kafka's setting names: TOML, or a Kafka server.properties.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Data directory, created if it does not exist [default: ./coreline-data].
+    /// Data directory, created if it does not exist; repeat it for several disks [default: ./coreline-data].
     #[arg(long, value_name = "DIR")]
-    data_dir: Option<String>,
+    data_dir: Vec<String>,
     /// Kafka listener [default: 127.0.0.1:9092].
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
@@ -278,17 +278,17 @@ struct Options {
 impl Options {
     /// An invalid configuration is a reason for a bundle, not against it.
     fn bundle(mut self, output: Option<PathBuf>, log: Option<PathBuf>) -> Bundle {
-        if self.config.is_none() && self.data_dir.is_none() && !self.clone().load().is_ok_and(|config| config.data_dir().exists()) {
+        if self.config.is_none() && self.data_dir.is_empty() && !self.clone().load().is_ok_and(|config| config.data_dir().exists()) {
             self.config = Some(PathBuf::from(SERVICE_CONFIG)).filter(|path| path.exists());
         }
-        let named = self.data_dir.clone().map(PathBuf::from);
+        let named = self.data_dir.first().map(PathBuf::from);
         let config = self.load().map_err(|error| CliError::Config(error).to_string());
         Bundle { data_dir: config.as_ref().ok().map(Config::data_dir).or(named), config, log, output }
     }
 
     fn load(self) -> Result<Config, ConfigError> {
         let given = [
-            ("--data-dir", "log.dirs", self.data_dir),
+            ("--data-dir", "log.dirs", (!self.data_dir.is_empty()).then(|| self.data_dir.join(","))),
             ("--listen", "listeners", self.listen),
             ("--admin-listen", "admin.listen", self.admin_listen),
             ("--console-listen", "console.listen", self.console_listen),

@@ -133,7 +133,10 @@ fn stored(image: &MetadataImage, resource: &Resource) -> Result<Vec<ConfigRow>, 
 pub(super) fn node_of(dir: &DataDir) -> Result<i32, Failure> {
     let path = dir.root().display();
     match block_on(dir.read_meta(&OfflineDisk)) {
-        Ok(Some(meta)) => Ok(meta.node_id),
+        Ok(Some(meta)) => match super::data_dirs::metadata_elsewhere(dir.root()) {
+            Some(first) => Err(Failure::Usage(format!("the metadata of this node are not in {path}: pass its data directory {first}"))),
+            None => Ok(meta.node_id),
+        },
         Ok(None) => Err(Failure::Usage(format!("{path} is not a Coreline data directory"))),
         Err(StorageError::Io(error)) if error.source.kind() == std::io::ErrorKind::PermissionDenied => {
             Err(Failure::Usage(format!("{path}: permission denied; run this command as the broker's user")))

@@ -7,10 +7,13 @@ use std::rc::{Rc, Weak};
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
-use coreline_storage::data_dir::{CleanShutdown, DataDir, Meta};
+use coreline_storage::StorageError;
+use coreline_storage::data_dir::{CleanShutdown, DataDir, JournalId, Meta};
+use coreline_storage::disks::Stores;
+use coreline_storage::disks::start::OpenDisks;
 use coreline_storage::io::Disk;
-use coreline_storage::{StorageError, Store, StoreConfig};
 
+use crate::cluster::further_dirs;
 use crate::cluster::node_file::NodeFile;
 use crate::config::live::LiveConfig;
 use crate::config::{Config, effective};
@@ -42,7 +45,7 @@ use crate::shard::transaction::{self, hanging, markers, relay};
 use crate::shard::{Connections, Shard};
 use crate::spare::BoxedFuture;
 use crate::start::metadata::{self, Boot, Metadata};
-use crate::start::{cleaner, first_user, maintenance, node};
+use crate::start::{cleaner, first_user, maintenance, node, stores};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
 use crate::transaction_lines;
@@ -87,8 +90,7 @@ pub(super) struct Place {
 pub(super) struct Core<D: Disk> {
     shard: Rc<Shard>,
     partitions: Rc<PartitionManager<D>>,
-    disk: D,
-    dir: DataDir,
+    disks: OpenDisks<D>,
     boot: Arc<OnceLock<Boot>>,
     metadata: Option<Metadata<D>>,
     /// In a cluster: the connections to other nodes, and the task that accepts them.
@@ -108,24 +110,24 @@ pub(super) struct Serving<D: Disk> {
 
 impl<D: Disk> Core<D> {
     /// Opens the core's part of the store and its partitions; shard 0 opens the metadata first. Returns when all cores answer messages.
-    pub(super) async fn open(process: &Process, place: Place, disk: D) -> Result<Core<D>, Fatal> {
+    pub(super) async fn open(process: &Process, place: Place, disks: OpenDisks<D>) -> Result<Core<D>, Fatal> {
         let Process { config, lifecycle, endpoints, buckets, telemetry, boot, .. } = process.clone();
         let Place { id, segment_files, sendfile, pulse, mesh, metrics, connections, peers, known } = place;
         let peers = peers.map(|peers| (Rc::clone(&peers), peers.serve()));
         let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
-        let dir = DataDir::new(config.data_dir());
+        let (disk, dir) = disks.first();
         let metadata = match (id, &peers) {
             (ShardId::METADATA, Some((peers, _))) => {
-                let (opened, joined) = node::open(process, peers, &disk, &dir).await?;
+                let (opened, joined) = node::open(process, peers, &disks).await?;
                 let _ = boot.set(opened);
                 Some(Metadata::Cluster(Box::new(joined)))
             }
             (ShardId::METADATA, None) => {
-                if NodeFile::read(&disk, &dir).await.map_err(|error| judge_storage(&error))?.is_some() {
-                    return Err(metadata::belongs_to_cluster(&dir));
+                if NodeFile::read(disk, dir).await.map_err(|error| judge_storage(&error))?.is_some() {
+                    return Err(metadata::belongs_to_cluster(dir));
                 }
-                let (formatted, directory_id) = identify(&config, &disk, &dir).await.map_err(|error| judge_storage(&error))?;
-                let (opened, metadata) = metadata::open(&config, &disk, (&dir, formatted, directory_id), mesh.count(), endpoints, {
+                let (formatted, directory_id) = identify(&config, disk, dir).await.map_err(|error| judge_storage(&error))?;
+                let (opened, metadata) = metadata::open(&config, &disks, (formatted, directory_id), endpoints, {
                     let lifecycle = Arc::clone(&lifecycle);
                     move |fatal| lifecycle.fail(fatal)
                 })
@@ -142,7 +144,13 @@ impl<D: Disk> Core<D> {
         let config = Arc::clone(&opened.config);
         let mut store_config = effective::store_config(&config, segment_files);
         store_config.sendfile &= sendfile;
-        let store = open_store(id, store_config, disk.clone(), &dir, opened).await?;
+        let layout = peers.as_ref().and_then(|_| opened.image.layout(config.broker_id())).unwrap_or(Layout::alone(mesh.count()));
+        if layout.shards() != mesh.count() {
+            return Err(failed("start", &"another process has registered as this node meanwhile"));
+        }
+        let journal = (id.index(), JournalId(random::number().map_err(metadata::no_randomness)?));
+        let store = Stores::open(&disks, &opened.inventory, journal, &store_config, |tp| layout.owner(tp) == id).await;
+        let store = store.map_err(|error| judge_storage(&error).of(format!("shard {id}: cannot open the store")))?;
         let quotas = Rc::new(ShardQuotas::new(buckets, Rc::clone(&metrics)));
         let live = Rc::new(LiveConfig::new(Arc::clone(&config)));
         let resolve = {
@@ -154,10 +162,6 @@ impl<D: Disk> Core<D> {
             None => ControllerClient::new(Rc::new(MeshController(mesh.clone()))),
         };
         let groups = metadata.as_ref().map(|_| group::driver(&config, Rc::clone(&known)));
-        let layout = peers.as_ref().and_then(|_| opened.image.layout(config.broker_id())).unwrap_or(Layout::alone(mesh.count()));
-        if layout.shards() != mesh.count() {
-            return Err(failed("start", &"another process has registered as this node meanwhile"));
-        }
         let partitions = Rc::new(PartitionManager::new(id, layout, config.broker_id(), store, resolve, Rc::clone(&metrics)));
         let shard = Rc::new(Shard {
             id,
@@ -190,23 +194,23 @@ impl<D: Disk> Core<D> {
             transactions: metadata.as_ref().map(|_| transaction::driver(&config, Rc::clone(&known))),
             other_nodes: OnceCell::new(),
             directory_id: opened.directory_id,
+            disks: Arc::clone(&disks.node),
             controller,
             quorum: metadata.as_ref().and_then(Metadata::node).map(|node| Rc::clone(node) as _),
         });
         let _ = known.set(Rc::downgrade(&shard));
         let _ = partitions.ask_coordinator.set(relay::asking(&shard));
         let _ = partitions.ask_replicas.set(relay::confirming(&shard));
-        let storing = run_store(&shard, &partitions);
+        let mut storing = stores::run(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.
             for &gone in opened.removed.iter().filter(|gone| shard.layout.owner(**gone) == id) {
-                partitions.store().give_up_log(gone).await.map_err(|error| failed("cannot remove a partition", &error))?;
+                partitions.stores().give_up_log(gone).await.map_err(|error| failed("cannot remove a partition", &error))?;
             }
         }
         let everything = Publication { image: Arc::clone(&opened.image), delta: Arc::new(MetadataDelta::full(&opened.image)) };
-        partitions.store().know_segments(Some(Arc::clone(&opened.segments)));
         shard.publish(&everything).await.map_err(|error| failed("cannot open the partitions", &error))?;
-        partitions.store().know_segments(None);
+        partitions.stores().end_start();
         opened.damaged.lock().unwrap_or_else(PoisonError::into_inner).extend(partitions.fenced_ids());
         // The shard owns the mesh, so the mesh must not keep the shard alive.
         let serving = Rc::downgrade(&shard);
@@ -215,7 +219,8 @@ impl<D: Disk> Core<D> {
             None => BoxedFuture::new(std::future::pending()),
         }));
         enter(id, &lifecycle, Phase::Meshed).await;
-        Ok(Core { shard, partitions, disk, dir, boot, metadata, peers, groups, storing })
+        storing.extend(stores::watch(&shard, &partitions, &disks));
+        Ok(Core { shard, partitions, disks, boot, metadata, peers, groups, storing })
     }
 
     /// The shard that requests use.
@@ -246,8 +251,8 @@ impl<D: Disk> Core<D> {
         let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
-        if let (Some(Metadata::Cluster(joined)), Some(boot)) = (&self.metadata, self.boot.get()) {
-            joined.node().go_live(joined.neighbours(), boot.claims.clone()).await;
+        if let Some(Metadata::Cluster(joined)) = &self.metadata {
+            joined.node().go_live(joined.neighbours(), self.disks.node.volumes()[0].claims.clone()).await;
         }
         if self.metadata.is_some() {
             first_user::create(&self.shard).await?;
@@ -283,6 +288,7 @@ impl<D: Disk> Core<D> {
             if !damaged.is_empty() {
                 joined.register(damaged).await?;
             }
+            further_dirs::prepare_heirs(&self.disks).await.map_err(|error| judge_storage(&error))?;
         }
         enter(self.shard.id, &self.shard.lifecycle, Phase::Registered).await;
         let replication = Replication::start(&self.shard, &self.partitions, Rc::clone(peers));
@@ -313,7 +319,7 @@ impl<D: Disk> Serving<D> {
     /// Ends long polls, cleaning and the coordinators. Requests in flight continue.
     pub(super) fn drain(&self) {
         self.core.shard.stop_parked();
-        self.core.partitions.store().stop_cleaning();
+        self.core.partitions.stores().stop_cleaning();
         if let Some(groups) = &self.core.groups {
             groups.stop();
         }
@@ -341,11 +347,13 @@ impl<D: Disk> Serving<D> {
             metadata.close().await;
         }
         drop(core.peers);
-        close_store(id, &core.partitions, core.storing).await?;
+        stores::close(id, &core.partitions, core.storing).await?;
         enter(id, &lifecycle, Phase::Flushed).await;
-        if id == ShardId::METADATA {
+        // A directory that is offline has not been flushed.
+        if id == ShardId::METADATA && core.disks.node.offline().is_none() {
+            let (disk, dir) = core.disks.first();
             let broker_epoch = core.shard.image().broker(core.shard.node_id()).map_or(-1, |broker| broker.epoch);
-            core.dir.write_clean_shutdown(&core.disk, CleanShutdown { broker_epoch }).await.map_err(|error| judge_storage(&error))?;
+            dir.write_clean_shutdown(disk, CleanShutdown { broker_epoch }).await.map_err(|error| judge_storage(&error))?;
         }
         Ok(())
     }
@@ -372,46 +380,4 @@ async fn identify<D: Disk>(config: &Config, disk: &D, dir: &DataDir) -> Result<(
         None => tracing::warn!("previous shutdown was not clean: recovering from the journals"),
     }
     Ok((formatted, meta.directory_id))
-}
-
-/// Opens the shard's store, after the phase `Recovered`.
-async fn open_store<D: Disk>(id: ShardId, config: StoreConfig, disk: D, dir: &DataDir, boot: &Boot) -> Result<Store<D>, Fatal> {
-    Store::open_sharing(disk, dir, boot.journals[id.index()], config, boot.poison.clone(), boot.claims.clone())
-        .await
-        .map_err(|error| judge_storage(&error).of(format!("shard {id}: cannot open the store")))
-}
-
-/// Starts the shard's journal writer and flusher. A disk failure ends the process: acknowledged records are durable, but no further record
-/// can be.
-fn run_store<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>) -> Vec<Task<()>> {
-    let (id, lifecycle) = (shard.id, Arc::clone(&shard.lifecycle));
-    let fail = move |what: &str, outcome: Result<(), StorageError>| {
-        if let Err(error) = outcome {
-            lifecycle.fail(judge_storage(&error).of(format!("shard {id}: {what}")));
-        }
-    };
-    let (store, failed) = (partitions.store().clone(), fail.clone());
-    let (watched, metrics) = (Rc::downgrade(partitions), Rc::clone(&shard.metrics));
-    store.set_on_frame(move |cost| {
-        if let Some(partitions) = watched.upgrade() {
-            partitions.frame_cost.set(cost);
-        }
-        metrics.observe_frame(cost);
-    });
-    let journal =
-        task_queue::spawn(Queue::Produce, "journal", async move { failed("cannot write the journal", store.run_journal().await) });
-    let store = partitions.store().clone();
-    let flusher =
-        task_queue::spawn(Queue::Background, "checkpoint", async move { fail("cannot write segments", store.run_flusher().await) });
-    vec![journal, flusher]
-}
-
-/// Writes and flushes everything, in the phase `Stopping`.
-async fn close_store<D: Disk>(id: ShardId, partitions: &PartitionManager<D>, running: Vec<Task<()>>) -> Result<(), Fatal> {
-    partitions.close();
-    let closed = partitions.store().shutdown().await;
-    for task in running {
-        task.cancel().await;
-    }
-    closed.map_err(|error| judge_storage(&error).of(format!("shard {id}: final flush failed")))
 }

@@ -4,9 +4,10 @@
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
-use coreline_storage::data_dir::{DataDir, JournalId};
-use coreline_storage::io::{Disk, Poison};
-use coreline_storage::{Claims, RecoveryReport, SegmentListing, StorageError};
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::disks::start::{Inventory, OpenDisks};
+use coreline_storage::io::Disk;
+use coreline_storage::{RecoveryReport, StorageError};
 use coreline_wire::TopicPartition;
 
 use crate::cluster::Node;
@@ -14,7 +15,7 @@ use crate::cluster::joining::Joining;
 use crate::config::{Config, effective};
 use crate::controller::driver::Controller;
 use crate::controller::{BrokerRegistration, ControllerClient, ControllerRequest};
-use crate::error::{Fatal, judge_metadata_log, judge_recovery};
+use crate::error::{Fatal, judge_metadata_log, judge_recovery, judge_storage};
 use crate::metadata::{Endpoint, MetadataImage};
 use crate::quorum::driver::unknown_partition;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle};
@@ -29,37 +30,14 @@ pub(super) struct Boot {
     pub(super) config: Arc<Config>,
     /// The metadata of the last run, with this run's registration.
     pub(super) image: Arc<MetadataImage>,
-    /// A journal for each shard.
-    pub(super) journals: Vec<JournalId>,
-    /// Segments that recovery found in the partitions' directories.
-    pub(super) segments: Arc<SegmentListing>,
+    /// What recovery found in the data directories.
+    pub(super) inventory: Inventory,
     /// Partitions that are deleted in the metadata log but whose files still exist.
     pub(super) removed: Vec<TopicPartition>,
     /// Random id of the data directory.
     pub(super) directory_id: [u8; 16],
-    /// The first device failure of the data directory. Shared by all shards: after it, none acknowledges writes.
-    pub(super) poison: Poison,
-    pub(super) claims: Claims,
     /// In a cluster: the partitions that the shards could not open, complete in the phase `Meshed`.
     pub(super) damaged: Mutex<Vec<TopicPartition>>,
-}
-
-impl Boot {
-    pub(super) fn new(
-        config: Arc<Config>,
-        image: Arc<MetadataImage>,
-        report: RecoveryReport,
-        removed: Vec<TopicPartition>,
-        directory_id: [u8; 16],
-        shards: u16,
-    ) -> Result<Boot, Fatal> {
-        let mut journals = report.journals;
-        while journals.len() < usize::from(shards) {
-            journals.push(JournalId(random::number().map_err(no_randomness)?));
-        }
-        let (segments, poison, claims) = (Arc::new(report.segments), Poison::new(), Claims::default());
-        Ok(Boot { config, image, journals, segments, removed, directory_id, poison, claims, damaged: Mutex::default() })
-    }
 }
 
 /// The running quorum and controller.
@@ -106,16 +84,16 @@ impl<D: Disk> Metadata<D> {
     }
 }
 
-/// Opens the quorum, registers this broker with its endpoints, recovers the store of the whole process. `dir` comes with whether it was
-/// formatted just now, and with its id.
+/// Opens the quorum, registers this broker with its endpoints, recovers the store of the whole process. The first directory
+/// comes with whether it was formatted just now, and with its id.
 pub(super) async fn open<D: Disk>(
     config: &Arc<Config>,
-    disk: &D,
-    (dir, formatted, directory_id): (&DataDir, bool, [u8; 16]),
-    shards: u16,
+    disks: &OpenDisks<D>,
+    (formatted, directory_id): (bool, [u8; 16]),
     endpoints: Vec<Endpoint>,
     fail: impl Fn(Fatal) + 'static,
 ) -> Result<(Boot, Metadata<D>), Fatal> {
+    let (disk, dir) = disks.first();
     let salt = random::number().map_err(no_randomness)?;
     let not_started = |error: QuorumError| match error {
         QuorumError::Storage(error) => judge_metadata_log(&error),
@@ -150,26 +128,38 @@ pub(super) async fn open<D: Disk>(
         tracing::warn!("{note}");
     }
     let recovered = match formatted {
-        true => coreline_storage::begin_empty(disk, dir).await,
-        false => coreline_storage::recover(disk, dir, &|id| image.contains(id), time::now_ms()).await,
+        true => coreline_storage::begin_empty(disk, dir).await.map(|_| Inventory::default()),
+        false => disks.recover(&|id| image.contains(id), time::now_ms()).await,
     };
-    let report = recovered.map_err(|error| judge_recovery(&error, &dir.topics()))?;
+    let mut inventory = recovered.map_err(|error| judge_recovery(&error, &dir.topics()))?;
+    log_loss(&disks.account_for(&mut inventory, image.partitions().map(|(id, _)| id)));
+    let (report, path) = (&inventory.report, |tp: &TopicPartition| disks.node.volumes()[inventory.homes[tp]].dir.partition(*tp));
     // Check this before a journal is opened with a new generation: its records of such a partition are kept until the metadata are
     // restored.
     let knows_all = whole_history && image.knows_all_removed();
     if let Some(partition) = report.forgotten.iter().find(|tp| knows_all && !image.was_removed(tp.topic)) {
-        return Err(not_started(StorageError::corrupt(&dir.quorum(), None, unknown(partition)).into()));
+        return Err(not_started(StorageError::corrupt(&dir.quorum(), None, unknown_partition(&path(partition))).into()));
     }
-    log_recovery(&report);
+    log_recovery(report);
     let (removed, strange): (Vec<_>, Vec<_>) = report.unknown.iter().copied().partition(|id| image.was_removed(id.topic));
     if !removed.is_empty() {
         tracing::info!(partitions = removed.len(), "resuming the removal of deleted partitions");
     }
     for partition in &strange {
         // Files are removed only if the metadata log has the deletion, since this might be the wrong metadata log.
-        tracing::warn!(%partition, path = %dir.partition(*partition).display(), "kept the files of a partition that is not in the metadata; if its topic was deleted, remove the directory");
+        tracing::warn!(%partition, path = %path(partition).display(), "kept the files of a partition that is not in the metadata; if its topic was deleted, remove the directory");
     }
-    Ok((Boot::new(Arc::clone(config), image, report, removed, directory_id, shards)?, Metadata::Alone(controller, running)))
+    disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
+    Ok((
+        Boot { config: Arc::clone(config), image, inventory, removed, directory_id, damaged: Mutex::default() },
+        Metadata::Alone(controller, running),
+    ))
+}
+
+pub(super) fn log_loss(lost: &[TopicPartition]) {
+    if !lost.is_empty() {
+        tracing::warn!(partitions = lost.len(), "replicas of a data directory that was given up or restored begin empty");
+    }
 }
 
 pub(super) fn log_recovery(report: &RecoveryReport) {

@@ -3,17 +3,18 @@
 //! Nodes therefore come back from a common power cut side by side. The local metadata may be old at that time, so recovery keeps the
 //! records of every topic that is not known as deleted; the metadata decide what stays when they have caught up.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use coreline_storage::data_dir::DataDir;
+use coreline_storage::disks::start::{Inventory, OpenDisks};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
 use super::core::Process;
-use super::metadata::{Boot, log_recovery};
+use super::metadata::{Boot, log_loss, log_recovery};
+use crate::cluster::further_dirs;
 use crate::cluster::joining::{Joining, Presence};
 use crate::config::effective;
 use crate::error::{Fatal, judge_recovery, judge_storage};
@@ -22,28 +23,31 @@ use crate::peer::Peers;
 use crate::time;
 
 /// Recovers the store of the whole process and registers the node.
-pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disk: &D, dir: &DataDir) -> Result<(Boot, Joining<D>), Fatal> {
+pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &OpenDisks<D>) -> Result<(Boot, Joining<D>), Fatal> {
+    let (disk, dir) = disks.first();
     let presence = Presence { endpoints: process.endpoints.clone(), boot_id: process.boot_id };
     let mut joining = Joining::open((&process.config, &process.lifecycle), Rc::clone(peers), (disk, dir), presence).await?;
     let not_recovered = |error| judge_recovery(&error, &dir.topics());
-    let recovered = match joining.local_image() {
-        Some(old) => {
-            Some(coreline_storage::recover(disk, dir, &|id| !old.was_removed(id.topic), time::now_ms()).await.map_err(not_recovered)?)
-        }
-        None => None,
-    };
-    recovered.iter().for_each(log_recovery);
-    let mut present = BTreeSet::from_iter(dir.list_partitions(disk).await.map_err(|error| judge_storage(&error))?);
-    present.extend(recovered.iter().flat_map(|report| report.unknown.iter().chain(&report.absent)));
-    joining.note_memory_loss(recovered.as_ref().map_or(0, |report| report.memory_loss));
-    let is_incomplete = recovered.as_ref().is_some_and(|report| report.lost_journal_end);
+    let old = joining.local_image();
+    let mut inventory = match &old {
+        Some(old) => disks.recover(&|id| !old.was_removed(id.topic), time::now_ms()).await.inspect(|found| log_recovery(&found.report)),
+        None => further_dirs::empty(disks).await.map(|()| Inventory::default()),
+    }
+    .map_err(not_recovered)?;
+    joining.note_memory_loss(inventory.report.memory_loss);
     let generation_before = peers.identity().get().generation;
-
-    joining.register(if is_incomplete { present.iter().copied().collect() } else { Vec::new() }).await?;
-    let report = match recovered {
-        Some(report) => report,
-        None => coreline_storage::begin_empty(disk, dir).await.map_err(not_recovered)?,
-    };
+    joining.register(inventory.suspect.iter().copied().collect()).await?;
+    if old.is_none() {
+        coreline_storage::begin_empty(disk, dir).await.map_err(not_recovered)?;
+    }
+    // Only now are all replicas of this node known.
+    let (id, newest) = (peers.identity().get().node_id, joining.controller().image());
+    let lost = disks.account_for(&mut inventory, newest.partitions().filter(|(_, p)| p.replicas.contains(&id)).map(|(tp, _)| tp));
+    if !lost.is_empty() {
+        log_loss(&lost);
+        joining.register(lost).await?;
+    }
+    disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
     let (own, controller) = (peers.identity().get(), joining.controller());
     controller.wait_for_room();
     let (image, config) = (controller.first_image(), Arc::new(process.config.with_node_id(own.node_id)));
@@ -51,7 +55,8 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disk: &D
         tracing::warn!("{note}");
     }
     let mut removed = Vec::new();
-    for partition in present {
+    for (&partition, &home) in &inventory.homes {
+        let Some((_, disk, dir)) = disks.online().find(|(index, ..)| *index == home) else { continue };
         match fate(&image, own.node_id, partition, (generation_before, own.generation)) {
             Fate::Open => {}
             Fate::Remove => {
@@ -69,7 +74,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disk: &D
     if !removed.is_empty() {
         tracing::info!(partitions = removed.len(), "removing partitions that were deleted or moved away");
     }
-    Ok((Boot::new(config, image, report, removed, own.directory, own.shards)?, joining))
+    Ok((Boot { config, image, inventory, removed, directory_id: own.directory, damaged: Default::default() }, joining))
 }
 
 /// Moves the files of a partition to `lost/`, where nothing removes them.

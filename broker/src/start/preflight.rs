@@ -3,7 +3,7 @@
 //!
 //! Pure functions decide on the facts that are read here. Each error is one sentence that says what to do. Callers: `main`, `shards`.
 
-mod data_dir;
+pub(super) mod data_dir;
 pub mod named_files;
 pub mod trial;
 

@@ -23,8 +23,6 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use coreline_reactor::Executor;
-use coreline_storage::data_dir::DataDir;
-use coreline_storage::io::HostDisk;
 use socket2::Socket;
 
 use crate::config::live::Reloads;
@@ -53,6 +51,7 @@ use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::addresses::{resolve, resolve_port};
 use crate::start::admin;
 use crate::start::core::{Core, Place, Process};
+use crate::start::data_dirs::DataDirs;
 use crate::start::metadata::no_randomness;
 use crate::start::preflight;
 use crate::start::{logging, memory_dir, private_files, shutdown};
@@ -72,14 +71,15 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     }
     let certificates = Arc::new(Certificates::load(&config).map_err(Fatal::new)?);
     let guard = admin::Guard::new(&config, certificates.admin.clone()).map_err(Fatal::new)?;
-    let plan = preflight::check_beside(config.shards, &config.data_dir(), &preflight::named_files::in_data_dir(&config))?;
+    let dirs = DataDirs::find(&config)?;
+    let plan = preflight::check_beside(config.shards, dirs.first(), &preflight::named_files::in_data_dir(&config))?;
     // Held until the process ends.
     let _idle_bound = preflight::hold_cpu_latency(config.runtime_cpu_latency_us);
-    let _lock = DataDir::new(config.data_dir()).lock().map_err(|error| judge_storage(&error))?;
+    let dirs = dirs.take(&config, plan.cpus.len())?;
     let count = u16::try_from(plan.cpus.len()).map_err(|_| Fatal::new("too many shards: the limit is 65535"))?;
 
     let providers = Arc::new(Providers::start(&config).map_err(Fatal::new)?);
-    let (mut operator_socket, _socket_file) = operator::bind(&config)?.unzip();
+    let (mut operator_socket, _socket_file) = operator::bind_in(&config, dirs.first())?.unzip();
 
     let (events, received) = mpsc::channel();
     let lifecycle = Arc::new(Lifecycle::new(events));
@@ -134,7 +134,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
             cpu: plan.cpus[i],
             io_memory: plan.io_memory,
             segment_files: effective::segment_files_max(&config, plan.descriptors, u64::from(count)),
-            sendfile: plan.reports_residency,
+            sendfile: plan.reports_residency && dirs.reports_residency,
             process: process.clone(),
             pulse: Arc::clone(pulse),
             mesh,
@@ -146,18 +146,19 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
             certificates: Arc::clone(&certificates),
             reloads: Arc::clone(&reloads),
             memory_dir: memory_dir.clone(),
+            dirs: Arc::clone(&dirs),
         };
         let thread = std::thread::Builder::new().name(shard_name(ShardId(i as u16))).spawn(move || thread_main(setup));
         threads.push(thread.map_err(|error| Fatal::new(format!("cannot start the thread of shard {i}: {error}")))?);
     }
 
     // In parallel with the start, because these checks take longer than it. Preflight has already handled fatal findings.
-    let data_dir = config.data_dir();
+    let data_dir = dirs.first().to_owned();
     let _ = std::thread::Builder::new().name("host-check".into()).spawn(move || preflight::advise(&data_dir));
     // Lock memory only after the start has released its temporary memory, because locked memory cannot be released.
     let duties = shutdown::Duties {
         before_serving: || {
-            private_files::narrow(&DataDir::new(config.data_dir()));
+            private_files::narrow(&dirs.node.volumes()[0].dir);
             preflight::lock_memory(config.runtime_memory_lock)
         },
         reload: || {
@@ -317,6 +318,7 @@ struct Setup {
     reloads: Arc<Reloads>,
     /// For memory that outlives the process.
     memory_dir: Option<PathBuf>,
+    dirs: Arc<DataDirs>,
 }
 
 /// Name of a shard's thread, as `ps -L` and `perf` show it.
@@ -386,6 +388,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
         certificates,
         reloads,
         memory_dir,
+        dirs,
         ..
     } = setup;
     let (config, lifecycle) = (Arc::clone(&process.config), Arc::clone(&process.lifecycle));
@@ -403,16 +406,13 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
         None => None,
     };
 
-    let disk = HostDisk::open(&config.data_dir()).await.map_err(|error| failed("data directory", &error))?;
-    if let Some(dir) = memory_dir {
-        disk.set_memory_dir(dir);
-    }
+    let disks = dirs.open(memory_dir).await.map_err(|error| failed("data directory", &error))?;
     let metrics = Rc::new(ShardMetrics::new(id.0));
     let net = Net::new(&config, Rc::clone(&metrics), quota);
     net.certificates.get_or_init(|| certificates);
     let peers = network.map(|(sockets, identity)| Peers::new(id, identity, Rc::new(sockets)));
     let place = Place { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), peers, known };
-    let core = Core::open(&process, place, disk).await?;
+    let core = Core::open(&process, place, disks).await?;
     let shard = core.shard();
 
     // Who connects at the sight of "ready" must not be refused: from here on the kernel queues connections.

@@ -11,6 +11,9 @@ use std::sync::mpsc::{self, Receiver};
 use std::task::Poll;
 use std::time::Duration;
 
+use coreline_storage::disks::NodeDisks;
+use coreline_storage::disks::start::OpenDisks;
+use coreline_storage::disks::survey::{Found, Survey};
 use coreline_storage::io::sim::SharedTime;
 use coreline_storage::io::{Disk, SimDisk};
 
@@ -100,7 +103,7 @@ impl SimulatedBroker {
     /// # Errors
     /// The error that would end the process.
     pub async fn start(config: Config, disk: &SimDisk, shards: u16) -> Result<(SimulatedBroker, Main), Fatal> {
-        let (broker, mut main) = SimulatedBroker::launch(config, disk, shards, None).await?;
+        let (broker, mut main) = SimulatedBroker::launch(config, std::slice::from_ref(disk), shards, None).await?;
         broker.ready(&mut main).await.map(|()| (broker, main))
     }
 
@@ -116,12 +119,16 @@ impl SimulatedBroker {
         network: &MemoryNetwork,
         boot_id: [u8; 16],
     ) -> Result<(SimulatedBroker, Main), Fatal> {
-        SimulatedBroker::launch(config, disk, shards, Some((network, boot_id))).await
+        SimulatedBroker::launch(config, std::slice::from_ref(disk), shards, Some((network, boot_id))).await
     }
 
-    async fn launch(
+    /// As [`SimulatedBroker::start_node`], with a disk for each directory of `log.dirs`.
+    ///
+    /// # Errors
+    /// The error that would end the process.
+    pub async fn launch(
         config: Config,
-        disk: &SimDisk,
+        disks: &[SimDisk],
         shards: u16,
         cluster: Option<(&MemoryNetwork, [u8; 16])>,
     ) -> Result<(SimulatedBroker, Main), Fatal> {
@@ -139,14 +146,8 @@ impl SimulatedBroker {
             let identity = Identity::new(Hello::new(address, incarnation, shards));
             peers.extend(parts.map(|(part, shard)| Peers::new(ShardId(shard), identity.clone(), part)));
         }
-        disk.share_time(Rc::new(Time));
-        simulation::set_disk(disk);
-        let data_dir = config.data_dir();
-        let created = async {
-            disk.create_dir(&data_dir).await?;
-            disk.sync_dir(data_dir.parent().unwrap_or(&data_dir)).await
-        };
-        created.await.map_err(|error| Fatal::new(error.to_string()))?;
+        let disks = mount(&config, disks).await?;
+        simulation::set_disk(disks.first().0);
         let (events, received) = mpsc::channel();
         let lifecycle = Arc::new(Lifecycle::new(events));
         let quota_window = WindowSpec::new(config.quota_window_num, config.quota_window_size_seconds);
@@ -167,7 +168,7 @@ impl SimulatedBroker {
         let pulses = Pulse::for_shards(shards);
         let mut cores = Vec::new();
         for (i, end) in mesh::ends::<ShardRequest, ShardReply>(&pulses).into_iter().enumerate() {
-            let (process, disk, pulse) = (process.clone(), disk.clone(), Arc::clone(&pulses[i]));
+            let (process, disks, pulse) = (process.clone(), disks.clone(), Arc::clone(&pulses[i]));
             let id = ShardId(i as u16);
             let metrics = Rc::new(ShardMetrics::new(id.0));
             let net = Net::new(&process.config, Rc::clone(&metrics), Arc::clone(&quota));
@@ -187,7 +188,7 @@ impl SimulatedBroker {
                     known: Rc::default(),
                 };
                 let lifecycle = Arc::clone(&process.lifecycle);
-                match live(process, place, disk, net, opened).await {
+                match live(process, place, disks, net, opened).await {
                     Ok(()) => lifecycle.report(Event::Ended(id)),
                     Err(fatal) => lifecycle.fail(fatal),
                 }
@@ -246,11 +247,35 @@ impl SimulatedBroker {
     }
 }
 
+/// Creates the directories and finds out what they are.
+async fn mount(config: &Config, disks: &[SimDisk]) -> Result<OpenDisks<SimDisk>, Fatal> {
+    let (paths, mut found) = (config.data_dirs(), Vec::new());
+    assert_eq!(paths.len(), disks.len(), "each directory has a disk");
+    for (path, disk) in paths.iter().zip(disks) {
+        disk.share_time(Rc::new(Time));
+        let looked = async {
+            disk.create_dir(path).await?;
+            disk.sync_dir(path.parent().unwrap_or(path)).await?;
+            super::data_dirs::look(disk, path, config.is_clustered()).await
+        };
+        found.push((path.clone(), looked.await.unwrap_or_else(|error| Found::Unusable(error.to_string()))));
+    }
+    let survey = Survey::of(&found).map_err(Fatal::new)?;
+    let disks = survey.dirs.iter().map(|(path, _)| Some(disks[paths.iter().position(|known| known == path)?].clone())).collect();
+    Ok(OpenDisks { node: Arc::new(NodeDisks::new(survey)), disks })
+}
+
 /// Runs a core from its start to its end.
-async fn live(process: Process, place: Place, disk: SimDisk, net: Rc<Net>, opened: Rc<OnceCell<OpenCore>>) -> Result<(), Fatal> {
+async fn live(
+    process: Process,
+    place: Place,
+    disks: OpenDisks<SimDisk>,
+    net: Rc<Net>,
+    opened: Rc<OnceCell<OpenCore>>,
+) -> Result<(), Fatal> {
     let (id, mesh) = (place.id, place.mesh.clone());
     let drained_within = Duration::from_millis(u64::try_from(process.config.shutdown_drain_ms).unwrap_or(0));
-    let core = Core::open(&process, place, disk).await?;
+    let core = Core::open(&process, place, disks).await?;
     opened.get_or_init(|| OpenCore {
         shard: core.shard(),
         partitions: Rc::clone(core.partitions()),

@@ -426,7 +426,7 @@ pub(crate) async fn write_table<D: Disk>(
         |(tp, cut): (&TopicPartition, &SavedCut)| (*tp, CheckpointEntry { cut: Some(*cut), ..CheckpointEntry::empty(Offset::ZERO) });
     let mut entries: Vec<(TopicPartition, CheckpointEntry)> = checkpoints.departed.borrow().iter().map(departed).collect();
     checkpoints.has_departure.set(false);
-entries.extend(checkpoints.expected.borrow().clone());
+    entries.extend(checkpoints.expected.borrow().clone());
     for (index, log) in store.open_logs().iter().enumerate() {
         store.give_way(index).await;
         let tp = log.inner().tp;

@@ -48,12 +48,12 @@ pub(crate) struct Checkpoints<D: Disk> {
     departed: RefCell<BTreeMap<TopicPartition, SavedCut>>,
     /// One of them is in no table yet.
     has_departure: Cell<bool>,
-/// Logs that are about to arrive from another disk, with their entries.
-expected: RefCell<BTreeMap<TopicPartition, table::CheckpointEntry>>,
-/// Tasks that wait for the running checkpoint.
-awaited: Cell<usize>,
-/// How long the last checkpoint has waited for other shards.
-idled: Cell<std::time::Duration>,
+    /// Logs that are about to arrive from another disk, with their entries.
+    expected: RefCell<BTreeMap<TopicPartition, table::CheckpointEntry>>,
+    /// Tasks that wait for the running checkpoint.
+    awaited: Cell<usize>,
+    /// How long the last checkpoint has waited for other shards.
+    idled: Cell<std::time::Duration>,
 }
 
 impl<D: Disk> Checkpoints<D> {
@@ -71,15 +71,20 @@ impl<D: Disk> Checkpoints<D> {
             removing: Cell::new(0),
             removal_ended: Notify::default(),
             departed: RefCell::default(),
-            has_departure: Cell::new(false), expected: RefCell::default(), awaited: Cell::new(0), idled: Cell::default(),
+            has_departure: Cell::new(false),
+            expected: RefCell::default(),
+            awaited: Cell::new(0),
+            idled: Cell::default(),
         }
     }
 
     /// While it is held no segment of any log is written, exchanged or removed by others.
     pub(crate) async fn lock(&self) -> MutexGuard<'_, CheckpointFile> {
-        if let Some(file) = self.file.try_lock() { return file; }
-let _awaited = sync::Awaited::begin(self);
-self.file.lock().await
+        if let Some(file) = self.file.try_lock() {
+            return file;
+        }
+        let _awaited = sync::Awaited::begin(self);
+        self.file.lock().await
     }
 
     /// Waits until the files of all segments below a log start are removed, so that their names can be used again. The caller holds the
@@ -93,7 +98,7 @@ self.file.lock().await
     /// Makes the next tables say that nothing is left of a log, until it is opened again.
     pub(crate) fn note_departure(&self, tp: TopicPartition) {
         self.expected.borrow_mut().remove(&tp);
-let (journal, mut departed) = (&self.logs.journal, self.departed.borrow_mut());
+        let (journal, mut departed) = (&self.logs.journal, self.departed.borrow_mut());
         if departed.len() < DEPARTED_MAX {
             let frame = FrameId { generation: journal.generation(), sequence: journal.usage().newest };
             departed.insert(tp, SavedCut { journal: self.journal_id.0, frame, unfinished: true });
@@ -103,7 +108,8 @@ let (journal, mut departed) = (&self.logs.journal, self.departed.borrow_mut());
 
     /// Notes that a log is open, and so has an entry of its own.
     pub(crate) fn note_arrival(&self, tp: TopicPartition) {
-        self.departed.borrow_mut().remove(&tp); self.expected.borrow_mut().remove(&tp);
+        self.departed.borrow_mut().remove(&tp);
+        self.expected.borrow_mut().remove(&tp);
     }
 
     /// The journal of the logs.

@@ -60,9 +60,11 @@ impl<D: Disk> Cleaner<D> {
         self.stopped.set(true);
     }
 
-    pub(crate) fn is_compacting(&self, tp: TopicPartition) -> bool { self.compacting.get() == Some(tp) }
+    pub(crate) fn is_compacting(&self, tp: TopicPartition) -> bool {
+        self.compacting.get() == Some(tp)
+    }
 
-fn is_stopped(&self) -> bool {
+    fn is_stopped(&self) -> bool {
         self.stopped.get() || self.logs.is_closing()
     }
 

@@ -59,7 +59,15 @@ impl<'a, D: Disk> LogCopy<'a, D> {
         }
         self.remove_all_but(&names).await?;
         self.done.retain(|name, _| names.contains(name));
-        let lacks = self.log.state.borrow().segments.iter().filter(|s| last && s.size > 0).map(|s| name::log_file(s.base_offset)).find(|file| !names.contains(file));
+        let lacks = self
+            .log
+            .state
+            .borrow()
+            .segments
+            .iter()
+            .filter(|s| last && s.size > 0)
+            .map(|s| name::log_file(s.base_offset))
+            .find(|file| !names.contains(file));
         lacks.map_or(Ok(bytes), |file| Err(StorageError::corrupt(&self.log.path(&file), None, "the file is missing")))
     }
 
@@ -89,7 +97,11 @@ impl<'a, D: Disk> LogCopy<'a, D> {
             }
             let bytes = from.read_at(at, len as usize).await?;
             if bytes.len() as u64 != len {
-                return Err(StorageError::corrupt(from.path(), Some(at + bytes.len() as u64), format!("the file ends before byte {}", range.end)));
+                return Err(StorageError::corrupt(
+                    from.path(),
+                    Some(at + bytes.len() as u64),
+                    format!("the file ends before byte {}", range.end),
+                ));
             }
             let mut buffer = disk.buffer(bytes.len().next_multiple_of(disk.alignment()));
             buffer.bytes_mut()[..bytes.len()].copy_from_slice(&bytes);

@@ -52,6 +52,8 @@ pub(super) struct Moves {
     dropped: RefCell<BTreeSet<(TopicPartition, usize)>>,
     hints: RefCell<BTreeMap<TopicPartition, usize>>,
     running: Cell<Option<(TopicPartition, Arrival)>>,
+    /// In step 4: the log and its target, on which it depends already.
+    pub(super) arriving: Cell<Option<(TopicPartition, usize)>>,
     is_stopped: Cell<bool>,
     changed: Notify,
 }
@@ -126,7 +128,8 @@ impl<D: Disk> Stores<D> {
     pub async fn run_moves(&self, rate: &dyn Fn() -> Option<u64>) {
         let moves = &self.0.moves;
         while !moves.is_stopped.get() {
-            let (dropped, wish) = (moves.dropped.borrow_mut().pop_first(), moves.wishes.borrow().iter().next().map(|(tp, disk)| (*tp, *disk)));
+            let (dropped, wish) =
+                (moves.dropped.borrow_mut().pop_first(), moves.wishes.borrow().iter().next().map(|(tp, disk)| (*tp, *disk)));
             if let Some((tp, disk)) = dropped {
                 if let Err(error) = self.remove_partial(tp, disk).await {
                     tracing::warn!(partition = %tp, %error, "cannot remove the copy of a move that has ended; the next start resumes it");
@@ -254,7 +257,11 @@ impl<D: Disk> Move<'_, D> {
         log.set_stage(Stage::Switching);
         self.wait_while(POLL, || log.moving.has_readers()).await?;
         let state = log.state.borrow();
-        assert_eq!((state.log_start, state.log_end()), (entry.log_start, entry.point.offset), "partition {tp} has changed while it was held");
+        assert_eq!(
+            (state.log_start, state.log_end()),
+            (entry.log_start, entry.point.offset),
+            "partition {tp} has changed while it was held"
+        );
         Ok(entry)
     }
 
@@ -276,14 +283,18 @@ impl<D: Disk> Move<'_, D> {
     async fn switch(&self, entry: CheckpointEntry) -> StorageResult<()> {
         let (tp, log, source, target) = (self.tp, self.log.inner(), self.source.logs(), self.target.logs());
         let (gate, left) = (log.begin_swap(), Staged::Left.path(&source.dir, tp));
-        if !planted!(MovedLogStays) && let Err(error) = staging::rename(&source.disk, &log.dir, &left).await {
+        if !planted!(MovedLogStays)
+            && let Err(error) = staging::rename(&source.disk, &log.dir, &left).await
+        {
             if log.state.borrow().deleted {
                 return self.take_back().await;
             }
             source.poison.set(&error);
             return Err(error.into());
         }
+        self.stores.0.moves.arriving.set(Some((tp, self.disk)));
         let arrived = self.arrive(entry).await.inspect_err(|error| target.poison.set(error));
+        self.stores.0.moves.arriving.set(None);
         let is_deleted = log.state.borrow().deleted;
         source.remove(tp);
         self.stores.set_home(tp, Some(self.disk).filter(|_| !is_deleted));

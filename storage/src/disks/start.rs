@@ -248,11 +248,17 @@ impl Inventory {
     }
 
     /// After a recovery, which has dropped them from the tables: removes what moves have left behind.
-    async fn clear_staged<D: Disk>(&mut self, (index, disk, dir): (usize, &D, &DataDir), exists: &dyn Fn(TopicPartition) -> bool) -> StorageResult<()> {
+    async fn clear_staged<D: Disk>(
+        &mut self,
+        (index, disk, dir): (usize, &D, &DataDir),
+        exists: &dyn Fn(TopicPartition) -> bool,
+    ) -> StorageResult<()> {
         for (tp, staged) in staging::list(disk, dir).await? {
             match staged {
                 Staged::Ready => {}
-                Staged::Partial if exists(tp) && self.homes.get(&tp).is_some_and(|home| *home != index) => self.unfinished.push((tp, index)),
+                Staged::Partial if exists(tp) && self.homes.get(&tp).is_some_and(|home| *home != index) => {
+                    self.unfinished.push((tp, index))
+                }
                 Staged::Partial | Staged::Left => {
                     disk.remove_dir_all(&staged.path(dir, tp)).await?;
                     disk.sync_dir(&staging::folder(dir)).await?;

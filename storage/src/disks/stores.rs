@@ -109,7 +109,9 @@ impl<D: Disk> Stores<D> {
         if self.0.node.volumes.iter().all(|volume| volume.trouble().is_none()) {
             return BTreeMap::new();
         }
-        self.0.homes.borrow().iter().filter_map(|(tp, disk)| Some((*tp, self.0.node.volumes[*disk].trouble()?))).collect()
+        let (homes, arriving) = (self.0.homes.borrow(), self.0.moves.arriving.get());
+        let all = homes.iter().map(|(tp, disk)| (*tp, *disk)).chain(arriving);
+        all.filter_map(|(tp, disk)| Some((tp, self.0.node.volumes[disk].trouble()?))).collect()
     }
 
     pub(super) fn set_home(&self, tp: TopicPartition, home: Option<usize>) {

@@ -96,9 +96,15 @@ impl Survey {
 
 fn check_one_node(formatted: &[(&PathBuf, &Roster, bool)]) -> Result<(), String> {
     for (at, (path, roster, _)) in formatted.iter().enumerate() {
-        if let Some((other, theirs, _)) = formatted[..at].iter().find(|(_, theirs, _)| theirs.node != roster.node || theirs.own == roster.own) {
+        if let Some((other, theirs, _)) =
+            formatted[..at].iter().find(|(_, theirs, _)| theirs.node != roster.node || theirs.own == roster.own)
+        {
             let what = if theirs.node == roster.node { "are copies of the same data directory" } else { "belong to different nodes" };
-            return Err(format!("{} and {} {what}: take one out of log.dirs. A further directory must be empty", other.display(), path.display()));
+            return Err(format!(
+                "{} and {} {what}: take one out of log.dirs. A further directory must be empty",
+                other.display(),
+                path.display()
+            ));
         }
     }
     Ok(())
@@ -109,7 +115,9 @@ fn standing(dir: &DataDir, found: &Found, members: &[Member], missing: &[&Member
     match (found, missing.first()) {
         (Found::Formatted { roster, .. }, _) => match members.iter().find(|member| member.id == roster.own) {
             Some(member) => Ok(Standing::Known { id: member.id, is_outdated: roster.sequence < member.seen }),
-            None => Err(format!("the data directory {path} was given up, so its records are out of date: empty it, or take it out of log.dirs")),
+            None => {
+                Err(format!("the data directory {path} was given up, so its records are out of date: empty it, or take it out of log.dirs"))
+            }
         },
         (Found::Empty, None) => Ok(Standing::New),
         (Found::Unusable(why), None) => Err(why.clone()),

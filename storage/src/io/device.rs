@@ -54,11 +54,22 @@ impl Calls {
         self.0.get().map_or_else(|| in_flight::hung(limit), |device| device.lanes.hung(in_flight::now_ms(), limit))
     }
 
-    pub(super) async fn blocking<T: Send + 'static>(&self, op: IoOp, path: &Path, call: impl FnOnce() -> io::Result<T> + Send + 'static) -> IoResult<T> {
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        op: IoOp,
+        path: &Path,
+        call: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> IoResult<T> {
         self.blocking_as(Work::of_call(op), op, path, call).await
     }
 
-    pub(super) async fn blocking_as<T: Send + 'static>(&self, work: Work, op: IoOp, path: &Path, call: impl FnOnce() -> io::Result<T> + Send + 'static) -> IoResult<T> {
+    pub(super) async fn blocking_as<T: Send + 'static>(
+        &self,
+        work: Work,
+        op: IoOp,
+        path: &Path,
+        call: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> IoResult<T> {
         let Some(device) = self.0.get() else { return blocking_as(work, op, path, call).await };
         let outcome = self.begin(work).during(device.pool.run(|()| call())).await;
         // The answer may have been there at once, and a loop of such calls must not keep the shard to itself.

@@ -25,9 +25,9 @@ use crate::io::DiskSpace;
 use super::block_sums;
 use super::blocking::{blocking, fine_if_absent, too_long, write_small};
 use super::check_threads::CheckThreads;
+use super::device::{Calls, Device};
 use super::disk_stats::DiskStats;
 use super::in_flight::Work;
-use super::device::{Calls, Device};
 use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::{Piece, SharedMemory};
@@ -58,7 +58,8 @@ struct Inner {
     flush_file: Arc<File>,
     write_threads: WriteThreads,
     check_threads: CheckThreads,
-    memory: MemoryFiles, calls: Calls,
+    memory: MemoryFiles,
+    calls: Calls,
 }
 
 /// A file open for direct I/O. Clones share the descriptor.
@@ -130,7 +131,8 @@ impl GlommioDisk {
             flush_file: Arc::new(flush_file),
             write_threads,
             check_threads,
-            memory: MemoryFiles::default(), calls: Calls::default(),
+            memory: MemoryFiles::default(),
+            calls: Calls::default(),
         })))
     }
 
@@ -140,9 +142,11 @@ impl GlommioDisk {
     }
 
     /// Keeps this disk apart from the others of its node. Only the first call counts.
-pub fn set_device(&self, device: Arc<Device>) { self.0.calls.0.get_or_init(|| device); }
+    pub fn set_device(&self, device: Arc<Device>) {
+        self.0.calls.0.get_or_init(|| device);
+    }
 
-/// What the device said about itself.
+    /// What the device said about itself.
     pub fn probe(&self) -> &DiskProbe {
         &self.0.probe
     }
@@ -224,49 +228,55 @@ impl Disk for GlommioDisk {
 
     async fn open_for_send(&self, path: &Path) -> IoResult<Arc<OwnedFd>> {
         let owned = path.to_path_buf();
-        let file = self.0.calls.blocking(IoOp::Open, path, move || {
-            let file = File::options().read(true).custom_flags(libc::O_NOATIME).open(&owned).or_else(|e| {
-                // Only the owner may use O_NOATIME.
-                if e.raw_os_error() == Some(libc::EPERM) { File::open(&owned) } else { Err(e) }
-            })?;
-            // Disables the kernel's read-ahead. The broker reads ahead itself, because only it knows how far the bytes are final, and it
-            // must know which pages are still being read. An error is harmless apart from that.
-            let _ = posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_RANDOM);
-            Ok(file)
-        })
-        .await;
+        let file = self
+            .0
+            .calls
+            .blocking(IoOp::Open, path, move || {
+                let file = File::options().read(true).custom_flags(libc::O_NOATIME).open(&owned).or_else(|e| {
+                    // Only the owner may use O_NOATIME.
+                    if e.raw_os_error() == Some(libc::EPERM) { File::open(&owned) } else { Err(e) }
+                })?;
+                // Disables the kernel's read-ahead. The broker reads ahead itself, because only it knows how far the bytes are final, and it
+                // must know which pages are still being read. An error is harmless apart from that.
+                let _ = posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_RANDOM);
+                Ok(file)
+            })
+            .await;
         Ok(Arc::new(OwnedFd::from(self.count(file, 0)?)))
     }
 
     async fn block_sums(&self, file: &Arc<OwnedFd>, path: &Path, range: Range<u64>, block: u32) -> IoResult<(Vec<u32>, u64)> {
         let file = file.clone();
         let _watched = self.0.calls.begin_if_apart(Work::Read);
-let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, range, block, throttle))).await;
+        let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, range, block, throttle))).await;
         let read = read.map_err(|e| IoError::new(IoOp::Read, path, None, e));
         self.count(read.and_then(|sums| sums.map_err(|(at, e)| IoError::new(IoOp::Read, path, Some(at), e))), 0)
     }
 
     async fn read_file(&self, path: &Path, len_max: usize) -> IoResult<Option<Vec<u8>>> {
         let owned = path.to_path_buf();
-        let read = self.0.calls.blocking(IoOp::Read, path, move || {
-            let file = match regular::open(File::options().read(true), &owned) {
-                Ok(file) => file,
-                Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-                Err(e) => return Err(e),
-            };
-            let len = file.metadata()?.len();
-            if len > len_max as u64 {
-                return Err(too_long(len, len_max));
-            }
-            // The file may grow in the meantime: never read more than the limit.
-            let mut bytes = Vec::with_capacity(len as usize + 1);
-            file.take(len_max as u64 + 1).read_to_end(&mut bytes)?;
-            if bytes.len() > len_max {
-                return Err(too_long(bytes.len() as u64, len_max));
-            }
-            Ok(Some(bytes))
-        })
-        .await;
+        let read = self
+            .0
+            .calls
+            .blocking(IoOp::Read, path, move || {
+                let file = match regular::open(File::options().read(true), &owned) {
+                    Ok(file) => file,
+                    Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+                    Err(e) => return Err(e),
+                };
+                let len = file.metadata()?.len();
+                if len > len_max as u64 {
+                    return Err(too_long(len, len_max));
+                }
+                // The file may grow in the meantime: never read more than the limit.
+                let mut bytes = Vec::with_capacity(len as usize + 1);
+                file.take(len_max as u64 + 1).read_to_end(&mut bytes)?;
+                if bytes.len() > len_max {
+                    return Err(too_long(bytes.len() as u64, len_max));
+                }
+                Ok(Some(bytes))
+            })
+            .await;
         self.count(read, 0)
     }
 
@@ -294,11 +304,14 @@ let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, r
 
     async fn create_dir(&self, path: &Path) -> IoResult<()> {
         let owned = path.to_path_buf();
-        let result = self.0.calls.blocking(IoOp::CreateDir, path, move || match std::fs::create_dir(&owned) {
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists && owned.is_dir() => Ok(()),
-            other => other,
-        })
-        .await;
+        let result = self
+            .0
+            .calls
+            .blocking(IoOp::CreateDir, path, move || match std::fs::create_dir(&owned) {
+                Err(e) if e.kind() == io::ErrorKind::AlreadyExists && owned.is_dir() => Ok(()),
+                other => other,
+            })
+            .await;
         self.count(result, 0)
     }
 
@@ -317,8 +330,11 @@ let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, r
     async fn list_dirs(&self, paths: &[PathBuf]) -> Vec<IoResult<Vec<DirEntry>>> {
         // One call to the pool for all directories.
         let owned = paths.to_vec();
-        let listed =
-            self.0.calls.blocking(IoOp::List, &self.0.probe.root, move || Ok(owned.iter().map(|path| regular::list(path)).collect::<Vec<_>>())).await;
+        let listed = self
+            .0
+            .calls
+            .blocking(IoOp::List, &self.0.probe.root, move || Ok(owned.iter().map(|path| regular::list(path)).collect::<Vec<_>>()))
+            .await;
         let whole = |path: &PathBuf, list: io::Result<_>| self.count(list.map_err(|e| IoError::new(IoOp::List, path, None, e)), 0);
         match listed {
             Ok(lists) => paths.iter().zip(lists).map(|(path, list)| whole(path, list)).collect(),
@@ -334,13 +350,16 @@ let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, r
 
     async fn sync_all(&self) -> IoResult<()> {
         let (root, flush_file) = (self.0.root.clone(), self.0.flush_file.clone());
-        let result = self.0.calls.blocking_as(Work::SyncAll, IoOp::Sync, &self.0.probe.root, move || {
-            nix::unistd::syncfs(&*root)?;
-            // If direct overwrites changed no metadata, XFS considers its log clean and `syncfs` sends no flush to the device. `fdatasync`
-            // of a regular file always sends one, also on ext4.
-            flush_file.sync_data()
-        })
-        .await;
+        let result = self
+            .0
+            .calls
+            .blocking_as(Work::SyncAll, IoOp::Sync, &self.0.probe.root, move || {
+                nix::unistd::syncfs(&*root)?;
+                // If direct overwrites changed no metadata, XFS considers its log clean and `syncfs` sends no flush to the device. `fdatasync`
+                // of a regular file always sends one, also on ext4.
+                flush_file.sync_data()
+            })
+            .await;
         self.count(result, 1)
     }
 
@@ -364,18 +383,23 @@ let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, r
         self.0.calls.note_full_journal();
     }
 
-    fn silent_work(&self, limit: Duration) -> Option<(Work, Duration)> { self.0.calls.hung(limit) }
+    fn silent_work(&self, limit: Duration) -> Option<(Work, Duration)> {
+        self.0.calls.hung(limit)
+    }
 
-async fn space(&self) -> IoResult<DiskSpace> {
+    async fn space(&self) -> IoResult<DiskSpace> {
         let root = self.0.root.clone();
-        let found = self.0.calls.blocking(IoOp::List, &self.0.probe.root, move || {
-            let found = nix::sys::statvfs::fstatvfs(&*root)?;
-            // Without free inodes no file can be created. Some file systems do not count inodes.
-            let has_inodes = found.files() == 0 || found.files_available() > 0;
-            let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-            Ok(DiskSpace { free: if has_inodes { bytes(found.blocks_available()) } else { 0 }, total: bytes(found.blocks()) })
-        })
-        .await;
+        let found = self
+            .0
+            .calls
+            .blocking(IoOp::List, &self.0.probe.root, move || {
+                let found = nix::sys::statvfs::fstatvfs(&*root)?;
+                // Without free inodes no file can be created. Some file systems do not count inodes.
+                let has_inodes = found.files() == 0 || found.files_available() > 0;
+                let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
+                Ok(DiskSpace { free: if has_inodes { bytes(found.blocks_available()) } else { 0 }, total: bytes(found.blocks()) })
+            })
+            .await;
         self.count(found, 0)
     }
 
@@ -517,7 +541,7 @@ impl DiskFile for GlommioFile {
 
     async fn write_piece_now(&self, piece: Rc<Piece>, position: u64, sync: bool) -> IoResult<Duration> {
         let _watched = self.0.disk.calls.begin_if_apart(Work::Write);
-self.0.check_aligned(IoOp::Write, position, piece.len())?;
+        self.0.check_aligned(IoOp::Write, position, piece.len())?;
         if let Some(written) = self.0.disk.write_threads.write(self, &piece, position, sync).await {
             return self.finish_write(written, piece.bytes(), position, sync).await;
         }
@@ -544,7 +568,7 @@ self.0.check_aligned(IoOp::Write, position, piece.len())?;
             return Err(failed(io::Error::from_raw_os_error(libc::EMFILE)));
         }
         let _watched = disk.calls.begin_if_apart(Work::Read);
-let read = disk.check_threads.run(move |throttle| block_sums::read_direct(&file, range, (block, alignment), memory, throttle));
+        let read = disk.check_threads.run(move |throttle| block_sums::read_direct(&file, range, (block, alignment), memory, throttle));
         disk.count(read.await.map_err(failed), |stats, _| {
             stats.reads += 1;
             stats.bytes_read += end - start;
@@ -577,12 +601,14 @@ let read = disk.check_threads.run(move |throttle| block_sums::read_direct(&file,
 
     async fn truncate(&self, size: u64) -> IoResult<()> {
         let _watched = self.0.disk.calls.begin(Work::Write);
-        if self.0.disk.calls.0.get().is_some() && let Ok(copy) = self.as_fd().try_clone_to_owned() {
-// The executor's pool serves the other disks too.
-let result = self.0.disk.calls.blocking(IoOp::Truncate, self.path(), move || File::from(copy).set_len(size)).await;
-return self.0.disk.count(result, |_, _| ());
-}
-let result = self.0.file.truncate(size).await;
+        if self.0.disk.calls.0.get().is_some()
+            && let Ok(copy) = self.as_fd().try_clone_to_owned()
+        {
+            // The executor's pool serves the other disks too.
+            let result = self.0.disk.calls.blocking(IoOp::Truncate, self.path(), move || File::from(copy).set_len(size)).await;
+            return self.0.disk.count(result, |_, _| ());
+        }
+        let result = self.0.file.truncate(size).await;
         let result = result.map_err(|e| self.0.error(IoOp::Truncate, Some(size), e));
         self.0.disk.count(result, |_, _| ())
     }

@@ -3,8 +3,8 @@
 //! A disk hangs if a thread has work of one kind open, and none of it has ended for too long. A long queue that moves is no hang.
 //! Work that its caller gives up has not ended.
 
-use std::sync::{LazyLock, OnceLock};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::IoOp;
@@ -110,10 +110,11 @@ pub(super) type Leave = fn(&Lane, u64);
 impl Watched {
     /// Counts work of the calling thread.
     pub fn begin(work: Work) -> Watched {
-        Watched::begin_in(own_lanes(), work) }
+        Watched::begin_in(own_lanes(), work)
+    }
 
-pub(super) fn begin_in(lanes: &'static Lanes, work: Work) -> Watched {
-let lane = lanes.of(work);
+    pub(super) fn begin_in(lanes: &'static Lanes, work: Work) -> Watched {
+        let lane = lanes.of(work);
         lane.begin(now_ms());
         Watched(lane, Lane::end)
     }
@@ -137,11 +138,15 @@ impl Drop for Watched {
 /// Work that hangs, and for how long it has. `limit` is the time that a write may take.
 pub fn hung(limit: Duration) -> Option<(Work, Duration)> {
     let now_ms = now_ms();
-    if let Some(lanes) = VITAL.get() { return lanes.hung(now_ms, limit); }
-LANES.iter().take(THREADS.load(Ordering::Relaxed)).find_map(|lanes| lanes.hung(now_ms, limit))
+    if let Some(lanes) = VITAL.get() {
+        return lanes.hung(now_ms, limit);
+    }
+    LANES.iter().take(THREADS.load(Ordering::Relaxed)).find_map(|lanes| lanes.hung(now_ms, limit))
 }
 
-pub(super) fn watch_only(lanes: &'static Lanes) { VITAL.get_or_init(|| lanes); }
+pub(super) fn watch_only(lanes: &'static Lanes) {
+    VITAL.get_or_init(|| lanes);
+}
 
 /// Notes that an append of the calling thread waits for a checkpoint.
 pub(super) fn note_full_journal() {
@@ -154,7 +159,9 @@ fn own_lanes() -> &'static Lanes {
 }
 
 /// The origin of a clock that all shards share.
-pub(super) fn start() -> Instant { *START }
+pub(super) fn start() -> Instant {
+    *START
+}
 
 pub(super) fn now_ms() -> u64 {
     START.elapsed().as_millis() as u64

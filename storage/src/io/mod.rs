@@ -233,8 +233,10 @@ pub trait Disk: Clone + 'static {
     }
     /// Notes that an append waits for a checkpoint, so that the calls of that checkpoint count as hung sooner.
     fn note_full_journal(&self) {}
-/// Work on this disk that hangs, and for how long it has. `limit` is the time that a write may take.
-fn silent_work(&self, _limit: Duration) -> Option<(in_flight::Work, Duration)> { None }
+    /// Work on this disk that hangs, and for how long it has. `limit` is the time that a write may take.
+    fn silent_work(&self, _limit: Duration) -> Option<(in_flight::Work, Duration)> {
+        None
+    }
     /// Free and total space of the file system.
     fn space(&self) -> impl Future<Output = IoResult<DiskSpace>>;
     /// Waits. With a duration of zero, lets the reactor and all other tasks of the shard run. Simulated disks may use virtual time.

@@ -19,9 +19,11 @@ impl Poison {
     }
 
     /// Of a directory that is known to be unusable.
-pub fn with_cause(cause: &str) -> Poison { Poison(Arc::new(OnceLock::from(Arc::from(cause)))) }
+    pub fn with_cause(cause: &str) -> Poison {
+        Poison(Arc::new(OnceLock::from(Arc::from(cause))))
+    }
 
-/// Fails with `Poisoned` and the first failure, if there was one.
+    /// Fails with `Poisoned` and the first failure, if there was one.
     pub fn check(&self) -> StorageResult<()> {
         match self.0.get() {
             None => Ok(()),

@@ -85,7 +85,7 @@ impl<D: Disk> Log<D> {
     /// changed meanwhile, or has to be made again.
     pub async fn read_committed(&self, reader: Reader, request: ReadRequest) -> Result<(ReadPlan, Vec<Aborted>), ReadError> {
         let _reading = self.begin_read().await;
-let offset = request.offset;
+        let offset = request.offset;
         let void_below = || self.0.state.borrow().producers.transactions().map_or(Offset::ZERO, |all| all.aborted.void_below());
         let (cuts, void_before) = (self.0.state.borrow().cuts, void_below());
         let plan = self.read_for(reader, request).await?;

@@ -191,7 +191,8 @@ pub(crate) struct LogInner<D: Disk> {
     /// See [`Log::hold_deletions`].
     pub(crate) holds_deletions: Cell<bool>,
     /// The flusher or the binder is writing to a segment; the other one waits.
-    is_written: Cell<bool>, pub(crate) moving: moving::Moving<D>,
+    is_written: Cell<bool>,
+    pub(crate) moving: moving::Moving<D>,
 }
 
 type AckEndCallback = Rc<dyn Fn(Offset)>;
@@ -223,8 +224,10 @@ impl<D: Disk> Log<D> {
             completed_end: Cell::new(None),
             front: Cell::new(None),
             holds_deletions: Cell::new(false),
-            is_written: Cell::new(false), moving: moving::Moving::new(), });
-Log(moving::Handle { opened })
+            is_written: Cell::new(false),
+            moving: moving::Moving::new(),
+        });
+        Log(moving::Handle { opened })
     }
 
     pub(crate) fn inner(&self) -> &Rc<LogInner<D>> {
@@ -264,7 +267,7 @@ Log(moving::Handle { opened })
     pub async fn load(&self) -> Result<(), StorageError> {
         self.wait_for_cut().await;
         let _reading = self.begin_read().await;
-let store = self.0.store()?;
+        let store = self.0.store()?;
         load::load(&store, &self.0).await.inspect_err(|error| self.note_failed_read(error))
     }
 
@@ -338,8 +341,10 @@ let store = self.0.store()?;
     /// As `read`, in the way that suits the reader.
     pub async fn read_for(&self, reader: Reader, request: ReadRequest) -> Result<ReadPlan, ReadError> {
         let _reading = self.begin_read().await;
-if self.is_disk_hung() && self.is_only_on_disk(request.offset) { self.0.store()?.volume.check()?; }
-reader::read(&self.0, request, reader).await.inspect_err(|e| self.note_read_error(e))
+        if self.is_disk_hung() && self.is_only_on_disk(request.offset) {
+            self.0.store()?.volume.check()?;
+        }
+        reader::read(&self.0, request, reader).await.inspect_err(|e| self.note_read_error(e))
     }
 
     /// Whether the log has this offset, but not in memory.
@@ -364,13 +369,13 @@ reader::read(&self.0, request, reader).await.inspect_err(|e| self.note_read_erro
     /// First record below `upper` whose timestamp is at least `timestamp_ms`, exact to the record.
     pub async fn offset_for_timestamp(&self, timestamp_ms: i64, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
         let _reading = self.begin_read().await;
-timestamp::first_at_or_after(&self.0, timestamp_ms, upper).await
+        timestamp::first_at_or_after(&self.0, timestamp_ms, upper).await
     }
 
     /// First record with the largest timestamp below `upper`.
     pub async fn max_timestamp(&self, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
         let _reading = self.begin_read().await;
-timestamp::largest(&self.0, upper).await
+        timestamp::largest(&self.0, upper).await
     }
 
     /// Answer to OffsetForLeaderEpoch by a leader of epoch `current`: (largest epoch not above the asked one, where it ended); (-1, -1)

@@ -30,13 +30,14 @@ use crate::io::{Disk, Poison};
 use crate::journal::{Journal, Ticket};
 use crate::limits::ALIGNMENT_MIN;
 use crate::notify::Notify;
-use crate::space::volume::Volume;
 use crate::space::guard::{SpaceGuard, Usage};
+use crate::space::volume::Volume;
 
 /// See the module documentation.
 pub(crate) struct ShardLogs<D: Disk> {
     pub(crate) disk: D,
-    pub(crate) dir: DataDir, pub(crate) volume: Arc<Volume>,
+    pub(crate) dir: DataDir,
+    pub(crate) volume: Arc<Volume>,
     pub(crate) config: StoreConfig,
     pub(crate) journal: Journal<D>,
     pub(crate) poison: Poison,
@@ -63,7 +64,7 @@ pub(crate) struct ShardLogs<D: Disk> {
 impl<D: Disk> ShardLogs<D> {
     /// A shard without logs.
     pub(crate) fn new(disk: D, volume: Arc<Volume>, config: StoreConfig, journal: Journal<D>) -> ShardLogs<D> {
-let (dir, poison, claims) = (volume.dir.clone(), volume.poison.clone(), volume.claims.clone());
+        let (dir, poison, claims) = (volume.dir.clone(), volume.poison.clone(), volume.claims.clone());
         ShardLogs {
             memory: TailMemory::new(config.tail_budget_bytes.next_multiple_of(ALIGNMENT_MIN)),
             pieces: Pieces::new(config.uncached_budget_bytes),
@@ -74,7 +75,8 @@ let (dir, poison, claims) = (volume.dir.clone(), volume.poison.clone(), volume.c
             damage: Damage::default(),
             cuts: CutQueue::default(),
             disk,
-            dir, volume,
+            dir,
+            volume,
             config,
             journal,
             poison,
@@ -273,7 +275,8 @@ let (dir, poison, claims) = (volume.dir.clone(), volume.poison.clone(), volume.c
         }
         loop {
             let since = self.freed.generation();
-            self.volume.check()?; if self.is_closing() {
+            self.volume.check()?;
+            if self.is_closing() {
                 return Err(StorageError::Closed);
             }
             if !self.journal.try_reserve(journal_bytes) {

@@ -41,9 +41,11 @@ impl Claims {
     }
 
     /// The number of stores that share it.
-pub(crate) fn stores(&self) -> u64 { self.0.stores.load(Relaxed) }
+    pub(crate) fn stores(&self) -> u64 {
+        self.0.stores.load(Relaxed)
+    }
 
-/// One store more shares what is left.
+    /// One store more shares what is left.
     pub(crate) fn join(&self) {
         self.0.stores.fetch_add(1, Relaxed);
     }

@@ -260,11 +260,11 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), Storag
     }
     let mut partitions: Vec<TopicPartition> = dir.list_partitions(&disk).await?;
     let staged = staging::list(&disk, dir).await?;
-for (tp, state) in &staged {
-let why = "the partition was moving between data directories; the next start goes on with that".to_string();
-visitor.item(Item::Finding(Finding { severity: Severity::Note, path: state.path(dir, *tp), position: None, why }));
-}
-partitions.extend(table.keys().chain(all_held.keys()).filter(|tp| staged.iter().all(|(moving, _)| moving != *tp)));
+    for (tp, state) in &staged {
+        let why = "the partition was moving between data directories; the next start goes on with that".to_string();
+        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: state.path(dir, *tp), position: None, why }));
+    }
+    partitions.extend(table.keys().chain(all_held.keys()).filter(|tp| staged.iter().all(|(moving, _)| moving != *tp)));
     partitions.sort();
     partitions.dedup();
     for tp in partitions {

@@ -187,7 +187,8 @@ impl State {
         let read = |cluster: &mut Cluster, id: i32| {
             let answer = cluster.call(&To::Node(id), |_| DescribeLogDirsRequest::default().with_topics((!sizes).then(Vec::new)))?;
             let mut disk = Disk::default();
-            for directory in answer.results {
+            let has_working = answer.results.iter().any(|directory| directory.error_code == 0);
+            for directory in answer.results.into_iter().filter(|directory| directory.error_code == 0 || !has_working) {
                 ClientError::check(directory.error_code, None, || format!("directory {}", &*directory.log_dir))?;
                 disk.free_bytes = disk.free_bytes.max(Some(directory.usable_bytes).filter(|bytes| *bytes >= 0));
                 disk.total_bytes = disk.total_bytes.max(Some(directory.total_bytes).filter(|bytes| *bytes > 0));

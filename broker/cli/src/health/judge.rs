@@ -133,10 +133,12 @@ fn of_partitions(facts: &Facts) -> Vec<Finding> {
     let give_up = "`coreline cluster elect --unclean` shows how to go on with the loss of records";
     let leaderless = waiting.into_iter().map(|(nodes, partitions)| {
         let what = format!("no leader for {}: nobody can read or write there", some_of(facts, &partitions));
-        let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+        let are_live = nodes.iter().all(|id| condition(facts, *id).is_some_and(|own| !own.directories.is_empty()));
+let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         match nodes.is_empty() {
             true => finding(what, format!("no replica is known to have all records. If a node was started without its volume, mount that and restart it; otherwise {give_up}")),
-            false => finding(what, format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or "))),
+            false if are_live => finding(what, format!("bring back the disk of node {}; if it is lost, {give_up}", nodes.join(" or "))),
+false => finding(what, format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or "))),
         }
     });
     let below: Vec<&Placed> = facts.state.partitions.iter().filter(|p| p.leader.is_some() && is_below_min_isr(facts, p)).collect();
@@ -156,6 +158,8 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let damaged = facts.state.partitions.iter().filter(|p| is_damaged(facts, node, p));
         let (damaged, only_copies): (Vec<&Placed>, Vec<&Placed>) = damaged.partition(|p| p.replicas.len() > 1);
         let own = condition(facts, id);
+        let directories = own.map_or(&[][..], |own| &own.directories);
+        found.extend(directories.iter().map(|dir| finding(format!("node {id}: {}", dir.what), &dir.next)));
         found.push(match own {
             // Kafka keeps the registrations of brokers that were removed long ago.
             _ if node.fenced && !facts.state.is_coreline && behind.is_empty() => continue,
@@ -176,6 +180,7 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
                 format!("node {id} cannot work: {why}"),
                 "read its log and the kernel's; after a new disk it copies its partitions again",
             ),
+            _ if !directories.is_empty() => continue,
             _ if node.full || own.is_some_and(|own| own.full) => finding(
                 format!("the disk of node {id} is full: it takes no records, and replicas with room go on without it"),
                 "free or add space there, lower retention, or add a node and run `coreline cluster balance`; it then returns by itself",

@@ -87,6 +87,8 @@ pub struct Condition {
     pub failure: Option<String>,
     /// It refuses records for lack of room.
     pub full: bool,
+    /// With several data directories: those that do not work.
+    pub directories: Vec<Finding>,
     /// Free space of its disk.
     pub free_bytes: Option<i64>,
     /// Replicas that cannot be opened or read completely, as `TOPIC:PARTITION`.

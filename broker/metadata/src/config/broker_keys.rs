@@ -25,8 +25,8 @@ settings! {
     pub struct Settings from BROKER_KEYS {
         /// ID of this node in its cluster. Belongs to the data directory. With `cluster.join` the cluster chooses it unless it is set.
         node_id: i32 = "node.id" => Spec::new("1").at_least(0);
-        /// The data directory. Exactly one; created if it does not exist.
-        log_dirs: String = "log.dirs" => Spec::new("./coreline-data").check(check_not_empty);
+        /// The data directories, one for each disk, separated by commas; created if they do not exist.
+        log_dirs: String = "log.dirs" => Spec::new("./coreline-data").check(check_directories);
         /// Addresses of the Kafka listeners: `HOST:PORT`, or `NAME://HOST:PORT,...` for several, each with its own name and port. Port 0
         /// takes a free port; without a host a listener binds all addresses.
         listeners: String = "listeners" => Spec::new("PLAINTEXT://127.0.0.1:9092").check(check_listeners);
@@ -352,8 +352,7 @@ settings! {
         /// Bytes per second that throttled followers fetch; listed only while it is set. Only replicas outside the ISR are throttled.
         follower_replication_throttled_rate: Option<i64> =
             "follower.replication.throttled.rate" => Spec::unset().at_least(0).unit(Unit::Bytes).dynamic().only_when_set();
-        /// Bytes per second that replicas move between log directories; listed only while it is set. Accepted, has no effect: there is one
-        /// directory.
+        /// Bytes per second that replicas move between log directories; listed only while it is set.
         replica_alter_log_dirs_io_max_bytes_per_second: Option<i64> = "replica.alter.log.dirs.io.max.bytes.per.second" =>
             Spec::unset().at_least(0).unit(Unit::Bytes).dynamic().only_when_set();
         /// What an acknowledgement promises. See the topic's `durability.class`. Coreline's own.
@@ -533,12 +532,12 @@ settings! {
     }
 }
 
-fn check_not_empty(text: &str) -> Result<(), String> {
-    match text {
-        "" => Err("must not be empty".into()),
-        text if text.contains(',') => {
-            Err(format!("names {} directories, only one is supported", text.split(',').filter(|dir| !dir.trim().is_empty()).count()))
-        }
-        _ => Ok(()),
+fn check_directories(text: &str) -> Result<(), String> {
+    let dirs = super::directories(text);
+    match dirs.iter().enumerate().find(|(at, dir)| dirs[..*at].contains(dir)) {
+        _ if dirs.is_empty() => Err("must not be empty".into()),
+        _ if dirs.len() > 64 => Err(format!("names {} directories, at most 64 are supported", dirs.len())),
+        Some((_, dir)) => Err(format!("names {} twice", dir.display())),
+        None => Ok(()),
     }
 }

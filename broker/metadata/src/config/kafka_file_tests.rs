@@ -75,13 +75,13 @@ fn the_file_of_a_larger_cluster_says_what_will_not_work() {
 #[test]
 fn what_protects_and_what_cannot_be_is_refused_all_at_once() {
     let text = "listeners=SAFE://:9092\nssl.engine.factory.class=a.B\nssl.client.auth=none\nauthorizer.class.name=org.example.Authorizer\n\
-                log.dirs=/a,/b\nprocess.roles=controller\nlog.retention.huors=3\nnum.partitions=3 # three\ncruise.control.metrics.reporter.topic=x\n";
+                log.dirs=/a,/b,/a/\nprocess.roles=controller\nlog.retention.huors=3\nnum.partitions=3 # three\ncruise.control.metrics.reporter.topic=x\n";
     let expected = [
         ("1: listeners: listener SAFE has no protocol", "listener.security.protocol.map"),
         ("6: process.roles: is the configuration of a controller alone", "use the broker's file"),
         ("2: ssl.engine.factory.class: has no effect here (there are no Java", "remove this line if that"),
         ("4: authorizer.class.name: Java classes cannot be loaded", "StandardAuthorizer is built in"),
-        ("5: log.dirs: names 2 directories", "only one is supported"),
+        ("5: log.dirs: names /a/", "twice"),
         ("7: log.retention.huors: unknown key", "log.retention.hours?"),
         ("8: num.partitions: It takes a 32-bit integer", "a comment needs a line of its own"),
     ];

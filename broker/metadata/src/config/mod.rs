@@ -168,6 +168,11 @@ impl Default for Config {
     }
 }
 
+/// The paths in a value of `log.dirs`. Spaces count only in a single one.
+fn directories(text: &str) -> Vec<PathBuf> {
+    text.split(',').map(|dir| if dir == text { dir } else { dir.trim() }).filter(|dir| !dir.is_empty()).map(PathBuf::from).collect()
+}
+
 impl Config {
     /// Reads the file, if one is given, then applies `--set` pairs and flags (`(flag, key, value)`).
     pub fn load(file: Option<&Path>, sets: &[String], flags: &[(&'static str, &'static str, String)]) -> Result<Config, ConfigError> {
@@ -242,7 +247,12 @@ impl Config {
 
     /// The data directory.
     pub fn data_dir(&self) -> PathBuf {
-        PathBuf::from(&self.settings.log_dirs)
+        self.data_dirs().into_iter().next().unwrap_or_default()
+    }
+
+    /// All data directories, of which [`Config::data_dir`] is the first.
+    pub fn data_dirs(&self) -> Vec<PathBuf> {
+        directories(&self.settings.log_dirs)
     }
 
     /// `node.id`.

@@ -4,9 +4,11 @@
 //! damaged or repairable files or an output error, 2 wrong usage. `cli.md` documents the JSON fields.
 
 mod choice;
+mod give_up;
 mod json;
 mod lines;
 pub(crate) mod metadata;
+mod several;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +38,8 @@ use metadata::Found;
 pub enum LogCommand {
     /// Check every file and report damage.
     Verify(Target),
+    /// Stop waiting for one of several data directories whose disk is lost or retired.
+    GiveUp(give_up::GiveUp),
     /// Print the contents of the files, batch by batch.
     Dump {
         /// Which directory, and what of it.
@@ -53,6 +57,9 @@ pub struct Target {
     /// Data directory of a stopped broker, or a single segment file (`.log`).
     #[arg(value_name = "DATA_DIR")]
     dir: PathBuf,
+    /// Further data directories of the same broker.
+    #[arg(value_name = "MORE_DIRS")]
+    more: Vec<PathBuf>,
     /// Only this topic.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
@@ -100,11 +107,14 @@ struct Totals {
 /// Runs a command and returns the exit code.
 pub fn run(command: &LogCommand) -> i32 {
     let (target, records, dump) = match command {
+        LogCommand::GiveUp(args) => {
+            return give_up::run(args).map_or_else(|failure| exit_code(Err(failure)), |report| coreline_cli::print(&report));
+        }
         LogCommand::Verify(target) => (target, false, false),
         LogCommand::Dump { target, records } => (target, *records, true),
     };
     let out: Box<dyn Write> = Box::new(std::io::BufWriter::new(std::io::stdout().lock()));
-    let done = match target.dir.is_file() {
+    let done = match target.dir.is_file() && target.more.is_empty() {
         true => walk_file(target, records, dump, Lines::new(out)),
         false => walk(target, records, dump, Lines::new(out)),
     };
@@ -141,15 +151,11 @@ fn sink(target: &Target, records: bool, lines: Lines, names: Names) -> Box<dyn S
 
 /// Reads a directory, or the chosen part of it.
 fn walk(target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Totals, Failure> {
-    let dir = DataDir::new(&target.dir);
-    let _lock = lock(&dir)?;
-    // If some of them are lost, the others are still checked.
-    let parts = [dir.root().join("meta.a"), dir.root().join("meta.b"), dir.quorum(), dir.checkpoints(), dir.journals(), dir.topics()];
-    if !parts.iter().any(|part| part.exists()) {
-        return Err(Failure::Usage(format!("{} is not a Coreline data directory", target.dir.display())));
-    }
+    let mut dirs: Vec<DataDir> = [&target.dir].into_iter().chain(&target.more).map(DataDir::new).collect();
+    let _locks = dirs.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
     let mut found = Found::default();
-    block_on(metadata::read(&dir, &mut found));
+    several::read_metadata(&mut dirs, target.topic.is_some(), &mut found)?;
+    let dir = dirs[0].clone();
     let choice = Choice::of(target.topic.as_deref(), target.partition, &dir, &found);
     let damaged = found.findings.iter().any(|finding| finding.severity == Severity::Damage);
     let (choice, unknown) = match choice {
@@ -174,7 +180,10 @@ fn walk(target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Tota
         // The start rejects an empty metadata log if partitions exist.
         block_on(dir.list_partitions(&OfflineDisk)).unwrap_or_default().into_iter().for_each(|tp| walk.note_unknown(tp));
     }
-    block_on(verify::walk(&dir, &mut walk)).map_err(|error| usage(&error))?;
+    for dir in &dirs {
+        (walk.dir, walk.gone) = (dir, BTreeSet::new());
+        block_on(verify::walk(dir, &mut walk)).map_err(|error| usage(&error))?;
+    }
     walk.end()
 }
 

@@ -17,8 +17,22 @@ use crate::error::Fatal;
 use crate::security::oauth::KEPT_KEYS_DIR;
 
 /// Files that Coreline creates before it writes the directory's identity (`storage/FORMAT.md`), and the ballast file of `coreline-tune`.
-const OURS: [&str; 10] =
-    ["lock", coreline_cli::local::SOCKET_NAME, "journal", "topics", "quorum", "checkpoint", ".flush", "meta.new", "ballast", TRIAL];
+const OURS: [&str; 14] = [
+    "lock",
+    coreline_cli::local::SOCKET_NAME,
+    "journal",
+    "topics",
+    "quorum",
+    "checkpoint",
+    ".flush",
+    "meta.new",
+    "disks.a",
+    "disks.b",
+    "disks.new",
+    "moving",
+    "ballast",
+    TRIAL,
+];
 /// Files that file systems and tools create in otherwise empty directories.
 const HARMLESS: [&str; 7] = ["lost+found", ".snapshot", ".snapshots", ".zfs", ".gitkeep", ".gitignore", ".keep"];
 /// A test file, created and removed at each start.
@@ -30,8 +44,13 @@ const ENTRIES_SEEN: usize = 1000;
 
 /// Creates the directory if necessary, and checks its content and that it is writable. Returns whether the kernel reports page cache
 /// residency for its files.
-pub(super) fn prepare(path: &Path, named: &[String]) -> Result<bool, Fatal> {
-    check_content(path, named)?;
+pub(crate) fn prepare(path: &Path, named: &[String]) -> Result<bool, Fatal> {
+    check_content(path, named, true)?;
+    prepare_checked(path)
+}
+
+/// The same for one whose content is checked otherwise.
+pub(crate) fn prepare_checked(path: &Path) -> Result<bool, Fatal> {
     let trial = path.join(TRIAL);
     let tried = data_dir::create(path)
         .and_then(|()| fs::write(&trial, b"x"))
@@ -42,15 +61,19 @@ pub(super) fn prepare(path: &Path, named: &[String]) -> Result<bool, Fatal> {
 }
 
 /// The same checks without writing anything.
-pub(super) fn inspect(path: &Path, named: &[String]) -> Result<(), Fatal> {
-    check_content(path, named)?;
+pub(crate) fn inspect(path: &Path, named: &[String]) -> Result<(), Fatal> {
+    check_content(path, named, true)?;
+    inspect_checked(path)
+}
+
+pub(crate) fn inspect_checked(path: &Path) -> Result<(), Fatal> {
     let whole = absolute(path);
     let existing = whole.ancestors().find(|outer| outer.exists()).unwrap_or(&whole);
     access(existing, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|errno| judge(path, is_formatted(path), &errno.into()))
 }
 
 /// `named` are the entries that the configuration itself puts there.
-fn check_content(path: &Path, named: &[String]) -> Result<(), Fatal> {
+pub(crate) fn check_content(path: &Path, named: &[String], is_only: bool) -> Result<(), Fatal> {
     let formatted = is_formatted(path);
     let mut names = match names(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -62,7 +85,7 @@ fn check_content(path: &Path, named: &[String]) -> Result<(), Fatal> {
     }
     names.retain(|name| name != KEPT_KEYS_DIR && (!named.contains(name) || is_formatted(&path.join(name))));
     refuse_foreign(path, &names)?;
-    if names.is_empty() {
+    if names.is_empty() && is_only {
         warn_of_neighbour(path);
     }
     Ok(())

@@ -33,7 +33,7 @@ pub(super) fn below_data_dir(config: &Config, path: &Path) -> Option<PathBuf> {
 }
 
 /// A path without links, as far as it exists.
-fn resolved(path: &Path) -> Option<PathBuf> {
+pub(crate) fn resolved(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
     path.ancestors().find_map(|outer| Some(outer.canonicalize().ok()?.join(path.strip_prefix(outer).ok()?)))
 }

@@ -14,13 +14,13 @@ use super::{data_dir, named_files};
 use crate::config::{Config, HostPort};
 use crate::error::Fatal;
 use crate::security::oauth::Providers;
-use crate::start::{admin, first_user};
+use crate::start::{admin, data_dirs, first_user};
 use crate::tls::Certificates;
 
 /// What is wrong with the files that the settings name, in the words of the start. Starting again does not mend it.
 pub fn of_files(config: &Config) -> Vec<String> {
     // A cluster reads this file only once.
-    let first_user = config.bootstrap_user_file.as_deref().filter(|_| !data_dir::is_formatted(&config.data_dir()));
+    let first_user = config.bootstrap_user_file.as_deref().filter(|_| !config.data_dirs().iter().any(|dir| data_dir::is_formatted(dir)));
     let audit_log = |path: &str| may_append(config, Path::new(path)).map_err(|error| format!("cannot open audit.log.path {path}: {error}"));
     let socket =
         |path: &str| may_listen(config, Path::new(path)).map_err(|error| format!("operator.socket {path} cannot be used: {error}"));
@@ -44,7 +44,7 @@ pub fn of_host(config: &Config) -> Vec<String> {
     let binds = addresses.map(|(key, address)| may_bind(&address).map_err(|error| format!("{key}: cannot listen on {address}: {error}")));
     let outcomes = [
         super::check_host(config.shards).map(drop).map_err(|fatal| fatal.sentence),
-        data_dir::inspect(&config.data_dir(), &named_files::in_data_dir(config)).map_err(|fatal| fatal.sentence),
+        data_dirs::inspect(config).map_err(|fatal| fatal.sentence),
         Providers::check_addresses(config),
     ];
     outcomes.into_iter().chain(binds).filter_map(Result::err).collect()

@@ -20,6 +20,7 @@ mod replicas;
 mod replication;
 mod returns;
 mod scene;
+mod several_disks;
 mod shape;
 mod transaction_requests;
 mod transactional;

@@ -52,6 +52,8 @@ pub(super) enum Loss {
 
 struct Machine {
     disk: RefCell<SimDisk>,
+    /// For the other directories of `log.dirs`.
+    further: RefCell<Vec<SimDisk>>,
     /// Number of times that it has got another disk.
     disks: Cell<u64>,
     boot_id: Cell<u8>,
@@ -77,7 +79,21 @@ impl Machine {
     fn new(rng: &mut Rng) -> Machine {
         let (disk, state) = (RefCell::new(SimDisk::new(rng.next_u64())), Cell::new(State::Down));
         let (disks, broker, lives, ails, is_impaired, is_rewound, may_be_removed, member, loss) = Default::default();
-        Machine { disk, disks, boot_id: Cell::new(1), state, broker, lives, ails, is_impaired, is_rewound, may_be_removed, member, loss }
+        Machine {
+            disk,
+            further: RefCell::default(),
+            disks,
+            boot_id: Cell::new(1),
+            state,
+            broker,
+            lives,
+            ails,
+            is_impaired,
+            is_rewound,
+            may_be_removed,
+            member,
+            loss,
+        }
     }
 }
 
@@ -148,6 +164,20 @@ impl Nodes {
         self.0.machines[node].disk.borrow().clone()
     }
 
+    pub(super) fn add_disk(&self, node: usize) {
+        self.0.machines[node].further.borrow_mut().push(SimDisk::new(self.random()));
+    }
+
+    pub(super) fn all_disks(&self, node: usize) -> Vec<SimDisk> {
+        [self.disk(node)].into_iter().chain(self.0.machines[node].further.borrow().clone()).collect()
+    }
+
+    /// Mounts another disk for a directory of a node that is down, and returns the old one.
+    pub(super) fn swap_disk(&self, node: usize, at: usize, disk: SimDisk) -> SimDisk {
+        let machine = &self.0.machines[node];
+        if at == 0 { machine.disk.replace(disk) } else { std::mem::replace(&mut machine.further.borrow_mut()[at - 1], disk) }
+    }
+
     pub(super) fn state(&self, node: usize) -> State {
         self.0.machines[node].state.get()
     }
@@ -204,13 +234,13 @@ impl Nodes {
         let settings: Vec<String> =
             self.0.settings.iter().chain([&listeners]).map(|setting| setting.replace("{n}", &node.to_string())).collect();
         let config = Config::with(&settings.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
-        let (disk, shards, nodes) = (self.disk(node), 1 + (self.random() % self.0.shards_max) as u16, self.clone());
+        let (disks, shards, nodes) = (self.all_disks(node), 1 + (self.random() % self.0.shards_max) as u16, self.clone());
         let mut boot_id = [machine.boot_id.get(); 16];
         boot_id[0] = node as u8;
         let life = async move {
             let machine = &nodes.0.machines[node];
             let running = async {
-                let (broker, mut main) = SimulatedBroker::start_node(config, &disk, shards, &nodes.0.network, boot_id).await?;
+                let (broker, mut main) = SimulatedBroker::launch(config, &disks, shards, Some((&nodes.0.network, boot_id))).await?;
                 let broker = Rc::new(broker);
                 machine.broker.replace(Some(Rc::clone(&broker)));
                 broker.ready(&mut main).await?;
@@ -367,11 +397,13 @@ impl Nodes {
         machine.is_rewound.set(machine.is_rewound.get() && loss != Loss::Disk);
         // The disk is taken first, so that nothing is written while the tasks are dropped.
         let (disk, seed) = (machine.disk.borrow().clone(), self.random());
-        machine.disk.replace(match loss {
+        let after = |disk: &SimDisk| match loss {
             Loss::Process => disk.kill(seed, CrashMode::Mixed),
             Loss::Power => disk.crash(seed, CrashMode::Mixed),
             Loss::Disk => SimDisk::new(seed),
-        });
+        };
+        machine.disk.replace(after(&disk));
+        machine.further.borrow_mut().iter_mut().for_each(|disk| *disk = after(disk));
         machine.boot_id.set(machine.boot_id.get() + u8::from(loss != Loss::Process));
         machine.disks.set(machine.disks.get() + u64::from(loss == Loss::Disk));
         // A node that is not ready may have the mark of a clean stop, and so may one that is taken out.

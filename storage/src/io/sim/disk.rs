@@ -112,9 +112,11 @@ impl Disk for SimDisk {
         self.write_small(path, bytes, false).await
     }
 
-    fn silent_work(&self, limit: Duration) -> Option<(Work, Duration)> { self.hung(limit) }
+    fn silent_work(&self, limit: Duration) -> Option<(Work, Duration)> {
+        self.hung(limit)
+    }
 
-async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
+    async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         self.check_parent(to, IoOp::Rename)?;
         match self.node(from) {
             Some(Node::Dir) if self.node(to).is_some() => {

@@ -1,0 +1,50 @@
+//! The directories that `coreline log verify` and `dump` were given: which has the metadata log, and which of their node's are left out.
+
+use coreline_cli::failure::Failure;
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::disks::survey;
+use coreline_storage::io::OfflineDisk;
+use coreline_storage::verify::{Finding, Severity};
+use futures_lite::future::block_on;
+
+use super::metadata::{self, Found};
+use crate::start::data_dirs::look;
+
+/// Reads the metadata log if one of the directories has it, and puts that one first.
+pub(super) fn read_metadata(dirs: &mut [DataDir], needs_names: bool, found: &mut Found) -> Result<(), Failure> {
+    let mut rosters = Vec::new();
+    for (at, dir) in dirs.iter().enumerate() {
+        // If some of them are lost, the others are still checked.
+        let parts = [dir.root().join("meta.a"), dir.root().join("meta.b"), dir.quorum(), dir.checkpoints(), dir.journals(), dir.topics()];
+        if !parts.iter().any(|part| part.exists()) {
+            return Err(Failure::Usage(format!("{} is not a Coreline data directory", dir.root().display())));
+        }
+        match block_on(look(&OfflineDisk, dir.root(), false)) {
+            Ok(survey::Found::Formatted { roster, .. }) => rosters.push((at, roster)),
+            Ok(survey::Found::Unusable(why)) => {
+                found.findings.push(Finding { severity: Severity::Damage, path: dir.root().into(), position: None, why })
+            }
+            // The walk reports a damaged identity.
+            Ok(survey::Found::Empty) | Err(_) => {}
+        }
+    }
+    if let Some((own, newest)) = rosters.iter().max_by_key(|(_, roster)| roster.sequence) {
+        if let Some((other, _)) = rosters.iter().find(|(_, roster)| roster.node != newest.node) {
+            return Err(Failure::Usage(format!("{} and {} belong to different nodes", dirs[*own].absolute(), dirs[*other].absolute())));
+        }
+        let place = |id: u64| rosters.iter().find(|(_, roster)| roster.own == id).map(|(at, _)| *at);
+        for member in newest.members.iter().filter(|member| place(member.id).is_none()) {
+            let why = "this data directory of the node was not read: name it too".to_owned();
+            found.findings.push(Finding { severity: Severity::Note, path: member.path.clone().into(), position: None, why });
+        }
+        match place(newest.members[0].id) {
+            Some(first) => dirs.swap(0, first),
+            None if needs_names => {
+                return Err(Failure::Usage(format!("the names of topics are in {}: name it too", newest.members[0].path)));
+            }
+            None => return Ok(()),
+        }
+    }
+    block_on(metadata::read(&dirs[0], found));
+    Ok(())
+}

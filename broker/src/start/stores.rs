@@ -1,0 +1,123 @@
+//! Runs and closes the stores of a shard, and watches the disks of a node that has several.
+//!
+//! A failure of the disk with the metadata log ends the process. Any other disk goes offline with its partitions.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coreline_storage::StorageError;
+use coreline_storage::disks::Volume;
+use coreline_storage::disks::start::OpenDisks;
+use coreline_storage::io::Disk;
+use futures_util::future::join_all;
+
+use crate::error::{Fatal, judge_storage};
+use crate::partition::PartitionManager;
+use crate::runtime::task_queue::{self, Queue, Task};
+use crate::runtime::{ShardId, clock};
+use crate::shard::{Shard, disks, health};
+
+/// Time between two looks at a disk.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// Starts the journal writers and flushers.
+pub(super) fn run<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>) -> Vec<Task<()>> {
+    let mut tasks = Vec::new();
+    for (disk, store) in partitions.stores().each() {
+        let (id, lifecycle, volume) = (shard.id, Arc::clone(&shard.lifecycle), Arc::clone(&shard.disks.volumes()[disk]));
+        let fail = move |what: &str, outcome: Result<(), StorageError>| match outcome {
+            Err(error) if disk == 0 => lifecycle.fail(judge_storage(&error).of(format!("shard {id}: {what}"))),
+            Err(error) => volume.poison.set(error),
+            Ok(()) => {}
+        };
+        let (watched, metrics) = (Rc::downgrade(partitions), Rc::clone(&shard.metrics));
+        store.set_on_frame(move |cost| {
+            if let Some(partitions) = watched.upgrade() {
+                partitions.frame_cost.set(cost);
+            }
+            metrics.observe_frame(cost);
+        });
+        let (writing, flushing, failed) = (store.clone(), store.clone(), fail.clone());
+        tasks.push(task_queue::spawn(
+            Queue::Produce,
+            "journal",
+            async move { failed("cannot write the journal", writing.run_journal().await) },
+        ));
+        tasks.push(task_queue::spawn(Queue::Background, "checkpoint", async move {
+            fail("cannot write segments", flushing.run_flusher().await)
+        }));
+    }
+    tasks
+}
+
+/// With several disks: has the shard's partitions follow their state, which the metadata shard finds out.
+pub(super) fn watch<D: Disk>(shard: &Shard, partitions: &Rc<PartitionManager<D>>, disks: &OpenDisks<D>) -> Option<Task<()>> {
+    let (partitions, disks, limit, looks) =
+        (Rc::clone(partitions), disks.clone(), health::hung_after(&shard.config), shard.id == ShardId::METADATA);
+    let watching = async move {
+        let opened = disks.disks.iter().zip(disks.node.volumes()).filter(|_| looks);
+        let looking = opened.filter_map(|(disk, volume)| Some(watch_one(disk.as_ref()?, volume, limit)));
+        let following = async {
+            loop {
+                clock::sleep(LOOK_EVERY).await;
+                partitions.follow_disks();
+            }
+        };
+        futures_lite::future::zip(join_all(looking), following).await;
+    };
+    shard.disks.are_several().then(|| task_queue::spawn(Queue::Background, "maintenance", watching))
+}
+
+async fn watch_one<D: Disk>(disk: &D, volume: &Volume, limit: Duration) {
+    // Looks are counted in place of time, because the process may have been paused.
+    let unanswered = std::cell::Cell::new(0u32);
+    let asking = async {
+        loop {
+            match ask(disk, volume).await {
+                Err(error) if !error.is_disk_full() && !error.is_out_of_descriptors() => volume.poison.set(error),
+                _ => unanswered.set(0),
+            }
+            clock::sleep(LOOK_EVERY).await;
+        }
+    };
+    let judging = async {
+        let mut was_silent = false;
+        while !volume.poison.is_poisoned() {
+            let is_silent = disk.silent_work(limit).is_some() || LOOK_EVERY * unanswered.replace(unanswered.get() + 1) >= limit;
+            let (hangs, path) = (std::mem::replace(&mut was_silent, is_silent) && is_silent, volume.dir.root().display());
+            match volume.note_hang(hangs) {
+                true if hangs => tracing::error!("the disk of {path} does not answer: its partitions take no records until it does"),
+                true => tracing::info!("the disk of {path} answers again"),
+                false => {}
+            }
+            clock::sleep(LOOK_EVERY).await;
+        }
+    };
+    futures_lite::future::or(judging, asking).await;
+    disks::log_offline(volume);
+}
+
+/// Creating a directory that exists writes nothing, but waits on a frozen file system. So an idle disk is noticed too.
+async fn ask<D: Disk>(disk: &D, volume: &Volume) -> Result<(), StorageError> {
+    volume.note_space(disk.space().await?);
+    // This fails if it was unmounted, so that nothing is created in the mount point.
+    disk.list_dir(&volume.dir.journals()).await?;
+    Ok(disk.create_dir(&volume.dir.journals()).await?)
+}
+
+/// Writes and flushes everything, in the phase `Stopping`. A further disk that cannot is left offline.
+pub(super) async fn close<D: Disk>(id: ShardId, partitions: &PartitionManager<D>, running: Vec<Task<()>>) -> Result<(), Fatal> {
+    partitions.close();
+    let stores = partitions.stores();
+    let further = stores.each().skip(1).map(async |(disk, store)| {
+        if let Err(error) | Ok(Err(error)) = stores.unless_lost(disk, store.shutdown()).await {
+            stores.node().volumes()[disk].poison.set(error);
+        }
+    });
+    let (closed, _) = futures_lite::future::zip(stores.first().shutdown(), join_all(further)).await;
+    for task in running {
+        task.cancel().await;
+    }
+    closed.map_err(|error| judge_storage(&error).of(format!("shard {id}: final flush failed")))
+}
