@@ -30,6 +30,8 @@ pub const HELD_UP_BYTES_MAX: usize = 1 << 20;
 pub const HELD_UP_SECONDS: u64 = 30;
 /// Most bytes of completed responses that wait for the socket of a connection; above it, no further request is started.
 pub const PENDING_RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Seconds for which a client may read nothing of its responses while producers wait for their memory; then its connection is closed.
+pub const UNREAD_SECONDS: u64 = 3;
 /// Requests that a connection starts before it yields to others.
 pub const REQUESTS_PER_TURN: usize = 32;
 /// Time after which a connection or a lane of the mesh yields before its next request or step.

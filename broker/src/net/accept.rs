@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_reactor::PollableFd;
-use coreline_storage::io::descriptors;
+use coreline_storage::io::{aligned, descriptors};
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::connection::{self, Connection};
@@ -29,7 +29,7 @@ use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::request::{ConnectionState, Principal};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::{ShardId, clock};
+use crate::runtime::{ShardId, clock, simulation};
 use crate::security::audit;
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::{Connections, Shard};
@@ -94,6 +94,7 @@ impl Net {
 
     /// Closes connections that have been idle or stuck for too long, once a second.
     pub async fn sweep(self: Rc<Self>, shard: ShardId) {
+        let mut waits = aligned::waits_for_readers();
         loop {
             clock::sleep(Duration::from_secs(1)).await;
             if self.lifecycle.get().is_some_and(|lifecycle| lifecycle.are_clients_shut_out()) {
@@ -101,7 +102,10 @@ impl Net {
             }
             let now = time::now();
             let all: Vec<_> = self.connections.borrow().values().cloned().collect();
+            // The nodes of all simulations share that count.
+            let producers_wait = std::mem::replace(&mut waits, aligned::waits_for_readers()) != waits && !simulation::is_running();
             for some in all.chunks(SWEPT_PER_TURN) {
+                some.iter().filter(|_| producers_wait).for_each(|connection| connection.take_back_responses(now));
                 some.iter().for_each(|connection| connection.sweep(now, self.idle_ms));
                 some.iter().for_each(|connection| connection.sweep_reader(&self.metrics));
                 task_queue::reactor_turn().await;

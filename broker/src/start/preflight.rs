@@ -3,7 +3,7 @@
 //!
 //! Pure functions decide on the facts that are read here. Each error is one sentence that says what to do. Callers: `main`, `shards`.
 
-mod data_dir;
+pub(super) mod data_dir;
 pub mod named_files;
 pub mod trial;
 
@@ -171,7 +171,9 @@ fn check_host(shards: i32) -> Result<Plan, Fatal> {
     }
     let cpus = plan_cpus(&super::cpus::allowed()?, shards)?;
     judge_io_uring(sys::probe_io_uring().map_err(|error| error.raw_os_error().unwrap_or(0)), io_uring_disabled())?;
-    let io_memory = prepare_locked_memory(cpus.len() as u64)?;
+    // It is resident from the start, which adds up over many shards.
+    let most = if cpus.len() > super::cpu_plan::CREW_SHARDS { IO_MEMORY_MIN } else { IO_MEMORY };
+    let io_memory = prepare_locked_memory(cpus.len() as u64)?.min(most);
     let descriptors = prepare_descriptors()?;
     Ok(Plan { cpus, io_memory, descriptors, reports_residency: false })
 }

@@ -26,9 +26,16 @@ pub(super) fn divide(config: &Config) -> Result<(Budget, Cpus), Fatal> {
         quota_millis: cpus.quota_millis,
         memory_bytes: host_memory::limit_bytes(),
         descriptors: preflight::prepare_descriptors()?,
-        volumes: volumes(vec![config.data_dir()]),
+        volumes: volumes(config.data_dirs()),
     };
     Ok((Budget::of(config, &resources).map_err(Fatal::new)?, cpus))
+}
+
+/// Sets the buffers that the connections of a listener inherit. If that fails, the kernel sizes them.
+pub(super) fn size_buffers(listener: &socket2::Socket, budget: &Budget) {
+    if let Some(bytes) = budget.socket_buffer_bytes {
+        let _ = listener.set_recv_buffer_size(bytes).and_then(|()| listener.set_send_buffer_size(bytes));
+    }
 }
 
 /// Directories on the same file system get equal parts of it.

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use coreline_broker::start::cpu_plan::{Seat, seats};
+use coreline_testkit::frames::string;
 use coreline_testkit::{Broker, PATIENCE, cli, dir, frame, machine, needs, read_frame, refused};
 use coreline_tuning::snapshot::Snapshot;
 use coreline_tuning::topology::{self, Cpu};
@@ -67,7 +68,7 @@ fn sixty_four_shards_have_few_threads_little_memory_and_no_data_on_the_metadata_
 fn eight_shards_take_records_of_any_size_on_a_volume_of_one_gibibyte() {
     needs!("unshare", "mount");
     let data = dir();
-    let mount = format!("mount -t tmpfs -o size=1g volume {} && exec \"$@\"", data.path().display());
+    let mount = format!("mount -t tmpfs -o size=1g volume {} && exec nohup \"$@\"", data.path().display());
     let wrapper = ["unshare", "-rm", "sh", "-c", &mount, "sh"];
     if let Err(why) = coreline_testkit::probe::available(&[&wrapper[..], &["true"]].concat()) {
         return machine::skipped(&why);
@@ -108,6 +109,27 @@ fn producers_wait_for_memory_and_silent_clients_do_not_stop_them() {
     let mut stream = broker.connect();
     stream.write_all(&request).unwrap();
     assert!(read_frame(&mut stream).is_some());
+}
+
+#[test]
+fn consumers_that_stop_reading_do_not_keep_the_memory_of_producers() {
+    let data = dir();
+    // Without `sendfile` each response is from the tail, however soon that is flushed.
+    let args = ["--shards=1", "--set=process.memory.bytes=104857600", "--set=segment.sendfile.enable=false", SMALL_JOURNAL];
+    let broker = Broker::start(CORELINE, data.path(), &args);
+    let (mut producer, records, mut stopped) = (broker.connect(), batch(1, 1_000_000), Vec::new());
+    create(&mut producer, "t", 1);
+    while !broker.log.text().contains("producers need the memory") {
+        assert!(stopped.len() < 100, "no consumer was disconnected");
+        produce(&mut producer, "t", 0..1, &records);
+        let numbers = |all: &[i32]| all.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>();
+        let newest = [numbers(&[-1, 0, 1, 1 << 20]), vec![0], numbers(&[1]), string("t"), numbers(&[1, 0, 0, stopped.len() as i32, 1 << 20])];
+        let mut consumer = broker.connect();
+        consumer.write_all(&frame(1, 4, 1, &newest.concat())).unwrap();
+        consumer.peek(&mut [0]).unwrap();
+        stopped.push(consumer);
+    }
+    produce(&mut producer, "t", 0..1, &records);
 }
 
 #[test]

@@ -37,6 +37,8 @@ pub struct Budget {
     pub shards: u64,
     /// The settings whose defaults do not fit, with their values.
     pub lowered: Vec<(&'static str, u64)>,
+    /// For each direction of a client's socket. Left alone, the kernel keeps megabytes for each, which a cgroup counts.
+    pub socket_buffer_bytes: Option<usize>,
     /// Why there are fewer shards than CPUs, and why defaults are lowered.
     pub notes: Vec<String>,
     /// What may fail under load.
@@ -71,6 +73,10 @@ const SHARD_BYTES: u64 = 4 * MIB;
 const AMPLE_MEMORY_BYTES: u64 = 64 * MIB;
 const AMPLE_VOLUME_BYTES: u64 = 32 * MIB;
 const AMPLE_DESCRIPTORS: u64 = 64;
+/// Descriptors of a shard for one disk with a full journal.
+pub(super) const DISK_DESCRIPTORS: u64 = 18;
+/// Below this much memory, what each connection can hold is lowered too.
+const SMALL_MEMORY_BYTES: u64 = 2048 * MIB;
 const PROCESS_DESCRIPTORS: u64 = 32;
 
 impl Budget {
@@ -134,15 +140,22 @@ impl Budget {
         let share = of_shards(memory_bytes) / self.shards;
         let besides = ["journal.bypass.memory.bytes", "tail.spare.bytes"];
         let fixed = besides.iter().map(|name| config.bytes(name)).fold(SHARD_BYTES, u64::saturating_add);
+        // A shard has a store on each disk.
+        let disks = config.data_dirs().len() as u64;
+        let least = |of: &Use| if of.name == "tail.memory.bytes" { disks * of.least_bytes } else { of.least_bytes };
         let size = |of: &Use, level: u64| match config.bytes(of.name) {
             given if config.is_given(of.name) => given,
-            default => (level * of.weight / MIB * MIB).max(of.least_bytes).min(default),
+            default => (level * of.weight / MIB * MIB).max(least(of)).min(default),
         };
         let cost = |level| USES.iter().map(|of| size(of, level).saturating_mul(of.cost) / 100).fold(fixed, u64::saturating_add);
         // The highest level that fits, bit by bit.
         let level = (0..32).rev().fold(0, |level, bit| if cost(level | 1 << bit) <= share { level | 1 << bit } else { level });
         let mut sizes = Vec::from(USES.each_ref().map(|of| (of.name, size(of, level))));
         sizes.push(("read.ahead.bytes", memory_bytes / 16 / MIB * MIB));
+        if memory_bytes < SMALL_MEMORY_BYTES {
+            sizes.push(("fetch.max.bytes", (memory_bytes / 64).max(MIB)));
+            self.socket_buffer_bytes = Some((memory_bytes / 4096).max(MIB / 8) as usize);
+        }
         self.lower(config, &format!("{} MiB of memory", memory_bytes / MIB), &sizes);
         // Spare memory watches host and control group by itself, but knows nothing of this setting.
         if config.process_memory_bytes > 0 && !config.is_given("tail.spare.bytes") {
@@ -166,7 +179,7 @@ impl Budget {
         let room = volumes.iter().map(|volume| volume.free_bytes / 4 + volume.journal_bytes).min().unwrap_or(0) / self.shards;
         let share = total / 4 / self.shards / MIB * MIB;
         let fitting =
-            (1 << (share / 8).min(room).max(MIB).ilog2()).max(config.bytes(MAX).div_ceil(coreline_storage::limits::JOURNAL_FILES_MAX));
+            (share / 8 / MIB * MIB).min(1 << room.max(1).ilog2()).max(MIB).max(config.bytes(MAX).div_ceil(coreline_storage::limits::JOURNAL_FILES_MAX));
         let file = if config.is_given(FILE) { config.bytes(FILE).max(MIB) } else { config.bytes(FILE).min(fitting) };
         self.lower(config, &format!("a volume of {} MiB", total / MIB), &[(FILE, file), (MAX, share.max(3 * file))]);
         let needed = 2 * file * self.shards;
@@ -204,7 +217,7 @@ fn of_shards(memory_bytes: u64) -> u64 {
 /// The shards that can open their rings, listeners and two journal files on each disk; if `ample`, also all others, segments and clients.
 fn shards_by_descriptors(config: &Config, resources: &Resources, ample: bool) -> u64 {
     let (disks, limit) = (resources.volumes.len().max(1) as u64, resources.descriptors);
-    let each = 7 + config.client_listeners().len() as u64 + if ample { 18 * disks + AMPLE_DESCRIPTORS } else { 6 * disks };
+    let each = 7 + config.client_listeners().len() as u64 + if ample { DISK_DESCRIPTORS * disks + AMPLE_DESCRIPTORS } else { 6 * disks };
     (limit - (limit / 8).min(256)).saturating_sub(PROCESS_DESCRIPTORS) / each
 }
 

@@ -140,7 +140,8 @@ pub fn segment_files_max(config: &Config, descriptors: u64, shards: u64) -> usiz
     if config.segment_files_max > 0 {
         return usize::try_from(config.segment_files_max).unwrap_or(usize::MAX).max(SEGMENT_FILES_MIN);
     }
-    let spare = descriptors.saturating_sub(DESCRIPTORS_OF_PROCESS + shards * DESCRIPTORS_OF_SHARD);
+    let of_further_disks = (config.data_dirs().len() as u64 - 1) * super::budget::DISK_DESCRIPTORS;
+    let spare = descriptors.saturating_sub(DESCRIPTORS_OF_PROCESS + shards * (DESCRIPTORS_OF_SHARD + of_further_disks));
     let share = spare / 2 / shards.max(1);
     usize::try_from(share).unwrap_or(usize::MAX).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_DERIVED_MAX)
 }
