@@ -447,6 +447,8 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
     let following = task_queue::spawn(Queue::Background, "reload", follow_reloads(Rc::clone(&shard), reloads));
 
+    let _tidying = Crew::current().map(|_| task_queue::spawn(Queue::Background, "maintenance", give_back_after_start()));
+
     core.until_stopped().await;
     for task in accepting {
         task.cancel().await;
@@ -463,6 +465,14 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     pokes.cancel().await;
     timekeeping.cancel().await;
     Ok(())
+}
+
+/// The journal prepares its first file after the start. The allocator of an idle shard would keep those buffers, which adds up over many.
+async fn give_back_after_start() {
+    for seconds in [1, 4, 25] {
+        clock::sleep(Duration::from_secs(seconds)).await;
+        sys::give_back_memory();
+    }
 }
 
 /// Tells the service manager what a node of a cluster waits for after its start, and ends when the node is ready.

@@ -115,7 +115,13 @@ fn producers_wait_for_memory_and_silent_clients_do_not_stop_them() {
 fn consumers_that_stop_reading_do_not_keep_the_memory_of_producers() {
     let data = dir();
     // Without `sendfile` each response is from the tail, however soon that is flushed.
-    let args = ["--shards=1", "--set=process.memory.bytes=104857600", "--set=segment.sendfile.enable=false", SMALL_JOURNAL];
+    let args = [
+        "--shards=1",
+        "--set=process.memory.bytes=104857600",
+        "--set=segment.sendfile.enable=false",
+        "--set=tail.spare.bytes=1048576",
+        SMALL_JOURNAL,
+    ];
     let broker = Broker::start(CORELINE, data.path(), &args);
     let (mut producer, records, mut stopped) = (broker.connect(), batch(1, 1_000_000), Vec::new());
     create(&mut producer, "t", 1);
@@ -123,7 +129,8 @@ fn consumers_that_stop_reading_do_not_keep_the_memory_of_producers() {
         assert!(stopped.len() < 100, "no consumer was disconnected");
         produce(&mut producer, "t", 0..1, &records);
         let numbers = |all: &[i32]| all.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>();
-        let newest = [numbers(&[-1, 0, 1, 1 << 20]), vec![0], numbers(&[1]), string("t"), numbers(&[1, 0, 0, stopped.len() as i32, 1 << 20])];
+        let newest =
+            [numbers(&[-1, 0, 1, 1 << 20]), vec![0], numbers(&[1]), string("t"), numbers(&[1, 0, 0, stopped.len() as i32, 1 << 20])];
         let mut consumer = broker.connect();
         consumer.write_all(&frame(1, 4, 1, &newest.concat())).unwrap();
         consumer.peek(&mut [0]).unwrap();

@@ -150,7 +150,9 @@ impl<D: Disk> TailMemory<D> {
     fn release(&self, log: &Rc<LogInner<D>>, id: u64) -> Option<usize> {
         let (mut state, mut spare) = (log.state.borrow_mut(), self.spare.borrow_mut());
         let chunk = state.tail.chunk(id).filter(|chunk| state.is_evictable(chunk))?;
-        if self.spare_limits.get().0 > 0 && chunk.set_aside() {
+        // Trimming cannot free what readers still hold there.
+        let bytes_max = self.spare_limits.get().0;
+        if bytes_max > 0 && self.pool.spare_bytes() < bytes_max.saturating_add(self.pool.budget_bytes()) && chunk.set_aside() {
             spare.insert(id, Rc::downgrade(log));
             return Some(chunk.capacity());
         }

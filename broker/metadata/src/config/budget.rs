@@ -158,7 +158,8 @@ impl Budget {
         }
         self.lower(config, &format!("{} MiB of memory", memory_bytes / MIB), &sizes);
         // Spare memory watches host and control group by itself, but knows nothing of this setting.
-        if config.process_memory_bytes > 0 && !config.is_given("tail.spare.bytes") {
+        let has_whole_tail = size(&USES[0], level) >= coreline_storage::StoreConfig::default().tail_budget_bytes as u64;
+        if config.process_memory_bytes > 0 && has_whole_tail && !config.is_given("tail.spare.bytes") {
             self.lowered.push(("tail.spare.bytes", share.saturating_sub(cost(level)).min(memory_bytes / 4 / self.shards)));
         }
         if cost(level) > share {
@@ -178,8 +179,10 @@ impl Budget {
         let Some(total) = volumes.iter().map(|volume| volume.total_bytes).min() else { return Ok(()) };
         let room = volumes.iter().map(|volume| volume.free_bytes / 4 + volume.journal_bytes).min().unwrap_or(0) / self.shards;
         let share = total / 4 / self.shards / MIB * MIB;
-        let fitting =
-            (share / 8 / MIB * MIB).min(1 << room.max(1).ilog2()).max(MIB).max(config.bytes(MAX).div_ceil(coreline_storage::limits::JOURNAL_FILES_MAX));
+        let fitting = (share / 8 / MIB * MIB)
+            .min(1 << room.max(1).ilog2())
+            .max(MIB)
+            .max(config.bytes(MAX).div_ceil(coreline_storage::limits::JOURNAL_FILES_MAX));
         let file = if config.is_given(FILE) { config.bytes(FILE).max(MIB) } else { config.bytes(FILE).min(fitting) };
         self.lower(config, &format!("a volume of {} MiB", total / MIB), &[(FILE, file), (MAX, share.max(3 * file))]);
         let needed = 2 * file * self.shards;

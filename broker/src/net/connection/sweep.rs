@@ -42,7 +42,8 @@ impl Connection {
     pub fn take_back_responses(&self, now: Instant) {
         let (bytes, seconds) = (self.pipeline.borrow().pending_bytes(), now.saturating_duration_since(self.active_at()).as_secs());
         if bytes > 0 && seconds >= limits::UNREAD_SECONDS {
-            let reason = format!("{bytes} bytes of responses were not read for {seconds} s, and producers need the memory (tail.memory.bytes)");
+            let reason =
+                format!("{bytes} bytes of responses were not read for {seconds} s, and producers need the memory (tail.memory.bytes)");
             self.close(Closing::Fault { request: None, reason });
         }
     }
