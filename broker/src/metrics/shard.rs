@@ -38,7 +38,8 @@ pub struct ShardMetrics {
     gauges: [Cell<i64>; Gauge::ALL.len()],
     requests: [Cell<u64>; API_SLOTS],
     errors: [Cell<u64>; ERROR_SLOTS],
-    stages: RefCell<Vec<Option<Distribution>>>,
+    /// By API; empty until its first request.
+    stages: RefCell<[Vec<Option<Distribution>>; API_SLOTS]>,
     bands: [RefCell<Option<Box<Bands>>>; BANDED.len()],
     timings: RefCell<Vec<Option<Distribution>>>,
     /// By task and cause, which are fixed names.
@@ -57,7 +58,7 @@ impl ShardMetrics {
             gauges: [const { Cell::new(0) }; _],
             requests: [const { Cell::new(0) }; _],
             errors: [const { Cell::new(0) }; _],
-            stages: RefCell::new(empty(API_SLOTS * SLOTS_PER_API)),
+            stages: RefCell::new([const { Vec::new() }; _]),
             bands: [const { RefCell::new(None) }; _],
             timings: RefCell::new(empty(Timing::ALL.len())),
             pauses: RefCell::default(),
@@ -124,7 +125,10 @@ impl ShardMetrics {
         self.requests[slot].set(self.requests[slot].get() + 1);
         let precision = if matches!(api, ApiKey::Produce | ApiKey::Fetch) { PRECISE } else { COARSE };
         let mut all = self.stages.borrow_mut();
-        let mine = &mut all[slot * SLOTS_PER_API..(slot + 1) * SLOTS_PER_API];
+        let mine = &mut all[slot];
+        if mine.is_empty() {
+            *mine = empty(SLOTS_PER_API);
+        }
         for stage in Stage::ALL {
             let spent_us = u64::from(stamps.spent_us(stage));
             if spent_us > 0 {
@@ -194,7 +198,7 @@ impl ShardMetrics {
             .filter(|spec| self.requests[api_slot(spec.key)].get() > 0)
             .map(|spec| {
                 let slot = api_slot(spec.key);
-                let mine = &stages[slot * SLOTS_PER_API..(slot + 1) * SLOTS_PER_API];
+                let mine = &stages[slot];
                 ApiSnapshot {
                     api: spec.name,
                     requests: self.requests[slot].get(),

@@ -18,7 +18,8 @@ const LIST_BYTES: usize = BUFFERS as usize * size_of::<BufRingEntry>();
 /// Longer sends are system calls of their own, which saves their copy.
 const SEND_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of all sends that wait for the next turn; further ones are system calls of their own.
-const OUTGOING_BYTES: usize = 256 * 1024;
+/// Not 256 KiB: the allocator would put the journal's buffers of that size beside it, and never give their memory back.
+const OUTGOING_BYTES: usize = 384 * 1024;
 /// Sends are collected if more sockets than this are active in a turn. For fewer, their completions cost more than they save.
 const DIRECT_SENDS: usize = 2;
 
