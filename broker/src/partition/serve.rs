@@ -83,16 +83,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats) {
-        (
-            self.fenced
-                .borrow()
-                .iter()
-                .copied()
-                .filter(|id| self.stores().trouble_of(*id).is_none())
-                .chain(self.stores().damaged_logs())
-                .collect(),
-            self.stores().stats(),
-        )
+        (self.fenced.borrow().iter().copied().chain(self.stores().damaged_logs()).collect(), self.stores().stats())
     }
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {

@@ -225,7 +225,7 @@ async fn append_all<D: Disk>(
             follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::StartAt(log_start));
             return Err(Failure::NotNow);
         }
-        append(follower, partition, epoch, &batch).await?;
+        append(partition, epoch, &batch).await?;
         pace.steps(STEPS_OF_AN_APPEND + batch.size_bytes() / BYTES_PER_STEP).await;
     }
     if bytes > 0 && epoch().is_ok() {
@@ -235,7 +235,6 @@ async fn append_all<D: Disk>(
 }
 
 async fn append<D: Disk>(
-    follower: &Replicas<D>,
     partition: &Partition<D>,
     epoch: &impl Fn() -> Result<LeaderEpoch, Failure>,
     batch: &ValidBatch,

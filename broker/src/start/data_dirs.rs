@@ -12,6 +12,7 @@ use coreline_storage::disks::start::OpenDisks;
 use coreline_storage::disks::survey::{Found, Standing, Survey};
 use coreline_storage::io::{Device, Disk, HostDisk, OfflineDisk};
 use futures_lite::future::block_on;
+use nix::sys::signal::{SigSet, SigmaskHow};
 
 use super::preflight::{data_dir, named_files};
 use crate::cluster::node_file::NodeFile;
@@ -50,7 +51,7 @@ impl DataDirs {
     pub(super) fn take(mut self, config: &Config, shards: usize) -> Result<Arc<DataDirs>, Fatal> {
         for (index, volume) in self.node.volumes().iter().enumerate() {
             if self.node.are_several() {
-                let device = Device::start(index, THREADS.0 + shards / THREADS.1);
+                let device = without_signals(|| Device::start(index, THREADS.0 + shards / THREADS.1));
                 self.devices.push(device.map_err(|error| Fatal::new(format!("cannot start the threads of a disk: {error}")))?);
             }
             if volume.poison.is_poisoned() {
@@ -107,7 +108,7 @@ fn survey(config: &Config, try_out: fn(&Path) -> Result<(), Fatal>) -> Result<Su
             let found = found.and_then(|found| if matches!(found, Found::Empty) { Ok(found) } else { try_out(&path).map(|()| found) });
             drop(answer.send((found.unwrap_or_else(|fatal| Found::Unusable(fatal.sentence)), named_files::resolved(&path))));
         };
-        std::thread::Builder::new().name("disk-check".into()).spawn(looking).map(|_| answered)
+        without_signals(|| std::thread::Builder::new().name("disk-check".into()).spawn(looking)).map(|_| answered)
     };
     let asked =
         paths.iter().map(ask).collect::<Result<Vec<_>, _>>().map_err(|error| Fatal::new(format!("cannot start a thread: {error}")))?;
@@ -127,6 +128,14 @@ fn survey(config: &Config, try_out: fn(&Path) -> Result<(), Fatal>) -> Result<Su
         all.push((path.clone(), found));
     }
     Survey::of(&all).map_err(Fatal::new)
+}
+
+/// Starts threads that leave all signals to the one that will wait for them. Otherwise SIGTERM would end the process at once.
+fn without_signals<T>(start: impl FnOnce() -> std::io::Result<T>) -> std::io::Result<T> {
+    let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+    let started = start();
+    before.thread_set_mask()?;
+    started
 }
 
 /// Reads what is at a path. The error is one of its identity.

@@ -124,7 +124,7 @@ fn a_node_whose_disk_is_full_or_fails_leaves_and_returns() {
 }
 
 /// A frozen file system. A process that waits for it cannot even be killed, so it thaws when a trial fails.
-struct Frozen(PathBuf);
+pub(crate) struct Frozen(pub(crate) PathBuf);
 
 impl Drop for Frozen {
     fn drop(&mut self) {

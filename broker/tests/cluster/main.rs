@@ -23,6 +23,7 @@ mod links;
 mod one_cluster;
 mod operate;
 mod prometheus;
+mod several_disks;
 mod signs;
 mod stock;
 mod times;

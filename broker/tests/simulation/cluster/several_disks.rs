@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coreline_broker::metadata::disks::Disks;
 use coreline_broker::metadata::feature::CORELINE;
 use coreline_broker::runtime::simulation::{Simulation, spawn_on};
 use coreline_storage::data_dir::DataDir;
@@ -57,7 +58,12 @@ async fn arrange(nodes: &Nodes, (node, disk): (usize, usize), turn: i32) -> BTre
             .await
             .unwrap();
         let topics = &described.results.iter().find(|dir| *dir.log_dir == *PATHS[disk]).unwrap().topics;
-        let there = topics.iter().flat_map(|topic| &topic.partitions).filter(|p| !p.is_future_key).map(|p| p.partition_index);
+        let there = topics
+            .iter()
+            .filter(|topic| **topic.name == *DURABLE)
+            .flat_map(|topic| &topic.partitions)
+            .filter(|p| !p.is_future_key)
+            .map(|p| p.partition_index);
         if there.eq(wanted.iter().copied()) { Ok(()) } else { Err(format!("{described:?}")) }
     })
     .await;
@@ -75,6 +81,8 @@ async fn wait_until_out(nodes: &Nodes, node: usize, partitions: &BTreeSet<i32>, 
     let before = load.history().records();
     sleep_ms(3_000).await;
     are_out().unwrap();
+    let image = newest_image(nodes).unwrap();
+    assert!(image.partitions().all(|(id, p)| !Disks::of(&image).is_offline(p.leader, id)), "an offline replica leads");
     assert!(load.history().records() > before, "nothing is acknowledged");
 }
 
@@ -138,6 +146,8 @@ async fn live(seed: u64) {
     wait_for("the features", async || newest_image(&nodes).filter(|image| image.has_level(CORELINE, 1)).map(drop).ok_or_else(String::new))
         .await;
     Client::new(&nodes).create_topic(DURABLE, PARTITIONS, 3, &[("internal.segment.bytes", "65536")]).await.unwrap();
+    // These have no leader while their disk is offline, and must get one again.
+    Client::new(&nodes).create_topic("single", 6, 1, &[]).await.unwrap();
     sleep_ms(200).await;
     let producer = |id| spawn(Arc::clone(&load).produce(nodes.clone(), id, id as u32, Duration::from_millis(400), seed + id as u64));
     let producers: Vec<_> = (0..PARTITIONS).map(producer).collect();

@@ -7,7 +7,6 @@ use std::cell::Cell;
 
 use coreline_storage::ReadSpan;
 use coreline_storage::io::sim::Rng;
-use coreline_wire::ids::Offset;
 use futures_lite::future::poll_once;
 
 use super::*;

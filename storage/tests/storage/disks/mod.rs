@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_storage::config::CleanupPolicy;
 use coreline_storage::data_dir::{DataDir, JournalId, Meta};
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::disks::start::OpenDisks;
@@ -16,7 +17,7 @@ use coreline_storage::io::Disk;
 use coreline_storage::io::sim::{CrashMode, Event, Hang, Op, SimDisk};
 use coreline_storage::journal::SyncMode;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, Appended, Log, LogConfig, StoreConfig};
-use coreline_wire::ids::LeaderEpoch;
+use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::record::{BatchBuilder, Origin, RawBatch, ValidBatch};
 use coreline_wire::{TopicId, TopicPartition};
 use futures_lite::future::{block_on, or, pending, yield_now, zip};
@@ -235,6 +236,44 @@ fn a_target_that_fails_or_hangs_during_a_move_leaves_the_log_at_work() {
         assert_eq!((node.homes(), node.ends()), before, "after {events} events");
     }
     assert!(stayed >= 18, "{stayed} of 24");
+}
+
+#[test]
+fn a_compacted_log_with_an_open_transaction_is_the_same_after_a_move() {
+    let disks = [0, 1].map(new_disk);
+    let node = block_on(Node::start(&disks, 1, 1)).unwrap();
+    let seen = async |log: &Log<SimDisk>| {
+        log.load().await.unwrap();
+        let first = log.offset_for_timestamp(0, Offset::MAX).await.unwrap().unwrap().offset;
+        (first, log.size_bytes(), log.log_end_offset(), log.open_transactions().len())
+    };
+    let before = block_on(node.run(async {
+        let (log, store) = (node.log(0), node.of(0).first());
+        log.update_config(LogConfig {
+            segment_bytes: 20_000,
+            cleanup_policy: CleanupPolicy { delete: false, compact: true },
+            ..LogConfig::default()
+        });
+        for offset in 0..20 {
+            let mut builder = if offset < 19 { BatchBuilder::new() } else { BatchBuilder::new().producer(9, 0, 0).transactional() };
+            builder.push(4_000, Some(b"key"), Some(&[0; 5_000]), &[]);
+            let batch = RawBatch::new(builder.build().unwrap()).validate(Origin::Log).unwrap();
+            log.append(&batch, AppendContext { now_ms: 5_000, leader_epoch: LeaderEpoch::new(1), origin: AppendOrigin::Client }).unwrap();
+            log.wait_durable(Offset::new(offset + 1)).await.unwrap();
+        }
+        log.set_high_watermark(Offset::new(20));
+        while store.stats().dirty_logs > 0 {
+            yield_now().await;
+        }
+        store.compact_next(6_000, &Default::default()).await.unwrap().unwrap();
+        let before = seen(log).await;
+        node.of(0).move_log(tp(0), 1).await.unwrap();
+        node.wait_for_move(0).await;
+        assert!(before.0 > Offset::ZERO && before.3 == 1 && seen(log).await == before, "{before:?}");
+        before
+    }));
+    let node = block_on(Node::start(&after_power_cut(&disks), 1, 1)).unwrap();
+    assert_eq!((node.homes(), block_on(seen(node.log(0)))), (vec![1], before));
 }
 
 #[test]
