@@ -5,6 +5,7 @@
 mod index;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! `AclIndex`: all rules in one sorted list, and the decision of Kafka's StandardAuthorizer over them.
+//! `AclIndex`: all rules in one sorted tree, and the decision of Kafka's StandardAuthorizer over them.
 //!
 //! Super users may do everything. Otherwise a matching DENY wins, then a matching ALLOW, and without either the answer is no, unless
 //! `allow.everyone.if.no.acl.found` is set and no rule of anybody covers the resource. A decision takes one binary search for the name,
@@ -6,14 +6,15 @@
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use super::tree::Tree;
 use super::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 /// See the module documentation. Clones share the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclIndex {
-    sorted: Vec<Arc<Acl>>,
+    len: usize,
+    sorted: Tree,
     /// The number of prefixed rules by type and length of the prefix.
     prefixes: BTreeMap<(ResourceType, usize), usize>,
 }
@@ -80,8 +81,10 @@ impl Defaults {
 impl AclIndex {
     /// Adds a rule; false if it is there already.
     pub fn insert(&mut self, acl: &Acl) -> bool {
-        let Err(place) = self.place(acl) else { return false };
-        self.sorted.insert(place, Arc::new(acl.clone()));
+        if !self.sorted.insert(acl) {
+            return false;
+        }
+        self.len += 1;
         if acl.pattern == PatternType::Prefixed {
             *self.prefixes.entry((acl.resource, acl.name.len())).or_default() += 1;
         }
@@ -90,8 +93,10 @@ impl AclIndex {
 
     /// Removes a rule; false if it is not there.
     pub fn remove(&mut self, acl: &Acl) -> bool {
-        let Ok(place) = self.place(acl) else { return false };
-        self.sorted.remove(place);
+        if !self.sorted.remove(acl) {
+            return false;
+        }
+        self.len -= 1;
         let length = (acl.resource, acl.name.len());
         if let (PatternType::Prefixed, Some(count)) = (acl.pattern, self.prefixes.get_mut(&length)) {
             *count -= 1;
@@ -104,31 +109,31 @@ impl AclIndex {
 
     /// Whether this rule is there.
     pub fn contains(&self, acl: &Acl) -> bool {
-        self.place(acl).is_ok()
+        self.sorted.range(|known| known.cmp(acl)).next().is_some()
     }
 
     /// The number of rules.
     pub fn len(&self) -> usize {
-        self.sorted.len()
+        self.len
     }
 
     /// True without rules.
     pub fn is_empty(&self) -> bool {
-        self.sorted.is_empty()
+        self.len == 0
     }
 
     /// All rules, sorted.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
-        self.sorted.iter().map(|acl| &**acl)
+        self.sorted.iter()
     }
 
     /// The rules that a filter selects, sorted.
     pub fn select<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
-        let among = match (ResourceType::from_code(filter.resource), PatternType::from_code(filter.pattern), &filter.name) {
-            (Some(resource), Some(pattern), Some(name)) => self.of_pattern(resource, pattern, name),
-            _ => &self.sorted,
+        let (some, all) = match (ResourceType::from_code(filter.resource), PatternType::from_code(filter.pattern), &filter.name) {
+            (Some(resource), Some(pattern), Some(name)) => (Some(self.of_pattern((resource, pattern, name))), None),
+            _ => (None, Some(self.iter())),
         };
-        among.iter().map(|acl| &**acl).filter(|acl| filter.selects(acl))
+        some.into_iter().flatten().chain(all.into_iter().flatten()).filter(|acl| filter.selects(acl))
     }
 
     /// Decides whether somebody may do an operation on a resource.
@@ -137,12 +142,14 @@ impl AclIndex {
             return Verdict::SuperUser;
         }
         let mut verdict = if defaults.allow_everyone { Verdict::Unprotected } else { Verdict::NoRule };
-        let literals = [name, WILDCARD].map(|name| self.of_pattern(resource, PatternType::Literal, name));
-        for rules in literals.into_iter().chain(self.of_prefixes(resource, name)).filter(|rules| !rules.is_empty()) {
+        let literals = [name, WILDCARD].map(|name| (resource, PatternType::Literal, name));
+        let lengths = self.prefixes.range((resource, 0)..=(resource, name.len()));
+        let prefixes = lengths.filter_map(|((_, length), _)| Some((resource, PatternType::Prefixed, name.get(..*length)?)));
+        for pattern in literals.into_iter().chain(prefixes).filter(|pattern| self.of_pattern(*pattern).next().is_some()) {
             if verdict == Verdict::Unprotected {
                 verdict = Verdict::NoRule;
             }
-            for acl in of_asker(rules, asker).filter(|acl| concerns(acl, operation)) {
+            for acl in self.of_asker(pattern, asker).filter(|acl| concerns(acl, operation)) {
                 match acl.permission {
                     Permission::Deny => return Verdict::Rule(acl),
                     Permission::Allow if verdict == Verdict::NoRule => verdict = Verdict::Rule(acl),
@@ -168,36 +175,27 @@ impl AclIndex {
             })
     }
 
-    fn place(&self, acl: &Acl) -> Result<usize, usize> {
-        self.sorted.binary_search_by(|known| Acl::cmp(known, acl))
+    /// Of the rules of one pattern, those that name the asker or everybody, and its address or every address.
+    fn of_asker<'a>(&'a self, pattern: Pattern<'_>, asker: Asker<'_>) -> impl Iterator<Item = &'a Acl> {
+        let of = move |(kind, name)| {
+            let principal = move || str::bytes(kind).chain([b':']).chain(str::bytes(name));
+            self.sorted.range(move |acl| pattern_of(acl).cmp(&pattern).then_with(|| acl.principal.bytes().cmp(principal())))
+        };
+        let address = asker.address.to_canonical();
+        let is_from = move |acl: &&Acl| acl.host == WILDCARD || acl.host.parse::<IpAddr>().is_ok_and(|host| host.to_canonical() == address);
+        [(asker.kind, asker.name), ("User", WILDCARD)].into_iter().flat_map(of).filter(is_from)
     }
 
     /// The rules with exactly this pattern, sorted by principal.
-    fn of_pattern(&self, resource: ResourceType, pattern: PatternType, name: &str) -> &[Arc<Acl>] {
-        equal_range(&self.sorted, |acl| (acl.resource, acl.pattern, acl.name.as_str()).cmp(&(resource, pattern, name)))
-    }
-
-    /// The rules of each prefix of a name.
-    fn of_prefixes<'a>(&'a self, resource: ResourceType, name: &str) -> impl Iterator<Item = &'a [Arc<Acl>]> {
-        let lengths = self.prefixes.range((resource, 0)..=(resource, name.len()));
-        lengths.filter_map(move |((_, length), _)| Some(self.of_pattern(resource, PatternType::Prefixed, name.get(..*length)?)))
+    fn of_pattern<'a>(&'a self, pattern: Pattern<'_>) -> impl Iterator<Item = &'a Acl> {
+        self.sorted.range(move |acl| pattern_of(acl).cmp(&pattern))
     }
 }
 
-/// Of the rules of one pattern, those that name the asker or everybody, and its address or every address.
-fn of_asker<'a>(rules: &'a [Arc<Acl>], asker: Asker<'_>) -> impl Iterator<Item = &'a Acl> {
-    let of = |kind: &str, name: &str| equal_range(rules, |acl| acl.principal.bytes().cmp(kind.bytes().chain([b':']).chain(name.bytes())));
-    let address = asker.address.to_canonical();
-    let is_from = move |acl: &&Acl| acl.host == WILDCARD || acl.host.parse::<IpAddr>().is_ok_and(|host| host.to_canonical() == address);
-    of(asker.kind, asker.name).iter().chain(of("User", WILDCARD)).map(|acl| &**acl).filter(is_from)
-}
+type Pattern<'a> = (ResourceType, PatternType, &'a str);
 
-fn equal_range(sorted: &[Arc<Acl>], compare: impl Fn(&Acl) -> std::cmp::Ordering) -> &[Arc<Acl>] {
-    let rest = &sorted[sorted.partition_point(|acl| compare(acl).is_lt())..];
-    match rest.first() {
-        Some(first) if compare(first).is_eq() => &rest[..rest.partition_point(|acl| compare(acl).is_eq())],
-        _ => &[],
-    }
+fn pattern_of(acl: &Acl) -> Pattern<'_> {
+    (acl.resource, acl.pattern, &acl.name)
 }
 
 /// Whether a rule says something about an operation. An ALLOW implies the right to look at what it allows; a DENY implies nothing.
@@ -209,11 +207,8 @@ fn concerns(acl: &Acl, operation: Operation) -> bool {
 
 impl FromIterator<Acl> for AclIndex {
     fn from_iter<I: IntoIterator<Item = Acl>>(acls: I) -> AclIndex {
-        let mut acls: Vec<Acl> = acls.into_iter().collect();
-        // In this order each one is added at the end.
-        acls.sort_unstable();
         let mut index = AclIndex::default();
-        acls.iter().for_each(|acl| _ = index.insert(acl));
+        acls.into_iter().for_each(|acl| _ = index.insert(&acl));
         index
     }
 }
