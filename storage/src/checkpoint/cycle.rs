@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use coreline_wire::ids::{Offset, TopicPartition};
@@ -13,14 +14,14 @@ use futures_util::lock::MutexGuard;
 
 use super::Checkpoints;
 use super::log_start::take_segments_below_start;
-use super::table::{self, CheckpointEntry, CheckpointFile, Covered, SavedCut, SavedProducers};
+use super::table::{CheckpointEntry, CheckpointFile, Covered, SavedCut, SavedProducers};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::journal::Ticket;
 use crate::log::aborted::AbortedFile;
 use crate::log::flusher::{FlushMode, flush_all, segment_file};
-use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, file_content};
-use crate::log::shard_logs::{LOGS_PER_TURN, ShardLogs};
+use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, amendment, file_content, fold};
+use crate::log::shard_logs::ShardLogs;
 use crate::log::state::BlockHead;
 use crate::log::tail_memory::CACHED_PART;
 use crate::log::{Log, LogInner, aborted_file, index_loader, sums};
@@ -65,6 +66,7 @@ pub(super) async fn cycle<D: Disk>(
             let mut state = log.inner().state.borrow_mut();
             state.saved.high_watermark = state.high_watermark;
         }
+        stale_snapshots.extend(leave_no_changes(checkpoints, &mut file).await?);
     }
     for _ in 0..TABLES_PER_CYCLE {
         let before = checkpoints.covered.replace(needless(store));
@@ -109,6 +111,30 @@ pub(super) async fn cycle<D: Disk>(
     gone.remove().await
 }
 
+/// Before the last table of a run: makes it and its older copy stand alone, as earlier releases need. Returns the producer snapshots that
+/// it will not name.
+async fn leave_no_changes<D: Disk>(checkpoints: &Checkpoints<D>, file: &mut CheckpointFile) -> Result<Vec<PathBuf>, StorageError> {
+    let (store, mut folded, mut stale) = (&checkpoints.logs, Vec::new(), Vec::new());
+    for log in store.open_logs() {
+        let saved = log.inner().state.borrow().saved.producers.clone();
+        if let Some(producers) = fold(&store.disk, &log.inner().dir, &saved).await {
+            stale.extend(saved.file().map(|offset| log.inner().path(&name::producer_snapshot_file(offset))));
+            folded.push((log, producers));
+        }
+    }
+    if !folded.is_empty() {
+        store.poison.guard(store.disk.sync_all().await)?;
+    }
+    for (log, producers) in folded {
+        log.inner().state.borrow_mut().saved.producers = producers;
+    }
+    file.basis.retire();
+    if file.has_changes() {
+        write_table(checkpoints, file, &BTreeMap::new()).await?;
+    }
+    Ok(stale)
+}
+
 /// Finishes sealed segments, saves indexes, checksums and producers, and notes what the sync that follows makes durable.
 async fn gather<D: Disk>(
     checkpoints: &Checkpoints<D>,
@@ -121,7 +147,10 @@ async fn gather<D: Disk>(
     let gathered = gather_logs(&checkpoints.logs, logs, flushed, &mut places).await;
     if gathered.is_err() {
         // Producers that were taken once have to be taken again.
-        places.into_iter().for_each(|place| flushed[place].log.state.borrow_mut().producers_changed = true);
+        for place in places {
+            let state = &mut *flushed[place].log.state.borrow_mut();
+            (state.producers_changed, state.producers_amended) = (true, None);
+        }
     }
     gathered
 }
@@ -208,7 +237,7 @@ impl<D: Disk> Flushed<D> {
     }
 
     /// After the sync: moves the flushed marks and what the next table says. Returns producer snapshots that no table will name any more.
-    fn apply(self, store: &ShardLogs<D>) -> Option<std::path::PathBuf> {
+    fn apply(self, store: &ShardLogs<D>) -> Option<PathBuf> {
         let mut state = self.log.state.borrow_mut();
         let state = &mut *state;
         let mut newly = 0u64;
@@ -235,10 +264,8 @@ impl<D: Disk> Flushed<D> {
         let point = state.flushed_point();
         let mut epochs = state.epochs.clone();
         epochs.truncate_back(point.offset);
-        let stale = match (&self.producers, &state.saved.producers) {
-            (Some(new), SavedProducers::File(old)) if *new != SavedProducers::File(*old) => {
-                Some(self.log.path(&name::producer_snapshot_file(*old)))
-            }
+        let stale = match (&self.producers, state.saved.producers.file()) {
+            (Some(new), Some(old)) if new.file() != Some(old) => Some(self.log.path(&name::producer_snapshot_file(old))),
             _ => None,
         };
         state.saved = CheckpointEntry {
@@ -371,6 +398,14 @@ fn take_producers<D: Disk>(done: &mut Flushed<D>) -> Option<TakenProducers> {
     done.void_below = index.map(|index| index.void_below());
     done.aborted_files = index.filter(|_| std::mem::take(&mut state.has_stale_aborted)).map(|index| index.files().to_vec());
     let end = state.log_end();
+    if let Some((since, spent)) = state.saved.producers.file().zip(state.producers_amended)
+        && let Some(bytes) = amendment(&state.producers, since, end, spent)
+    {
+        state.producers_amended = Some(spent + bytes.len());
+        done.producers = Some(SavedProducers::Amended(since, bytes.clone()));
+        return Some((bytes, end, state.last_ticket));
+    }
+    state.producers_amended = Some(0);
     let bytes = if state.producers.is_empty() { Vec::new() } else { state.producers.encode(end) };
     Some((bytes, end, state.last_ticket))
 }
@@ -391,6 +426,7 @@ async fn save_producers<D: Disk>(
         store.give_way(index).await;
         let log = flushed[*place].log.clone();
         flushed[*place].producers = Some(match bytes.len() {
+            _ if flushed[*place].producers.is_some() => continue,
             0 => SavedProducers::None,
             len if len <= PRODUCERS_INLINE_BYTES_MAX => SavedProducers::Inline(bytes.clone()),
             _ => {
@@ -424,21 +460,15 @@ pub(crate) async fn write_table<D: Disk>(
     // run in between. A log that comes meanwhile has all it has in the journal; one that goes leaves an entry that nobody asks for.
     let departed =
         |(tp, cut): (&TopicPartition, &SavedCut)| (*tp, CheckpointEntry { cut: Some(*cut), ..CheckpointEntry::empty(Offset::ZERO) });
-    let mut entries: Vec<(TopicPartition, CheckpointEntry)> = checkpoints.departed.borrow().iter().map(departed).collect();
+    let mut draft = file.basis.draft();
+    checkpoints.departed.borrow().iter().map(departed).for_each(|(tp, entry)| draft.add(tp, &entry));
     checkpoints.has_departure.set(false);
     for (index, log) in store.open_logs().iter().enumerate() {
         store.give_way(index).await;
         let tp = log.inner().tp;
-        let entry = instead.get(&tp).cloned();
-        entries.push((tp, entry.unwrap_or_else(|| log.inner().state.borrow().saved.clone())));
+        draft.add(tp, instead.get(&tp).unwrap_or(&log.inner().state.borrow().saved));
     }
-    let is_small = entries.len() <= LOGS_PER_TURN;
-    let mut encode = move || {
-        entries.sort_by_key(|(tp, _)| *tp);
-        table::encode(&head, entries.iter().map(|(tp, entry)| (*tp, entry)))
-    };
-    let content = if is_small { encode() } else { store.disk.compute(encode).await };
-    let written = file.write(&store.disk, sequence, &content).await;
+    let written = draft.write(&store.disk, file, head).await;
     if written.is_ok() {
         checkpoints.table_behind.set(false);
         store.journal.note_table(sequence);

@@ -1,7 +1,8 @@
 //! Checkpoints: they allow the journal to be released. `table` is the file, `cycle` writes it, `background` decides when,
-//! `log_start` moves log start offsets.
+//! `basis` keeps idle partitions out of it, `log_start` moves log start offsets.
 
 pub(crate) mod background;
+mod basis;
 pub(crate) mod cycle;
 pub(crate) mod log_start;
 pub mod table;

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use rkyv::rancor;
 
+use super::basis::{Basis, Reference};
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
@@ -34,6 +35,9 @@ pub struct CheckpointFile {
     /// The one that is there when another should be.
     alone: Option<PathBuf>,
     covers: Vec<Covered>,
+    /// Of the newest content.
+    version: u32,
+    pub(super) basis: Basis,
 }
 
 /// Frames of a journal that a table makes no longer needed, with those before it.
@@ -62,11 +66,10 @@ impl CheckpointFile {
     /// Opens a table: the file for writing, and what it holds (with its sequence). A damaged file is an error that names it: a table is
     /// never taken for empty because it cannot be read.
     pub async fn open<D: Disk>(disk: &D, dir: &DataDir, name: &str) -> StorageResult<(CheckpointFile, Option<CheckpointTable>)> {
-        let (file, snapshot) =
-            SnapshotFile::open(disk, &checkpoint_dir(dir), name, KIND, VERSION_WITH_TRANSACTIONS, TABLE_BYTES_MAX).await?;
-        let name = name.to_string();
+        let (file, snapshot) = SnapshotFile::open(disk, &checkpoint_dir(dir), name, KIND, VERSION_WITH_CHANGES, TABLE_BYTES_MAX).await?;
+        let (name, mut basis) = (name.to_string(), Basis::new(checkpoint_dir(dir), name));
         let Some(snapshot) = snapshot else {
-            return Ok((CheckpointFile { file, sequence: 0, name, alone: None, covers: Vec::new() }, None));
+            return Ok((CheckpointFile { file, sequence: 0, name, alone: None, covers: Vec::new(), version: 0, basis }, None));
         };
         let path = snapshot.path.clone();
         // The damaged generation may have been the newer one: then what is left does not match the journal any more.
@@ -80,13 +83,20 @@ impl CheckpointFile {
             ));
         }
         snapshot.check_version(VERSION)?;
-        let (head, table) = decode(snapshot.version, &snapshot.bytes).map_err(|why| StorageError::corrupt(&path, None, why))?;
+        let (head, mut table, reference) =
+            decode_changes(snapshot.version, &snapshot.bytes).map_err(|why| StorageError::corrupt(&path, None, why))?;
         if head.name != name {
             let why = format!("the file is a copy of the checkpoint table {:?}. Restore the data directory from a backup", head.name);
             return Err(StorageError::corrupt(&path, None, why));
         }
+        if let Some(reference) = reference {
+            table = basis.read(disk, &reference, table).await?;
+        }
         let alone = snapshot.alone.then_some(path);
-        Ok((CheckpointFile { file, sequence: head.sequence, name, alone, covers: head.covers }, Some(table)))
+        Ok((
+            CheckpointFile { file, sequence: head.sequence, name, alone, covers: head.covers, version: snapshot.version, basis },
+            Some(table),
+        ))
     }
 
     /// Refuses a table whose other generation is gone: that may have been the newer one. Not for a table that a newer one covers: it was
@@ -131,13 +141,19 @@ impl CheckpointFile {
     pub async fn write<D: Disk>(&mut self, disk: &D, sequence: u64, content: &EncodedTable) -> StorageResult<()> {
         assert!(sequence > self.sequence, "checkpoint sequence {} after {}", sequence, self.sequence);
         self.file.write(disk, content.version, &content.bytes).await?;
-        self.sequence = sequence;
+        (self.sequence, self.version) = (sequence, content.version);
         Ok(())
+    }
+
+    /// Whether the newest content has a basis or amended producers.
+    pub(super) fn has_changes(&self) -> bool {
+        self.version == VERSION_WITH_CHANGES
     }
 
     /// Removes the table.
     pub async fn remove<D: Disk>(&mut self, disk: &D) -> StorageResult<()> {
-        self.file.remove(disk).await
+        self.file.remove(disk).await?;
+        self.basis.remove(disk).await
     }
 }
 
@@ -202,6 +218,13 @@ struct TableWithCutsOnDisk {
     cuts: Vec<CutOnDisk>,
 }
 
+/// The content of version 6.
+#[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
+struct ChangesOnDisk {
+    content: TableWithCutsOnDisk,
+    basis: Option<Reference>,
+}
+
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
 struct CutOnDisk {
     topic: [u8; 16],
@@ -223,6 +246,15 @@ pub struct EncodedTable {
 
 /// Bytes of a table.
 pub fn encode<'a>(head: &TableHead, entries: impl Iterator<Item = (TopicPartition, &'a CheckpointEntry)>) -> EncodedTable {
+    encode_changes(head, entries, None)
+}
+
+/// The same for a table that may have only what differs from a basis.
+pub(super) fn encode_changes<'a>(
+    head: &TableHead,
+    entries: impl Iterator<Item = (TopicPartition, &'a CheckpointEntry)>,
+    basis: Option<Reference>,
+) -> EncodedTable {
     let mut cuts = Vec::new();
     let entries = entries
         .inspect(|(tp, e)| {
@@ -247,14 +279,22 @@ pub fn encode<'a>(head: &TableHead, entries: impl Iterator<Item = (TopicPartitio
             sums: e.sums.full.clone(),
             sums_prefix: e.sums.prefix.map_or(-1, i64::from),
             epochs: e.epochs.entries().iter().map(|s| (s.epoch.get(), s.start_offset.get())).collect(),
-            producers_file: if let SavedProducers::File(offset) = e.producers { offset.get() } else { -1 },
-            producers_inline: if let SavedProducers::Inline(bytes) = &e.producers { bytes.clone() } else { Vec::new() },
+            producers_file: e.producers.file().map_or(-1, Offset::get),
+            producers_inline: if let SavedProducers::Inline(bytes) | SavedProducers::Amended(_, bytes) = &e.producers {
+                bytes.clone()
+            } else {
+                Vec::new()
+            },
         })
         .collect();
     let covers = head.covers.iter().map(|c| (c.journal, c.generation, c.up_to)).collect();
     let table = TableOnDisk { sequence: head.sequence, name: head.name.clone(), covers, entries };
     let has_transactions = table.entries.iter().any(|entry| ProducerTable::has_transactions(&entry.producers_inline));
+    let has_changes = basis.is_some() || table.entries.iter().any(|entry| entry.producers_file != -1 && !entry.producers_inline.is_empty());
     let (version, bytes) = match (has_transactions, cuts.is_empty()) {
+        _ if has_changes => {
+            (VERSION_WITH_CHANGES, rkyv::to_bytes::<rancor::Error>(&ChangesOnDisk { content: TableWithCutsOnDisk { table, cuts }, basis }))
+        }
         (false, true) => (VERSION, rkyv::to_bytes::<rancor::Error>(&table)),
         (false, false) => (VERSION_WITH_CUTS, rkyv::to_bytes::<rancor::Error>(&TableWithCutsOnDisk { table, cuts })),
         (true, _) => (VERSION_WITH_TRANSACTIONS, rkyv::to_bytes::<rancor::Error>(&TableWithCutsOnDisk { table, cuts })),
@@ -264,9 +304,20 @@ pub fn encode<'a>(head: &TableHead, entries: impl Iterator<Item = (TopicPartitio
 
 /// Reads a table's bytes, which must be aligned for rkyv. An error text for what `encode` cannot have written.
 pub fn decode(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTable), String> {
-    let content = match version < VERSION_WITH_CUTS {
-        true => rkyv::from_bytes::<TableOnDisk, rancor::Error>(bytes).map(|table| TableWithCutsOnDisk { table, cuts: Vec::new() }),
-        false => rkyv::from_bytes::<TableWithCutsOnDisk, rancor::Error>(bytes),
+    decode_changes(version, bytes).map(|(head, table, _)| (head, table))
+}
+
+fn decode_changes(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTable, Option<Reference>), String> {
+    let mut basis = None;
+    let content = match version {
+        ..VERSION_WITH_CUTS => {
+            rkyv::from_bytes::<TableOnDisk, rancor::Error>(bytes).map(|table| TableWithCutsOnDisk { table, cuts: Vec::new() })
+        }
+        VERSION_WITH_CHANGES => rkyv::from_bytes::<ChangesOnDisk, rancor::Error>(bytes).map(|changes| {
+            basis = changes.basis;
+            changes.content
+        }),
+        _ => rkyv::from_bytes::<TableWithCutsOnDisk, rancor::Error>(bytes),
     };
     let TableWithCutsOnDisk { table, cuts } = content.map_err(|e| e.to_string())?;
     let covers = table.covers.into_iter().map(|(journal, generation, up_to)| Covered { journal, generation, up_to }).collect();
@@ -288,7 +339,8 @@ pub fn decode(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTable)
             producers: match (e.producers_file, e.producers_inline) {
                 (-1, inline) if inline.is_empty() => SavedProducers::None,
                 (-1, inline) => SavedProducers::Inline(inline),
-                (offset, _) => SavedProducers::File(Offset::new(offset)),
+                (offset, inline) if inline.is_empty() => SavedProducers::File(Offset::new(offset)),
+                (offset, amendment) => SavedProducers::Amended(Offset::new(offset), amendment),
             },
             cut: None,
         };
@@ -308,7 +360,7 @@ pub fn decode(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTable)
         let entry = entries.get_mut(&tp).ok_or_else(|| format!("{tp}: a truncation without an entry"))?;
         entry.cut = Some(SavedCut { journal, frame: FrameId { generation, sequence: Ticket(frame) }, unfinished });
     }
-    Ok((head, entries))
+    Ok((head, entries, basis))
 }
 
 pub(crate) const KIND: SnapshotKind = *b"CKPT";
@@ -318,6 +370,8 @@ const VERSION: u32 = 3;
 const VERSION_WITH_CUTS: u32 = 4;
 /// The same content with transactions in a producer snapshot. A release that does not know them would show aborted records.
 const VERSION_WITH_TRANSACTIONS: u32 = 5;
+/// Of a table with a basis or amended producers. A clean stop leaves none.
+pub(super) const VERSION_WITH_CHANGES: u32 = 6;
 /// Largest table, bytes: about a million partitions with small producer snapshots.
 pub(crate) const TABLE_BYTES_MAX: usize = 512 << 20;
 

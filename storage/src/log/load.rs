@@ -37,6 +37,7 @@ async fn load_missing_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>
             Some(saved) => load_producers(&store.disk, &log.dir, saved).await,
             None => Ok(None),
         };
+        let is_ahead = matches!(loaded, Ok(Some((_, covered))) if covered > end);
         let (table, rebuilt) = match loaded {
             Ok(Some((table, covered))) if table.fits(covered, end) => (table, false),
             Ok(_) => (rebuild_producers(store, log, end).await?, true),
@@ -51,6 +52,7 @@ async fn load_missing_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>
         if state.producers_missing && state.log_end() == end && log.swaps.get() == swaps && (rebuilt || !state.producers_spoiled) {
             state.set_producers(table, rebuilt);
             state.producers_changed |= rebuilt;
+            state.producers_amended = (!rebuilt && !is_ahead).then_some(0);
         }
     }
 }

@@ -416,7 +416,30 @@ impl ProducerTable {
 
     /// Bytes of a producer snapshot: `offset` is the end of what the table covers. Producers in the order of their ids.
     pub fn encode(&self, offset: Offset) -> Vec<u8> {
-        let mut ids: Vec<ProducerId> = self.producers.keys().copied().collect();
+        self.encode_only(self.producers.keys().copied().collect(), offset)
+    }
+
+    /// The same with only the producers that have written from `since` on, and all transactions.
+    pub(crate) fn encode_since(&self, since: Offset, offset: Offset) -> Vec<u8> {
+        let is_active = |(id, p): &(&ProducerId, &Producer)| {
+            // A coordinator's batches have no sequence, and so leave no mark.
+            p.marks.back().map(|mark| mark.last_offset).max(p.last_marker()) >= Some(since) || self.open_transaction(**id).is_some()
+        };
+        self.encode_only(self.producers.iter().filter(is_active).map(|(id, _)| *id).collect(), offset)
+    }
+
+    /// Takes over what `encode_since` has saved.
+    pub(crate) fn amend(&mut self, later: ProducerTable) {
+        self.producers.extend(later.producers);
+        self.transactions = later.transactions;
+    }
+
+    /// About the size of a snapshot in which each producer has one batch.
+    pub(crate) fn least_bytes(&self) -> usize {
+        self.producers.len() * (PRODUCER_BYTES + MARK_BYTES)
+    }
+
+    fn encode_only(&self, mut ids: Vec<ProducerId>, offset: Offset) -> Vec<u8> {
         ids.sort_unstable();
         let mut out = Vec::with_capacity(12 + ids.len() * (PRODUCER_BYTES + MARK_BYTES * BATCHES_KEPT));
         out.extend_from_slice(&offset.get().to_le_bytes());

@@ -60,9 +60,19 @@ pub enum SavedProducers {
     Inline(Vec<u8>),
     /// Large: in the file named by this offset.
     File(Offset),
+    /// Such a file, and a later snapshot that has only the producers which were active since.
+    Amended(Offset, Vec<u8>),
 }
 
 impl SavedProducers {
+    /// The offset in the name of the file that they need.
+    pub fn file(&self) -> Option<Offset> {
+        match self {
+            SavedProducers::File(offset) | SavedProducers::Amended(offset, _) => Some(*offset),
+            SavedProducers::None | SavedProducers::Inline(_) => None,
+        }
+    }
+
     /// A byte alone, which is no snapshot: the producers are to be found in the log.
     pub(crate) fn lost() -> SavedProducers {
         SavedProducers::Inline(vec![0])

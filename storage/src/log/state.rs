@@ -59,6 +59,8 @@ pub struct LogState {
     pub producers_missing: bool,
     /// Producers changed since they were last captured for a checkpoint.
     pub producers_changed: bool,
+    /// Bytes of the amendments to their file so far; `None` if more than appends may have changed them since that file.
+    pub producers_amended: Option<usize>,
     /// The saved producers name a file that is lost: they have to be rebuilt from the log.
     pub producers_spoiled: bool,
     /// The saved producers list no aborted transaction whose marker lies below this offset, so compaction may remove such markers.
@@ -107,6 +109,7 @@ impl LogState {
             producers: ProducerTable::default(),
             producers_missing: false,
             producers_changed: false,
+            producers_amended: None,
             producers_spoiled: false,
             saved_void_below: Offset::ZERO,
             has_stale_aborted: false,
@@ -188,6 +191,7 @@ impl LogState {
         table.settle(self.high_watermark);
         self.saved_void_below = table.transactions().map_or(Offset::ZERO, |all| all.aborted.void_below());
         self.has_stale_aborted |= rebuilt;
+        self.producers_amended = None;
         (self.producers, self.producers_missing, self.producers_spoiled) = (table, false, false);
     }
 

@@ -78,7 +78,7 @@ pub(crate) async fn open_log<D: Disk>(
             Ok((table, covered)) if table.fits(covered, state.log_end()) => state.set_producers(table, false),
             _ => state.producers_missing = true,
         },
-        SavedProducers::File(_) => state.producers_missing = true,
+        SavedProducers::File(_) | SavedProducers::Amended(..) => state.producers_missing = true,
     }
     Ok(Log::new(store, tp, state, config))
 }

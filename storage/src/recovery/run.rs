@@ -12,15 +12,14 @@ use bytes::Bytes;
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::stream::{StreamExt, TryStreamExt};
 
-use crate::checkpoint::table::{
-    self, BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, Covered, SavedProducers, checkpoint_dir, table_names,
-};
+use crate::checkpoint::table::{self, BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, Covered, checkpoint_dir, table_names};
 use crate::cleaner::compaction::swap;
 use crate::cleaner::cut;
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::StorageError;
 use crate::io::{DirEntry, Disk};
 use crate::journal::{self, FrameId, ReplayEnd, ReplayReport};
+use crate::log::producers_file;
 use crate::recovery::journal_end::{is_beyond, journal_cut, log_continues};
 use crate::recovery::lost_memory;
 use crate::recovery::redo::{Redo, RedoVerdict};
@@ -94,6 +93,11 @@ pub async fn recover<D: Disk>(
         put_back_all((disk, dir), &mut merged, &mut redos, (now_ms, sequence_max + 1), &mut report).await?;
         read += replayed_at - at;
         written += disk.now() - replayed_at;
+    }
+    for (tp, entry) in merged.iter_mut().filter(|(tp, entry)| entry.producers.file().is_some() && exists(**tp)) {
+        if let Some(folded) = producers_file::fold(disk, &dir.partition(*tp), &entry.producers).await {
+            entry.producers = folded;
+        }
     }
     // Whose files may be longer than what was taken of the journals: they are looked at one by one when they are opened.
     let odd: BTreeSet<TopicPartition> = redos.iter().filter(|(_, redo)| redo.may_be_exceeded()).map(|(tp, _)| *tp).collect();
@@ -397,7 +401,8 @@ async fn list_all<D: Disk>(
                 }
                 Err(error) => return Err(error),
             };
-            let is_stale = |file: &&DirEntry| matches!(name::parse(&file.name), FileKind::ProducerSnapshot(of) if entry.producers != SavedProducers::File(of));
+            let is_stale =
+                |file: &&DirEntry| matches!(name::parse(&file.name), FileKind::ProducerSnapshot(of) if entry.producers.file() != Some(of));
             stale_snapshots.extend(files.iter().filter(is_stale).map(|file| dir.partition(*tp).join(&file.name)));
             let segments = segments_of((disk, dir), (*tp, odd.contains(tp)), files, entry, generation, report).await?;
             report.segments.insert(*tp, segments);

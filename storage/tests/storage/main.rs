@@ -7,6 +7,7 @@ mod device_rules;
 mod durability;
 mod explorer;
 mod follower;
+mod idle_state;
 mod log_model;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
 mod planted_bugs;

@@ -21,9 +21,9 @@ use coreline_wire::{TopicId, TopicPartition};
 use futures_lite::future::{block_on, or, pending, yield_now};
 
 const ROOT: &str = "/data";
-const CLIENT: AppendContext = AppendContext { now_ms: 5_000, leader_epoch: LeaderEpoch::new(1), origin: AppendOrigin::Client };
+pub(crate) const CLIENT: AppendContext = AppendContext { now_ms: 5_000, leader_epoch: LeaderEpoch::new(1), origin: AppendOrigin::Client };
 
-fn tp(partition: i32) -> TopicPartition {
+pub(crate) fn tp(partition: i32) -> TopicPartition {
     TopicPartition { topic: TopicId([1; 16]), partition }
 }
 
@@ -31,7 +31,7 @@ fn dir() -> DataDir {
     DataDir::new(ROOT)
 }
 
-fn disk() -> SimDisk {
+pub(crate) fn disk() -> SimDisk {
     let disk = SimDisk::new(1);
     disk.mkdir(ROOT);
     disk
@@ -54,13 +54,13 @@ fn batch(len: usize) -> ValidBatch {
     RawBatch::new(builder.build().unwrap()).validate(Origin::Client { zstd_allowed: true }).unwrap()
 }
 
-async fn open(disk: &SimDisk) -> Store<SimDisk> {
+pub(crate) async fn open(disk: &SimDisk) -> Store<SimDisk> {
     recover(disk, &dir(), &|_| true, 0).await.unwrap();
     Store::open(disk.clone(), &dir(), JournalId(1), config()).await.unwrap()
 }
 
 /// Runs `body` beside the store's tasks, which must not fail.
-async fn beside<T>(store: &Store<SimDisk>, body: impl Future<Output = T>) -> T {
+pub(crate) async fn beside<T>(store: &Store<SimDisk>, body: impl Future<Output = T>) -> T {
     let tasks = async {
         let (journal, flusher) = futures_lite::future::zip(store.run_journal(), store.run_flusher()).await;
         journal.and(flusher).unwrap();
@@ -98,7 +98,7 @@ fn a_directory_formatted_just_now_needs_no_recovery_and_survives_the_first_power
     }
 }
 
-async fn until(mut condition: impl FnMut() -> bool) {
+pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
     for _ in 0..1_000_000 {
         if condition() {
             return;
@@ -696,7 +696,7 @@ fn memory_that_readers_give_back_is_noticed() {
     });
 }
 
-fn idempotent(producer: i64, sequence: i32) -> ValidBatch {
+pub(crate) fn idempotent(producer: i64, sequence: i32) -> ValidBatch {
     let mut builder = BatchBuilder::new().producer(producer, 0, sequence);
     builder.push(4_000, Some(b"k"), Some(&[7; 500]), &[]);
     RawBatch::new(builder.build().unwrap()).validate(Origin::Client { zstd_allowed: true }).unwrap()

@@ -343,7 +343,7 @@ async fn apply<D: Disk>(disk: &D, dir: &Path, generation: u64, content: &SwapCon
                 false
             }
             // Named by an offset that is no segment's, or kept for inspection.
-            FileKind::ProducerSnapshot(_) => false,
+            FileKind::ProducerSnapshot(_) | FileKind::Aborted(_) => false,
             FileKind::Other if file.name.contains(".log.cut.") => false,
             _ => true,
         };

@@ -108,7 +108,7 @@ pub(crate) async fn trim<D: Disk>(disk: &D, dir: &Path, entry: &CheckpointEntry)
             FileKind::Log(base) | FileKind::OffsetIndex(base) | FileKind::TimeIndex(base) | FileKind::Sums(base) => {
                 entry.keeps_segment(base)
             }
-            FileKind::ProducerSnapshot(offset) => entry.producers == SavedProducers::File(offset),
+            FileKind::ProducerSnapshot(offset) => entry.producers.file() == Some(offset),
             FileKind::Aborted(last) => last < point.offset && entry.producers != SavedProducers::None,
             FileKind::Kept(_) => false,
             FileKind::Compacted(..) | FileKind::CompactedSums(..) | FileKind::Other => true,

@@ -87,7 +87,7 @@ pub(super) async fn save<D: Disk>(
     end: Offset,
 ) -> Result<SavedProducers, StorageError> {
     // The snapshot of exactly this offset is right, and a file that the table names is never written again.
-    if log.state.borrow().saved.producers == SavedProducers::File(end) {
+    if log.state.borrow().saved.producers.file() == Some(end) {
         return Ok(SavedProducers::File(end));
     }
     save_producers(&store.disk, &log.dir, table, end).await.inspect_err(|error| {

@@ -42,7 +42,7 @@ pub(super) fn apply(state: &mut LogState, cut: Prepared, alignment: u32) -> Rele
     state.read_marks.clear();
     state.loose.cut();
     state.cleaned_to = None;
-    state.saved = entry;
+    (state.saved, state.producers_amended) = (entry, None);
     if last_block_was_sent {
         // The next append would write that block again.
         state.roll_active();
