@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
-        for version in [-1, 5, 99, i16::MAX] {
+        for version in [-1, 6, 99, i16::MAX] {
             let Route::Answer(outgoing) = route(&RequestContext::for_test(18, version)) else { panic!("version {version}") };
             let mut frame = bytes(&outgoing);
             assert_eq!(frame.get_i32() as usize, frame.remaining());
@@ -229,7 +229,7 @@ mod tests {
             assert_eq!(body.error_code, 35);
             assert_eq!(body.api_keys.len(), 1);
             let entry = &body.api_keys[0];
-            assert_eq!((entry.api_key, entry.min_version, entry.max_version), (18, 0, 4));
+            assert_eq!((entry.api_key, entry.min_version, entry.max_version), (18, 0, 5));
         }
     }
 

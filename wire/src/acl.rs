@@ -2,6 +2,7 @@
 //!
 //! [`AclIndex`] decides by them. The broker and the command line share both, so `coreline acl check` says what the broker does.
 
+mod hosts;
 mod index;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use hosts::hosts_of;
 pub use index::{AclIndex, Asker, Defaults, Verdict};
 
 /// The name of the one resource of the type cluster.

@@ -1,6 +1,6 @@
 //! The one table of served APIs: key, name, versions advertised and served, first flexible version. ApiVersions is derived from it.
 //!
-//! Minimums are those of Kafka 4.0.1 and later (KIP-896), maximums those of 4.3. A test holds the table against `kafka-protocol`, which is
+//! Minimums are those of Kafka 4.0.1 and later (KIP-896), maximums those of 4.4. A test holds the table against `kafka-protocol`, which is
 //! generated from Kafka 4.1's schemas; [`LATER`] has what came since. Callers: `header`, `fence`, the broker's dispatch.
 
 use std::fmt;
@@ -183,7 +183,7 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::DescribeGroups, 0, 6, 5),
     row(ApiKey::ListGroups, 0, 5, 3),
     row(ApiKey::SaslHandshake, 0, 1, NEVER_FLEXIBLE),
-    row(ApiKey::ApiVersions, 0, 4, 3),
+    row(ApiKey::ApiVersions, 0, 5, 3),
     row(ApiKey::CreateTopics, 2, 7, 5),
     row(ApiKey::DeleteTopics, 1, 6, 4),
     row(ApiKey::DeleteRecords, 0, 2, 2),
@@ -193,7 +193,7 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::AddOffsetsToTxn, 0, 4, 3),
     row(ApiKey::EndTxn, 0, 5, 3),
     row(ApiKey::WriteTxnMarkers, 1, 2, 1),
-    row(ApiKey::TxnOffsetCommit, 0, 5, 3),
+    row(ApiKey::TxnOffsetCommit, 0, 6, 3),
     row(ApiKey::DescribeAcls, 1, 3, 2),
     row(ApiKey::CreateAcls, 1, 3, 2),
     row(ApiKey::DeleteAcls, 1, 3, 2),
@@ -207,7 +207,7 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::RenewDelegationToken, 1, 2, 2),
     row(ApiKey::ExpireDelegationToken, 1, 2, 2),
     row(ApiKey::DescribeDelegationToken, 1, 3, 2),
-    row(ApiKey::DeleteGroups, 0, 2, 2),
+    row(ApiKey::DeleteGroups, 0, 3, 2),
     row(ApiKey::ElectLeaders, 0, 2, 2),
     row(ApiKey::IncrementalAlterConfigs, 0, 1, 1),
     row(ApiKey::AlterPartitionReassignments, 0, 1, 0),
@@ -238,6 +238,9 @@ pub const LATER: &[(ApiKey, i16)] = &[
     (ApiKey::ListOffsets, 10),
     (ApiKey::OffsetCommit, 9),
     (ApiKey::OffsetFetch, 9),
+    (ApiKey::ApiVersions, 4),
+    (ApiKey::TxnOffsetCommit, 5),
+    (ApiKey::DeleteGroups, 2),
     (ApiKey::WriteTxnMarkers, 1),
     (ApiKey::DescribeLogDirs, 4),
 ];

@@ -189,6 +189,24 @@ mod tests {
     }
 
     #[test]
+    fn new_features_wait_for_the_present_run_of_every_node() {
+        let mut world = World::cluster(3);
+        world.apply(&OF_ALL_NODES.map(|feature| MetadataRecord::FeatureLevel { name: feature.name.to_owned(), level: 0 }));
+        let runs: Vec<_> = world.image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
+        assert!(ask(&world, &[update(SHARE, 1, UpgradeType::Upgrade)]).is_err());
+        assert_eq!(after_upgrade(&world.image, &[runs[0], runs[1], (runs[2].0, runs[2].1 - 1)]), []);
+        world.apply(&after_upgrade(&world.image, &runs));
+        assert!(world.image.has_level(SHARE, 2) && world.image.has_level(STREAMS, 1));
+        assert!(ask(&world, &[update(CORELINE, 0, UpgradeType::SafeDowngrade)]).is_err());
+        for (level, direction) in [(0, UpgradeType::UnsafeDowngrade), (1, UpgradeType::Upgrade)] {
+            world.apply(&update_features(&world.image, &[update(CORELINE, level, direction)], false, BrokerId::new(1)).records);
+            assert!(!world.image.has_level(SHARE, 1));
+            world.apply(&after_upgrade(&world.image, &runs));
+            assert_eq!(world.image.has_level(SHARE, 1), level == 1);
+        }
+    }
+
+    #[test]
     fn one_bad_update_stops_all() {
         let world = World::new();
         let updates =

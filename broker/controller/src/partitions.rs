@@ -64,7 +64,6 @@ fn grow(
         return invalid(format!("The number of partitions of {name} cannot be changed: it determines which partition holds {held}."));
     }
     let added = wanted - has;
-    // Diverges: Kafka 4.3 answers UNKNOWN_SERVER_ERROR; the code of CreateTopics is more precise.
     let total = in_request.saturating_add(added);
     if total > limits.partitions_per_request_max || image.partition_count() + total > limits.partitions_max {
         return Err(too_many_partitions());

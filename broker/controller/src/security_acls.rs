@@ -6,7 +6,7 @@ use coreline_metadata::config::authorization::{MODE_KEY, Mode};
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::security::SecurityRecord;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
-use coreline_wire::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType, WILDCARD, admin_acls};
+use coreline_wire::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType, WILDCARD, admin_acls, hosts_of};
 use coreline_wire::error_code::ErrorCode;
 
 use super::api::{ApiError, ConfigAlteration};
@@ -95,6 +95,8 @@ fn check(acl: &Acl) -> Result<(), String> {
         Err("An ACL needs the name of its resource".to_owned())
     } else if acl.name.len() + acl.principal.len() + acl.host.len() > ACL_BYTES_MAX {
         Err(format!("Name, principal and host of an ACL may have {ACL_BYTES_MAX} bytes together"))
+    } else if acl.host.contains('/') && hosts_of(&acl.host).is_none() {
+        Err(format!("A network is written ADDRESS/BITS, such as 10.1.0.0/16, not `{}`", acl.host))
     } else if !acl.principal.contains(':') {
         Err(format!("A principal is written TYPE:NAME, such as User:alice, not `{}`", acl.principal))
     } else {

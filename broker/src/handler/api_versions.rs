@@ -1,7 +1,8 @@
-//! ApiVersions (key 18, v0-4): the supported APIs and versions, and the cluster's finalized features.
+//! ApiVersions (key 18, v0-5): the supported APIs and versions, and the cluster's finalized features.
 //!
 //! - v3: flexible; name and version of the client software (KIP-511), which are validated and stored per connection; features (KIP-584)
 //! - v4: includes supported features with a minimum level of 0
+//! - v5: a client that has reached another cluster or node than it meant is told to bootstrap again (KIP-1242)
 //!
 //! The versions come from `coreline_wire::api::ALL`, the features from `controller/src/features.rs`. `dispatch` responds to unsupported
 //! versions in v0 (KIP-511).
@@ -11,6 +12,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::message::api_versions as addressed;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
@@ -26,7 +28,16 @@ const SOFTWARE_BYTES_MAX: usize = 128;
 
 /// Responds immediately.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
-    let request: ApiVersionsRequest = codec::decode(ctx, body)?;
+    let request: ApiVersionsRequest = if ctx.api_version >= addressed::VERSION {
+        let asked = codec::decode_own(ctx, &body, addressed::ApiVersionsRequest::decode)?;
+        if let Some(error) = misdirection(&asked, &shard.image().cluster_id, shard.node_id().get()) {
+            return codec::encode(ctx, &ApiVersionsResponse::default().with_error_code(error.code()));
+        }
+        let [name, version] = asked.software.map(|text| text.to_string().into());
+        ApiVersionsRequest::default().with_client_software_name(name).with_client_software_version(version)
+    } else {
+        codec::decode(ctx, body)?
+    };
     let response = answer(&shard.image(), &request, ctx.api_version);
     if ctx.api_version >= 3 && response.error_code == ErrorCode::None.code() {
         let kept = |text: &str| text.chars().take(SOFTWARE_BYTES_MAX).collect::<String>();
@@ -34,6 +45,14 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         *ctx.connection.client_software.borrow_mut() = Some(software);
     }
     codec::encode(ctx, &response)
+}
+
+fn misdirection(asked: &addressed::ApiVersionsRequest, cluster_id: &str, node_id: i32) -> Option<ErrorCode> {
+    match (asked.cluster_id.as_deref(), asked.node_id) {
+        (None, -1) => None,
+        (None, _) | (_, -1) => Some(ErrorCode::InvalidRequest),
+        meant => (meant != (Some(cluster_id), node_id)).then_some(ErrorCode::RebootstrapRequired),
+    }
 }
 
 /// Builds the response from the metadata image.

@@ -1,6 +1,7 @@
-//! DeleteGroups (key 42, v0-2): deletes groups without members, and their offsets.
+//! DeleteGroups (key 42, v0-3): deletes groups without members, and their offsets.
 //!
 //! - v2: flexible
+//! - v3: room for a message, which none of these errors needs
 //!
 //! A group with members returns NON_EMPTY_GROUP, a missing one GROUP_ID_NOT_FOUND. The response is sent when the deletion is durable. As in
 //! Kafka, a duplicate group has one result.
@@ -10,13 +11,14 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::message::delete_groups::{self, Deletion};
 use futures_util::StreamExt;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 
 use super::admin::announce;
 use super::codec;
-use crate::request::{HandlerResult, RequestContext};
+use crate::request::{HandlerResult, RequestContext, Response};
 use crate::shard::Shard;
 
 /// Groups that are deleted concurrently: those in the same partition of the offsets topic share appends.
@@ -35,7 +37,13 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         };
         DeletableGroupResult::default().with_group_id(group_id).with_error_code(error.code())
     };
-    let results = futures_util::stream::iter(once_each(request.groups_names)).map(delete).buffered(BESIDE_EACH_OTHER).collect().await;
+    let results: Vec<DeletableGroupResult> =
+        futures_util::stream::iter(once_each(request.groups_names)).map(delete).buffered(BESIDE_EACH_OTHER).collect().await;
+    if ctx.api_version >= delete_groups::VERSION {
+        let results =
+            results.iter().map(|r| Deletion { group_id: r.group_id.to_string().into(), error_code: r.error_code, error_message: None });
+        return Ok(Response::Frame(delete_groups::encode(results)));
+    }
     codec::encode(ctx, &DeleteGroupsResponse::default().with_results(results))
 }
 

@@ -15,9 +15,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 use coreline_wire::TopicId;
 use coreline_wire::acl::ResourceType;
+use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::message::offset_commit::{self as by_id, OffsetCommitTopicResponse};
+use coreline_wire::message::txn_offset_commit;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
 
@@ -67,8 +69,9 @@ pub(super) async fn commit<K, F: Future<Output = CommitAnswer>>(
 ) -> Outcomes<K> {
     let (image, gate) = (shard.image(), shard.gate(ctx));
     let of_group = gate.refusal(ResourceType::Group, &group.group_id);
+    let first_by_id = if ctx.api_key == ApiKey::OffsetCommit.code() { by_id::VERSION } else { txn_offset_commit::VERSION };
     let refusal = |topic: &mut Asked<K>| {
-        let code = of_group.or_else(|| gate.topic_refusal(topic.name.as_ref()?, ctx.api_version >= by_id::VERSION))?;
+        let code = of_group.or_else(|| gate.topic_refusal(topic.name.as_ref()?, ctx.api_version >= first_by_id))?;
         // Without its name, nothing of it reaches the coordinator.
         topic.name = None;
         Some(code)
@@ -110,7 +113,7 @@ fn asked(request: OffsetCommitRequest, version: i16) -> (OffsetCommit, Vec<Asked
     (group, topics.collect())
 }
 
-fn asked_by_id(request: by_id::OffsetCommitRequest, image: &MetadataImage) -> (OffsetCommit, Vec<Asked<TopicId>>) {
+pub(super) fn asked_by_id(request: by_id::OffsetCommitRequest, image: &MetadataImage) -> (OffsetCommit, Vec<Asked<TopicId>>) {
     let partition = |p: by_id::OffsetCommitPartition| PartitionCommit {
         partition: p.index,
         offset: Offset::new(p.offset),
@@ -185,7 +188,7 @@ fn respond(outcomes: Outcomes<TopicName>) -> OffsetCommitResponse {
     OffsetCommitResponse::default().with_topics(outcomes.into_iter().map(topic).collect())
 }
 
-fn respond_by_id(outcomes: Outcomes<TopicId>) -> Response {
+pub(super) fn respond_by_id(outcomes: Outcomes<TopicId>) -> Response {
     let topics = outcomes.into_iter().map(|(topic_id, partitions)| OffsetCommitTopicResponse { topic_id, partitions }).collect();
     Response::Frame(by_id::OffsetCommitResponse { throttle_time_ms: 0, topics }.encode())
 }

@@ -74,6 +74,8 @@ pub struct PartitionConfig {
     pub compression: Option<Compression>,
     /// `compression.*.level` of that codec, `None` for its default.
     pub compression_level: Option<i32>,
+    /// `max.decompressed.message.bytes`.
+    pub record_bytes_max: i32,
     /// `leader.replication.throttled.replicas`.
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`.
@@ -98,6 +100,7 @@ impl PartitionConfig {
             log,
             min_insync_replicas: settings.min_insync_replicas,
             compression,
+            record_bytes_max: settings.max_decompressed_message_bytes,
             compression_level: compression.and_then(|codec| settings.compression_level(codec)),
             throttled_leaders: ThrottledReplicas::of(&settings.leader_replication_throttled_replicas),
             throttled_followers: ThrottledReplicas::of(&settings.follower_replication_throttled_replicas),

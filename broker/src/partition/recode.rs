@@ -42,6 +42,7 @@ thread_local! {
 pub struct Unread {
     batch: ValidBatch,
     rules: RecordRules,
+    longest: i32,
     /// The codec for recompression, if the batch has another one.
     codec: Option<(Compression, Option<i32>)>,
     timestamp_type: TimestampType,
@@ -73,7 +74,14 @@ impl Unread {
             keys_required: config.log.cleanup_policy.compact,
             timestamps: (timestamp_type == TimestampType::CreateTime).then_some(bounds),
         };
-        Unread { batch, rules, codec: codec.map(|codec| (codec, config.compression_level)), timestamp_type, partition }
+        Unread {
+            batch,
+            rules,
+            longest: config.record_bytes_max,
+            codec: codec.map(|codec| (codec, config.compression_level)),
+            timestamp_type,
+            partition,
+        }
     }
 
     /// Validates the records, unless this would delay the shard's other tasks too long.
@@ -109,7 +117,9 @@ impl Unread {
             let all = (0..header.record_count).take(MAX_FAULTS);
             return Err(RecordsError::Refused(all.map(|index| (index, Fault::TimestampType)).collect()));
         }
-        UNPACKER.with_borrow_mut(|unpacker| validate::validate(&self.batch, &self.rules, unpacker)).map(|summary| summary.max_timestamp)
+        UNPACKER
+            .with_borrow_mut(|unpacker| validate::validate_within(&self.batch, &self.rules, self.longest, unpacker))
+            .map(|summary| summary.max_timestamp)
     }
 
     fn finish(self, validated: Result<i64, RecordsError>) -> Result<ValidBatch, Produced> {
@@ -205,6 +215,7 @@ mod tests {
             min_insync_replicas: 1,
             compression,
             compression_level: None,
+            record_bytes_max: i32::MAX,
         }
     }
 
@@ -286,6 +297,17 @@ mod tests {
             let refused = prepare(marked, &stamped, NOW).expect_err("the topic uses the broker's time");
             assert_eq!((refused.error, refused.record_errors.len()), (ErrorCode::InvalidTimestamp, 2));
             assert!(refused.record_errors[1].1.ends_with("LogAppendTime, which only the broker may do"));
+        }
+    }
+
+    #[test]
+    fn the_limit_for_unpacked_records_is_for_each_compressed_one() {
+        let config = PartitionConfig { record_bytes_max: 100, ..config(false, None) };
+        for (codec, bytes, refusal) in
+            [(Compression::Lz4, 90, None), (Compression::Lz4, 100, Some(ErrorCode::InvalidRecord)), (Compression::None, 100, None)]
+        {
+            let records = batch(codec, &[(NOW, None, &*"a".repeat(bytes)); 3]);
+            assert_eq!(Unread::new(records, &config, ("t".into(), 0), NOW).read().err().map(|refused| refused.error), refusal);
         }
     }
 

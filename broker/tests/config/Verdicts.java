@@ -3,9 +3,9 @@
 // read server.properties; a dynamic one is asked of a broker that this program starts in the same process, with IncrementalAlterConfigs on trial.
 // `brokers`, what holds for all brokers, is left out where it is as for one `broker`.
 //
-//   java -cp "LIBS/*" broker/tests/config/Verdicts.java broker/docs/reference/config.md broker/tests/config/kafka-4.3-values.tsv
+//   java -cp "LIBS/*" broker/tests/config/Verdicts.java broker/docs/reference/config.md broker/tests/config/kafka-4.4-values.tsv
 //
-// LIBS has the jars of org.apache.kafka:kafka_2.13:4.3.1 and org.apache.kafka:kafka-tools:4.3.1 with what they depend on.
+// LIBS has the jars of org.apache.kafka:kafka_2.13:4.4.0 and org.apache.kafka:kafka-tools:4.4.0 with what they depend on.
 
 import java.io.*;
 import java.net.ServerSocket;

@@ -147,6 +147,8 @@ fn empty(api: ApiKey, version: i16) -> Vec<u8> {
     let mut own = Vec::new();
     match (api, version) {
         (ApiKey::OffsetCommit, 10) => coreline_wire::message::OffsetCommitRequest::default().write(&mut own),
+        (ApiKey::ApiVersions, 5) => coreline_wire::message::api_versions::ApiVersionsRequest::default().write(&mut own),
+        (ApiKey::TxnOffsetCommit, 6) => coreline_wire::message::txn_offset_commit::TxnOffsetCommitRequest::default().write(&mut own),
         (ApiKey::OffsetFetch, 10) => coreline_wire::message::OffsetFetchRequest::default().write(&mut own),
         (ApiKey::Produce, _) => return encoded(&ProduceRequest::default().with_acks(-1), version),
         _ => {}

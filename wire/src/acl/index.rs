@@ -182,7 +182,7 @@ impl AclIndex {
             self.sorted.range(move |acl| pattern_of(acl).cmp(&pattern).then_with(|| acl.principal.bytes().cmp(principal())))
         };
         let address = asker.address.to_canonical();
-        let is_from = move |acl: &&Acl| acl.host == WILDCARD || acl.host.parse::<IpAddr>().is_ok_and(|host| host.to_canonical() == address);
+        let is_from = move |acl: &&Acl| acl.host == WILDCARD || super::hosts_of(&acl.host).is_some_and(|hosts| hosts.contains(&address));
         [(asker.kind, asker.name), ("User", WILDCARD)].into_iter().flat_map(of).filter(is_from)
     }
 

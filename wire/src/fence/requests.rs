@@ -230,8 +230,14 @@ static DESCRIBE_GROUPS: Struct = Struct { fields: &[field("groups", STRINGS), fi
 
 static LIST_GROUPS: Struct = Struct { fields: &[field("states_filter", STRINGS).since(4), field("types_filter", STRINGS).since(5)] };
 
-static API_VERSIONS: Struct =
-    Struct { fields: &[field("client_software_name", STRING).since(3), field("client_software_version", STRING).since(3)] };
+static API_VERSIONS: Struct = Struct {
+    fields: &[
+        field("client_software_name", STRING).since(3),
+        field("client_software_version", STRING).since(3),
+        field("cluster_id", STRING).since(5).nullable(5),
+        field("node_id", I32).since(5),
+    ],
+};
 
 static CREATE_TOPICS: Struct = Struct {
     fields: &[

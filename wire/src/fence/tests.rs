@@ -118,6 +118,12 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
         ApiKey::OffsetCommit if version == offset_commit::VERSION => {
             return through(body, |b| OffsetCommitRequest::decode(b, version), |r, w| r.write(w));
         }
+        ApiKey::ApiVersions if version == 5 => {
+            return through(body, |b| crate::message::api_versions::ApiVersionsRequest::decode(b, version), |r, w| r.write(w));
+        }
+        ApiKey::TxnOffsetCommit if version == 6 => {
+            return through(body, |b| crate::message::txn_offset_commit::TxnOffsetCommitRequest::decode(b, version), |r, w| r.write(w));
+        }
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => {
             return through(body, |b| OffsetFetchRequest::decode(b, version), |r, w| r.write(w));
         }

@@ -1,8 +1,8 @@
-//! The structure of the requests of transactions, as in Kafka 4.3's message schemas.
+//! The structure of the requests of transactions, as in Kafka 4.4's message schemas.
 //!
 //! Callers: `requests`, which finds them by API.
 
-use super::schema::{BOOL, I8, I16, I32, I64, Kind, STRING, Struct, field, structs};
+use super::schema::{BOOL, I8, I16, I32, I64, Kind, STRING, Struct, UUID, field, structs};
 
 const TOPICS: Kind = structs![field("name", STRING), field("partitions", Kind::Array(&I32))];
 
@@ -60,7 +60,8 @@ pub(super) static TXN_OFFSET_COMMIT: Struct = Struct {
         field(
             "topics",
             structs![
-                field("name", STRING),
+                field("name", STRING).until(5),
+                field("topic_id", UUID).since(6),
                 field(
                     "partitions",
                     structs![

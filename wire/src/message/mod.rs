@@ -1,13 +1,16 @@
 //! Messages with our own codecs, both directions, requests and responses: the two hot APIs without copies, and the versions of others that
 //! `kafka-protocol` does not know yet. All other messages come from that crate.
 
+pub mod api_versions;
 pub mod chunk;
 pub mod current_leader;
+pub mod delete_groups;
 pub mod fetch;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
 mod topic;
+pub mod txn_offset_commit;
 pub mod write_txn_markers;
 
 pub use chunk::{Chunk, SpanLen};

@@ -77,6 +77,11 @@ impl OffsetCommitRequest {
         only(ApiKey::OffsetCommit, version, VERSION)?;
         let mut d = Decoder::new(body);
         let group_id = d.string(body, true)?;
+        OffsetCommitRequest::decode_rest(d, body, group_id)
+    }
+
+    /// From the generation on, which TxnOffsetCommit has too.
+    pub(super) fn decode_rest(mut d: Decoder<'_>, body: &Bytes, group_id: WireString) -> Result<OffsetCommitRequest, DecodeError> {
         let generation_id_or_member_epoch = d.i32()?;
         let member_id = d.string(body, true)?;
         let group_instance_id = d.nullable_string(body, true)?;
@@ -98,6 +103,10 @@ impl OffsetCommitRequest {
     /// Writes the request body.
     pub fn write<W: Sink>(&self, w: &mut W) {
         put_string(w, &self.group_id, true);
+        self.write_rest(w);
+    }
+
+    pub(super) fn write_rest<W: Sink>(&self, w: &mut W) {
         w.i32(self.generation_id_or_member_epoch);
         put_string(w, &self.member_id, true);
         put_nullable_string(w, self.group_instance_id.as_deref(), true);

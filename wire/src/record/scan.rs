@@ -11,6 +11,7 @@ use crate::varint::{self, VarintError};
 /// What is known of a record that was passed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Passed {
+    pub(super) length: i32,
     pub(super) timestamp_delta: i64,
     pub(super) offset_delta: i32,
     pub(super) has_key: bool,
@@ -65,7 +66,9 @@ impl<'s, S: Source> Scan<'s, S> {
         if self.at < end {
             return self.fail(DecodeErrorKind::TrailingBytes(end - self.at));
         }
-        (self.at == end).then_some(Passed { timestamp_delta, offset_delta, has_key }).or_else(|| self.fail(too_short(self.at - end)))
+        (self.at == end)
+            .then_some(Passed { length, timestamp_delta, offset_delta, has_key })
+            .or_else(|| self.fail(too_short(self.at - end)))
     }
 
     /// Whether the payload ends here; for a compressed one, whether its stream ends soundly.

@@ -85,6 +85,14 @@ pub enum RecordsError {
     /// Records that the topic does not take, at most [`MAX_FAULTS`] of them: their numbers, and why.
     #[error("{} records that the topic does not take", .0.len())]
     Refused(Vec<(i32, Fault)>),
+    /// A compressed record is longer than the topic allows.
+    #[error("record {index} unpacks to {length} bytes, more than max.decompressed.message.bytes")]
+    TooLong {
+        /// Number of the record within the batch.
+        index: i32,
+        /// Its length.
+        length: i32,
+    },
 }
 
 /// Why a topic does not take a record; of several reasons the first.
@@ -105,7 +113,9 @@ impl RecordsError {
             RecordsError::Compression(error) => error.error_code(),
             // One timestamp decides, whatever else is wrong.
             RecordsError::Refused(faults) if faults.iter().any(|(_, fault)| *fault != Fault::MissingKey) => ErrorCode::InvalidTimestamp,
-            RecordsError::Malformed { .. } | RecordsError::OffsetDelta { .. } | RecordsError::Refused(_) => ErrorCode::InvalidRecord,
+            RecordsError::Malformed { .. } | RecordsError::OffsetDelta { .. } | RecordsError::Refused(_) | RecordsError::TooLong { .. } => {
+                ErrorCode::InvalidRecord
+            }
         }
     }
 }
@@ -128,23 +138,36 @@ pub fn records<'a>(header: &BatchHeader, batch: &'a [u8], limit: usize, scratch:
 
 /// Looks at every record of a batch and holds it against the rules. A compressed one is unpacked on the way, and what comes out not kept.
 pub fn validate(batch: &ValidBatch, rules: &RecordRules, unpacker: &mut Unpacker) -> Result<RecordSummary, RecordsError> {
+    validate_within(batch, rules, i32::MAX, unpacker)
+}
+
+/// The same with a limit for the length of each compressed record.
+pub fn validate_within(
+    batch: &ValidBatch,
+    rules: &RecordRules,
+    longest: i32,
+    unpacker: &mut Unpacker,
+) -> Result<RecordSummary, RecordsError> {
     let header = batch.header();
     let codec = header.compression().unwrap_or_default();
     if codec == Compression::None {
-        return look(header, rules, &mut batch.payload());
+        return look(header, rules, i32::MAX, &mut batch.payload());
     }
     let mut pieces = unpacker.open(codec, batch.payload(), rules.unpacked_bytes_max)?;
     // Where a stream could not be read on, what is missing of the records is its fault.
-    look(header, rules, &mut pieces).map_err(|error| pieces.into_error().map_or(error, RecordsError::Compression))
+    look(header, rules, longest, &mut pieces).map_err(|error| pieces.into_error().map_or(error, RecordsError::Compression))
 }
 
 /// Looks at the records of a payload.
-fn look(header: &BatchHeader, rules: &RecordRules, source: &mut impl Source) -> Result<RecordSummary, RecordsError> {
+fn look(header: &BatchHeader, rules: &RecordRules, longest: i32, source: &mut impl Source) -> Result<RecordSummary, RecordsError> {
     let mut scan = Scan::new(source);
     let mut summary = RecordSummary { max_timestamp: i64::MIN };
     let mut faults = Vec::new();
     for index in 0..header.record_count {
         let Some(record) = scan.record() else { return Err(RecordsError::Malformed { index, error: scan.error() }) };
+        if record.length > longest {
+            return Err(RecordsError::TooLong { index, length: record.length });
+        }
         if rules.offsets_in_order && record.offset_delta != index {
             return Err(RecordsError::OffsetDelta { index, offset_delta: record.offset_delta });
         }

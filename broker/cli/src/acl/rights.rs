@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use coreline_wire::ErrorCode;
-use coreline_wire::acl::{self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, Operation, PatternType, Permission, ResourceType, Verdict};
+use coreline_wire::acl::{
+    self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, Operation, PatternType, Permission, ResourceType, Verdict, hosts_of,
+};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -79,8 +81,11 @@ impl Rights {
 
     /// Whether any user may change rules.
     pub(crate) fn has_administrator(&self) -> bool {
-        let named =
-            self.acls.iter().filter(|acl| acl.resource == ResourceType::Cluster).map(|acl| (&*acl.principal, acl.host.parse().ok()));
+        let named = self
+            .acls
+            .iter()
+            .filter(|acl| acl.resource == ResourceType::Cluster)
+            .map(|acl| (&*acl.principal, hosts_of(&acl.host).map(|hosts| hosts.addr())));
         let may = |(user, host)| self.decide(user, host, (Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)).allows();
         self.rules.has_super_users || named.chain([(STRANGER, None)]).any(may)
     }
@@ -89,7 +94,8 @@ impl Rights {
     pub(crate) fn surprises(&self, before: &Rights, changed: &[Acl]) -> BTreeSet<String> {
         let mut notes = BTreeSet::new();
         for acl in changed {
-            let (user, host, asked) = (&acl.principal, acl.host.parse().ok(), (acl.operation, acl.resource, &*acl.name));
+            let (user, host, asked) =
+                (&acl.principal, hosts_of(&acl.host).map(|hosts| hosts.addr()), (acl.operation, acl.resource, &*acl.name));
             let what = format!("{} {}{}", acl.resource, acl.name, if acl.pattern == PatternType::Prefixed { "*" } else { "" });
             match [before, self].map(|rights| rights.decide(STRANGER, None, asked) == Verdict::Unprotected) {
                 [false, true] => _ = notes.insert(format!("no rule covers {what} afterwards, so everybody may do everything with it")),

@@ -42,9 +42,9 @@ pub(crate) struct Selection {
     /// The cluster, for --allow and --deny.
     #[arg(long, group = "rights")]
     cluster: bool,
-    /// Only for connections from this address.
-    #[arg(long, value_name = "ADDRESS")]
-    host: Option<IpAddr>,
+    /// Only for connections from this address, or from a network such as 10.1.0.0/16.
+    #[arg(long, value_name = "ADDRESS", value_parser = hosts)]
+    host: Option<String>,
 }
 
 impl Selection {
@@ -100,13 +100,18 @@ impl Selection {
             add(permission, operations, ResourceType::TransactionalId, &self.transactional_id);
             add(permission, operations, ResourceType::Cluster, self.cluster.then(|| CLUSTER_NAME.to_owned()).as_slice());
         }
-        if let Some(host) = self.host {
-            acls.iter_mut().for_each(|acl| acl.host = host_text(host));
+        if let Some(host) = &self.host {
+            acls.iter_mut().for_each(|acl| acl.host.clone_from(host));
         }
         acls.sort_unstable();
         acls.dedup();
         acls
     }
+}
+
+fn hosts(text: &str) -> Result<String, &'static str> {
+    let hosts = coreline_wire::acl::hosts_of(text).ok_or("invalid IP address or network")?;
+    Ok(if text.contains('/') { text.to_owned() } else { host_text(hosts.addr()) })
 }
 
 /// An address as Java writes it, because Kafka compares the text.

@@ -201,6 +201,9 @@ settings! {
         /// Allow the deletion of topics.
         delete_topic_enable: bool = "delete.topic.enable" => Spec::new("true");
 
+        /// Largest accepted record of a compressed batch, after unpacking. A topic's setting overrides it.
+        max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes" =>
+            Spec::new("2147483639").range(1, 2_147_483_639).unit(Unit::Bytes).dynamic();
         /// Largest accepted record batch, after compression. A topic's `max.message.bytes` overrides it.
         message_max_bytes: i32 = "message.max.bytes" => Spec::new("1048588").at_least(0).unit(Unit::Bytes).dynamic();
         /// Largest accepted request. A larger one closes the connection.
@@ -320,6 +323,10 @@ settings! {
         log_local_retention_ms: i64 = "log.local.retention.ms" => Spec::new("-2").at_least(-2).unit(Unit::Ms).dynamic();
         /// Size of the log on this node if older records are in tiered storage. Accepted, has no effect: there is no tiered storage.
         log_local_retention_bytes: i64 = "log.local.retention.bytes" => Spec::new("-2").at_least(-2).unit(Unit::Bytes).dynamic();
+        /// Default of `remote.copy.lag.bytes`. Accepted, has no effect: there is no tiered storage.
+        log_remote_copy_lag_bytes: i64 = "log.remote.copy.lag.bytes" => Spec::new("-1").at_least(-1).unit(Unit::Bytes).dynamic();
+        /// Default of `remote.copy.lag.ms`. Accepted, has no effect: there is no tiered storage.
+        log_remote_copy_lag_ms: i64 = "log.remote.copy.lag.ms" => Spec::new("0").at_least(-1).unit(Unit::Ms).dynamic();
         /// Use the producer's timestamp or the time of the append.
         log_message_timestamp_type: String = "log.message.timestamp.type" => Spec::new("CreateTime").one_of(TIMESTAMP_TYPES).dynamic();
         /// How far a producer's timestamp may lie before the broker's clock. Older batches are refused.

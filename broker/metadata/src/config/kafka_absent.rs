@@ -71,7 +71,7 @@ const BUILT_IN_PRINCIPALS: &[&str] = &[
 ];
 const OWN_REPLICATION: &str = "replication has its own protocol and adjusts itself";
 
-/// Unsupported broker settings of Kafka 4.3.
+/// Unsupported broker settings of Kafka 4.4.
 pub static ABSENT: &[Absent] = &[
     passed_over(
         &[
@@ -123,6 +123,7 @@ pub static ABSENT: &[Absent] = &[
         "there are no Java plug-ins: only ACLs restrict new topics and changes of settings",
     ),
     passed_over(&["sasl.server.max.receive.size"], "a request before the login has at most 64 KiB"),
+    passed_over(&["sasl.oauthbearer.allow.unverified.*"], "`sasl.oauthbearer.expected.*` alone say what is checked"),
     passed_over(&["sasl.*"], "there is no Kerberos, and nodes do not log in to each other by SASL"),
     passed_over(&["security.*"], "there are no Java plug-ins"),
     passed_over(&["delegation.token.*"], "expired tokens are removed when a new one is created"),

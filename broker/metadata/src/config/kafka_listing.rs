@@ -1,4 +1,4 @@
-//! Holds our settings and `kafka.md` to what Apache Kafka 4.3.1 lists: every name of Kafka is ours, alike, or explained there. Test
+//! Holds our settings and `kafka.md` to what Apache Kafka 4.4.0 lists: every name of Kafka is ours, alike, or explained there. Test
 //! only.
 
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use super::kafka_absent::{self, ABSENT_OF_GROUPS, matches};
 use super::{Applies, BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, Key, TOPIC_KEYS, registry};
 
 /// Output of DescribeConfigs: resource type, name, type, whether it is dynamic, and `=` with the default or `-` for none.
-const KAFKA: &str = include_str!("../../../tests/config/kafka-4.3.tsv");
+const KAFKA: &str = include_str!("../../../tests/config/kafka-4.4.tsv");
 const PAGE: &str = include_str!("../../../docs/reference/kafka.md");
 
 /// The names or patterns in the first cell of the rows of a section.

@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn kafkas_own_names_and_harmless_leftovers_are_no_mistakes() {
-        let rows = include_str!("../../../tests/config/kafka-4.3.tsv").lines().filter_map(|row| row.strip_prefix("BROKER\t"));
+        let rows = include_str!("../../../tests/config/kafka-4.4.tsv").lines().filter_map(|row| row.strip_prefix("BROKER\t"));
         for name in rows.filter_map(|row| row.split('\t').next()).filter(|name| registry::broker_index(name).is_none()) {
             assert_eq!(misspelled_security_key(name).or(misspelled_security_key(&format!("listener.name.a.{name}"))), None, "{name}");
         }

@@ -1,6 +1,6 @@
 //! Every topic setting, declared once, with the broker setting that gives its default.
 //!
-//! Names, defaults and bounds match Apache Kafka 4.3; only `durability.class` is not a Kafka setting.
+//! Names, defaults and bounds match Apache Kafka 4.4; only `durability.class` is not a Kafka setting.
 
 use coreline_wire::record::attributes::Compression;
 
@@ -90,6 +90,9 @@ settings! {
         /// Compact a log that has uncompacted records older than this, whatever the share of new ones.
         max_compaction_lag_ms: i64 = "max.compaction.lag.ms" =>
             Spec::new("9223372036854775807").at_least(1).unit(Unit::Ms).dynamic().synonym("log.cleaner.max.compaction.lag.ms");
+        /// Largest accepted record of a compressed batch, after unpacking.
+        max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes" =>
+            Spec::new("2147483639").range(1, 2_147_483_639).unit(Unit::Bytes).dynamic().synonym("max.decompressed.message.bytes");
         /// Largest accepted record batch, after compression.
         max_message_bytes: i32 = "max.message.bytes" =>
             Spec::new("1048588").at_least(0).unit(Unit::Bytes).dynamic().synonym("message.max.bytes");
@@ -114,6 +117,12 @@ settings! {
             Spec::new("1").at_least(1).dynamic().synonym("min.insync.replicas");
         /// Preallocate segment files. Accepted, has no effect: the storage layer decides.
         preallocate: bool = "preallocate" => Spec::new("false").dynamic().synonym("log.preallocate");
+        /// Newer bytes before a segment is copied. Accepted, has no effect: there is no tiered storage.
+        remote_copy_lag_bytes: i64 = "remote.copy.lag.bytes" =>
+            Spec::new("-1").at_least(-1).unit(Unit::Bytes).dynamic().synonym("log.remote.copy.lag.bytes");
+        /// Age at which a segment is copied. Accepted, has no effect: there is no tiered storage.
+        remote_copy_lag_ms: i64 = "remote.copy.lag.ms" =>
+            Spec::new("0").at_least(-1).unit(Unit::Ms).dynamic().synonym("log.remote.copy.lag.ms");
         /// Copy nothing more to tiered storage. Accepted, has no effect: there is no tiered storage.
         remote_log_copy_disable: bool = "remote.log.copy.disable" => Spec::new("false").dynamic();
         /// Delete the records in tiered storage when it is disabled. Accepted, has no effect: there is no tiered storage.

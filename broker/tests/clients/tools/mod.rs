@@ -1,5 +1,5 @@
 //! Kafka's own command-line tools, Streams and Connect against the real process. Every command of `tools/script.txt` has to end and print
-//! what it did with Apache Kafka 4.3.1 (`tools/recorded.txt`), apart from ids, times and addresses. All run in one virtual machine
+//! what it did with Apache Kafka 4.4.0 (`tools/recorded.txt`), apart from ids, times and addresses. All run in one virtual machine
 //! (`tests/clients/java-tools`).
 //!
 //! Prints a matrix of tools and verbs. To record again after the script changed (the suite's own build has the jars of a whole broker):

@@ -75,13 +75,9 @@ pub const CONSUMER_GROUPS: &[(&str, &str)] = &[
 /// What operators ask beside topics and groups, and bad input of every kind.
 pub const SURFACE: &[(&str, &str)] = &[
     ("operation 9", "an operation that is none is an invalid request; Kafka fails with an unknown error"),
-    ("CreatePartitions v3 to", "the same bound as for new topics; Kafka fails with an unknown error"),
     ("DeleteRecords v2 partition twice", "each naming is answered; Kafka answers the last"),
     ("DescribeQuorum v2 metadata$", "the node's listener is the one for clients; Kafka's controllers have one of their own"),
 ];
-
-/// Client quotas.
-pub const QUOTAS: &[(&str, &str)] = &[("not a number", "a rate is a number; Kafka stores none as 0, and lets nothing pass")];
 
 /// Telemetry of clients.
 pub const TELEMETRY: &[(&str, &str)] =

@@ -1,13 +1,15 @@
-//! Versions that are newer than the protocol crate: OffsetCommit and OffsetFetch v10 (topics by id), DescribeLogDirs v5 (cordoned
-//! directories).
+//! Versions that are newer than the protocol crate: OffsetCommit and OffsetFetch v10 and TxnOffsetCommit v6 (topics by id), DescribeLogDirs
+//! v5 (cordoned directories), ApiVersions v5 and DeleteGroups v3.
 
 use bytes::{Buf, Bytes};
 use coreline_wire::TopicId;
 use coreline_wire::api::ApiKey;
 use coreline_wire::message::offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopic};
 use coreline_wire::message::offset_fetch::{OffsetFetchGroup, OffsetFetchRequest, OffsetFetchResponse};
+use coreline_wire::message::{api_versions, delete_groups, txn_offset_commit};
 use kafka_protocol::messages::{
-    DeleteTopicsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, delete_topics_request as dt, describe_log_dirs_response as dl,
+    DeleteGroupsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, MetadataRequest, TxnOffsetCommitRequest,
+    delete_topics_request as dt, describe_log_dirs_response as dl,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 
@@ -50,7 +52,54 @@ pub fn cases(session: &mut Session) {
     let id = TopicId(session.create("by-id", 2, &[]).into_bytes());
     commits(session, id);
     fetches(session, id);
+    let request = commit(session, "leaving", vec![topic(id, 0, 1, None)]);
+    ask_commit(session, "before the deletion", &request);
+    let names = [request.group_id.to_string().into()].map(kafka_protocol::messages::GroupId);
+    for case in ["a group", "again"] {
+        let write = |out: &mut Vec<u8>| DeleteGroupsRequest::default().with_groups_names(names.to_vec()).encode(out, 2).expect("as v2");
+        session.ask_own(case, ApiKey::DeleteGroups, 3, write, |_, body| format!("{:?}", delete_groups::decode(&body)));
+    }
     deleted(session, id);
+    addressed(session);
+}
+
+fn addressed(session: &mut Session) {
+    let here = session.call(12, &MetadataRequest::default()).expect("an answer");
+    for (cluster, cluster_id) in [("this", here.cluster_id.as_deref()), ("another", Some("other")), ("no", None)] {
+        for (node, node_id) in [("this", here.brokers[0].node_id.0), ("another", 77), ("no", -1)] {
+            let request =
+                api_versions::ApiVersionsRequest { software: ["a".into(), "1".into()], cluster_id: cluster_id.map(Into::into), node_id };
+            let tell = |_: &Session, mut body: Bytes| format!("{}, with APIs: {}", body.get_i16(), body.get_u8() > 1);
+            session.ask_own(&format!("{cluster} cluster, {node} node"), ApiKey::ApiVersions, 5, |out| request.write(out), tell);
+        }
+    }
+}
+
+/// Asks the same in version 6.
+pub fn ask_txn_commit(session: &mut Session, case: &str, named: &TxnOffsetCommitRequest) {
+    let known = session.call(12, &MetadataRequest::default().with_topics(None)).expect("an answer").topics;
+    let topics = named.topics.iter().map(|asked| {
+        let id = known.iter().find(|t| t.name.as_ref() == Some(&asked.name)).map_or(NOBODY, |t| TopicId(t.topic_id.into_bytes()));
+        let partitions = asked
+            .partitions
+            .iter()
+            .flat_map(|p| topic(id, p.partition_index, p.committed_offset, p.committed_metadata.as_deref()).partitions);
+        OffsetCommitTopic { topic_id: id, partitions: partitions.collect() }
+    });
+    let request = txn_offset_commit::TxnOffsetCommitRequest {
+        transactional_id: named.transactional_id.to_string().into(),
+        producer_id: named.producer_id.0,
+        producer_epoch: named.producer_epoch,
+        commit: OffsetCommitRequest {
+            group_id: named.group_id.to_string().into(),
+            generation_id_or_member_epoch: named.generation_id,
+            member_id: named.member_id.to_string().into(),
+            group_instance_id: named.group_instance_id.as_deref().map(Into::into),
+            topics: topics.collect(),
+        },
+    };
+    let id = request.commit.topics.first().map_or(NOBODY, |topic| topic.topic_id).to_string();
+    session.ask_own(case, ApiKey::TxnOffsetCommit, 6, |out| request.write(out), |_, body| tell_commit(body).replace(&id, "asked"));
 }
 
 const NOBODY: TopicId = TopicId([0x5a; 16]);

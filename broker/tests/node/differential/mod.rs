@@ -1,7 +1,7 @@
-//! What the wire answers, request by request, against what Apache Kafka 4.3 answered to the same requests.
+//! What the wire answers, request by request, against what Apache Kafka 4.4 answered to the same requests.
 //!
-//! The answers of Kafka are in `differential/kafka-4.3*.txt`, one file per part of the table, without its sentences. To record a part
-//! again, start a Kafka 4.3 with one node and the settings of [`SETTINGS`] and [`KAFKA_ONLY`] on an empty directory and run its test with
+//! The answers of Kafka are in `differential/kafka-4.4*.txt`, one file per part of the table, without its sentences. To record a part
+//! again, start a Kafka 4.4 with one node and the settings of [`SETTINGS`] and [`KAFKA_ONLY`] on an empty directory and run its test with
 //! `CORELINE_DIFFERENTIAL_TARGET=HOST:PORT`; `CORELINE_DIFFERENTIAL_OUTPUT=DIRECTORY` has the files elsewhere. Answers are masked: ids,
 //! ports, times. What the broker does not advertise is skipped, and must stand in `allowed::NOT_SERVED`; what differs must stand in
 //! the part's list there. `-- --nocapture` prints what was skipped, `CORELINE_DIFFERENTIAL_WORDS=1` the errors told in other words.
@@ -86,7 +86,7 @@ fn check_on(shard_counts: &[&str], part: &Part, cases: impl Fn(&mut Session)) {
 
 #[test]
 fn the_log_and_its_topics_answer_what_kafka_answers() {
-    check(&Part { file: "kafka-4.3.txt", allowed: allowed::LOG_AND_METADATA, words: Words::Exact }, |session| {
+    check(&Part { file: "kafka-4.4.txt", allowed: allowed::LOG_AND_METADATA, words: Words::Exact }, |session| {
         metadata::versions(session);
         topics::cases(session);
         metadata::cases(session);
@@ -102,12 +102,12 @@ fn the_log_and_its_topics_answer_what_kafka_answers() {
 
 #[test]
 fn records_are_taken_and_refused_as_by_kafka() {
-    check(&Part { file: "kafka-4.3-records.txt", allowed: allowed::RECORDS, words: Words::Exact }, records::cases);
+    check(&Part { file: "kafka-4.4-records.txt", allowed: allowed::RECORDS, words: Words::Exact }, records::cases);
 }
 
 #[test]
 fn groups_answer_what_kafka_answers() {
-    check(&Part { file: "kafka-4.3-groups.txt", allowed: allowed::GROUPS, words: Words::Exact }, |session| {
+    check(&Part { file: "kafka-4.4-groups.txt", allowed: allowed::GROUPS, words: Words::Exact }, |session| {
         groups::ready(session);
         group_admin::cases(session);
         group_odd::cases(session);
@@ -116,7 +116,7 @@ fn groups_answer_what_kafka_answers() {
 
 #[test]
 fn consumer_groups_answer_what_kafka_answers() {
-    let part = Part { file: "kafka-4.3-consumer-groups.txt", allowed: allowed::CONSUMER_GROUPS, words: Words::Present };
+    let part = Part { file: "kafka-4.4-consumer-groups.txt", allowed: allowed::CONSUMER_GROUPS, words: Words::Present };
     check(&part, |session| {
         groups::ready(session);
         consumer_groups::cases(session);
@@ -126,7 +126,7 @@ fn consumer_groups_answer_what_kafka_answers() {
 
 #[test]
 fn the_rest_for_operators_answers_what_kafka_answers() {
-    check(&Part { file: "kafka-4.3-surface.txt", allowed: allowed::SURFACE, words: Words::Present }, |session| {
+    check(&Part { file: "kafka-4.4-surface.txt", allowed: allowed::SURFACE, words: Words::Present }, |session| {
         surface::cases(session);
         resources::cases(session);
         odd::cases(session);
@@ -135,31 +135,31 @@ fn the_rest_for_operators_answers_what_kafka_answers() {
 
 #[test]
 fn quotas_answer_what_kafka_answers() {
-    check(&Part { file: "kafka-4.3-quotas.txt", allowed: allowed::QUOTAS, words: Words::Exact }, |session| {
+    check(&Part { file: "kafka-4.4-quotas.txt", allowed: &[], words: Words::Exact }, |session| {
         quotas::cases(session);
     });
 }
 
 #[test]
 fn users_are_answered_as_by_kafka() {
-    check(&Part { file: "kafka-4.3-users.txt", allowed: &[], words: Words::Exact }, users::cases);
+    check(&Part { file: "kafka-4.4-users.txt", allowed: &[], words: Words::Exact }, users::cases);
 }
 
 #[test]
 fn telemetry_answers_what_kafka_answers() {
-    check(&Part { file: "kafka-4.3-telemetry.txt", allowed: allowed::TELEMETRY, words: Words::Present }, |session| {
+    check(&Part { file: "kafka-4.4-telemetry.txt", allowed: allowed::TELEMETRY, words: Words::Present }, |session| {
         telemetry::cases(session);
     });
 }
 
 #[test]
 fn half_right_requests_get_what_kafka_answers() {
-    check(&Part { file: "kafka-4.3-mixed.txt", allowed: allowed::MIXED, words: Words::Present }, mixed::cases);
+    check(&Part { file: "kafka-4.4-mixed.txt", allowed: allowed::MIXED, words: Words::Present }, mixed::cases);
 }
 
 #[test]
 fn every_state_of_a_transaction_answers_as_in_kafka() {
-    let part = Part { file: "kafka-4.3-transaction-states.txt", allowed: allowed::TRANSACTION_STATES, words: Words::Present };
+    let part = Part { file: "kafka-4.4-transaction-states.txt", allowed: allowed::TRANSACTION_STATES, words: Words::Present };
     check_on(&["2"], &part, |session| {
         txn_states::table(session);
         txn_states::prepared(session);
@@ -168,7 +168,7 @@ fn every_state_of_a_transaction_answers_as_in_kafka() {
 
 #[test]
 fn transactions_are_written_read_and_described_as_in_kafka() {
-    check(&Part { file: "kafka-4.3-transactions.txt", allowed: allowed::TRANSACTIONS, words: Words::Present }, |session| {
+    check(&Part { file: "kafka-4.4-transactions.txt", allowed: allowed::TRANSACTIONS, words: Words::Present }, |session| {
         txn_admin::cases(session);
         txn_partitions::cases(session);
         txn_reads::cases(session);
@@ -180,7 +180,7 @@ fn transactions_are_written_read_and_described_as_in_kafka() {
 #[test]
 fn random_transactions_end_as_in_kafka() {
     let seeds = std::env::var("CORELINE_SEEDS").map_or(12, |count| count.parse().expect("CORELINE_SEEDS is a number"));
-    let part = Part { file: "kafka-4.3-transaction-histories.txt", allowed: &[], words: Words::Present };
+    let part = Part { file: "kafka-4.4-transaction-histories.txt", allowed: &[], words: Words::Present };
     check_on(&["2"], &part, |session| (0..seeds).for_each(|seed| txn_history::play(session, seed)));
 }
 
@@ -189,7 +189,7 @@ fn random_transactions_end_as_in_kafka() {
 fn the_last_epoch_of_a_producer_ends_as_in_kafka() {
     check_on(
         &["1"],
-        &Part { file: "kafka-4.3-transaction-epochs.txt", allowed: allowed::LAST_EPOCHS, words: Words::Present },
+        &Part { file: "kafka-4.4-transaction-epochs.txt", allowed: allowed::LAST_EPOCHS, words: Words::Present },
         txn_states::last_epochs,
     );
 }

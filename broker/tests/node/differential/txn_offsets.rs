@@ -5,7 +5,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteTopicsRequest, Describ
 
 use super::session::{Session, s};
 use super::txn_client::{Client, Protocol, Step};
-use super::{consumer_groups, groups};
+use super::{consumer_groups, groups, later};
 
 /// All of this file.
 pub fn cases(session: &mut Session) {
@@ -74,11 +74,14 @@ fn odd(session: &mut Session) {
         (partition.committed_metadata, partition.committed_leader_epoch) = (Some(s("note")), if version < 2 { -1 } else { 3 });
         client.session.ask("plain", version, &request);
     }
-    for version in [3, 5] {
+    for version in [3, 5, 6] {
         let good = client.offset_request(&producer, 20);
         let mut ask = |case: &str, change: &dyn Fn(&Session, &mut kafka_protocol::messages::TxnOffsetCommitRequest)| {
             let mut request = good.clone();
             change(client.session, &mut request);
+            if version == 6 {
+                return later::ask_txn_commit(client.session, case, &request);
+            }
             let answer = client.commit(version, &request);
             client.record(&format!("v{version}, {case}"), &answer);
         };
@@ -96,6 +99,8 @@ fn odd(session: &mut Session) {
     request.group_id = groups::group(client.session, "unknown");
     let answer = client.commit(5, &request);
     client.record("a generation of an unknown group", &answer);
+    later::ask_txn_commit(client.session, "a generation of an unknown group", &request);
+    later::ask_txn_commit(client.session, "a later epoch", &request.with_producer_epoch(producer.epoch + 1));
     let mut request = client.offset_request(&producer, 31);
     (request.topics[0].partitions[0].committed_metadata, request.topics[0].partitions[0].committed_leader_epoch) = (Some(s("last")), 4);
     client.commit(5, &request);
@@ -137,6 +142,7 @@ fn members(session: &mut Session) {
             let request = request.with_group_instance_id(instance.map(s));
             let answers = [3, 5].map(|version| client.commit(version, &request));
             client.record(case, &answers.join(" "));
+            later::ask_txn_commit(client.session, &format!("{kind}: {case}"), &request);
         }
     }
 }

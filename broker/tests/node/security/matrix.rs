@@ -1,6 +1,6 @@
-//! The authorization matrix: every API and version with different rights, against what Apache Kafka 4.3.1 answered.
+//! The authorization matrix: every API and version with different rights, against what Apache Kafka 4.4.0 answered.
 //!
-//! `record-matrix.sh` writes `kafka-4.3-matrix.txt`. A line has one case in the versions that answer alike, and for each set of rights:
+//! `record-matrix.sh` writes `kafka-4.4-matrix.txt`. A line has one case in the versions that answer alike, and for each set of rights:
 //! the error codes (`x` for those that say nothing about rights), the authorized operations, and what the answer reveals.
 //!
 //! | rights | |
@@ -23,7 +23,7 @@ use uuid::Uuid;
 use super::asking::{Client, coreline, everything, protected, rule, until};
 use super::matrix_cases::{self, Case, GROUP, Names, TOPIC, TRANSACTIONAL_ID};
 
-const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/security/kafka-4.3-matrix.txt");
+const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/security/kafka-4.4-matrix.txt");
 const NOBODY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const REFUSALS: [&str; 5] = ["29", "30", "31", "53", "65"];
 

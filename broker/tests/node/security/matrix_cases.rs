@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use coreline_wire::acl::Operation::{self, *};
 use coreline_wire::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use coreline_wire::acl::{ANY, Acl};
-use coreline_wire::message::{offset_commit, offset_fetch};
+use coreline_wire::message::{api_versions, offset_commit, offset_fetch, txn_offset_commit};
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::{TopicId, api};
 use kafka_protocol::messages::*;
@@ -56,10 +56,10 @@ impl Case {
         Case { versions: version..=*self.versions.end(), ..self }
     }
 
-    /// From version 10 on the request has a codec of the wire crate.
-    fn by_id(self, ask: impl Fn(&mut Client, Names) -> String + 'static) -> Case {
-        let earlier = self.ask;
-        let ask = Box::new(move |client: &mut Client, names, v| if v < 10 { earlier(client, names, v) } else { ask(client, names) });
+    /// In the versions that `kafka-protocol` lacks, the request has a codec of the wire crate.
+    fn later(self, ask: impl Fn(&mut Client, Names) -> String + 'static) -> Case {
+        let (earlier, known) = (self.ask, api::known_version(self.key, i16::MAX));
+        let ask = Box::new(move |client: &mut Client, names, v| if v <= known { earlier(client, names, v) } else { ask(client, names) });
         Case { ask, ..self }
     }
 }
@@ -283,7 +283,7 @@ fn offset_fetch(name: &str, is_named: bool) -> Case {
             with!(OffsetFetchRequest { groups: vec![with!(OffsetFetchRequestGroup { group_id: s(n.group), topics: topics })] })
         }
     });
-    by_name.by_id(move |client, n| {
+    by_name.later(move |client, n| {
         let topics = is_named.then(|| vec![(TopicId(n.id.into_bytes()), vec![0])]);
         let group = offset_fetch::OffsetFetchGroup { group_id: n.group.into(), member_id: None, member_epoch: -1, topics };
         let mut body = Vec::new();
@@ -297,27 +297,37 @@ fn offset_fetch(name: &str, is_named: bool) -> Case {
     })
 }
 
+fn commit_by_id(n: Names) -> offset_commit::OffsetCommitRequest {
+    let partitions = vec![offset_commit::OffsetCommitPartition { index: 0, offset: 1, leader_epoch: -1, metadata: None }];
+    let topics = vec![offset_commit::OffsetCommitTopic { topic_id: TopicId(n.id.into_bytes()), partitions }];
+    offset_commit::OffsetCommitRequest { group_id: n.group.into(), generation_id_or_member_epoch: -1, topics, ..Default::default() }
+}
+
+fn ask_commit(client: &mut Client, (key, version): (i16, i16), body: &[u8]) -> String {
+    client.send_body(key, version, body);
+    let answer = offset_commit::OffsetCommitResponse::decode(&client.receive_body(key, version), 10).unwrap();
+    format!("error_code: {}", answer.topics[0].partitions[0].1.code())
+}
+
 fn offsets() -> Vec<Case> {
     let commit_by_id = |client: &mut Client, n: Names| {
-        let partitions = vec![offset_commit::OffsetCommitPartition { index: 0, offset: 1, leader_epoch: -1, metadata: None }];
-        let topics = vec![offset_commit::OffsetCommitTopic { topic_id: TopicId(n.id.into_bytes()), partitions }];
         let mut body = Vec::new();
-        offset_commit::OffsetCommitRequest { group_id: n.group.into(), generation_id_or_member_epoch: -1, topics, ..Default::default() }
-            .write(&mut body);
-        client.send_body(8, 10, &body);
-        let answer = offset_commit::OffsetCommitResponse::decode(&client.receive_body(8, 10), 10).unwrap();
-        format!("error_code: {}", answer.topics[0].partitions[0].1.code())
+        commit_by_id(n).write(&mut body);
+        ask_commit(client, (8, 10), &body)
     };
     let doomed = |case| Case { group: "m-ended", prepare: committed, ..case };
     vec![
-        case("", &[(Group, Read), (Topic, Read)], |n, _| commit(n.group, n.topic)).by_id(commit_by_id),
+        case("", &[(Group, Read), (Topic, Read)], |n, _| commit(n.group, n.topic)).later(commit_by_id),
         offset_fetch("", true),
         offset_fetch("of all", false).from(2),
         doomed(case("", &[(Group, Delete), (Topic, Read)], |n, _| {
             let topic = with!(offset_delete_request::OffsetDeleteRequestTopic { name: s(n.topic), partitions: vec![Default::default()] });
             with!(OffsetDeleteRequest { group_id: s(n.group), topics: vec![topic] })
         })),
-        doomed(case("", &[(Group, Delete)], |n, _| with!(DeleteGroupsRequest { groups_names: vec![s(n.group)] }))),
+        doomed(case("", &[(Group, Delete)], |n, _| with!(DeleteGroupsRequest { groups_names: vec![s(n.group)] })).later(|client, n| {
+            client.send(3, &with!(DeleteGroupsRequest { groups_names: vec![s(n.group)] }));
+            format!("{:?}", coreline_wire::message::delete_groups::decode(&client.receive_body(42, 3)).unwrap())
+        })),
     ]
 }
 
@@ -382,6 +392,17 @@ fn transactions() -> Vec<Case> {
             let request =
                 with!(TxnOffsetCommitRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER, group_id: s(n.group) });
             request.with_topics(vec![topic])
+        })
+        .later(|client, n| {
+            let (mut body, transactional_id) = (Vec::new(), TRANSACTIONAL_ID.into());
+            txn_offset_commit::TxnOffsetCommitRequest {
+                transactional_id,
+                producer_id: STRANGER.0,
+                producer_epoch: 0,
+                commit: commit_by_id(n),
+            }
+            .write(&mut body);
+            ask_commit(client, (28, 6), &body)
         }),
         case("", &[(TransactionalId, Write)], |_, _| with!(EndTxnRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER })),
         markers("", &[(Cluster, Alter)]),
@@ -399,7 +420,14 @@ pub(crate) fn describe_acls(principal: Option<&str>) -> DescribeAclsRequest {
 
 fn cluster() -> Vec<Case> {
     vec![
-        case("", &[], |_, _| with!(ApiVersionsRequest { client_software_name: s("a"), client_software_version: s("1") })),
+        case("", &[], |_, _| with!(ApiVersionsRequest { client_software_name: s("a"), client_software_version: s("1") })).later(
+            |client, _| {
+                let mut body = Vec::new();
+                api_versions::ApiVersionsRequest { software: ["a".into(), "1".into()], cluster_id: None, node_id: -1 }.write(&mut body);
+                client.send_body(18, 5, &body);
+                format!("{:?}", client.receive::<ApiVersionsRequest>(5))
+            },
+        ),
         case("", &[(Cluster, Describe)], |_, _| with!(DescribeClusterRequest { include_cluster_authorized_operations: true })),
         case("", &[(Cluster, Describe)], |_, _| describe_acls(Some("User:other"))),
         case("", &[(Cluster, Alter)], |n, _| create_acls(&[Acl::allow("User:other", if n.for_real { All } else { Read }, Topic, "other")])),

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Records kafka-4.3-matrix.txt from an Apache Kafka on the loopback address. KAFKA_LIBS is the folder of its jars; PORT and the two ports
+# Records kafka-4.4-matrix.txt from an Apache Kafka on the loopback address. KAFKA_LIBS is the folder of its jars; PORT and the two ports
 # after it must be free.
 set -euo pipefail
 port=${PORT:-29192}

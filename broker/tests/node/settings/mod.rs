@@ -1,7 +1,7 @@
-//! Which values settings take, value by value, against what Apache Kafka 4.3.1 said to the same; and `kafka.md`, which has the
+//! Which values settings take, value by value, against what Apache Kafka 4.4.0 said to the same; and `kafka.md`, which has the
 //! differences.
 //!
-//! Kafka's verdicts are in `config/kafka-4.3-values.tsv`, written by `config/Verdicts.java`, whose first lines say how it runs. A value
+//! Kafka's verdicts are in `config/kafka-4.4-values.tsv`, written by `config/Verdicts.java`, whose first lines say how it runs. A value
 //! that is taken by one and refused by the other, or read as something else, must stand in `settings/allowed.rs`; an entry there that
 //! matches no difference fails the test. The page is rewritten with `CORELINE_UPDATE_DOCS=1 cargo test -p coreline-broker --test node
 //! settings::`.
@@ -16,7 +16,7 @@ use coreline_broker::config::kafka_absent::{NO_EFFECT_KEYS, matches};
 use coreline_broker::config::{Applies, BROKER_KEYS, CLIENT_METRICS_KEYS, Config, ConfigMap, GROUP_KEYS, Overrides, TOPIC_KEYS};
 use coreline_broker::metadata::MetadataImage;
 
-const KAFKA: &str = include_str!("../../config/kafka-4.3-values.tsv");
+const KAFKA: &str = include_str!("../../config/kafka-4.4-values.tsv");
 
 /// One value of one setting, and what both read; `None` is a refusal.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ fn values_are_taken_and_refused_as_by_kafka() {
 fn every_setting_that_kafka_has_is_asked_about() {
     let asked: BTreeSet<(&str, &str)> =
         KAFKA.lines().map(|line| line.split_once('\t').unwrap()).map(|(place, rest)| (place, rest.split('\t').next().unwrap())).collect();
-    let listed = include_str!("../../config/kafka-4.3.tsv");
+    let listed = include_str!("../../config/kafka-4.4.tsv");
     let is_kafkas = |kind: &str, name: &str| listed.contains(&format!("{kind}\t{name}\t"));
     // Who and where a broker is belongs to each broker.
     let own = [

@@ -1,8 +1,10 @@
 //! Sample requests in versions that `kafka-protocol` does not know, by our own codecs.
 
 use bytes::{Bytes, BytesMut};
+use coreline_wire::message::api_versions::{self, ApiVersionsRequest};
 use coreline_wire::message::offset_commit::{self, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
 use coreline_wire::message::offset_fetch::{self, OffsetFetchGroup, OffsetFetchRequest};
+use coreline_wire::message::txn_offset_commit::{self, TxnOffsetCommitRequest};
 use coreline_wire::message::write_txn_markers::{WritableMarker, WriteTxnMarkersRequest};
 use coreline_wire::{ApiKey, TopicId};
 
@@ -23,6 +25,14 @@ pub(super) fn body(api: ApiKey, version: i16) -> Option<Bytes> {
                 topics: vec![OffsetCommitTopic { topic_id: ID, partitions: vec![noted, bare] }],
             };
             request.write(&mut out);
+        }
+        ApiKey::ApiVersions if version == api_versions::VERSION => {
+            ApiVersionsRequest { software: ["client".into(), "1.0".into()], cluster_id: Some("cluster".into()), node_id: 3 }
+                .write(&mut out);
+        }
+        ApiKey::TxnOffsetCommit if version == txn_offset_commit::VERSION => {
+            let commit = OffsetCommitRequest::decode(&body(ApiKey::OffsetCommit, 10)?, 10).ok()?;
+            TxnOffsetCommitRequest { transactional_id: "copier".into(), producer_id: 4000, producer_epoch: 2, commit }.write(&mut out);
         }
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => {
             let group = OffsetFetchGroup {
@@ -55,6 +65,10 @@ pub(super) fn body(api: ApiKey, version: i16) -> Option<Bytes> {
 pub(super) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Option<Result<String, String>> {
     let told = match api {
         ApiKey::OffsetCommit if version == offset_commit::VERSION => OffsetCommitRequest::decode(body, version).map(|r| format!("{r:#?}")),
+        ApiKey::ApiVersions if version == api_versions::VERSION => ApiVersionsRequest::decode(body, version).map(|r| format!("{r:#?}")),
+        ApiKey::TxnOffsetCommit if version == txn_offset_commit::VERSION => {
+            TxnOffsetCommitRequest::decode(body, version).map(|r| format!("{r:#?}"))
+        }
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => OffsetFetchRequest::decode(body, version).map(|r| format!("{r:#?}")),
         ApiKey::WriteTxnMarkers => WriteTxnMarkersRequest::decode(body, version).map(|r| format!("{r:#?}")),
         _ => return None,

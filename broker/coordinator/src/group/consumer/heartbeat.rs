@@ -8,7 +8,7 @@ use super::assignor::Assignor;
 use super::draft::Draft;
 use super::reconcile::{Fenced, reconcile};
 use super::state::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
-use super::target::{follow_epoch, is_within, raise_epoch};
+use super::target::{assignor_of, follow_epoch, is_within, raise_epoch};
 use super::{Deadline, Verdict, View, regex};
 use crate::group::consumer::record::{CurrentValue, MemberState, MemberValue, RegexValue};
 use crate::group::consumer::request::{ConsumerHeartbeat, ConsumerHeartbeatAnswer, without_epochs};
@@ -70,7 +70,9 @@ pub(super) fn heartbeat(
     let member = described(previous, request);
     let mut changed = previous.is_none_or(|previous| previous.topics != member.topics || previous.regex != member.regex);
     if previous != Some(&member) {
+        let assignor = assignor_of(view, draft.state());
         draft.set_member(member_id, member);
+        changed |= assignor != assignor_of(view, draft.state());
     }
     changed |= follow_regexes(view, draft, member_id, &request.sight)?;
     if changed || view.stale {

@@ -465,7 +465,11 @@ impl Slot {
             return ErrorCode::UnsupportedVersion;
         }
         let current = state.current_of(&request.member_id);
-        let stale = if member.classic.is_some() || in_transaction { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch };
+        let stale = if member.classic.is_some() || !request.reports_missing_group {
+            ErrorCode::IllegalGeneration
+        } else {
+            ErrorCode::StaleMemberEpoch
+        };
         if epoch > current.epoch {
             return stale;
         }

@@ -28,6 +28,14 @@ pub(super) fn raise_epoch(view: &View<'_>, draft: &mut Draft<'_>, changed: bool)
 /// Increases the epoch after the removal of a member.
 pub(super) fn raise_epoch_after_loss(view: &View<'_>, draft: &mut Draft<'_>) {
     raise_epoch(view, draft, true);
+    // No heartbeat will come to compute the empty assignment.
+    if draft.state().members.is_empty() {
+        draft.set_target_epoch(TargetEpochValue { epoch: draft.state().group_epoch(), timestamp_ms: view.now.wall_ms });
+    }
+}
+
+pub(super) fn assignor_of(view: &View<'_>, state: &ConsumerState) -> Assignor {
+    state.preferred_assignor().and_then(Assignor::from_name).unwrap_or(view.config.consumer_assignor())
 }
 
 /// Hash of the names, ids and partition counts of all subscribed topics that exist; 0 if there are none.
@@ -52,7 +60,7 @@ pub(super) fn follow_epoch(view: &View<'_>, draft: &mut Draft<'_>) {
     if epoch <= state.assignment_epoch() {
         return;
     }
-    let assignor = state.preferred_assignor().and_then(Assignor::from_name).unwrap_or(view.config.consumer_assignor());
+    let assignor = assignor_of(view, state);
     let assigned = assignor.assign(&spec(state, view.cluster));
     tracing::info!(
         group = %view.group_id, epoch, assignor = assignor.name(), members = state.members.len(),
