@@ -23,6 +23,7 @@ mod migration;
 mod mixed;
 mod odd;
 mod produce;
+mod queues;
 mod quotas;
 mod records;
 mod resources;
@@ -138,6 +139,11 @@ fn quotas_answer_what_kafka_answers() {
     check(&Part { file: "kafka-4.4-quotas.txt", allowed: &[], words: Words::Exact }, |session| {
         quotas::cases(session);
     });
+}
+
+#[test]
+fn share_groups_answer_what_kafka_answers() {
+    check(&Part { file: "kafka-4.4-queues.txt", allowed: &[], words: Words::Present }, queues::cases);
 }
 
 #[test]
