@@ -8,6 +8,7 @@ mod disks;
 mod durability;
 mod explorer;
 mod follower;
+mod idle_state;
 mod log_model;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
 mod planted_bugs;
