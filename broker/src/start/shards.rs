@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use coreline_reactor::Executor;
+use coreline_reactor::{Crew, Executor, run_on_cpus};
 use socket2::Socket;
 
 use crate::config::live::Reloads;
@@ -51,6 +51,7 @@ use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::addresses::{resolve, resolve_port};
 use crate::start::admin;
 use crate::start::core::{Core, Place, Process};
+use crate::start::cpu_plan::Seat;
 use crate::start::data_dirs::DataDirs;
 use crate::start::metadata::no_randomness;
 use crate::start::preflight;
@@ -69,10 +70,15 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     for port in config.open_ports() {
         tracing::warn!("{}", port.warning);
     }
+    let (budget, mut cpus) = super::resources::divide(&config)?;
+    budget.notes.iter().for_each(|note| tracing::info!("{note}"));
+    budget.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let (config, read_again) = (Arc::new(config.within(&budget)), || read_again().map(|fresh| fresh.within(&budget)));
+    let seats = cpus.take(budget.shards as usize);
     let certificates = Arc::new(Certificates::load(&config).map_err(Fatal::new)?);
     let guard = admin::Guard::new(&config, certificates.admin.clone()).map_err(Fatal::new)?;
     let dirs = DataDirs::find(&config)?;
-    let plan = preflight::check_beside(config.shards, dirs.first(), &preflight::named_files::in_data_dir(&config))?;
+    let plan = preflight::check_beside(budget.shards as i32, dirs.first(), &preflight::named_files::in_data_dir(&config))?;
     // Held until the process ends.
     let _idle_bound = preflight::hold_cpu_latency(config.runtime_cpu_latency_us);
     let dirs = dirs.take(&config, plan.cpus.len())?;
@@ -86,6 +92,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     shutdown::signals::watch(Arc::clone(&lifecycle))?;
 
     let (listeners, endpoints) = bind_listeners(&config, &certificates, count)?;
+    listeners.iter().flatten().for_each(|listener| super::resources::size_buffers(&listener.socket, &budget));
     let (mut admin_listeners, admin_bound) = bind_admin(&config)?;
     tracing::info!("admin on http://{admin_bound}");
     let mut networks = if config.is_clustered() { bind_cluster(&config, &certificates, count)? } else { Vec::new() }.into_iter();
@@ -131,7 +138,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     for (i, ((mesh, listeners), pulse)) in ends.into_iter().zip(listeners).zip(&pulses).enumerate() {
         let setup = Setup {
             id: ShardId(i as u16),
-            cpu: plan.cpus[i],
+            seat: seats[i].0.clone(),
+            crew: seats[i].1.clone(),
             io_memory: plan.io_memory,
             segment_files: effective::segment_files_max(&config, plan.descriptors, u64::from(count)),
             sendfile: plan.reports_residency && dirs.reports_residency,
@@ -297,7 +305,8 @@ fn boot_id() -> [u8; 16] {
 /// The arguments of a shard's thread.
 struct Setup {
     id: ShardId,
-    cpu: usize,
+    seat: Seat,
+    crew: Option<Arc<Crew>>,
     io_memory: usize,
     /// Segment files it may keep open.
     segment_files: usize,
@@ -337,11 +346,14 @@ fn name_this_thread(name: &str) {
 fn thread_main(setup: Setup) {
     let (id, lifecycle, pulse) = (setup.id, Arc::clone(&setup.process.lifecycle), Arc::clone(&setup.pulse));
     let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        // The executor's pool threads inherit this name. Unlike the shard, they are not pinned.
+        // The executor's pool threads inherit this name, and the CPUs of the shard's NUMA node if the kernel allows them.
+        let _ = run_on_cpus(0, &setup.seat.near);
         name_this_thread(&format!("pool-{}", id.0));
-        let (config, cpu) = (Arc::clone(&setup.process.config), setup.cpu);
+        let (config, cpu) = (Arc::clone(&setup.process.config), setup.seat.cpu);
+        crate::spare::keep_buffers_within(config.request_memory_bytes.unsigned_abs() as usize);
         let executor = Executor {
-            cpu: Some(cpu),
+            cpu,
+            crew: setup.crew.clone(),
             io_memory: setup.io_memory,
             ring_entries: limits::RING_ENTRIES as u32,
             pool_threads: limits::BLOCKING_THREADS,
@@ -435,6 +447,8 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
     let following = task_queue::spawn(Queue::Background, "reload", follow_reloads(Rc::clone(&shard), reloads));
 
+    let _tidying = Crew::current().map(|_| task_queue::spawn(Queue::Background, "maintenance", give_back_after_start()));
+
     core.until_stopped().await;
     for task in accepting {
         task.cancel().await;
@@ -451,6 +465,14 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     pokes.cancel().await;
     timekeeping.cancel().await;
     Ok(())
+}
+
+/// The journal prepares its first file after the start. The allocator of an idle shard would keep those buffers, which adds up over many.
+async fn give_back_after_start() {
+    for seconds in [1, 4, 25] {
+        clock::sleep(Duration::from_secs(seconds)).await;
+        sys::give_back_memory();
+    }
 }
 
 /// Tells the service manager what a node of a cluster waits for after its start, and ends when the node is ready.

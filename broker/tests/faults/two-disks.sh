@@ -1,10 +1,10 @@
 #!/bin/bash
-# Checks that two capped loop devices take at least 1.8 times the records of one. Needs root, and about 1 GB in the temporary directory.
+# Checks that two capped loop devices take at least 1.8 times the records of one. Needs root, and about 1 GB in /dev/shm.
 #
 # Usage: two-disks.sh CORELINE CORELINE_BENCH [MB/S OF EACH DEVICE]
 set -euo pipefail
 coreline=$1 bench=$2 cap=$((${3:-20} * 1000000))
-work=$(mktemp -d) broker='' devices=()
+work=$(mktemp -d -p /dev/shm) broker='' devices=()
 group=/sys/fs/cgroup/coreline-two-disks-$$
 [ ! -d /sys/fs/cgroup/blkio ] || group=/sys/fs/cgroup/blkio/${group##*/}
 
@@ -54,7 +54,7 @@ measure() {
     kill -0 "$broker" || { cat "$work/log"; exit 2; }
     sleep 0.2
   done
-  "$bench" run produce-only --target "$(grep -oPm1 'listening on \K\S+' "$work/log")" --warmup 6 --duration 12 --no-probe -q --json "$work/result" >/dev/null
+  "$bench" run produce-only --target "$(grep -oPm1 'listening on \K\S+' "$work/log")" --set producers.count=8 --warmup 6 --duration 12 --no-probe -q --json "$work/result" >/dev/null
   rate=$(python3 -c 'import json, sys; m = json.load(sys.stdin)["measured"]; print(int(m["counts"]["acked"] / m["seconds"]))' <"$work/result")
   release
 }

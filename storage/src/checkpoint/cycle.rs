@@ -463,7 +463,7 @@ pub(crate) async fn write_table<D: Disk>(
     let mut draft = file.basis.draft();
     checkpoints.departed.borrow().iter().map(departed).for_each(|(tp, entry)| draft.add(tp, &entry));
     checkpoints.has_departure.set(false);
-    entries.extend(checkpoints.expected.borrow().clone());
+    checkpoints.expected.borrow().iter().for_each(|(tp, entry)| draft.add(*tp, entry));
     for (index, log) in store.open_logs().iter().enumerate() {
         store.give_way(index).await;
         let tp = log.inner().tp;

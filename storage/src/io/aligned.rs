@@ -29,6 +29,13 @@ const FREE_QUARTERS: usize = 3;
 /// Divisor of the budget that gives the lent bytes allowed in addition to it. Lent bytes beyond that count towards the budget.
 const LENT_BYTES_PART: usize = 2;
 
+static WAITS_FOR_READERS: AtomicUsize = AtomicUsize::new(0);
+
+/// Grows as long as a writer of this process waits for memory that readers hold.
+pub fn waits_for_readers() -> usize {
+    WAITS_FOR_READERS.load(Ordering::Relaxed)
+}
+
 /// Allocates chunks of memory within a budget. Clones share the budget.
 #[derive(Clone)]
 pub struct ChunkPool(Arc<Shared>);
@@ -121,6 +128,14 @@ impl ChunkPool {
     /// Whether readers hold more than half of the lent bytes allowed. New readers should then read from the file if they can.
     pub fn is_lent_out(&self) -> bool {
         self.lent_bytes() > self.0.budget() / LENT_BYTES_PART / 2
+    }
+
+    /// A writer waits for so many bytes. Readers are to blame if they leave it less than that, or less than half of the budget.
+    pub(crate) fn note_wait(&self, bytes: usize) {
+        let (budget, taken) = (self.0.budget(), self.lent_bytes().saturating_sub(self.0.budget() / LENT_BYTES_PART));
+        if taken > budget.saturating_sub(bytes).min(budget / 2) {
+            WAITS_FOR_READERS.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     /// Raises the budget to at least `bytes`.

@@ -294,6 +294,7 @@ impl<D: Disk> ShardLogs<D> {
                 return Ok(());
             }
             self.work.notify();
+            self.memory.pool().note_wait(bytes);
             // Memory that readers release does not notify: poll it.
             select(pin!(self.freed.changed(since)), pin!(self.disk.sleep(MEMORY_CHECK_EVERY))).await;
         }

@@ -38,6 +38,16 @@ impl Connection {
         self.close(Closing::Refused);
     }
 
+    /// While producers wait for the memory of responses: closes the connection if its client has stopped reading.
+    pub fn take_back_responses(&self, now: Instant) {
+        let (bytes, seconds) = (self.pipeline.borrow().pending_bytes(), now.saturating_duration_since(self.active_at()).as_secs());
+        if bytes > 0 && seconds >= limits::UNREAD_SECONDS {
+            let reason =
+                format!("{bytes} bytes of responses were not read for {seconds} s, and producers need the memory (tail.memory.bytes)");
+            self.close(Closing::Fault { request: None, reason });
+        }
+    }
+
     /// Has the reader woken only for this many bytes, at most until the next sweep. Costs nothing as long as that is 1.
     pub(super) fn wake_from(&self, bytes: usize) -> io::Result<()> {
         let awaited_many = self.progress.awaits_many.replace(bytes > 1);
