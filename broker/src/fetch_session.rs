@@ -1,6 +1,6 @@
 //! Fetch sessions (KIP-227): the partitions that a client fetches through this shard, and those that an incremental response can omit.
 //!
-//! The current time and the random session id are arguments. A session belongs to the shard that accepted the connection. A client that
+//! The current time and the random session id are arguments. A session belongs to the shard of its connection. A client that
 //! reconnects to another shard gets FETCH_SESSION_ID_NOT_FOUND and starts a new session, as after a broker restart. Caller:
 //! `handler/fetch.rs`.
 
@@ -18,8 +18,6 @@ pub const FINAL_EPOCH: i32 = -1;
 pub const EVICTION_IDLE_MS: i64 = 120_000;
 /// Most partitions of one session; a larger full fetch gets no session.
 pub const SESSION_PARTITIONS_MAX: usize = 100_000;
-/// Each so many requests of a session read all its partitions, so that a quick shard cannot keep the records of a slow one waiting.
-const READS_ALL_EVERY: i32 = 32;
 
 /// How a request identifies a topic: by name up to version 12, by id from version 13 (KIP-516).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,15 +57,6 @@ pub struct FetchOutcome {
     pub bytes: u64,
     /// True if the response has a diverging epoch or a preferred replica.
     pub must_send: bool,
-}
-
-/// What the responses of a session have said about a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
-    /// `Offset::NONE` before the first response and after an error.
-    pub high_watermark: Offset,
-    /// Log start offset.
-    pub log_start_offset: Offset,
 }
 
 /// Why a session request is rejected.
@@ -112,8 +101,8 @@ struct Session {
     /// The only user who may use it; anybody while authorization is off.
     user: Option<Box<str>>,
     last_used_ms: i64,
-    /// Its last request found no records at first.
-    is_at_end: bool,
+    /// The connection that it moves with.
+    connection: u64,
     next_order: u64,
     entries: HashMap<FetchKey, Entry>,
     /// Sorted. A partition that moves or leaves makes a gap; gaps are removed when they are the majority.
@@ -126,6 +115,10 @@ pub struct SessionCache {
     slots: usize,
     sessions: HashMap<i32, Session>,
 }
+
+/// The sessions of a connection between two shards.
+#[derive(Debug)]
+pub struct MovingSessions(Vec<(i32, Session)>);
 
 fn next_epoch(epoch: i32) -> i32 {
     if epoch < 0 {
@@ -252,21 +245,22 @@ impl SessionCache {
         rest.get(most).map(|place| place.0)
     }
 
-    /// True if the current request of a session will probably have to wait for records.
-    pub fn is_at_end(&self, session_id: i32) -> bool {
-        self.sessions.get(&session_id).is_some_and(|session| session.is_at_end && session.epoch % READS_ALL_EVERY != 0)
+    /// Notes the connection that has used a session last.
+    pub fn set_connection(&mut self, session_id: i32, connection: u64) {
+        self.sessions.get_mut(&session_id).into_iter().for_each(|session| session.connection = connection);
     }
 
-    /// Notes whether the current request of a session has found no records at first.
-    pub fn set_at_end(&mut self, session_id: i32, is_at_end: bool) {
-        self.sessions.get_mut(&session_id).into_iter().for_each(|session| session.is_at_end = is_at_end);
+    /// Takes out the sessions of a connection that moves to another shard.
+    pub fn depart(&mut self, connection: u64) -> MovingSessions {
+        MovingSessions(self.sessions.extract_if(|_, session| session.connection == connection).collect())
     }
 
-    /// What the client knows of a partition.
-    pub fn told(&self, session_id: i32, key: &FetchKey) -> Told {
-        let entry = self.sessions.get(&session_id).and_then(|session| session.entries.get(key));
-        let (high_watermark, log_start_offset) = entry.map_or((Offset::NONE, Offset::NONE), |e| (e.high_watermark, e.log_start_offset));
-        Told { high_watermark, log_start_offset }
+    /// Takes them in. Consumers gather on the shards of their partitions, so each of the shard's `connections` may add a slot. The client
+    /// of a session that finds no room, or its id taken, starts a new one.
+    pub fn arrive(&mut self, MovingSessions(sessions): MovingSessions, connections: usize) {
+        for (id, session) in sessions.into_iter().take((self.slots + connections).saturating_sub(self.sessions.len())) {
+            self.sessions.entry(id).or_insert(session);
+        }
     }
 
     /// The name of a partition's topic when it was added to the session.
@@ -299,7 +293,7 @@ impl SessionCache {
             uses_topic_ids,
             user: None,
             last_used_ms: now_ms,
-            is_at_end: false,
+            connection: 0,
             next_order: 0,
             entries: HashMap::new(),
             order: Vec::new(),

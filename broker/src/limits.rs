@@ -21,6 +21,14 @@ pub const REQUEST_HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Largest fetch request that may wait for its full `max_wait_ms`; one with 10,000 partitions is smaller. Larger ones wait for at most half
 /// a second, because they hold memory.
 pub const PATIENT_FETCH_BYTES_MAX: usize = 1 << 20;
+/// Most partitions whose ends a connection remembers between fetches; a larger fetch asks all its shards each time.
+pub const WATCHED_PARTITIONS_MAX: usize = 8 * 1024;
+/// Most consumers of a shard whose watches keep their credits of the mesh between fetches; with more, no watch outlasts its fetch.
+pub const WATCHING_CONNECTIONS_MAX: usize = MESH_PARKED_CREDITS / 2;
+/// A connection that begins no fetch for so long loses its watches.
+pub const WATCHES_KEPT: std::time::Duration = std::time::Duration::from_secs(60);
+/// Longest time that a request waits for earlier responses so that its connection can move to another shard; then the move is put off.
+pub const MOVE_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 /// Most requests in flight per connection; the next one is not read until the oldest is answered.
 pub const IN_FLIGHT_REQUESTS_MAX: usize = 128;
 /// Largest request that may wait for earlier responses without a time limit. A bigger one holds too much memory and closes its connection
@@ -107,7 +115,8 @@ pub const SASL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Most connections to the operator socket; further ones are closed immediately.
 pub const OPERATOR_CONNECTIONS_MAX: usize = 64;
 
-/// Most transactional ids that one node coordinates; a new one gets COORDINATOR_NOT_AVAILABLE until others have expired.
+/// Most transactional ids of one shard, divided by a quarter of the shards on a larger node; a new one gets
+/// COORDINATOR_NOT_AVAILABLE until others have expired.
 pub const TRANSACTIONAL_IDS_MAX: usize = 1_000_000;
 
 /// Most lists, boxes or buffers of one kind that a shard keeps for later requests; further ones are freed.

@@ -7,10 +7,12 @@
 //! because followers use the port between nodes.
 //! With `read_committed` a partition ends at its last stable offset and lists the aborted transactions, which the client leaves out.
 
-use std::pin::{Pin, pin};
+mod budget;
+mod owners;
+
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_storage::log::Reader;
@@ -30,14 +32,12 @@ use crate::error::HandlerError;
 use crate::fetch_session::{FetchContext, FetchKey, FetchOutcome, FetchWant, SessionError, TopicKey};
 use crate::limits;
 use crate::metadata::MetadataImage;
-use crate::metrics::Gauge;
-use crate::partition::messages::{FetchPart, Fetched, PartitionReply, PartitionRequest, Source};
+use crate::partition::messages::{FetchPart, Fetched, Grant, Source};
 use crate::request::{Chunk, HandlerResult, RequestContext, Response};
-use crate::runtime::clock;
-use crate::runtime::mesh::MeshError;
+use crate::runtime::ShardId;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::security::gate::Gate;
-use crate::shard::{Shard, ask, route};
+use crate::shard::Shard;
 use crate::spare::{self, List};
 use crate::stage::Stage;
 use crate::time;
@@ -59,6 +59,9 @@ struct Row {
     want: FetchWant,
     /// The partition, or why it cannot be read.
     target: Result<TopicPartition, ErrorCode>,
+    owner: ShardId,
+    /// Set while it is about to be read, with the most bytes.
+    grant: Option<(Grant, i32)>,
     source: Source,
     committed_only: bool,
     reader: Reader,
@@ -68,8 +71,9 @@ struct Row {
 }
 
 impl Row {
-    fn part(&self, partition: TopicPartition) -> FetchPart {
-        FetchPart { partition, want: self.want, source: self.source, committed_only: self.committed_only, reader: self.reader }
+    fn part(&self) -> Option<FetchPart> {
+        let partition = self.target.ok()?;
+        Some(FetchPart { partition, want: self.want, source: self.source, committed_only: self.committed_only, reader: self.reader })
     }
 }
 
@@ -123,7 +127,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         };
         let fetched = Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError));
         let source = target.map_or(Source::Leader, |id| other_replicas::source(shard, &image, id, &request.rack_id));
-        rows.push(Row { key, want, target, source, committed_only, reader, fetched, is_sent: true });
+        let owner = target.map_or(shard.id, |id| shard.layout.owner(id));
+        rows.push(Row { key, want, target, owner, grant: None, source, committed_only, reader, fetched, is_sent: true });
     }
     if !gate.is_off() && follower.is_none() {
         authorize(&gate, &image, &mut rows, &mut pace).await;
@@ -134,11 +139,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         max_bytes = max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
     }
     let deadline = time::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
-    let is_at_end = wait_at_end(shard, ctx, &mut rows, (&request, &context), max_bytes, deadline).await?
-        || long_poll(shard, ctx, &mut rows, &request, max_bytes, deadline).await?;
-    if let FetchContext::Incremental { session_id } = context {
-        shard.sessions.borrow_mut().set_at_end(session_id, is_at_end);
-    }
+    owners::gather(shard, ctx, &mut rows, owners::Terms { min_bytes: request.min_bytes.min(max_bytes), max_bytes, deadline }).await?;
     locate_time(shard, ctx, &rows);
     // A right may have ended during the wait.
     let now = shard.gate(ctx);
@@ -271,171 +272,9 @@ fn missing_id(shard: &Shard, gate: &Gate<'_>, image: &MetadataImage, context: &F
     }
 }
 
-/// Lets a session that has had to wait for its last records wait without reading first, which saves two wake-ups for each other shard.
-/// True if it got records. The shards that were still waiting had no news, so their rows stay out of the response.
-async fn wait_at_end(
-    shard: &Rc<Shard>,
-    ctx: &RequestContext,
-    rows: &mut [Row],
-    (request, context): (&FetchRequest, &FetchContext),
-    max_bytes: i32,
-    deadline: Instant,
-) -> Result<bool, HandlerError> {
-    let &FetchContext::Incremental { session_id } = context else { return Ok(false) };
-    let is_simple = request.min_bytes == 1 && request.max_wait_ms > 0 && max_bytes > 0 && rows.len() <= STEPS_PER_TURN;
-    if !is_simple || !shard.sessions.borrow().is_at_end(session_id) || rows.iter().any(|row| row.target.is_err()) {
-        return Ok(false);
-    }
-    let parts = rows.iter().enumerate().filter_map(|(i, row)| {
-        let (partition, told) = (row.target.ok()?, shard.sessions.borrow().told(session_id, &row.key));
-        Some((i, partition, (row.part(partition), told)))
-    });
-    let shares = route::split(parts, shard.layout);
-    ctx.mark(Stage::Validate);
-    let answers = {
-        let first =
-            pin!(async { ask::send(shard, shares, |parts| PartitionRequest::FetchAtEnd { parts, max_bytes }).await?.at_least(1).await });
-        park(shard, ctx, deadline, first).await?
-    };
-    let Some(answers) = answers.filter(|all| all.iter().all(|(_, reply)| matches!(reply, PartitionReply::Fetched(_)))) else {
-        return Ok(false);
-    };
-    rows.iter_mut().for_each(|row| row.is_sent = false);
-    answers.iter().flat_map(|(places, _)| places.iter()).for_each(|&place| rows[place].is_sent = true);
-    take_answers(rows, answers, max_bytes).await;
-    ctx.mark(Stage::Validate);
-    let has_records = rows.iter().any(|row| row.fetched.bytes > 0);
-    rows.iter_mut().for_each(|row| row.is_sent |= !has_records);
-    Ok(has_records)
-}
-
-/// Waits for the answers of owner shards; `None` at the deadline or when the broker stops. They come pinned, because each function that
-/// takes a future by value holds another copy of it.
-async fn park(
-    shard: &Shard,
-    ctx: &RequestContext,
-    deadline: Instant,
-    answers: Pin<&mut impl Future<Output = Result<ask::Answers, MeshError>>>,
-) -> Result<Option<ask::Answers>, MeshError> {
-    let stopping = async {
-        shard.stopping.at_least(1).await;
-        None
-    };
-    let left = deadline.saturating_duration_since(time::now());
-    let waited = pin!(clock::within(left, futures_lite::future::or(async { Some(answers.await) }, stopping)));
-    let _parked = shard.metrics.held(Gauge::DelayedOperations);
-    ctx.parked(waited).await.flatten().transpose()
-}
-
-/// Reads until there are enough bytes, no reason to wait, or no time left. True if there were no records at first.
-async fn long_poll(
-    shard: &Rc<Shard>,
-    ctx: &RequestContext,
-    rows: &mut [Row],
-    request: &FetchRequest,
-    max_bytes: i32,
-    deadline: Instant,
-) -> Result<bool, HandlerError> {
-    read(shard, rows, max_bytes).await?;
-    let was_at_end = rows.iter().all(|row| row.fetched.bytes == 0);
-    loop {
-        ctx.mark(Stage::Validate);
-        if time::now() >= deadline || is_enough(rows, request.min_bytes.min(max_bytes)) {
-            return Ok(was_at_end);
-        }
-        // If there are no records so far, the shard that gets some returns them at once, and the other shards have nothing to add.
-        let then_read = rows.iter().all(|row| row.fetched.bytes == 0).then_some(max_bytes);
-        // Release the results during the wait, because they hold memory and files, and read again afterwards.
-        let mut pace = Pace::new();
-        for fetched in rows.iter_mut().map(|row| &mut row.fetched).filter(|fetched| fetched.bytes > 0) {
-            fetched.records = List::default();
-            pace.step().await;
-        }
-        let waited = park(shard, ctx, deadline, pin!(wait(shard, rows, then_read))).await?;
-        match waited {
-            Some(answers) if then_read.is_some() => take_answers(rows, answers, max_bytes).await,
-            Some(_) => read(shard, rows, max_bytes).await?,
-            // Read a last time to include data below `min_bytes`.
-            None => {
-                read(shard, rows, max_bytes).await?;
-                ctx.mark(Stage::Validate);
-                return Ok(was_at_end);
-            }
-        }
-    }
-}
-
-fn is_enough(rows: &[Row], min_bytes: i32) -> bool {
-    let mut bytes = 0;
-    let mut known = rows.iter().filter(|row| row.target.is_ok()).peekable();
-    if known.peek().is_none() {
-        return true;
-    }
-    for row in known {
-        match &row.fetched {
-            f if f.error == ErrorCode::KafkaStorageError => {}
-            f if f.error == ErrorCode::None && !is_redirected(f) && !(f.limited && f.bytes > 0) => bytes += f.bytes,
-            _ => return true,
-        }
-    }
-    bytes >= i64::from(min_bytes).max(0) as u64
-}
-
 /// True if the consumer has to continue at another offset or on another node.
 fn is_redirected(fetched: &Fetched) -> bool {
     fetched.diverging.is_some() || fetched.preferred_replica.is_some()
-}
-
-/// Reads all rows concurrently on their owner shards.
-async fn read(shard: &Rc<Shard>, rows: &mut [Row], max_bytes: i32) -> Result<(), HandlerError> {
-    let parts = rows.iter().enumerate().filter_map(|(i, row)| {
-        let partition = row.target.ok()?;
-        Some((i, partition, row.part(partition)))
-    });
-    let shares = route::split(parts, shard.layout);
-    Pace::new().steps(rows.len() / 2).await;
-    let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchRead { parts, max_bytes }).await?;
-    take_answers(rows, asked.answers().await?, max_bytes).await;
-    Ok(())
-}
-
-/// Puts what the owner shards have read into the rows, then applies `max_bytes` in their order.
-async fn take_answers(rows: &mut [Row], answers: ask::Answers, max_bytes: i32) {
-    let mut pace = Pace::new();
-    for (places, reply) in answers {
-        if let PartitionReply::Fetched(fetched) = reply {
-            places.iter().zip(fetched).for_each(|(&place, fetched)| rows[place].fetched = fetched);
-            pace.steps(places.len() / 2).await;
-        }
-    }
-    let mut left = u64::from(max_bytes.max(0) as u32);
-    let mut nothing_yet = true;
-    for row in rows {
-        pace.step().await;
-        let fetched = &mut row.fetched;
-        // Each shard applied the limits separately. Together, the results may exceed them, with more than one batch above its partition's
-        // limit.
-        let most = left.min(u64::from(row.want.max_bytes.max(0) as u32));
-        if fetched.bytes > most && !nothing_yet {
-            fetched.records = List::default();
-            (fetched.bytes, fetched.limited) = (0, true);
-        }
-        left = left.saturating_sub(fetched.bytes);
-        nothing_yet &= fetched.bytes == 0;
-    }
-}
-
-/// Waits until one of the rows has new data; returns an error if an owner shard is gone.
-async fn wait(shard: &Rc<Shard>, rows: &[Row], then_read: Option<i32>) -> Result<ask::Answers, MeshError> {
-    let parts = rows.iter().enumerate().filter_map(|(i, row)| {
-        let known = (row.fetched.error == ErrorCode::None).then_some(row.fetched.high_watermark)?;
-        let partition = row.target.ok()?;
-        Some((i, partition, (row.part(partition), known.next())))
-    });
-    let shares = route::split(parts, shard.layout);
-    Pace::new().steps(rows.len() / 2).await;
-    let asked = ask::send(shard, shares, |parts| PartitionRequest::FetchWait { parts, then_read }).await?;
-    asked.at_least(1).await
 }
 
 async fn answer(shard: &Shard, ctx: &RequestContext, image: &MetadataImage, rows: &mut [Row], context: &FetchContext) -> HandlerResult {
@@ -453,6 +292,9 @@ async fn answer(shard: &Shard, ctx: &RequestContext, image: &MetadataImage, rows
             session_id
         }
     };
+    if shard.count > 1 {
+        shard.sessions.borrow_mut().set_connection(session_id, ctx.connection.id);
+    }
     // The topics of the response, each with the number of its partitions.
     let mut topics: List<(TopicKey, usize)> = List::default();
     for row in rows.iter_mut() {
@@ -463,9 +305,7 @@ async fn answer(shard: &Shard, ctx: &RequestContext, image: &MetadataImage, rows
                 let name = topic_name(image, &row.key);
                 shard.sessions.borrow_mut().remember(session_id, &row.key, row.want, outcome(row), name);
             }
-            FetchContext::Incremental { .. } => {
-                row.is_sent = row.is_sent && shard.sessions.borrow_mut().must_send(session_id, &row.key, outcome(row))
-            }
+            FetchContext::Incremental { .. } => row.is_sent = shard.sessions.borrow_mut().must_send(session_id, &row.key, outcome(row)),
         }
         match topics.last_mut() {
             _ if !row.is_sent => {}

@@ -81,6 +81,7 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     let appender = Appender::Client { zstd_allowed: version >= ZSTD_VERSION_MIN };
     let all = parts.len();
     let shares = route::split(parts, shard.layout);
+    shard.count_use(ctx, shares.iter().map(|share| share.shard), shares.iter().any(|share| share.shard != shard.id));
     pace.steps(all / 2).await;
     let stamps = ctx.stamps();
     let claim = |id: &str| Arc::new(Claim::Client { transactional_id: id.into(), adds: version >= ADDING_VERSION_MIN });

@@ -68,6 +68,10 @@ metrics! {
     pub enum Counter: Counter {
         /// Client connections accepted.
         ConnectionsAccepted = "coreline_connections_accepted_total",
+        /// Client connections that moved to this shard.
+        ConnectionsMoved = "coreline_connections_moved_total",
+        /// Produce and fetch requests that needed another shard.
+        CrossShardRequests = "coreline_cross_shard_requests_total",
         /// Client connections refused because a connection limit was reached.
         ConnectionsRefused = "coreline_connections_refused_total",
         /// Client connections closed by the broker because of malformed input, an incomplete request, idleness or an error.

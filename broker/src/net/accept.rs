@@ -3,12 +3,13 @@
 //! Each shard listens on the same addresses (`SO_REUSEPORT`); the kernel spreads connections over them. One accept task per listener waits
 //! for readiness and accepts without blocking. At `max.connections` a new connection waits until another one ends, as in Kafka.
 
+use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -25,10 +26,10 @@ use crate::config::{Config, Protocol, Settings};
 use crate::error::Fatal;
 use crate::limits;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
-use crate::request::{ConnectionState, Principal};
+use crate::request::{ConnectionState, Principal, affinity};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::{ShardId, clock};
+use crate::runtime::{ShardId, busy, clock};
 use crate::security::audit;
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::{Connections, Shard};
@@ -53,6 +54,9 @@ pub struct Net {
     pub(crate) lifecycle: OnceCell<Arc<Lifecycle>>,
     /// Woken when a connection has ended.
     pub(crate) ended: WakerCell,
+    /// So many of the connections that have moved here are to go back before the next sweep.
+    pub(super) surplus: Cell<usize>,
+    shard: OnceCell<Weak<Shard>>,
     quota: Arc<ConnectionQuota>,
 }
 
@@ -68,6 +72,8 @@ impl Net {
             certificates: OnceCell::new(),
             lifecycle: OnceCell::new(),
             ended: WakerCell::default(),
+            surplus: Cell::new(0),
+            shard: OnceCell::new(),
             quota,
         })
     }
@@ -94,7 +100,15 @@ impl Net {
     /// Closes connections that have been idle or stuck for too long, once a second.
     pub async fn sweep(self: Rc<Self>, shard: ShardId) {
         loop {
+            let (began, (worked, without_cpu)) = (time::now(), busy::totals());
             clock::sleep(Duration::from_secs(1)).await;
+            if let Some(shard) = self.shard.get().and_then(Weak::upgrade) {
+                // Here, because a timer of their own would wake an idle shard once more.
+                shard.partitions.sweep_watches();
+                let worked = (busy::totals().0 - worked).saturating_sub(busy::totals().1 - without_cpu);
+                let average = self.quota.connections() / usize::from(shard.count);
+                self.surplus.set(affinity::surplus(self.connections.borrow().len(), average, worked, time::now() - began));
+            }
             if self.lifecycle.get().is_some_and(|lifecycle| lifecycle.are_clients_shut_out()) {
                 self.connections.borrow().range(..super::operator::FIRST_ID).for_each(|(_, connection)| connection.shut_out());
             }
@@ -139,6 +153,14 @@ impl Net {
 }
 
 impl Connections for Net {
+    fn attach(&self, shard: Weak<Shard>) {
+        let _ = self.shard.set(shard);
+    }
+
+    fn adopt(self: Rc<Self>, shard: Rc<Shard>, connection: Box<dyn Any + Send>) {
+        connection::moving::arrive(shard, self, connection);
+    }
+
     fn set_limits(&self, settings: &Settings) {
         self.quota.set_limits(ConnectionLimits::from_settings(settings));
     }

@@ -5,6 +5,7 @@
 //! turn, the connection is not read. A protocol error, a panicking handler or a missed deadline closes the connection with one log line.
 
 mod login;
+pub(super) mod moving;
 mod sweep;
 mod unread;
 mod writer;
@@ -55,7 +56,7 @@ pub struct Connection {
     writer: WakerCell,
     /// Wakes the reader when the next request may start, or when all requests are answered while draining.
     room: WakerCell,
-    progress: Progress,
+    progress: sweep::Progress,
     quotas: Rc<ShardQuotas>,
     /// The connection's share of `max.connections`.
     place: RefCell<Option<ConnectionPlace>>,
@@ -69,22 +70,11 @@ pub struct Connection {
     client_id: RefCell<Option<Rc<str>>>,
     /// A large fetch response that the client may not have taken yet.
     unread: Cell<Option<StageStamps>>,
+    /// The writer has responses that it has not counted yet.
+    is_sending: Cell<bool>,
     draining: Cell<bool>,
     /// The reason for closing the connection; the first one is kept.
     closing: RefCell<Option<Closing>>,
-}
-
-/// The state that the sweeper checks.
-struct Progress {
-    /// Time of the last byte received or sent, or of the last response.
-    active_at: Cell<Instant>,
-    /// Start of the current deadline of a partial frame, and the bytes that must have arrived by its end.
-    frame_at: Cell<Option<Instant>>,
-    frame_due_bytes: Cell<usize>,
-    /// The reader is woken only for many bytes, so fewer may have arrived unnoticed.
-    awaits_many: Cell<bool>,
-    /// A request that waits for earlier responses: since when, and its size in bytes.
-    held_up: Cell<Option<(Instant, usize)>>,
 }
 
 /// Why a connection ends.
@@ -92,7 +82,7 @@ struct Progress {
 enum Closing {
     /// The client closed it, or the network did.
     Peer,
-    /// The broker is stopping and all requests are answered.
+    /// The broker is stopping or the connection moves, and all requests are answered.
     Drained,
     /// No request for `connections.max.idle.ms`.
     Idle,
@@ -105,6 +95,27 @@ enum Closing {
 }
 
 impl Connection {
+    fn new(shard: &Rc<Shard>, transport: Transport, state: ConnectionState, place: ConnectionPlace, stranger: Stranger) -> Rc<Connection> {
+        Rc::new(Connection {
+            transport,
+            pipeline: RefCell::default(),
+            writer: WakerCell::default(),
+            room: WakerCell::default(),
+            progress: sweep::Progress::new(),
+            quotas: Rc::clone(&shard.quotas),
+            place: RefCell::new(Some(place)),
+            stranger,
+            login: state.protocol.is_sasl().then(|| login::Login::new(shard)),
+            state: Rc::new(state),
+            is_sending: Cell::new(false),
+            muted_until: Cell::new(None),
+            client_id: RefCell::default(),
+            unread: Cell::new(None),
+            draining: Cell::new(false),
+            closing: RefCell::new(None),
+        })
+    }
+
     fn close(&self, why: Closing) {
         let mut closing = self.closing.borrow_mut();
         if closing.is_none() {
@@ -204,32 +215,15 @@ pub async fn serve(
     place: ConnectionPlace,
     stranger: Stranger,
 ) {
-    let state = Rc::new(state);
-    let connection = Rc::new(Connection {
-        state: Rc::clone(&state),
-        transport,
-        pipeline: RefCell::default(),
-        writer: WakerCell::default(),
-        room: WakerCell::default(),
-        progress: Progress {
-            active_at: Cell::new(time::now()),
-            frame_at: Cell::new(None),
-            frame_due_bytes: Cell::new(0),
-            awaits_many: Cell::new(false),
-            held_up: Cell::new(None),
-        },
-        quotas: Rc::clone(&shard.quotas),
-        place: RefCell::new(Some(place)),
-        stranger,
-        login: state.protocol.is_sasl().then(|| login::Login::new(&shard)),
-        muted_until: Cell::new(None),
-        client_id: RefCell::default(),
-        unread: Cell::new(None),
-        draining: Cell::new(false),
-        closing: RefCell::new(None),
-    });
-    net.connections.borrow_mut().insert(state.id, Rc::clone(&connection));
     net.metrics.inc(Counter::ConnectionsAccepted);
+    let (connection, buffer) = (Connection::new(&shard, transport, state, place, stranger), ReceiveBuffer::new(net.request_bytes_max));
+    run(shard, net, connection, buffer).await;
+}
+
+/// Serves a connection until it ends or moves to another shard.
+async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer: ReceiveBuffer) {
+    let (state, now_us) = (Rc::clone(&connection.state), monotonic_us());
+    net.connections.borrow_mut().insert(state.id, Rc::clone(&connection));
     let writer = task_queue::spawn(Queue::Net, "send", writer::write_loop(Rc::clone(&connection), Rc::clone(&net.metrics)));
 
     let mut reader = Reader {
@@ -237,13 +231,20 @@ pub async fn serve(
         net: Rc::clone(&net),
         connection: Rc::clone(&connection),
         client_id: None,
-        frame_us: 0,
-        received_us: 0,
+        traffic: moving::Traffic::NoRecords,
+        departure: None,
+        frame_us: now_us,
+        received_us: now_us,
         unnoticed_us: 0,
         held_until_us: 0,
         emptied: Cell::new(false),
     };
-    let ended = AssertUnwindSafe(reader.run()).catch_unwind().await;
+    let ended = AssertUnwindSafe(reader.run(buffer)).catch_unwind().await;
+    if let Some((departure, buffer)) = reader.departure.take() {
+        writer.cancel().await;
+        drop(connection);
+        return Box::pin(moving::depart(reader, departure, buffer)).await;
+    }
     match ended {
         Ok(why) => {
             connection.last_answers(&why).await;
@@ -282,6 +283,9 @@ struct Reader {
     net: Rc<Net>,
     connection: Rc<Connection>,
     client_id: Option<Rc<str>>,
+    traffic: moving::Traffic,
+    /// Set if the reader has ended for a move.
+    departure: Option<(moving::Departure, ReceiveBuffer)>,
     /// Arrival time of the first byte of the current frame, and of the last bytes received.
     frame_us: u64,
     received_us: u64,
@@ -294,8 +298,7 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(&mut self) -> Closing {
-        let mut buffer = ReceiveBuffer::new(self.net.request_bytes_max);
+    async fn run(&mut self, mut buffer: ReceiveBuffer) -> Closing {
         let mut started = 0;
         loop {
             loop {
@@ -308,6 +311,13 @@ impl Reader {
                 self.connection.progress.frame_at.set(None);
                 let kind = dispatch::request_kind(header::api_of(&frame));
                 self.turn(kind, frame.len()).await;
+                if let Some(to) = self.better_shard(&frame)
+                    && let Some(departure) = Box::pin(self.prepare_move(to)).await
+                {
+                    buffer.put_back = Some(frame);
+                    self.departure = Some((departure, buffer));
+                    return Closing::Drained;
+                }
                 self.muted().await;
                 if self.connection.is_closing() || self.connection.draining.get() {
                     return self.drained().await;

@@ -48,6 +48,11 @@ impl<T> Pipeline<T> {
         self.slots.is_empty() && self.pending_bytes == 0
     }
 
+    /// Whether an unanswered request waits for other clients.
+    pub fn has_long_poll(&self) -> bool {
+        self.unanswered.has_long_poll()
+    }
+
     /// Requests whose response is not yet taken for sending.
     pub fn in_flight(&self) -> usize {
         self.slots.len()

@@ -40,6 +40,8 @@ pub enum FrameError {
 #[derive(Debug)]
 pub struct ReceiveBuffer {
     bytes: BytesMut,
+    /// A frame that was taken and not started; it comes next.
+    pub put_back: Option<Bytes>,
     frame_bytes_max: usize,
     /// Only small frames are accepted.
     pub is_of_stranger: bool,
@@ -50,7 +52,7 @@ pub struct ReceiveBuffer {
 impl ReceiveBuffer {
     /// Creates an empty buffer that accepts frames of up to `frame_bytes_max` bytes.
     pub fn new(frame_bytes_max: usize) -> Self {
-        ReceiveBuffer { bytes: BytesMut::new(), frame_bytes_max, is_of_stranger: false, recent_frame_bytes: 0 }
+        ReceiveBuffer { bytes: BytesMut::new(), put_back: None, frame_bytes_max, is_of_stranger: false, recent_frame_bytes: 0 }
     }
 
     /// Size of the first frame, prefix included; `None` until its length has arrived.
@@ -68,6 +70,9 @@ impl ReceiveBuffer {
 
     /// Takes the next whole frame, without its prefix.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
+        if self.put_back.is_some() {
+            return Ok(self.put_back.take());
+        }
         match self.frame_bytes()? {
             Some(size) if self.bytes.len() >= size => {
                 let mut frame = self.bytes.split_to(size).freeze();

@@ -54,11 +54,20 @@ impl Transport {
 
     /// What another thread needs to go on with the connection: a second descriptor, and the session if it has TLS.
     pub fn into_parts(self) -> Option<(OwnedFd, Option<Box<Session>>)> {
+        Some((self.second_descriptor()?, self.into_session()))
+    }
+
+    /// Another descriptor of the socket, if it is one and the process has one left.
+    pub fn second_descriptor(&self) -> Option<OwnedFd> {
         match self {
-            Transport::Plain(socket) => Some((socket.as_fd().try_clone_to_owned().ok()?, None)),
-            Transport::Tls(tls) => Some((tls.socket.as_fd().try_clone_to_owned().ok()?, Some(tls.session.into_inner()))),
+            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => socket.as_fd().try_clone_to_owned().ok(),
             Transport::Memory(_) => None,
         }
+    }
+
+    /// Gives up this descriptor without ending the connection, and returns the session if it has TLS.
+    pub fn into_session(self) -> Option<Box<Session>> {
+        if let Transport::Tls(tls) = self { Some(tls.session.into_inner()) } else { None }
     }
 
     /// Whether it has TLS.

@@ -57,6 +57,8 @@ pub async fn delete_records<D: Disk>(
             Err(code) => failed(*code),
             Ok((partition, before)) => {
                 partition.tell_watchers();
+                // The next fetch tells the new start, also if it relies on a watch.
+                partition.high_watermark.interrupt();
                 answer(partition, *before, moved.next())
             }
         });

@@ -4,8 +4,10 @@
 
 use std::iter::Peekable;
 use std::rc::Rc;
+use std::task::Waker;
 
 use coreline_storage::io::Disk;
+use coreline_storage::log::ReadPlan;
 use coreline_storage::log::read_plan::ReadRequest;
 use coreline_storage::{ReadError, ReadSpan};
 use coreline_wire::TopicPartition;
@@ -15,9 +17,8 @@ use futures_util::future::{join, join_all};
 
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
-use crate::fetch_session::Told;
 use crate::metadata::disks::Disks;
-use crate::partition::messages::{FetchPart, Fetched, Source};
+use crate::partition::messages::{Ends, FetchPart, Fetched, Grant, Source};
 use crate::purgatory::{WakeOnAny, Watermark};
 use crate::request::{Chunk, FileSpan};
 use crate::runtime::busy;
@@ -31,32 +32,55 @@ const READS_AT_ONCE: usize = 30;
 
 /// Reads the parts in order until `max_bytes` are found. The first batch is returned even if it is larger (KIP-74).
 pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = &FetchPart>, max_bytes: i32) -> List<Fetched> {
+    read_granted(partitions, parts.map(|part| (part, Grant::FirstBatch)), max_bytes).await
+}
+
+/// Whether the rest of a response that is half full is too small for a partition. The disk is read in blocks, so it is left unused.
+pub fn is_sliver(left: i32, max_bytes: i32, wanted: i32) -> bool {
+    left < wanted && left < max_bytes / 2
+}
+
+/// As [`read`], as far as each part's grant goes.
+pub async fn read_granted<D: Disk>(
+    partitions: &PartitionManager<D>,
+    parts: impl Iterator<Item = (&FetchPart, Grant)>,
+    max_bytes: i32,
+) -> List<Fetched> {
     // Copied records use memory until the client has received them.
     let copied_max = if partitions.store().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
-    let mut left = i64::from(max_bytes.clamp(0, copied_max));
+    let max_bytes = max_bytes.clamp(0, copied_max);
+    let mut left = i64::from(max_bytes);
     let mut nothing_yet = true;
     partitions.metrics().keep_sampling();
     let mut answers = List::default();
     let mut pace = Pace::new();
     let (mut parts, mut early) = (parts.peekable(), Vec::new().into_iter());
-    while let Some((part, read)) = early.next().or_else(|| Some((parts.next()?, None::<Fetched>))) {
+    while let Some(((part, grant), read)) = early.next().or_else(|| Some((parts.next()?, None::<Fetched>))) {
         pace.step().await;
         // An early read did not know what the parts before it would take.
         let read = read.filter(|read| read.error == ErrorCode::None && (1..=left).contains(&(read.bytes as i64)));
         let mut fetched = match (partitions.get(part.partition), read) {
             (Err(code), _) => Fetched::failed(code),
             (Ok(_), Some(read)) => read,
+            (Ok(partition), None) if is_sliver(left as i32, max_bytes, part.want.max_bytes) => {
+                Fetched { unread_bytes: 0, ..read_one(&partition, part, Grant::Memory, left as i32, nothing_yet).await }
+            }
             (Ok(partition), None)
-                if left > 0 && early.len() == 0 && parts.peek().is_some() && partition.log.is_only_on_disk(part.want.fetch_offset) =>
+                if left > 0
+                    && grant != Grant::Memory
+                    && early.len() == 0
+                    && parts.peek().is_some()
+                    && partition.log.is_only_on_disk(part.want.fetch_offset) =>
             {
                 let room = left - i64::from(part.want.max_bytes.max(0));
-                let both =
-                    async { join(read_one(&partition, part, left as i32, nothing_yet), read_early(partitions, &mut parts, room)).await };
+                let both = async {
+                    join(read_one(&partition, part, grant, left as i32, nothing_yet), read_early(partitions, &mut parts, room)).await
+                };
                 let (first, others) = Box::pin(both).await;
                 early = others.into_iter();
                 first
             }
-            (Ok(partition), None) => read_one(&partition, part, left as i32, nothing_yet).await,
+            (Ok(partition), None) => read_one(&partition, part, grant, left as i32, nothing_yet).await,
         };
         if fetched.error == ErrorCode::CorruptMessage && has_intact_replica(partitions, part.partition) {
             // That one is about to lead (`replication/damage.rs`). After this code the client tries again instead of giving up.
@@ -75,31 +99,18 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
 /// Reads the next parts at once, as far as all that they ask for fits into `room` bytes, so that their waits for the disk overlap.
 async fn read_early<'a, D: Disk>(
     partitions: &PartitionManager<D>,
-    parts: &mut Peekable<impl Iterator<Item = &'a FetchPart>>,
+    parts: &mut Peekable<impl Iterator<Item = (&'a FetchPart, Grant)>>,
     mut room: i64,
-) -> Vec<(&'a FetchPart, Option<Fetched>)> {
+) -> Vec<((&'a FetchPart, Grant), Option<Fetched>)> {
     let fitting = std::iter::from_fn(|| {
-        room -= i64::from(parts.peek()?.want.max_bytes.max(0));
+        room -= i64::from(parts.peek()?.0.want.max_bytes.max(0));
         parts.next_if(|_| room >= 0)
     });
-    let read = |part: &'a FetchPart| async move {
-        let Ok(partition) = partitions.get(part.partition) else { return (part, None) };
-        (part, Some(read_one(&partition, part, i32::MAX, false).await))
+    let read = |(part, grant): (&'a FetchPart, Grant)| async move {
+        let Ok(partition) = partitions.get(part.partition) else { return ((part, grant), None) };
+        ((part, grant), Some(read_one(&partition, part, grant, i32::MAX, false).await))
     };
     join_all(fitting.take(READS_AT_ONCE).map(read)).await
-}
-
-/// True if a read would bring records, an error, another place to read from, or offsets that the client was not told. Reads nothing.
-pub async fn has_news<D: Disk>(partitions: &PartitionManager<D>, parts: &[(FetchPart, Told)]) -> bool {
-    for (part, told) in parts {
-        let Ok(partition) = partitions.get(part.partition) else { return true };
-        let f = read_one(&partition, part, 0, false).await;
-        let is_quiet = f.error == ErrorCode::None && !f.limited && f.diverging.is_none() && f.preferred_replica.is_none();
-        if !is_quiet || *told != (Told { high_watermark: f.high_watermark, log_start_offset: f.log_start_offset }) {
-            return true;
-        }
-    }
-    false
 }
 
 /// True if another replica is in sync and not known to be damaged.
@@ -126,33 +137,22 @@ fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(
     if serves { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
-async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32, at_least_one: bool) -> Fetched {
-    let is_known = !part.committed_only || partition.knows_transactions().await;
+/// The answer without its records; `limited` if there are some.
+pub(super) fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
+    let (want, log) = (&part.want, &partition.log);
     if let Err(code) = check_source(partition, part) {
         return Fetched::failed(code);
     }
-    if !is_known {
+    if part.committed_only && !log.knows_producers() {
         // Every client tries again after this code.
         return Fetched::failed(ErrorCode::KafkaStorageError);
     }
-    let want = &part.want;
-    let log = &partition.log;
-    let high_watermark = partition.high_watermark.get();
-    let mut answer = Fetched {
-        error: ErrorCode::None,
-        high_watermark,
+    let ends = Ends {
+        high_watermark: partition.high_watermark.get(),
         last_stable_offset: partition.last_stable_offset(),
         log_start_offset: log.log_start_offset(),
-        diverging: None,
-        leader: None,
-        preferred_replica: None,
-        records: List::default(),
-        aborted: Vec::new(),
-        bytes: 0,
-        limited: false,
-        disk_us: 0,
     };
-    let end = if part.committed_only { answer.last_stable_offset } else { high_watermark };
+    let mut answer = Fetched::without_records(ends);
     if want.last_fetched_epoch >= LeaderEpoch::ZERO {
         let (epoch, end) = partition.epoch_end_offset(want.last_fetched_epoch);
         if epoch < LeaderEpoch::ZERO {
@@ -174,14 +174,20 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
         answer.preferred_replica = Some(replica);
         return answer;
     }
-    if want.fetch_offset >= end {
-        return if partition.is_cut_off() { Fetched::failed(ErrorCode::NotLeaderOrFollower) } else { answer };
+    answer.limited = !ends.are_reached_by(part);
+    if !answer.limited && partition.is_cut_off() { Fetched::failed(ErrorCode::NotLeaderOrFollower) } else { answer }
+}
+
+async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Grant, budget: i32, at_least_one: bool) -> Fetched {
+    if part.committed_only {
+        partition.knows_transactions().await;
     }
+    let (mut answer, want, log) = (inspect(partition, part), &part.want, &partition.log);
     let most = budget.min(want.max_bytes.max(0)) as u32;
-    if most == 0 && !at_least_one {
-        answer.limited = true;
+    if !answer.limited || (most == 0 && !at_least_one) {
         return answer;
     }
+    let end = if part.committed_only { answer.last_stable_offset } else { answer.high_watermark };
     let from = want.fetch_offset;
     if let Some(next_offset) = log.read_cached(from, most, end, at_least_one, |slice| answer.records.push(Chunk::Tail(slice)))
         && let Some(aborted) = if part.committed_only { log.aborted_cached(from, next_offset) } else { Some(Vec::new()) }
@@ -190,10 +196,17 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i
         answer.bytes = answer.records.iter().map(|chunk| chunk.len() as u64).sum();
         return answer;
     }
+    if grant == Grant::Memory {
+        return Fetched { records: List::default(), unread_bytes: log.file_bytes_from(from).max(1), ..answer };
+    }
+    let at_least_one = at_least_one && grant == Grant::FirstBatch;
     // Boxed, because this future is large and most reads do not need it.
     let (log, committed_only, reader) = (log.clone(), part.committed_only, part.reader);
     let request = ReadRequest { offset: from, max_bytes: most, upper: end, at_least_one };
     let read = async move {
+        if !at_least_one && log.meets_larger_batch(from, most).await {
+            return Ok((ReadPlan::empty(from), Vec::new()));
+        }
         match committed_only {
             true => log.read_committed(reader, request).await,
             false => Ok((log.read_for(reader, request).await?, Vec::new())),
@@ -258,13 +271,19 @@ pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
 }
 
 /// A wait for the high watermark or the last stable offset of a partition. Dropping it ends the wait.
-struct Watched<D: Disk> {
+pub(super) struct Watched<D: Disk> {
     partition: Rc<Partition<D>>,
     committed_only: bool,
     key: u64,
 }
 
 impl<D: Disk> Watched<D> {
+    /// Wakes `waker` when the high watermark moves or its waits are interrupted.
+    pub(super) fn next_move(partition: Rc<Partition<D>>, waker: Waker) -> Self {
+        let key = partition.high_watermark.watch(partition.high_watermark.get().next(), waker);
+        Watched { partition, committed_only: false, key }
+    }
+
     fn mark(&self) -> &Watermark {
         if self.committed_only { &self.partition.stable } else { &self.partition.high_watermark }
     }

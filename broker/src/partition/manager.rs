@@ -91,6 +91,7 @@ pub struct PartitionManager<D: Disk> {
     pub(super) changes: Mutex<()>,
     /// Lets one request at a time place its batches.
     pub appends: AppendQueue,
+    pub(super) watches: super::watch::Watches,
     /// Set when the shard exists.
     pub ask_coordinator: OnceCell<AskCoordinator>,
     /// Likewise.
@@ -127,6 +128,7 @@ impl<D: Disk> PartitionManager<D> {
             held_until: Cell::new(None),
             changes: Mutex::default(),
             appends: AppendQueue::default(),
+            watches: Default::default(),
             ask_coordinator: OnceCell::new(),
             ask_replicas: OnceCell::new(),
             disk_waited_us: Cell::new(0),

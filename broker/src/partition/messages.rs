@@ -13,7 +13,8 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::claim::Claim;
-use crate::fetch_session::{FetchWant, Told};
+use super::watch::Signal;
+use crate::fetch_session::FetchWant;
 use crate::request::Chunk;
 use crate::spare::List;
 use crate::stage::StageStamps;
@@ -119,7 +120,7 @@ pub enum Source {
 }
 
 /// What a consumer wants from one partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPart {
     /// The partition.
     pub partition: TopicPartition,
@@ -131,6 +132,35 @@ pub struct FetchPart {
     pub committed_only: bool,
     /// How the consumer's connection sends old records.
     pub reader: Reader,
+}
+
+/// What a part of a fetch may read. Several shards share one `max_bytes`, and none may read from the disk what is then not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grant {
+    /// Records in memory. Of others it reports the size.
+    Memory,
+    /// Also records on the disk, within the limits.
+    Disk,
+    /// Also a first batch on the disk that exceeds them (KIP-74).
+    FirstBatch,
+}
+
+/// The offsets that a fetch tells of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ends {
+    /// High watermark.
+    pub high_watermark: Offset,
+    /// Last stable offset.
+    pub last_stable_offset: Offset,
+    /// First offset of the log.
+    pub log_start_offset: Offset,
+}
+
+impl Ends {
+    /// Whether this part has nothing to read.
+    pub fn are_reached_by(self, part: &FetchPart) -> bool {
+        part.want.fetch_offset >= if part.committed_only { self.last_stable_offset } else { self.high_watermark }
+    }
 }
 
 /// What one partition gives to a fetch.
@@ -158,6 +188,8 @@ pub struct Fetched {
     pub bytes: u64,
     /// True when more could be read at once, had the byte limits been larger: waiting would not fill the answer.
     pub limited: bool,
+    /// At most so many bytes wait on the disk for a grant.
+    pub unread_bytes: u32,
     /// How long the read has waited for the disk.
     pub disk_us: u64,
 }
@@ -177,8 +209,26 @@ impl Fetched {
             aborted: Vec::new(),
             bytes: 0,
             limited: false,
+            unread_bytes: 0,
             disk_us: 0,
         }
+    }
+
+    /// A part that has only its offsets.
+    pub fn without_records(Ends { high_watermark, last_stable_offset, log_start_offset }: Ends) -> Fetched {
+        Fetched { high_watermark, last_stable_offset, log_start_offset, ..Fetched::failed(ErrorCode::None) }
+    }
+
+    /// Its offsets, unless it has failed or sends the consumer elsewhere.
+    pub fn ends(&self) -> Option<Ends> {
+        let Fetched { high_watermark, last_stable_offset, log_start_offset, .. } = *self;
+        let is_plain = self.error == ErrorCode::None && self.diverging.is_none() && self.preferred_replica.is_none();
+        is_plain.then_some(Ends { high_watermark, last_stable_offset, log_start_offset })
+    }
+
+    /// Whether the partition has records, and a limit has kept all of them back.
+    pub fn is_withheld(&self) -> bool {
+        self.limited && self.bytes == 0
     }
 }
 
@@ -280,18 +330,19 @@ pub enum PartitionRequest {
         /// Bytes of all parts together; the first batch is given even when it is larger.
         max_bytes: i32,
     },
-    /// Wait until one of the partitions' high watermark is at least the number beside it; a reader of committed records also for a
-    /// higher last stable offset. Ends early when the caller goes away.
-    FetchWait {
-        /// Partition and high watermark.
-        parts: List<(FetchPart, Offset)>,
-        /// If set, the answer is that of a `FetchRead` of so many bytes after the wait, which saves a message.
-        then_read: Option<i32>,
-    },
-    /// `Moved` at once if a read would bring records or anything else that the client was not told; otherwise wait, then read.
-    FetchAtEnd {
+    /// Read what is there and is granted.
+    FetchGranted {
         /// From where.
-        parts: List<(FetchPart, Told)>,
+        parts: List<(FetchPart, Grant)>,
+        /// As for `FetchRead`.
+        max_bytes: i32,
+    },
+    /// Wait until the offsets are not the presumed ones, then read from memory; see `watch.rs`.
+    FetchWatch {
+        /// From where.
+        parts: List<(FetchPart, Ends)>,
+        /// Shared with the caller.
+        signal: Arc<Signal>,
         /// As for `FetchRead`.
         max_bytes: i32,
     },
@@ -317,10 +368,8 @@ pub enum PartitionRequest {
 pub enum PartitionReply {
     /// To `Produce`: what became of each batch, and where the time went.
     Produced(List<Produced>, StageStamps),
-    /// To `FetchRead`, and to a wait that ends with a read.
+    /// To `FetchRead`, `FetchGranted` and `FetchWatch`.
     Fetched(List<Fetched>),
-    /// To `FetchWait` and `FetchAtEnd`: the caller has to read.
-    Moved,
     /// To `ListOffsets`.
     Offsets(Vec<OffsetFound>),
     /// To `EpochEnd`.

@@ -29,6 +29,7 @@ mod stalled;
 mod succession;
 pub mod throttled;
 mod transaction;
+pub mod watch;
 
 pub use coreline_metadata::claim;
 

@@ -11,7 +11,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
-use super::{PartitionManager, append, delete_records, fetch, lookup};
+use super::{PartitionManager, append, delete_records, fetch, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
@@ -27,6 +27,8 @@ pub trait Partitions<R> {
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats);
     /// Counts the partitions that this node leads and that acknowledge nothing within `limit`, although they have enough replicas in sync.
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
+    /// Has the watches of consumers look at their partitions again. Called once a second.
+    fn sweep_watches(&self);
     /// Id, bytes of the log and high watermark of each.
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
@@ -52,21 +54,12 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::FetchRead { parts, max_bytes } => {
                 reply!(PartitionReply::Fetched(fetch::read(&self, parts.iter(), max_bytes).await))
             }
-            PartitionRequest::FetchWait { parts, then_read } => reply!({
-                fetch::wait(&self, parts.iter().copied()).await;
-                match then_read {
-                    Some(max_bytes) => PartitionReply::Fetched(fetch::read(&self, parts.iter().map(|(part, _)| part), max_bytes).await),
-                    None => PartitionReply::Moved,
-                }
+            PartitionRequest::FetchGranted { parts, max_bytes } => reply!({
+                PartitionReply::Fetched(fetch::read_granted(&self, parts.iter().map(|(part, grant)| (part, *grant)), max_bytes).await)
             }),
-            PartitionRequest::FetchAtEnd { parts, max_bytes } => reply!({
-                if fetch::has_news(&self, &parts).await {
-                    PartitionReply::Moved
-                } else {
-                    fetch::wait(&self, parts.iter().map(|(part, told)| (*part, told.high_watermark.next()))).await;
-                    PartitionReply::Fetched(fetch::read(&self, parts.iter().map(|(part, _)| part), max_bytes).await)
-                }
-            }),
+            PartitionRequest::FetchWatch { parts, signal, max_bytes } => {
+                reply!(PartitionReply::Fetched(watch::watch(&self, &parts, &signal, max_bytes).await))
+            }
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
             PartitionRequest::EpochEnd(queries) => reply!(PartitionReply::Epochs(lookup::epoch_ends(&self, &queries).await)),
             PartitionRequest::DeleteRecords { parts, timeout_ms } => {
@@ -87,6 +80,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {
         Box::pin(self.count_stalled(limit))
+    }
+
+    fn sweep_watches(&self) {
+        self.watches.sweep();
     }
 
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)> {

@@ -1,5 +1,6 @@
 //! What a handler knows about a request beside its body, and what is measured of it while it runs.
 
+use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
 use std::net::SocketAddr;
@@ -9,6 +10,7 @@ use std::time::Instant;
 
 use coreline_metadata::access::{Origin, Who};
 
+use super::affinity::Affinity;
 use super::principal::Principal;
 use crate::config::Protocol;
 use crate::quota::shard::{QuotaClient, ResolvedCell};
@@ -200,6 +202,10 @@ pub struct ConnectionState {
     pub protocol: Protocol,
     /// Old records pass through the broker's memory, because it encrypts them.
     pub copies_files: bool,
+    /// The shards that its requests use.
+    pub affinity: RefCell<Affinity>,
+    /// When its last fetch began, and what that has left for the next one (`handler/fetch/owners.rs`).
+    pub fetched: RefCell<Option<(Instant, Box<dyn Any>)>>,
     /// Name and version of the client library, as told by ApiVersions v3 and later.
     pub client_software: RefCell<Option<(String, String)>>,
     /// The quotas that bind its client.
@@ -218,6 +224,8 @@ impl ConnectionState {
             listener,
             protocol,
             copies_files: false,
+            affinity: RefCell::default(),
+            fetched: RefCell::new(None),
             client_software: RefCell::new(None),
             quotas: ResolvedCell::default(),
         }
@@ -226,5 +234,28 @@ impl ConnectionState {
     /// Who the client is.
     pub fn principal(&self) -> &Principal {
         self.login.get().unwrap_or(&self.principal)
+    }
+
+    /// Takes out what goes along to another shard. Quotas are looked up again there, and watches begin anew.
+    pub fn depart(&self) -> MovingState {
+        let ConnectionState { id, peer, protocol, copies_files, .. } = *self;
+        let (listener, principal, login) = (Arc::clone(&self.listener), self.principal.clone(), self.login.clone());
+        let (login_ends_ms, affinity, software) = (self.login_ends_ms.clone(), self.affinity.take(), self.client_software.take());
+        MovingState(Box::new(move || {
+            let mut state = ConnectionState::new(id, peer, listener, protocol, principal);
+            (state.login, state.login_ends_ms, state.copies_files) = (login, login_ends_ms, copies_files);
+            (state.affinity, state.client_software) = (affinity.into(), software.into());
+            state
+        }))
+    }
+}
+
+/// The state of a connection between two shards.
+pub struct MovingState(Box<dyn FnOnce() -> ConnectionState + Send>);
+
+impl MovingState {
+    /// The state on the new shard.
+    pub fn arrive(self) -> ConnectionState {
+        self.0()
     }
 }

@@ -1,5 +1,6 @@
 //! What a request and its answer are made of. Everything that serves requests stands on it; it knows no API.
 
+pub mod affinity;
 pub mod answer;
 pub mod context;
 pub mod turn;

@@ -20,6 +20,7 @@ pub enum RequestKind {
 pub struct Unanswered {
     all: usize,
     other: usize,
+    long_polls: usize,
 }
 
 impl Unanswered {
@@ -31,15 +32,22 @@ impl Unanswered {
         }
     }
 
+    /// Whether one of them waits for other clients.
+    pub fn has_long_poll(self) -> bool {
+        self.long_polls > 0
+    }
+
     /// Counts a request that starts.
     pub fn started(&mut self, kind: RequestKind) {
         self.all += 1;
+        self.long_polls += usize::from(kind == RequestKind::LongPoll);
         self.other += usize::from(kind == RequestKind::Other);
     }
 
     /// Removes a request that is answered.
     pub fn answered(&mut self, kind: RequestKind) {
         self.all -= 1;
+        self.long_polls -= usize::from(kind == RequestKind::LongPoll);
         self.other -= usize::from(kind == RequestKind::Other);
     }
 }

@@ -212,6 +212,17 @@ enum CallKind<Q: MeshRequest, R: Send + 'static> {
     Remote { lane: Rc<Lane<Q, R>>, id: u64 },
 }
 
+impl<Q: MeshRequest, R: Send + 'static> Call<Q, R> {
+    /// Lets go of the account of the request that has made this call, which outlasts it.
+    pub fn stop_charging(&self) {
+        if let CallKind::Remote { lane, id } = &self.0
+            && let Some(lane::CallState::Waiting { account, .. }) = lane.calls.borrow_mut().get_mut(id)
+        {
+            *account = None;
+        }
+    }
+}
+
 impl<Q: MeshRequest, R: Send + 'static> Unpin for Call<Q, R> {}
 
 impl<Q: MeshRequest, R: Send + 'static> Future for Call<Q, R> {

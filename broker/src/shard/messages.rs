@@ -2,6 +2,7 @@
 //!
 //! Payloads are owned and `Send`. The receiving shard answers in `serve`.
 
+use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -38,12 +39,14 @@ pub enum ShardRequest {
     Controller(Box<ControllerRequest>),
     /// For the group coordinator, on the metadata shard.
     Group(GroupRequest),
-    /// For the transaction coordinator, on the metadata shard.
+    /// For the shard's transaction coordinator.
     Transaction(Box<TransactionRequest>),
-    /// A call about a transaction for this or another node, by way of the metadata shard.
+    /// A call about a transaction for this or another node, on the shard that has to carry it out or send it.
     Relay(BrokerId, Box<relay::Call>),
     /// For the owner of partitions.
     Partition(PartitionRequest),
+    /// A connection that moves here (`net/connection/moving.rs`); answered with `Pong`.
+    Connection(Box<dyn Any + Send>),
     /// A new metadata image; answered when this shard's partitions match it.
     Publish(Publication),
     /// The state of a cluster's quorum, from the metadata shard.
@@ -104,8 +107,9 @@ impl MeshRequest for ShardRequest {
         match self {
             ShardRequest::Group(request) if request.may_park() => Kind::Parked,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Kind::Parked,
-            ShardRequest::Partition(PartitionRequest::FetchWait { .. } | PartitionRequest::FetchAtEnd { .. }) => Kind::Parked,
+            ShardRequest::Partition(PartitionRequest::FetchWatch { .. }) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Kind::Append,
+            ShardRequest::Connection(_) => Kind::Ordinary,
             // It waits for commit and publication, which may in turn wait for this shard.
             ShardRequest::Controller(_) | ShardRequest::Quorum | ShardRequest::Health(_) => Kind::Parked,
             ShardRequest::Group(_) | ShardRequest::Partition(_) | ShardRequest::Condition => Kind::Ordinary,
@@ -120,6 +124,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Queue::Net,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Queue::Produce,
             ShardRequest::Partition(_) => Queue::Fetch,
+            ShardRequest::Connection(_) => Queue::Net,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
             ShardRequest::Health(_) | ShardRequest::Condition => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
@@ -148,9 +153,13 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
                 }
                 ShardReply::Group(shard.groups.call(request).await)
             }
-            ShardRequest::Transaction(request) => ShardReply::Transaction(Box::pin(transaction::call(&shard, *request)).await),
-            ShardRequest::Relay(node, call) => ShardReply::Relayed(Box::pin(relay::call(&shard, node, *call)).await),
+            ShardRequest::Transaction(request) => ShardReply::Transaction(Box::pin(transaction::call_here(&shard, *request)).await),
+            ShardRequest::Relay(node, call) => ShardReply::Relayed(Box::pin(relay::call_here(&shard, node, *call)).await),
             ShardRequest::Partition(request) => Rc::clone(&shard.partitions).serve(request).await,
+            ShardRequest::Connection(connection) => {
+                Rc::clone(&shard.net).adopt(shard, connection);
+                ShardReply::Pong
+            }
             ShardRequest::Publish(publication) => {
                 let followed = AssertUnwindSafe(shard.publish(&publication)).catch_unwind().await;
                 let error = match followed {

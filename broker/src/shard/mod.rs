@@ -17,8 +17,9 @@ pub mod topic_log;
 pub mod topics;
 pub mod transaction;
 
+use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use coreline_cli::inspect::Files;
@@ -57,6 +58,10 @@ use crate::tls::Certificates;
 
 /// The operations that a shard needs on its accepted connections.
 pub trait Connections {
+    /// Names the shard once it exists.
+    fn attach(&self, shard: Weak<Shard>);
+    /// Goes on with a connection that has left another shard.
+    fn adopt(self: Rc<Self>, shard: Rc<Shard>, connection: Box<dyn Any + Send>);
     /// Applies the connection limits from the settings.
     fn set_limits(&self, settings: &Settings);
     /// The keys and certificates of the ports with TLS.
@@ -93,8 +98,8 @@ pub struct Shard {
     pub groups: GroupClient,
     /// The group coordinator itself; only on the metadata shard.
     pub coordinator: Option<group::ShardGroupDriver>,
-    /// The transaction coordinator; only on the metadata shard.
-    pub transactions: Option<transaction::TransactionDriver>,
+    /// The transaction coordinator for the partitions of `__transaction_state` that this shard owns.
+    pub transactions: transaction::TransactionDriver,
     /// The lines for transactions; only on the metadata shard of a node of a cluster.
     pub other_nodes: OnceCell<Box<dyn transaction::relay::OtherNodes>>,
     /// Client quotas.
@@ -105,7 +110,9 @@ pub struct Shard {
     pub telemetry: Arc<TelemetryStore>,
     /// Number of changes to the client metrics subscriptions; the same on all shards.
     pub telemetry_version: Cell<u64>,
-    /// Fetch sessions of connections accepted here.
+    /// Each connection that keeps watches between its fetches holds a clone.
+    pub consumers: Rc<()>,
+    /// Fetch sessions of its connections.
     pub sessions: RefCell<SessionCache>,
     /// Producer ids that this shard can still assign.
     pub producer_ids: RefCell<ProducerIdBlock>,
@@ -136,6 +143,14 @@ impl Shard {
         Gate::new(Rc::clone(&self.authorizer.borrow()), ctx)
     }
 
+    /// Counts the shards that a produce or fetch request has used, and whether it has sent a message to another one.
+    pub fn count_use(&self, ctx: &RequestContext, used: impl Iterator<Item = ShardId>, has_crossed: bool) {
+        if self.count > 1 {
+            ctx.connection.affinity.borrow_mut().count(used);
+            self.metrics.add(Counter::CrossShardRequests, has_crossed.into());
+        }
+    }
+
     fn renew_authorizer(&self) {
         self.authorizer.replace(Rc::new(Authorizer::new(Arc::new(Policy::of(&self.config)), &self.image())));
     }
@@ -162,9 +177,7 @@ impl Shard {
                 groups.send_event(GroupEvent::Published(change));
             }
         }
-        if let Some(transactions) = &self.transactions {
-            transactions.follow(publication, self.node_id());
-        }
+        transaction::follow(self, publication);
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! A coordinator's log: the partitions of its internal topic that this node leads, whichever shards own them.
 //!
-//! Used only on the metadata shard. Appends take the same path as a client's with acks=all; reads return whole batches in memory.
+//! Appends take the same path as a client's with acks=all; reads return whole batches in memory.
 
 use std::cell::OnceCell;
 use std::rc::{Rc, Weak};
@@ -48,7 +48,7 @@ pub struct TopicLog {
 }
 
 impl TopicLog {
-    /// Creates the log of the topic `name`. The metadata shard may be set later.
+    /// Creates the log of the topic `name`. The shard may be set later.
     pub fn new(shard: Rc<OnceCell<Weak<Shard>>>, name: &'static str, new_topic: fn(&Config) -> NewTopic) -> TopicLog {
         TopicLog { shard, name, new_topic }
     }

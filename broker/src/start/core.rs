@@ -159,6 +159,7 @@ impl<D: Disk> Core<D> {
             return Err(failed("start", &"another process has registered as this node meanwhile"));
         }
         let partitions = Rc::new(PartitionManager::new(id, layout, config.broker_id(), store, resolve, Rc::clone(&metrics)));
+        let shards = mesh.count();
         let shard = Rc::new(Shard {
             id,
             count: mesh.count(),
@@ -171,6 +172,7 @@ impl<D: Disk> Core<D> {
             partitions: Rc::clone(&partitions) as _,
             sessions: RefCell::new(SessionCache::new(usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0))),
             image: RefCell::new(Arc::new(MetadataImage::empty())),
+            consumers: Rc::default(),
             authorizer: RefCell::default(),
             producer_ids: RefCell::default(),
             quotas,
@@ -187,13 +189,14 @@ impl<D: Disk> Core<D> {
             net: connections,
             stopping: Watermark::new(0),
             coordinator: groups.clone(),
-            transactions: metadata.as_ref().map(|_| transaction::driver(&config, Rc::clone(&known))),
+            transactions: transaction::driver(&config, shards, Rc::clone(&known)),
             other_nodes: OnceCell::new(),
             directory_id: opened.directory_id,
             controller,
             quorum: metadata.as_ref().and_then(Metadata::node).map(|node| Rc::clone(node) as _),
         });
         let _ = known.set(Rc::downgrade(&shard));
+        shard.net.attach(Rc::downgrade(&shard));
         let _ = partitions.ask_coordinator.set(relay::asking(&shard));
         let _ = partitions.ask_replicas.set(relay::confirming(&shard));
         let storing = run_store(&shard, &partitions);
@@ -260,18 +263,18 @@ impl<D: Disk> Core<D> {
         Ok(Serving { core: self, replication, coordinating, maintaining, cleaning })
     }
 
-    /// Starts the search for hanging transactions, and on the metadata shard both coordinators.
+    /// Starts the work for transactions, and on the metadata shard the group coordinator.
     fn coordinate(&self) -> Vec<Task<()>> {
         let shard = self.shard();
         let mut tasks = vec![task_queue::spawn(Queue::Background, "hanging_transactions", async move { hanging::run(&shard).await })];
-        let (Some(groups), Some(driver)) = (self.groups.clone(), self.shard.transactions.clone()) else { return tasks };
+        let (shard, timers) = (self.shard(), self.shard.transactions.clone());
+        tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { timers.run().await }));
+        tasks.push(task_queue::spawn(Queue::Net, "markers", async move { markers::run(&shard, &shard.transactions).await }));
+        let Some(groups) = self.groups.clone() else { return tasks };
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
         }
-        let (shard, timers) = (self.shard(), driver.clone());
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
-        tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { timers.run().await }));
-        tasks.push(task_queue::spawn(Queue::Net, "markers", async move { markers::run(&shard, &driver).await }));
         tasks
     }
 
@@ -317,9 +320,7 @@ impl<D: Disk> Serving<D> {
         if let Some(groups) = &self.core.groups {
             groups.stop();
         }
-        if let Some(transactions) = &self.core.shard.transactions {
-            transactions.stop();
-        }
+        self.core.shard.transactions.stop();
     }
 
     /// Writes and flushes everything. Messages from other cores are answered until all cores have drained.

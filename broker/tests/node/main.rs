@@ -11,6 +11,7 @@ mod differential;
 mod figures;
 mod listeners;
 mod many_connections;
+mod many_shards;
 mod mesh;
 mod offsets_topic;
 mod operator;

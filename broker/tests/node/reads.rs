@@ -19,7 +19,7 @@ use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use crate::CORELINE;
 
 /// CreateTopics v2 of one topic.
-fn create(stream: &mut TcpStream, topic: &str, partitions: i32) {
+pub(crate) fn create(stream: &mut TcpStream, topic: &str, partitions: i32) {
     create_with(stream, topic, partitions, &[]);
 }
 
@@ -112,7 +112,7 @@ fn until(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 /// DeleteRecords v0 of partitions up to their high watermarks.
-fn delete_records(stream: &mut TcpStream, topic: &str, partitions: impl ExactSizeIterator<Item = i32>) {
+pub(crate) fn delete_records(stream: &mut TcpStream, topic: &str, partitions: impl ExactSizeIterator<Item = i32>) {
     let count = partitions.len();
     let mut body = 1i32.to_be_bytes().to_vec();
     body.extend(string(topic));
@@ -195,7 +195,7 @@ fn clients_cannot_take_the_descriptors_that_checkpoints_need() {
 }
 
 /// Drops the segments below `folder` from the page cache; answers with their bytes.
-fn drop_from_cache(folder: &Path) -> u64 {
+pub(crate) fn drop_from_cache(folder: &Path) -> u64 {
     let mut bytes = 0;
     for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
         if entry.file_type().unwrap().is_dir() {
@@ -257,7 +257,7 @@ fn cold_records_come_whole_and_in_order_with_and_without_sendfile() {
 }
 
 /// A figure in a file of the broker's process.
-fn of_process(broker: &Broker, file: &str, name: &str) -> u64 {
+pub(crate) fn of_process(broker: &Broker, file: &str, name: &str) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{}/{file}", broker.pid())).unwrap();
     text.lines().find_map(|line| line.strip_prefix(name)).unwrap().split_whitespace().next().unwrap().parse().unwrap()
 }

@@ -27,6 +27,7 @@ pub(crate) mod pieces;
 pub mod producer_state;
 pub(crate) mod producers_file;
 pub mod read_plan;
+mod read_size;
 mod reader;
 mod replica;
 pub mod saved;

@@ -14,7 +14,7 @@ use futures_util::future::{LocalBoxFuture, Shared};
 use crate::io::slabs::{SLAB_BYTES, Slab};
 use crate::io::{Chunk, ChunkPool};
 
-const KEPT: Duration = Duration::from_secs(5);
+pub(super) const KEPT: Duration = Duration::from_secs(5);
 /// Buffers have a multiple of this size, so that the next read can use them again. It also bounds the number of pieces.
 const BUFFER_STEP_BYTES: usize = 256 << 10;
 
@@ -32,7 +32,8 @@ pub(super) struct Source {
 pub(super) struct Piece {
     pub(super) source: Source,
     pub(super) range: Range<u32>,
-    pub(super) begun: Duration,
+    /// When its reader has last come.
+    pub(super) used: Duration,
     /// `None` if they cannot be read or are not what was written.
     pub(super) checked: Shared<LocalBoxFuture<'static, Option<Rc<Chunk>>>>,
 }
@@ -77,13 +78,18 @@ impl Pieces {
     }
 
     pub(super) fn add(&self, piece: Piece) {
-        self.last_begun.set(Some(piece.begun));
+        self.last_begun.set(Some(piece.used));
         self.all.borrow_mut().push(piece);
     }
 
     /// Drops a partition's pieces up to a segment and position.
     pub(super) fn pass(&self, tp: TopicPartition, end: (Offset, u32)) {
         self.all.borrow_mut().retain(|piece| piece.source.tp != tp || (piece.source.base, piece.range.end) > end);
+    }
+
+    /// Notes that the reader of a segment has come.
+    pub(super) fn keep(&self, source: Source, now: Duration) {
+        self.all.borrow_mut().iter_mut().filter(|piece| piece.source == source).for_each(|piece| piece.used = now);
     }
 
     /// Drops all of a partition's pieces.
@@ -93,7 +99,7 @@ impl Pieces {
 
     /// Drops pieces that nobody came for, and frees the memory once nobody reads.
     pub(crate) fn expire(&self, now: Duration) {
-        self.all.borrow_mut().retain(|piece| now < piece.begun + KEPT);
+        self.all.borrow_mut().retain(|piece| now < piece.used + KEPT);
         if self.last_begun.get().is_some_and(|at| now >= at + 2 * KEPT) {
             self.memory.shrink();
             self.memory.slabs().remove(SLAB_BYTES);

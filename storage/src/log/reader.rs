@@ -12,7 +12,7 @@ use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::read_plan::{self, KnownBatch, Prefer, ReadDecision, ReadRequest, ScanHint, SegmentRange};
 use super::state::LogState;
-use super::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader, locate, scan, sums, uncached};
+use super::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader, locate, read_size, scan, sums, uncached};
 use crate::error::StorageError;
 use crate::io::{Disk, IoError, IoOp, Slice, descriptors};
 use crate::limits::READ_AHEAD_BYTES;
@@ -47,6 +47,7 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
     let mut damage: Option<StorageError> = None;
     // No file could be opened, or read where memory would do.
     let mut short: Option<StorageError> = None;
+    let mut scans_cache = reader != Reader::Once && request.max_bytes < CACHED_SCAN_BYTES_MAX;
     for _ in 0..ATTEMPTS_MAX {
         if reader == Reader::Once || !store.open.send_supported() {
             request.max_bytes = request.max_bytes.min(store.config.copied_read_bytes_max);
@@ -60,6 +61,10 @@ pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadReques
             ReadDecision::NeedIndex { segment_base } => {
                 index_loader::ensure(&store, log, segment_base).await?;
                 hint = hint.filter(|_| log.swaps.get() == swaps);
+            }
+            ReadDecision::NeedScan { segment_base, from } if scans_cache && may_send(&store, log, request.upper) => {
+                hint = Box::pin(read_size::cached_batches(&store, log, (segment_base, from), request.offset)).await;
+                (scans_cache, reader) = (false, Reader::Sendfile);
             }
             ReadDecision::NeedScan { segment_base, from } => {
                 let Some(found) = scan_for(&store, log, segment_base, from, &request).await? else {
@@ -292,6 +297,8 @@ pub(super) async fn send_file<D: Disk>(
     }
 }
 
+/// A shorter read finds its batches in the page cache: the blocks that a scan reads would be a large part of it.
+const CACHED_SCAN_BYTES_MAX: u32 = 192 << 10;
 /// Files closed at once when descriptors are short.
 const SHED_FILES: usize = 16;
 /// Plans made for one read before giving up.

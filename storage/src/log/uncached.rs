@@ -12,7 +12,7 @@ use coreline_wire::ids::Offset;
 use futures_util::FutureExt;
 
 use super::flusher::segment_file;
-use super::pieces::{Piece, Source};
+use super::pieces::{KEPT, Piece, Source};
 use super::read_plan::SegmentRange;
 use super::{LogInner, ReadSpan, reader, scan, sums};
 use crate::io::{Disk, DiskFile, page_cache};
@@ -39,6 +39,11 @@ impl Front {
     fn is_followed_by(self, range: SegmentRange, now: Duration) -> bool {
         (range.segment_base, range.from) < self.end && now < self.at + READING
     }
+
+    /// Whether the reader of this range comes so seldom that what is read ahead for it is dropped before.
+    fn is_left_waiting_by(self, range: SegmentRange, now: Duration) -> bool {
+        range.segment_base == self.end.0 && range.from >= self.end.1 && now >= self.at + KEPT
+    }
 }
 
 /// The checked bytes of a range; `None` if they have to come through the page cache. The log may have changed then.
@@ -47,7 +52,8 @@ pub(super) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, range
     let source = source_of(log, base)?;
     let is_same = || source_of(log, base) == Some(source);
     let mark = log.state.borrow().segments.get(base).map(|s| s.send_mark(store.disk.alignment() as u32)).filter(|mark| to <= *mark)?;
-    let goes_on = log.state.borrow().read_marks.iter().any(|m| (m.1, m.2) == (base, from));
+    let is_slow = log.front.get().is_some_and(|front| front.is_left_waiting_by(range, store.disk.now()));
+    let goes_on = !is_slow && log.state.borrow().read_marks.iter().any(|m| (m.1, m.2) == (base, from));
     if store.pieces.find(source, from).is_none() {
         let is_short = (if goes_on || from == 0 { mark } else { to }) - from < RANGE_BYTES_MIN;
         let follows = log.front.get().is_some_and(|front| front.is_followed_by(range, store.disk.now()));
@@ -87,6 +93,7 @@ pub(super) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, range
         spans.push(ReadSpan::Memory(memory.slice(from as usize + sent - start as usize..(to.min(end) - start) as usize)));
     }
     store.pieces.pass(log.tp, (base, to));
+    store.pieces.keep(source, store.disk.now());
     store.damage.note_checked(u64::from(to - from));
     log.front.set(Some(Front { end: (base, to), at: store.disk.now() }));
     Some(spans)
@@ -107,7 +114,7 @@ fn begin<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, sourc
         let (memory, found) = file.read_summed(u64::from(start)..u64::from(end), SUM_BLOCK_BYTES, memory).await.ok()?;
         found.into_iter().eq(expected.into_iter().map(|(_, sum)| sum)).then(|| Rc::new(memory))
     };
-    let piece = Piece { source, range: start..end, begun: store.disk.now(), checked: checked.boxed_local().shared() };
+    let piece = Piece { source, range: start..end, used: store.disk.now(), checked: checked.boxed_local().shared() };
     // The first poll hands it to a thread, which then wakes nobody unless a reader waits.
     piece.checked.clone().now_or_never();
     store.pieces.add(piece.clone());
@@ -126,5 +133,15 @@ mod tests {
         };
         assert_eq!([follows(50, 999, 0), follows(0, 5000, 999)], [true; 2]);
         assert_eq!([follows(50, 1000, 0), follows(90, 0, 0), follows(50, 0, 1000)], [false; 3]);
+    }
+
+    #[test]
+    fn a_reader_is_slow_if_it_goes_on_after_its_pieces_are_dropped() {
+        let front = Front { end: (Offset::new(50), 1000), at: Duration::from_secs(7) };
+        let is_slow = |base, from, after| {
+            front.is_left_waiting_by(SegmentRange { segment_base: Offset::new(base), from, to: 9000 }, front.at + after)
+        };
+        assert_eq!([is_slow(50, 1000, KEPT), is_slow(50, 5000, 9 * KEPT)], [true; 2]);
+        assert_eq!([is_slow(50, 1000, KEPT / 2), is_slow(50, 0, KEPT), is_slow(90, 1000, KEPT)], [false; 3]);
     }
 }

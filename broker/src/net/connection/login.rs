@@ -33,7 +33,7 @@ use crate::time;
 
 /// What a connection of a SASL listener has in addition.
 pub(super) struct Login {
-    state: RefCell<SaslState>,
+    pub(super) state: RefCell<SaslState>,
     shard: Weak<Shard>,
 }
 

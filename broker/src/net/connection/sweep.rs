@@ -1,10 +1,37 @@
 //! The deadlines of a connection, which the shard's sweeper checks once a second, and the low-water mark that lasts until its next check.
 
+use std::cell::Cell;
 use std::io;
 use std::time::Instant;
 
 use super::{Closing, Connection};
 use crate::limits;
+use crate::time;
+
+/// The state that the sweeper checks.
+pub(super) struct Progress {
+    /// Time of the last byte received or sent, or of the last response.
+    pub(super) active_at: Cell<Instant>,
+    /// Start of the current deadline of a partial frame, and the bytes that must have arrived by its end.
+    pub(super) frame_at: Cell<Option<Instant>>,
+    pub(super) frame_due_bytes: Cell<usize>,
+    /// The reader is woken only for many bytes, so fewer may have arrived unnoticed.
+    pub(super) awaits_many: Cell<bool>,
+    /// A request that waits for earlier responses: since when, and its size in bytes.
+    pub(super) held_up: Cell<Option<(Instant, usize)>>,
+}
+
+impl Progress {
+    pub(super) fn new() -> Progress {
+        Progress {
+            active_at: Cell::new(time::now()),
+            frame_at: Cell::new(None),
+            frame_due_bytes: Cell::new(0),
+            awaits_many: Cell::new(false),
+            held_up: Cell::new(None),
+        }
+    }
+}
 
 impl Connection {
     /// Closes the connection if it has been idle or stuck for too long; a negative `idle_ms` disables the idle limit. Called by the shard's
@@ -13,6 +40,7 @@ impl Connection {
         self.sweep_held_up(now);
         self.sweep_stranger(now);
         self.sweep_session();
+        self.state.fetched.borrow_mut().take_if(|(began, _)| now.saturating_duration_since(*began) >= limits::WATCHES_KEPT);
         // A slow client has until the next sweep to show what it has sent.
         let is_unread = self.progress.awaits_many.get() && self.wake_from(1).is_ok();
         let quiet = now.saturating_duration_since(self.progress.active_at.get());

@@ -23,6 +23,7 @@ pub(super) async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetr
             let pipeline = &connection.pipeline;
             connection.writer.wait_until(|| pipeline.borrow().front_is_done()).await;
         }
+        connection.is_sending.set(true);
         let (resumed_us, mut waits) = (busy::resumed_us(), send::Waits::default());
         while let Some(outgoing) = { connection.pipeline.borrow_mut().take_ready() } {
             parts.push_back(Chunk::Bytes(outgoing.head));
@@ -50,6 +51,7 @@ pub(super) async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetr
             metrics.request(api, &stamps);
             metrics.sample(api, &stamps, || connection.sender());
         }
+        connection.is_sending.set(false);
         // A request without a response frees its slot too.
         connection.room.wake();
         if let Err(error) = sent {

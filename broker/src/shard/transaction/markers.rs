@@ -35,7 +35,7 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 /// Time between two log lines about the markers of one transaction.
 const LOGGED_EVERY_US: u64 = 60_000_000;
 
-/// Delivers what the coordinator gives out, until it stops. Runs on the metadata shard.
+/// Delivers what the coordinator gives out, until it stops.
 pub async fn run(shard: &Rc<Shard>, driver: &TransactionDriver) {
     let mut running = FuturesUnordered::new();
     loop {

@@ -1,5 +1,5 @@
-//! What partitions and transaction coordinators ask each other. A call goes to the metadata shard, and from there to another node if it is
-//! not for this one. New variants go at the end.
+//! What partitions and transaction coordinators ask each other. A call for this node goes straight to the shard that it concerns;
+//! one for another node goes by way of both metadata shards. New variants go at the end.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -66,11 +66,20 @@ impl Call {
 
 /// Sends a call to a node, from any shard.
 pub async fn call(shard: &Rc<Shard>, node: BrokerId, call: Call) -> Option<Reply> {
-    if shard.id != ShardId::METADATA {
-        let reply = shard.mesh.call(ShardId::METADATA, ShardRequest::Relay(node, Box::new(call))).await;
-        return if let Ok(ShardReply::Relayed(reply)) = reply { reply } else { None };
+    if node == shard.node_id() { serve(shard, call).await } else { call_on(shard, ShardId::METADATA, node, call).await }
+}
+
+async fn call_on(shard: &Rc<Shard>, to: ShardId, node: BrokerId, call: Call) -> Option<Reply> {
+    if to == shard.id {
+        return call_here(shard, node, call).await;
     }
-    if node == shard.node_id() { serve(shard, call).await } else { shard.other_nodes.get()?.call(node, call).await }
+    let reply = shard.mesh.call(to, ShardRequest::Relay(node, Box::new(call))).await;
+    if let Ok(ShardReply::Relayed(reply)) = reply { reply } else { None }
+}
+
+/// Carries out a call that has reached its shard, or sends it to its node.
+pub(in crate::shard) async fn call_here(shard: &Rc<Shard>, node: BrokerId, call: Call) -> Option<Reply> {
+    if node == shard.node_id() { carry_out(shard, call).await } else { shard.other_nodes.get()?.call(node, call).await }
 }
 
 /// How the partitions of a shard ask. They belong to the shard, and must not keep it alive.
@@ -113,9 +122,23 @@ pub(super) fn state_partition<'a>(image: &'a MetadataImage, id: &str) -> Option<
     topic.partition(partition_of(id, topic.partitions.len() as i32))
 }
 
-/// Carries out a call on the metadata shard; `None` if that takes too long.
+/// Takes a call for this node to the shards that it concerns; `None` if that takes too long.
 pub async fn serve(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
-    let (image, driver, limit) = (shard.image(), shard.transactions.as_ref()?, call.limit());
+    let to = match &call {
+        Call::Ask(question) => super::shard_of(shard, &question.transactional_id),
+        Call::Write(..) => shard.id,
+        Call::Confirm(..) => ShardId::METADATA,
+        Call::Strangers(..) => {
+            let replies = join_all(shard.mesh.shards().map(|to| call_on(shard, to, shard.node_id(), call.clone()))).await;
+            let lists = replies.into_iter().map(|reply| if let Some(Reply::Strangers(some)) = reply { Some(some) } else { None });
+            return Some(Reply::Strangers(lists.collect::<Option<Vec<_>>>()?.concat()));
+        }
+    };
+    call_on(shard, to, shard.node_id(), call).await
+}
+
+async fn carry_out(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
+    let (image, driver, limit) = (shard.image(), &shard.transactions, call.limit());
     let serving = async {
         match call {
             Call::Ask(Question { transactional_id, producer, adds, partitions }) => {

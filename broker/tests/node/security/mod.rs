@@ -13,6 +13,7 @@ mod listeners;
 mod logins;
 mod matrix;
 mod matrix_cases;
+mod moving;
 mod nodes;
 mod oauth;
 mod pieces;
