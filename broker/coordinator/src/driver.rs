@@ -37,7 +37,7 @@ use super::machine::{Action, Event, Machine, Token};
 use super::timer::TimerSet;
 use super::{CoordinatorLog, Runtime};
 
-/// A coordinator of this node. Lives on the metadata shard; clones share it.
+/// A coordinator of this node. Lives on one shard; clones share it.
 pub struct Driver<M: Machine, L: CoordinatorLog, R: Runtime> {
     inner: Rc<Inner<M, L, R>>,
 }

@@ -227,6 +227,8 @@ pub(crate) async fn load<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base:
     if missing_to(log, base).is_none() {
         return Ok(());
     }
+    // The checkpoint has the newest sums of the active segment, and they come with its last block. If that is damaged, they are computed.
+    let _ = super::load::load_head_for(store, log, base, u32::MAX).await;
     let swaps = log.steady().await;
     let Some(wanted) = missing_to(log, base) else { return Ok(()) };
     let loaded = load_wanted(store, log, base, wanted).await;

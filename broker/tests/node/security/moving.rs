@@ -12,11 +12,11 @@ fn tls_and_a_login_move_with_requests_in_flight() {
     needs!("openssl");
     let (home, authority) = (dir(), Authority::new("ca"));
     let keystore = format!("ssl.keystore.location={}", authority.issue("server", "/CN=server").keystore);
-    let settings = [&keystore, "sasl.enabled.mechanisms=PLAIN", "authorization.mode=on", "super.users=User:alice"];
-    let broker = server::start(&home.path().join("d"), &[("SAFE", "SASL_SSL")], &settings);
+    let settings = [&keystore, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512", "authorization.mode=on", "super.users=User:alice"];
+    let broker = server::start(&home.path().join("d"), &[("SAFE", "SASL_SSL"), ("SASL", "SASL_PLAINTEXT")], &settings);
     let address = server::address(&broker, "SAFE");
-    create_users(home.path(), address, &["alice", "bob"]);
-    shell(home.path(), "coreline topic create t -p 2 --local d").unwrap();
+    create_users(home.path(), server::address(&broker, "SASL"), &["alice", "bob"]);
+    shell(home.path(), "coreline topic create t -p 2 -F alice.properties").unwrap();
     let mut client = stream::over(connect(address), &stream::config(&authority.truststore(), None));
     for round in 0.. {
         // From the second time on this is a re-authentication.
