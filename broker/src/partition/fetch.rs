@@ -242,7 +242,7 @@ pub fn into_chunk(span: ReadSpan) -> Chunk {
 
 /// Waits until one of the partitions reaches the high watermark given for it, gets another leader or is deleted. A reader of
 /// committed records sleeps on while only records of open transactions come.
-pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = (FetchPart, Offset)>) {
+pub(super) async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = (FetchPart, Offset)>) {
     let mut pace = Pace::new();
     let moved = WakeOnAny::default();
     let mut watched = List::default();

@@ -198,21 +198,24 @@ fn old_records_are_read_once_however_small_the_fetch() {
     broker.stop();
     let broker = start(data.path(), "64");
     let read = || [of_process(&broker, "io", "read_bytes:") as f64, broker.metric("coreline_checked_bytes_total")];
-    // The limits of the request and of a partition, and the records to read: the first fetch, or all.
-    for case in [(1 << 20, 1 << 20, 1), (4 << 20, 1 << 20, 1), (100_000, 1 << 20, 1024), (1000, 1000, 1024), (1 << 20, 1000, 128)] {
-        let (max_bytes, partition_max_bytes, records) = case;
-        let mut consumer = Consumer::new(&broker, &[0; 64], false);
+    let mut before = read();
+    // The limits of the request and of a partition, the partitions, and the records to read: the first fetch, or all.
+    for case in
+        [(100_000, 1 << 20, 8, 128), (1 << 20, 1 << 20, 64, 1), (4 << 20, 1 << 20, 64, 1), (1000, 1000, 4, 64), (1 << 20, 1000, 8, 128)]
+    {
+        let (max_bytes, partition_max_bytes, partitions, records) = case;
+        let mut consumer = Consumer::new(&broker, &vec![0; partitions], false);
         consumer.request.max_bytes = max_bytes;
         consumer.request.topics[0].partitions.iter_mut().for_each(|part| part.partition_max_bytes = partition_max_bytes);
         drop_from_cache(data.path());
-        let (before, mut taken, mut sent) = (read(), 0, 0);
+        let (mut taken, mut sent) = (0, 0);
         while taken < records {
             let (records, bytes) = consumer.fetch();
             (taken, sent) = (taken + records, sent + bytes);
-            // What is read ahead in a partition is taken in the end, so a part of the records is read partition by partition.
-            consumer.request.topics[0].partitions.rotate_right(usize::from(case.2 < 1024));
         }
-        let ratios: Vec<f64> = read().iter().zip(before).map(|(after, before)| (after - before) / sent as f64).collect();
+        let after = read();
+        let ratios = [0, 1].map(|kind| (after[kind] - before[kind]) / sent as f64);
+        before = after;
         eprintln!("{case:?}: bytes read from the disk and checked per byte sent: {ratios:.2?}");
         assert!(ratios.iter().all(|ratio| *ratio <= 1.5));
     }

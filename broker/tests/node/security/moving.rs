@@ -17,6 +17,7 @@ fn tls_and_a_login_move_with_requests_in_flight() {
     let address = server::address(&broker, "SAFE");
     create_users(home.path(), server::address(&broker, "SASL"), &["alice", "bob"]);
     shell(home.path(), "coreline topic create t -p 2 -F alice.properties").unwrap();
+    let logins = broker.metric("coreline_logins_total");
     let mut client = stream::over(connect(address), &stream::config(&authority.truststore(), None));
     for round in 0.. {
         // From the second time on this is a re-authentication.
@@ -28,7 +29,7 @@ fn tls_and_a_login_move_with_requests_in_flight() {
         assert!(round < 2, "one of the partitions is on the other shard");
         produce_without_pause(&mut client, round, 100);
     }
-    assert_eq!(broker.metric("coreline_logins_total"), 1.0);
+    assert_eq!(broker.metric("coreline_logins_total"), logins + 1.0);
     shell(home.path(), "coreline user delete alice --local d").unwrap();
     assert!(read_frame(&mut client).is_none());
     broker.log.wait_for("closed a connection").unwrap();
