@@ -223,6 +223,25 @@ fn old_records_are_read_once_however_small_the_fetch() {
 }
 
 #[test]
+fn old_records_are_read_once_if_a_shard_cannot_read_ahead_in_all_its_partitions() {
+    let data = dir();
+    let broker = start(data.path(), "1");
+    let mut producer = broker.connect();
+    create(&mut producer, "t", 100);
+    (0..12).for_each(|_| produce(&mut producer, 0..100, 100_000));
+    broker.stop();
+    let broker = start(data.path(), "1");
+    drop_from_cache(data.path());
+    let (mut consumer, before) = (Consumer::new(&broker, &[0; 100], false), of_process(&broker, "io", "read_bytes:"));
+    consumer.request.max_bytes = 110_000;
+    let sent: u64 = (0..1200).map(|_| consumer.fetch().1 as u64).sum();
+    let read = of_process(&broker, "io", "read_bytes:") - before;
+    eprintln!("{read} bytes read, {sent} sent");
+    assert!(2 * read <= 3 * sent);
+    broker.stop();
+}
+
+#[test]
 fn connections_settle_on_the_shard_of_their_partition() {
     let data = dir();
     let broker = start(data.path(), "64");

@@ -57,11 +57,13 @@ pub(super) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, range
     if store.pieces.find(source, from).is_none() {
         let is_short = (if goes_on || from == 0 { mark } else { to }) - from < RANGE_BYTES_MIN;
         let follows = log.front.get().is_some_and(|front| front.is_followed_by(range, store.disk.now()));
-        if is_short || follows || !store.pieces.has_room((to - from) as usize) {
+        // Each change between the two ways reads a block twice. So small steps begin here only with room to go on, and never come back.
+        let is_small_step = to - from < RANGE_BYTES_MIN;
+        if is_short || follows || (is_small_step && !store.pieces.may_read_ahead()) || !store.pieces.has_room((to - from) as usize) {
             return None;
         }
         let cached = reader::send_file(store, log, base).await.ok()??;
-        if page_cache::has_pages(cached.as_fd(), u64::from(from), u64::from(to)) {
+        if page_cache::has_pages(cached.as_fd(), u64::from(from), u64::from(if is_small_step { from + 1 } else { to })) {
             return None;
         }
     }
