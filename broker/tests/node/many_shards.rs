@@ -266,6 +266,10 @@ fn connections_settle_on_the_shard_of_their_partition() {
         produce_without_pause(&mut producers[0], 9, 100);
     }
     assert_eq!(broker.metric("coreline_fetch_sessions"), 2.0);
+    // The metadata shard accepts some of these, and keeps none that carries records.
+    let mut many: Vec<TcpStream> = (0..200).map(|_| broker.connect()).collect();
+    many.iter_mut().for_each(|stream| produce(stream, [1], 10));
+    assert!(broker.http("GET /metrics HTTP/1.1").1.contains("coreline_connections{shard=\"0\"} 0\n"));
     broker.stop();
 }
 

@@ -91,6 +91,7 @@ struct Gathering<'a> {
     rows: &'a mut [Row],
     max_bytes: i32,
     has_crossed: bool,
+    has_waited: bool,
     pace: Pace,
 }
 
@@ -102,7 +103,8 @@ pub(super) async fn gather(shard: &Rc<Shard>, ctx: &RequestContext, rows: &mut [
     if std::mem::replace(&mut owners.max_bytes, max_bytes) != max_bytes {
         owners.all.iter_mut().for_each(|owner| owner.watch = None);
     }
-    let mut gathering = Gathering { shard, owners: &mut owners.all, rows, max_bytes, has_crossed: false, pace: Pace::new() };
+    let mut gathering =
+        Gathering { shard, owners: &mut owners.all, rows, max_bytes, has_crossed: false, has_waited: false, pace: Pace::new() };
     gathering.recall().await;
     gathering.long_poll(ctx, terms).await?;
     gathering.count_use(ctx);
@@ -152,6 +154,7 @@ impl Gathering<'_> {
             if is_over {
                 return Ok(());
             }
+            self.has_waited = true;
             self.release().await;
             is_over = !park(self.shard, ctx, terms.deadline, pin!(self.news())).await?;
         }
@@ -280,7 +283,10 @@ impl Gathering<'_> {
         let (own, may_keep) = (self.shard.id, self.has_credits());
         for owner in self.owners.iter_mut() {
             owner.watch.take_if(|_| !owner.signals[0].set_awaited(false) || owner.shard == own || !may_keep);
-            if owner.watch.is_none() {
+            if owner.shard == own && !self.has_waited {
+                // The next fetch will probably find records too, and here a read costs no message.
+                owner.known.clear();
+            } else if owner.watch.is_none() {
                 owner.remember(self.rows);
                 self.pace.steps(owner.places.len() / 2).await;
             }
