@@ -12,6 +12,7 @@ mod figures;
 mod host;
 mod listeners;
 mod many_connections;
+mod many_shards;
 mod mesh;
 mod offsets_topic;
 mod operator;
