@@ -43,11 +43,11 @@ measure() {
     dirs+=(--data-dir "$work/$disk")
   done
   : >"$work/log"
-  # Small journals, so that the warm-up fills them and the devices set the rate.
+  # Small journal files, so that a capped device has written the first ones soon.
   (
     echo "$BASHPID" >"$group/cgroup.procs"
     exec "$coreline" serve "${dirs[@]}" --shards 1 --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --console-listen off \
-      --set journal.file.bytes=2097152 --set journal.max.bytes=12582912 --set tail.memory.bytes=16777216 2>"$work/log"
+      --set journal.file.bytes=8388608 2>"$work/log"
   ) &
   broker=$!
   until grep -q ' ready' "$work/log"; do

@@ -60,6 +60,7 @@ impl<D: Disk> Stores<D> {
         };
         for (index, opened) in join_all(disks.online().map(open)).await {
             let Some(store) = disks.judge(index, opened)? else { continue };
+            store.logs().bulk.pace.borrow_mut().is_one_of_several = node.are_several();
             store.know_segments(all.stores.get(&index).map(|(_, segments)| segments.clone()));
             for (tp, _) in all.surplus.iter().filter(|(tp, at)| *at == index && owns(*tp)) {
                 store.give_up_log(*tp).await?;

@@ -26,6 +26,8 @@ pub(crate) struct Pace {
     term: (Duration, Duration),
     /// Windows in a row in which writing twice was fast, and until when slow ones count as a hiccup.
     fast: (u32, Duration),
+    /// The node has further disks. Producers that wait for one of those leave this one idle, which says nothing about its limit.
+    pub(crate) is_one_of_several: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,6 +55,7 @@ impl Pace {
             limit: None,
             term: Default::default(),
             fast: Default::default(),
+            is_one_of_several: false,
         }
     }
 
@@ -116,7 +119,7 @@ impl Pace {
         let is_flusher_slow = is_slow(window.flusher_time, window.flusher_bytes)
             && (window.flusher_bytes as f64) < window.flusher_time.as_secs_f64() * SLOW_BYTES_PER_S;
         if let Some((since, rate)) = self.limit {
-            if rate_since(window) < rate * USED_SHARE_MIN || now - since >= self.term.0 {
+            if rate_since(window) < rate * USED_SHARE_MIN && !self.is_one_of_several || now - since >= self.term.0 {
                 (self.limit, self.term.1) = (None, now);
             }
             return;
@@ -130,7 +133,7 @@ impl Pace {
             self.limit = before.map(|before| (now, rate_since(before))).filter(|(_, rate)| *rate < FAST_BYTES_PER_S);
             if self.limit.is_some() {
                 let term = if now - self.term.1 < LIMITED_WINDOW { self.term.0 * TERM_GROWTH } else { Duration::ZERO };
-                self.term.0 = term.clamp(LIMITED_WINDOW, LIMITED_MAX);
+                self.term.0 = if self.is_one_of_several { LIMITED_MAX } else { term.clamp(LIMITED_WINDOW, LIMITED_MAX) };
             }
         }
     }
