@@ -15,6 +15,7 @@
 //! | `input` | the input of `produce` |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
+//! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
 //! | `health/` | the rules of health, also for the broker |
 //! | `latency/` | why requests are slow, also for the console |
 //! | `inspect` | what a running broker adds to a debug bundle |
@@ -63,6 +64,7 @@ mod template;
 mod token;
 mod topic;
 mod transaction;
+mod transfer;
 mod user;
 
 pub use coreline_auth::{self as tls, scram};

@@ -94,6 +94,12 @@ impl Cluster {
         Err(refused.unwrap_or(ClientError::Unreachable { tried }))
     }
 
+    /// A client of the same cluster for another thread. It connects when it is used.
+    pub(crate) fn sibling(&self) -> Cluster {
+        let (settings, nodes, leaders) = (self.settings.clone(), self.nodes.clone(), BTreeMap::new());
+        Cluster { settings, connections: BTreeMap::new(), nodes, controller: None, leaders, coordinators: BTreeMap::new() }
+    }
+
     /// Whether it is reached through the operator socket.
     pub(crate) fn is_local(&self) -> bool {
         self.settings.security.local.is_some()
@@ -236,7 +242,7 @@ impl Cluster {
     }
 
     /// Drops a connection after an error; after an interrupted wait it stays usable.
-    fn after<T>(&mut self, node: i32, lane: Lane, result: Result<T, ClientError>) -> Result<T, ClientError> {
+    pub(super) fn after<T>(&mut self, node: i32, lane: Lane, result: Result<T, ClientError>) -> Result<T, ClientError> {
         if let Err(ClientError::Io { .. } | ClientError::Tls { .. } | ClientError::Protocol { .. } | ClientError::Timeout { .. }) = &result
         {
             self.connections.remove(&(node, lane));
@@ -244,7 +250,7 @@ impl Cluster {
         result
     }
 
-    fn connection(&mut self, node: i32, lane: Lane) -> Result<&mut Connection, ClientError> {
+    pub(super) fn connection(&mut self, node: i32, lane: Lane) -> Result<&mut Connection, ClientError> {
         if !self.connections.contains_key(&(node, lane)) {
             if node == BOOTSTRAP {
                 self.bootstrap()?;

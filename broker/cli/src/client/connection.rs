@@ -172,11 +172,28 @@ impl Connection {
 
     /// Sends a request in the negotiated version.
     pub(super) fn send<R: Request>(&mut self, make: impl FnOnce(i16) -> R) -> Result<Sent, ClientError> {
+        let version = self.version::<R>()?;
+        self.send_in(version, &make(version))
+    }
+
+    /// Sends a request in a version that the caller has chosen.
+    pub(super) fn send_in<R: Request>(&mut self, version: i16, request: &R) -> Result<Sent, ClientError> {
         if self.login_due.is_some_and(|due| due <= Instant::now()) {
             self.log_in()?;
         }
-        let version = self.version::<R>()?;
-        self.send_at(version, &make(version))
+        self.send_at(version, request)
+    }
+
+    /// Waits for the size of the next response, and leaves the response unread.
+    pub(super) fn announced(&mut self, api: &str, wait: Duration) -> Result<usize, ClientError> {
+        if let Some(frame) = self.early.front() {
+            return Ok(frame.len());
+        }
+        self.read_until(4, Instant::now() + wait).map_err(|error| self.unread(error, api, wait))?;
+        let size = (u32::from_be_bytes([self.read[0], self.read[1], self.read[2], self.read[3]]) as usize).min(FRAME_BYTES_MAX);
+        // Spares the copies of a growing buffer. Its pages are not touched before their bytes arrive.
+        self.read.reserve_exact(size);
+        Ok(size)
     }
 
     /// Sends a request without a response: Produce with acks=0.
@@ -219,12 +236,16 @@ impl Connection {
     }
 
     fn next_frame(&mut self, deadline: Instant, api: &str, wait: Duration) -> Result<Bytes, ClientError> {
-        self.read_frame(deadline, api).map_err(|error| match error.kind() {
+        self.read_frame(deadline, api).map_err(|error| self.unread(error, api, wait))
+    }
+
+    fn unread(&self, error: io::Error, api: &str, wait: Duration) -> ClientError {
+        match error.kind() {
             ErrorKind::TimedOut => ClientError::Timeout { at: self.at.clone(), api: api.to_string(), after: wait },
             ErrorKind::Interrupted => ClientError::Interrupted,
             ErrorKind::InvalidInput => ClientError::Protocol { at: self.at.clone(), why: error.to_string() },
             _ => self.broken(error),
-        })
+        }
     }
 
     fn decode<R: Request>(&self, mut body: Bytes, version: i16) -> Result<R::Response, ClientError> {

@@ -15,6 +15,7 @@
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
 //! | `partitioner`, `produce` | assigning records to partitions, sending batches to leaders |
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
+//! | `batches` | fetching batches as they are stored, for copies |
 //! | `host`, `peek` | a client inside a broker: its bound on memory, and its small fetches |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |
@@ -23,6 +24,7 @@
 pub(crate) mod address;
 pub(crate) mod assign;
 mod backoff;
+pub(crate) mod batches;
 pub(crate) mod cluster;
 mod connection;
 pub(crate) mod dialogue;

@@ -1,0 +1,84 @@
+//! `Meter`: the progress of a copy with its rate and the time left. A terminal gets one line that is rewritten, a log a line now and then.
+
+use std::collections::VecDeque;
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+use crate::moment::show_bytes;
+use crate::out::{Progress, harmless};
+
+/// The rate is that of so many seconds.
+const WINDOW_SECONDS: usize = 20;
+/// Time between two lines in a log.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// See the module documentation.
+pub(crate) struct Meter {
+    verb: &'static str,
+    line: Progress,
+    /// Bytes done, at most one sample per second.
+    samples: VecDeque<(Instant, u64)>,
+    /// When the log gets its next line; `None` on a terminal.
+    log_due: Option<Instant>,
+    logged: String,
+}
+
+impl Meter {
+    /// `verb` begins the line, such as `copied`.
+    pub(crate) fn new(verb: &'static str) -> Meter {
+        let log_due = (!std::io::stderr().is_terminal()).then(|| Instant::now() + Duration::from_secs(1));
+        Meter { verb, line: Progress::new(false), samples: VecDeque::new(), log_due, logged: String::new() }
+    }
+
+    /// Shows bytes done of an estimated total. What is done at the first call does not count for the rate.
+    pub(crate) fn show(&mut self, done: u64, total: u64) {
+        let now = Instant::now();
+        if self.samples.back().is_none_or(|(at, _)| now - *at >= Duration::from_secs(1)) {
+            self.samples.push_back((now, done));
+        }
+        if self.samples.len() > WINDOW_SECONDS {
+            self.samples.pop_front();
+        }
+        let (since, before) = self.samples[0];
+        let rate = done.saturating_sub(before) as f64 / (now - since).as_secs_f64().max(0.001);
+        self.say(&sentence(self.verb, done, total, rate));
+    }
+
+    /// Shows other text in its place.
+    pub(crate) fn say(&mut self, text: &str) {
+        self.line.show(|| harmless(text));
+        if self.log_due.is_some_and(|due| due <= Instant::now()) && self.logged != text {
+            (self.log_due, self.logged) = (Some(Instant::now() + LOG_INTERVAL), text.to_owned());
+            note!("{}", harmless(text));
+        }
+    }
+
+    /// Removes the line, before other output.
+    pub(crate) fn end(&mut self) {
+        self.line.end();
+    }
+}
+
+fn sentence(verb: &str, done: u64, total: u64, rate: f64) -> String {
+    let total = total.max(done);
+    let left = match ((total - done) as f64 / rate).ceil() as u64 {
+        _ if rate < 1.0 => "unknown time".to_owned(),
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+    };
+    let percent = (done * 100).checked_div(total).unwrap_or(100);
+    let [done, total, rate] = [done as i64, total as i64, rate as i64].map(show_bytes);
+    format!("{verb} {done} of {total} ({percent}%), {rate}/s, {left} left")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_follows_from_the_rate() {
+        assert_eq!(sentence("copied", 1 << 30, 4 << 30, 1048576.0), "copied 1.0 GiB of 4.0 GiB (25%), 1.0 MiB/s, 51 min left");
+        assert_eq!(sentence("read", 9, 5, 0.0), "read 9 B of 9 B (100%), 0 B/s, unknown time left");
+    }
+}

@@ -1,0 +1,30 @@
+//! What the commands that copy a cluster's data have in common. `client/batches.rs` reads the batches.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `checks` | rights and disk space, before anything changes |
+//! | `import` | the requests that fill a closed topic and open it |
+//! | `settings` | the effective settings of topics |
+//! | `groups` | the offsets of consumer groups and share groups |
+//! | `rules` | ACLs, quotas and the settings of groups |
+//! | `meter` | the progress line |
+
+pub(crate) mod checks;
+pub(crate) mod groups;
+pub(crate) mod meter;
+pub(crate) mod rules;
+pub(crate) mod settings;
+
+/// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.
+const UNUSED_NAME: &str = "-coreline-unused-name";
+/// Topics, groups or other names in one request.
+const AT_ONCE: usize = 200;
+
+/// What happens to entries that only the target has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// They stay.
+    Add,
+    /// They are removed.
+    Mirror,
+}

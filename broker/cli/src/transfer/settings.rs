@@ -1,0 +1,172 @@
+//! The effective settings of topics, and what a topic must set on another cluster to behave the same there.
+
+use std::collections::BTreeMap;
+
+use coreline_wire::ErrorCode;
+use kafka_protocol::messages::CreateTopicsRequest;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use serde::{Deserialize, Serialize};
+
+use super::UNUSED_NAME;
+use crate::client::{ClientError, Cluster, To, text, topic_name};
+use crate::config::rows::{self, Change, Resource};
+
+/// They name brokers of the source.
+const OF_PLACEMENT: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+/// A topic without them would lose records.
+const VITAL: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
+/// Most verdicts of the target that are remembered.
+const VERDICTS_MAX: usize = 10_000;
+
+/// Values by name.
+pub(crate) type Values = BTreeMap<String, String>;
+
+/// The settings of one topic, by where they are set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    pub(crate) topic: Values,
+    pub(crate) broker: Values,
+    pub(crate) default: Values,
+}
+
+impl Settings {
+    /// The effective value.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        [&self.topic, &self.broker, &self.default].into_iter().find_map(|values| values.get(name)).map(String::as_str)
+    }
+
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+    }
+
+    /// What the topic has to set where these are the defaults.
+    fn beyond(&self, defaults: &Values) -> Values {
+        let of_default = self.default.iter().filter(|(name, value)| defaults.get(*name).is_some_and(|default| default != *value));
+        // Unset, min.insync.replicas depends on the number of replicas.
+        let of_broker = self.broker.iter().filter(|(name, value)| defaults.get(*name) != Some(value) || *name == "min.insync.replicas");
+        let all = of_default.chain(of_broker).chain(&self.topic).filter(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
+        all.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+}
+
+/// The settings by topic. Topics deleted meanwhile are left out.
+pub(crate) fn read(cluster: &mut Cluster, topics: &[String]) -> Result<BTreeMap<String, Settings>, ClientError> {
+    let mut all = BTreeMap::new();
+    for (topic, rows) in rows::of_topics(cluster, topics)? {
+        let settings: &mut Settings = all.entry(topic).or_default();
+        for row in rows {
+            let values = match row.source {
+                "topic" => &mut settings.topic,
+                "default" => &mut settings.default,
+                _ => &mut settings.broker,
+            };
+            values.extend(row.value.map(|value| (row.name, value)));
+        }
+    }
+    Ok(all)
+}
+
+/// The settings for a topic of the target.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fitted {
+    pub(crate) values: Values,
+    /// What the target refuses, each as `NAME=VALUE (REASON)`.
+    pub(crate) unsupported: Vec<String>,
+}
+
+/// The settings of a new topic on the target.
+#[derive(Debug)]
+pub(crate) struct Defaults {
+    pub(crate) values: Values,
+    verdicts: BTreeMap<Values, Fitted>,
+}
+
+impl Defaults {
+    /// Asks the target, which takes the rights Create and DescribeConfigs for all topics.
+    pub(crate) fn of(target: &mut Cluster) -> Result<Defaults, ClientError> {
+        Ok(Defaults { values: try_out(target, &Values::new())?, verdicts: BTreeMap::new() })
+    }
+
+    /// What a topic with these settings sets on the target. Changes nothing.
+    pub(crate) fn for_target(&mut self, target: &mut Cluster, settings: &Settings) -> Result<Fitted, ClientError> {
+        let wanted = settings.beyond(&self.values);
+        if let Some(known) = self.verdicts.get(&wanted) {
+            return Ok(known.clone());
+        }
+        let mut fitted = Fitted { values: wanted.clone(), unsupported: Vec::new() };
+        if try_out(target, &wanted).is_err() {
+            let others: Values;
+            (fitted.values, others) = wanted.clone().into_iter().partition(|(name, _)| VITAL.contains(&name.as_str()));
+            try_out(target, &fitted.values)?;
+            for (name, value) in others {
+                fitted.values.insert(name.clone(), value.clone());
+                if let Some(why) = refusal(try_out(target, &fitted.values))? {
+                    fitted.values.remove(&name);
+                    fitted.unsupported.push(format!("{name}={value} ({why})"));
+                }
+            }
+        }
+        if self.verdicts.len() < VERDICTS_MAX {
+            self.verdicts.insert(wanted, fitted.clone());
+        }
+        Ok(fitted)
+    }
+}
+
+/// The reason if a broker found a name or value invalid. Other errors stay errors.
+pub(super) fn refusal<T>(result: Result<T, ClientError>) -> Result<Option<String>, ClientError> {
+    match result {
+        Err(ClientError::Kafka { code: code @ (ErrorCode::InvalidConfig | ErrorCode::InvalidRequest), message, .. }) => {
+            Ok(Some(message.unwrap_or_else(|| code.to_string())))
+        }
+        other => other.map(|_| None),
+    }
+}
+
+/// The effective settings that a topic would get.
+fn try_out(target: &mut Cluster, values: &Values) -> Result<Values, ClientError> {
+    let configs = values.iter().map(|(name, value)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value))));
+    let topic = CreatableTopic::default().with_name(topic_name(UNUSED_NAME)).with_num_partitions(1).with_replication_factor(1);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic.with_configs(configs.collect())]).with_validate_only(true);
+    let read = |answer: kafka_protocol::messages::CreateTopicsResponse| {
+        let mut values = Values::new();
+        for topic in answer.topics {
+            for code in [topic.error_code, topic.topic_config_error_code] {
+                ClientError::check(code, topic.error_message.as_deref(), || "the settings of a new topic".into())?;
+            }
+            values.extend(topic.configs.into_iter().flatten().filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))));
+        }
+        Ok(values)
+    };
+    target.ask(&To::Controller, |_| request.clone(), read)
+}
+
+/// Makes `wanted` the settings of a topic that has `present`.
+pub(crate) fn apply(target: &mut Cluster, topic: &str, present: &Values, wanted: &Values) -> Result<(), ClientError> {
+    let mut changes = changes(present, wanted);
+    changes.retain(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
+    if changes.is_empty() { Ok(()) } else { rows::alter(target, &Resource::Topic(topic.to_owned()), &changes, false) }
+}
+
+/// The changes that turn `present` into `wanted`.
+pub(super) fn changes(present: &Values, wanted: &Values) -> Vec<Change> {
+    let set = wanted.iter().filter(|(name, value)| present.get(*name) != Some(value));
+    let unset = present.keys().filter(|name| !wanted.contains_key(*name)).map(|name| (name.clone(), None));
+    set.map(|(name, value)| (name.clone(), Some(value.clone()))).chain(unset).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_sets_what_the_targets_defaults_would_change() {
+        let values = |text: &str| text.split(' ').map(|pair| crate::key_value(pair).unwrap()).collect::<Values>();
+        let settings = Settings {
+            topic: values("own=1 leader.replication.throttled.replicas=0:7"),
+            broker: values("retention.ms=-1 same=1 foreign=1"),
+            default: values("older=2 equal=1 unknown=1"),
+        };
+        assert_eq!(settings.beyond(&values("own=1 retention.ms=7 same=1 older=1 equal=1")), values("own=1 retention.ms=-1 foreign=1 older=2"));
+    }
+}
