@@ -37,6 +37,8 @@ macro_rules! api_keys {
 }
 
 api_keys! {
+    (ImportControl, 30_077),
+    (ImportAppend, 30_078),
     (Produce, 0),
     (Fetch, 1),
     (ListOffsets, 2),
@@ -167,7 +169,10 @@ const fn row(key: ApiKey, min: i16, max: i16, first_flexible: i16) -> ApiSpec {
 /// The first flexible version of an API that has none.
 const NEVER_FLEXIBLE: i16 = i16::MAX;
 
-/// Every served API, by ascending key.
+/// Coreline's own APIs, which ApiVersions does not list; see [`crate::message::import`].
+pub const OWN: &[ApiSpec] = &[row(ApiKey::ImportControl, 0, 0, NEVER_FLEXIBLE), row(ApiKey::ImportAppend, 0, 0, NEVER_FLEXIBLE)];
+
+/// Every served API of Kafka, by ascending key.
 pub const ALL: &[ApiSpec] = &[
     row(ApiKey::Produce, 3, 13, 9),
     row(ApiKey::Fetch, 4, 18, 12),
@@ -249,7 +254,7 @@ pub fn known_version(api_key: i16, version: i16) -> i16 {
 
 /// The row of the API with this key, if it is served.
 pub fn find(key: i16) -> Option<&'static ApiSpec> {
-    ALL.iter().find(|spec| spec.key.code() == key)
+    ALL.iter().chain(OWN).find(|spec| spec.key.code() == key)
 }
 
 #[cfg(test)]

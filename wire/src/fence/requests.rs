@@ -11,7 +11,7 @@ use crate::api::ApiKey;
 /// The structure of an API's request.
 pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
     Some(match api {
-        ApiKey::Produce | ApiKey::Fetch => return None,
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend => return None,
         ApiKey::ListOffsets => &LIST_OFFSETS,
         ApiKey::Metadata => &METADATA,
         ApiKey::OffsetCommit => &OFFSET_COMMIT,

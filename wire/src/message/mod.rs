@@ -4,6 +4,7 @@
 pub mod chunk;
 pub mod current_leader;
 pub mod fetch;
+pub mod import;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;

@@ -151,6 +151,9 @@ impl Connection {
         };
         ClientError::check(answer.error_code, None, || format!("{}: ApiVersions", self.at))?;
         self.versions = Versions(answer.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect());
+        if answer.supported_features.iter().any(|feature| feature.name.as_str() == "coreline.version") {
+            self.versions.0.extend(coreline_wire::api::OWN.iter().map(|spec| (spec.key.code(), (spec.min, spec.max))));
+        }
         self.answer = answer;
         Ok(())
     }

@@ -31,6 +31,7 @@ pub(crate) mod fetch;
 pub(crate) mod group_survey;
 pub(crate) mod groups;
 pub(crate) mod host;
+mod import_api;
 mod login;
 pub(crate) mod member;
 pub(crate) mod metadata;

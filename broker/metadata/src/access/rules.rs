@@ -87,7 +87,7 @@ pub const fn row(api: ApiKey) -> Row {
         Api::CreateAcls | Api::DeleteAcls | Api::UpdateFeatures | Api::UnregisterBroker => cluster(Alter),
         Api::AlterReplicaLogDirs | Api::ElectLeaders | Api::AlterPartitionReassignments => cluster(Alter),
 
-        Api::AlterUserScramCredentials => cluster(Alter),
+        Api::AlterUserScramCredentials | Api::ImportControl | Api::ImportAppend => cluster(Alter),
         // Only for the tokens of others.
         Api::CreateDelegationToken => each(&[(User, CreateTokens)]),
         Api::DescribeDelegationToken => each(&[(DelegationToken, Describe), (User, DescribeTokens)]),

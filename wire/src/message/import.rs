@@ -1,0 +1,300 @@
+//! Coreline's own APIs, ImportControl and ImportAppend: they fill a topic that is closed to clients with batches that keep their offsets.
+//!
+//! Both need Alter on the cluster. They are not listed in ApiVersions: a broker that supports the feature `coreline.version` has them.
+//! Version 0 has request header 1 and response header 0. A body is postcard, and the batches of an append follow it as they are.
+//!
+//! A closed topic refuses Produce, DeleteRecords and CreatePartitions. Retention and compaction rest, and every append is flushed. Fetch,
+//! ListOffsets and settings work as usual. Group offsets are open only to a client that calls itself [`CLIENT_ID`] and has Alter on the
+//! cluster. If its OffsetCommit names only closed topics, it is accepted even while the group has members.
+
+use bytes::{Buf, Bytes};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::error_code::ErrorCode;
+use crate::ids::{TopicId, TopicPartition};
+
+/// The client id under which group offsets of closed topics are read and written.
+pub const CLIENT_ID: &str = "coreline-import";
+/// Longest source and longest note of a topic, in bytes.
+pub const TEXT_BYTES_MAX: usize = 256 << 10;
+/// Longest request, not counting its batches.
+pub const REQUEST_BYTES_MAX: usize = 4 << 20;
+/// Set in the producer ids of batches that were imported with [`Producers::Retire`]. No cluster hands out such an id.
+pub const RETIRED_PRODUCER: i64 = 1 << 62;
+
+/// Numbers the commands that have imported into a cluster, from 1. A closed topic obeys one run; all others get PRODUCER_FENCED.
+pub type Run = u64;
+
+/// An ImportControl request, to any broker. It takes effect as a whole, by one entry of the metadata log, and can be repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Control {
+    /// Changes nothing, and is answered with all closed topics.
+    List,
+    /// Creates closed topics, or brings those that exist up to date.
+    Begin(Begin),
+    /// Opens topics to clients. Those that are open already are skipped. The caller has seen to it that the copy is complete.
+    Promote {
+        /// The run that has them.
+        run: Run,
+        /// The topics.
+        topics: Vec<TopicId>,
+    },
+    /// Deletes closed topics with their group offsets. Those that are gone already are skipped. Their ids can be imported again.
+    Cancel {
+        /// The run that has them.
+        run: Run,
+        /// The topics.
+        topics: Vec<TopicId>,
+    },
+    /// Closes an open topic, and creates its hidden successor, in a new run. If that exists, the new run takes both over. `Cancel` of the
+    /// successor opens the topic again.
+    Shrink {
+        /// The topic's name.
+        topic: String,
+        /// The partitions of the successor.
+        partitions: i32,
+        /// Decide, but change nothing.
+        validate_only: bool,
+    },
+    /// A topic and its successor exchange their names, for good. `Promote` of the successor then deletes the other.
+    Exchange {
+        /// The run that has them.
+        run: Run,
+        /// The successor.
+        successor: TopicId,
+    },
+    /// Replaces the notes of closed topics.
+    Note {
+        /// The run that has them.
+        run: Run,
+        /// The new note of each.
+        notes: Vec<(TopicId, String)>,
+    },
+}
+
+/// See [`Control::Begin`]. One request creates at most 10,000 partitions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Begin {
+    /// `None` starts a new run. Either way the run takes the named topics over from earlier runs.
+    pub run: Option<Run>,
+    /// Where the records come from, in words for people. A topic that is open, or has another source or id, gives TOPIC_ALREADY_EXISTS.
+    pub source: String,
+    /// What becomes of the producer ids in the batches.
+    pub producers: Producers,
+    /// The topics.
+    pub topics: Vec<NewTopic>,
+    /// Decide, but change nothing.
+    pub validate_only: bool,
+}
+
+/// How imported producer ids are kept apart from those of this cluster, whose batches would otherwise be dropped as duplicates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Producers {
+    /// Batches keep every byte, and the source's producers may go on here. This cluster's ids are moved a billion beyond. If it has
+    /// handed out an id below the bound already, the answer is INVALID_PRODUCER_ID_MAPPING.
+    Keep {
+        /// All ids of the source are below this one, except retired ones.
+        below: i64,
+    },
+    /// The broker sets [`RETIRED_PRODUCER`] in each id, and renews the batch's checksum. This suits a cluster in use.
+    Retire,
+}
+
+/// A topic to import.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewTopic {
+    /// Its name.
+    pub name: String,
+    /// Its id; `None` for a new one. An id that this cluster may have had before is taken only while all nodes run.
+    pub id: Option<TopicId>,
+    /// For each partition the highest leader epoch of its batches and group offsets. Its own epoch is kept far above. A topic that has
+    /// fewer partitions grows.
+    pub leader_epochs: Vec<i32>,
+    /// Replicas of each partition, -1 for the default. Counts only when the topic is created.
+    pub replicas: i16,
+    /// Its settings. They count only when the topic is created.
+    pub settings: Vec<(String, String)>,
+}
+
+/// The answer to a [`Control`] that has succeeded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Imports {
+    /// The run of the request; 0 for `List`.
+    pub run: Run,
+    /// For `List` all closed topics, for `Begin` the named ones in their order, for `Shrink` the old topic and its successor.
+    pub topics: Vec<ClosedTopic>,
+    /// The lowest producer id that this cluster has handed out, if any.
+    pub first_producer_id: Option<i64>,
+}
+
+/// A topic that is closed to clients.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClosedTopic {
+    /// Its name.
+    pub name: String,
+    /// Its id.
+    pub id: TopicId,
+    /// Leader (-1 for none) and leader epoch of each partition.
+    pub leaders: Vec<(i32, i32)>,
+    /// Why it is closed.
+    pub state: Closure,
+}
+
+/// Why a topic is closed. The metadata log stores this.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Closure {
+    /// The run that it obeys.
+    pub run: Run,
+    /// What happens to it.
+    pub purpose: Purpose,
+    /// See [`Begin::source`].
+    pub source: String,
+    /// What the command has to remember in order to resume. Empty at first.
+    pub note: String,
+}
+
+/// What happens to a closed topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Purpose {
+    /// It is filled from outside the cluster.
+    Import {
+        /// See [`Producers`].
+        retires_producers: bool,
+    },
+    /// It is copied to this successor, and takes no batches.
+    ShrinkTo(TopicId),
+    /// It is filled from this topic.
+    ShrinkFrom(TopicId),
+}
+
+/// Why nothing was done. Whether it may be tried again follows from the code.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// The kind.
+    pub code: ErrorCode,
+    /// The cause, in words.
+    pub message: String,
+}
+
+/// An ImportControl response.
+pub type ControlResponse = Result<Imports, Refusal>;
+
+/// An ImportAppend request, to the leader of its partitions. It is answered when all in-sync replicas have flushed the whole log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Append {
+    /// The run that has the topics.
+    pub run: Run,
+    /// Longest wait.
+    pub timeout_ms: i32,
+    /// At most one for each partition.
+    pub parts: Vec<Part>,
+}
+
+/// What is appended to one partition. After an error some of the batches may be in the log: ask for its end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// If the log ends elsewhere, nothing is done and [`LogState::is_applied`] is false. `None` only asks for the state. A new log ends at 0.
+    pub expected_end: Option<i64>,
+    /// Whole batches of any size, markers and empty ones included, with any gaps before and between them. A leader epoch that is not
+    /// below the partition's gives UNKNOWN_LEADER_EPOCH, and a producer id that this cluster may hand out INVALID_PRODUCER_ID_MAPPING.
+    #[serde(skip)]
+    pub batches: Bytes,
+    /// If the log then ends below this offset, an empty batch takes it there: for a gap at the end, and for an empty log that starts late.
+    pub fill_to: i64,
+    /// The log start then rises to this offset, but not beyond the log end. It may lie inside a batch.
+    pub log_start: i64,
+}
+
+/// A partition after its [`Part`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogState {
+    /// The log ended where the part expected.
+    pub is_applied: bool,
+    /// The log start offset.
+    pub start: i64,
+    /// The log end offset, which is also the high watermark.
+    pub end: i64,
+    /// Below `end` while a transaction is open.
+    pub last_stable: i64,
+    /// Leader epoch of the last batch, -1 for none.
+    pub last_epoch: i32,
+}
+
+/// An ImportAppend response, in the order of the parts.
+pub type AppendResponse = Result<Vec<Result<LogState, Refusal>>, Refusal>;
+
+/// A body that cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid import message: {0}")]
+pub struct Malformed(String);
+
+impl Refusal {
+    /// A refusal with this cause.
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
+        Refusal { code, message: message.into() }
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Refusal {
+        Refusal::new(code, "")
+    }
+}
+
+impl Control {
+    /// Reads a request body.
+    pub fn decode(body: &[u8]) -> Result<Control, Malformed> {
+        if body.len() > REQUEST_BYTES_MAX {
+            return Err(Malformed(format!("{} bytes are more than the limit of {REQUEST_BYTES_MAX}", body.len())));
+        }
+        decode(body)
+    }
+}
+
+impl Append {
+    /// The request body, in pieces.
+    pub fn encode(&self) -> Vec<Bytes> {
+        let sizes: Vec<usize> = self.parts.iter().map(|part| part.batches.len()).collect();
+        std::iter::once(encode(&(self, sizes))).chain(self.parts.iter().map(|part| part.batches.clone())).collect()
+    }
+
+    /// Reads a request body. The batches share its memory.
+    pub fn decode(mut body: Bytes) -> Result<Append, Malformed> {
+        let head = &body[..body.len().min(REQUEST_BYTES_MAX)];
+        let ((mut append, sizes), rest) =
+            postcard::take_from_bytes::<(Append, Vec<usize>)>(head).map_err(|error| Malformed(error.to_string()))?;
+        body.advance(head.len() - rest.len());
+        if sizes.len() != append.parts.len() || sizes.iter().try_fold(body.len(), |left, size| left.checked_sub(*size)) != Some(0) {
+            return Err(Malformed(format!("the sizes of the parts do not add up to the {} bytes of batches", body.len())));
+        }
+        append.parts.iter_mut().zip(sizes).for_each(|(part, size)| part.batches = body.split_to(size));
+        Ok(append)
+    }
+}
+
+/// The body of a [`Control`] or of a response.
+pub fn encode(message: &impl Serialize) -> Bytes {
+    postcard::to_stdvec(message).expect("messages are plain data and a vector grows").into()
+}
+
+/// Reads the body of a response.
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Malformed> {
+    postcard::from_bytes(body).map_err(|error| Malformed(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_append_survives_its_encoding_and_no_cut_of_it_is_read() {
+        let part = |batches: &'static [u8]| Part { expected_end: Some(7), batches: Bytes::from_static(batches), ..Part::default() };
+        let append = Append { run: 3, timeout_ms: 500, parts: vec![part(b"first"), part(b""), part(b"third")] };
+        let body = Bytes::from(append.encode().concat());
+        assert_eq!(Append::decode(body.clone()), Ok(append));
+        assert!((0..body.len()).all(|cut| Append::decode(body.slice(..cut)).is_err()));
+    }
+}
