@@ -7,6 +7,8 @@ use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
 use serde::de::DeserializeOwned;
 
+use super::cluster::Lane;
+use super::connection::Sent;
 use super::{ClientError, Cluster, To};
 
 const CONTROL: i16 = ApiKey::ImportControl.code();
@@ -25,16 +27,30 @@ impl Cluster {
     }
 
     /// Sends an ImportAppend request to the leader of its partitions, without retries.
-    pub(crate) fn import_append(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Vec<Result<LogState, Refusal>>, ClientError> {
+    pub(crate) fn import_send(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Appending, ClientError> {
         let timeout_ms = i32::try_from(self.settings.answer.as_millis() / 2).unwrap_or(i32::MAX);
-        let append = Append { run, timeout_ms, parts };
-        let states = self.call(&To::Node(node), |_| Body::<APPEND, 1>(append.encode()))?.read::<AppendResponse>()?.map_err(refused)?;
-        if states.len() != append.parts.len() {
-            let why = format!("{} answers to an import into {} partitions", states.len(), append.parts.len());
+        let (node, append) = (self.route(&To::Node(node))?, Append { run, timeout_ms, parts });
+        Ok(Appending { node, sent: self.send(node, Lane::Short, |_| Body::<APPEND, 1>(append.encode()))?, parts: append.parts.len() })
+    }
+
+    /// Waits for its response.
+    pub(crate) fn import_receive(&mut self, appending: Appending) -> Result<Vec<Result<LogState, Refusal>>, ClientError> {
+        let Appending { node, sent, parts } = appending;
+        let body = self.receive::<Body<APPEND, 1>>(node, Lane::Short, sent, self.settings.answer)?;
+        let states = body.read::<AppendResponse>()?.map_err(refused)?;
+        if states.len() != parts {
+            let why = format!("{} answers to an import into {parts} partitions", states.len());
             return Err(ClientError::Protocol { at: format!("broker {node}"), why });
         }
         Ok(states)
     }
+}
+
+/// An ImportAppend request in flight.
+pub(crate) struct Appending {
+    node: i32,
+    sent: Sent,
+    parts: usize,
 }
 
 fn refused(refusal: Refusal) -> ClientError {

@@ -126,7 +126,8 @@ fn refused(cluster: &mut Cluster, right: Right, names: &[String]) -> Result<Vec<
         }
         _ => unreachable!("no request tries {right:?}"),
     };
-    let refusals = [ErrorCode::TopicAuthorizationFailed, ErrorCode::GroupAuthorizationFailed, ErrorCode::TransactionalIdAuthorizationFailed];
+    let refusals =
+        [ErrorCode::TopicAuthorizationFailed, ErrorCode::GroupAuthorizationFailed, ErrorCode::TransactionalIdAuthorizationFailed];
     Ok(codes.into_iter().filter(|(_, code)| refusals.contains(&ErrorCode::from_code(*code))).map(|(name, _)| name).collect())
 }
 

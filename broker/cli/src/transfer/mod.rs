@@ -3,7 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `checks` | rights and disk space, before anything changes |
-//! | `import` | the requests that fill a closed topic and open it |
+//! | `import` | sending batches to the leaders of closed topics |
 //! | `settings` | the effective settings of topics |
 //! | `groups` | the offsets of consumer groups and share groups |
 //! | `rules` | ACLs, quotas and the settings of groups |
@@ -11,6 +11,7 @@
 
 pub(crate) mod checks;
 pub(crate) mod groups;
+pub(crate) mod import;
 pub(crate) mod meter;
 pub(crate) mod rules;
 pub(crate) mod settings;

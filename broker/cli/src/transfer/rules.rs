@@ -57,7 +57,11 @@ fn quotas(cluster: &mut Cluster) -> Result<Vec<Quota>, ClientError> {
     })?;
     for entry in entries.unwrap_or_default() {
         let parts = entry.entity.iter().map(|part| (part.entity_type.to_string(), part.entity_name.as_deref().map(str::to_owned)));
-        quotas.extend(entry.values.iter().map(|one| Quota { entity: parts.clone().collect(), name: one.key.to_string(), value: one.value }));
+        quotas.extend(entry.values.iter().map(|one| Quota {
+            entity: parts.clone().collect(),
+            name: one.key.to_string(),
+            value: one.value,
+        }));
     }
     quotas.sort_by(|a, b| (&a.entity, &a.name).cmp(&(&b.entity, &b.name)));
     Ok(quotas)
@@ -133,6 +137,9 @@ fn alter_quota(cluster: &mut Cluster, quota: &Quota, remove: bool, dry_run: bool
     let entry = EntryData::default().with_entity(quota.entity.iter().map(part).collect()).with_ops(vec![change]);
     let make = |_| AlterClientQuotasRequest::default().with_entries(vec![entry.clone()]).with_validate_only(dry_run);
     cluster.ask(&To::Controller, make, |answer| {
-        answer.entries.iter().try_for_each(|one| ClientError::check(one.error_code, one.error_message.as_deref(), || "client quotas".into()))
+        answer
+            .entries
+            .iter()
+            .try_for_each(|one| ClientError::check(one.error_code, one.error_message.as_deref(), || "client quotas".into()))
     })
 }

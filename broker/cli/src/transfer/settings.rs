@@ -167,6 +167,9 @@ mod tests {
             broker: values("retention.ms=-1 same=1 foreign=1"),
             default: values("older=2 equal=1 unknown=1"),
         };
-        assert_eq!(settings.beyond(&values("own=1 retention.ms=7 same=1 older=1 equal=1")), values("own=1 retention.ms=-1 foreign=1 older=2"));
+        assert_eq!(
+            settings.beyond(&values("own=1 retention.ms=7 same=1 older=1 equal=1")),
+            values("own=1 retention.ms=-1 foreign=1 older=2")
+        );
     }
 }

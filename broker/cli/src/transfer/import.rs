@@ -1,0 +1,107 @@
+//! `Importer`: sends batches to the leaders of closed topics, to all of them at once.
+
+use std::collections::BTreeMap;
+
+use coreline_wire::ErrorCode;
+use coreline_wire::ids::TopicId;
+use coreline_wire::message::import::{Control, LogState, Part, Refusal, Run};
+use coreline_wire::record::BatchHeader;
+
+use crate::client::{ClientError, Cluster};
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(crate) struct Importer {
+    run: Run,
+    /// Name and leaders of each closed topic.
+    topics: BTreeMap<TopicId, (String, Vec<i32>)>,
+    is_stale: bool,
+}
+
+impl Importer {
+    pub(crate) fn new(run: Run) -> Importer {
+        Importer { run, topics: BTreeMap::new(), is_stale: true }
+    }
+
+    /// Appends with retries, and returns the state of each part's partition. A retry sends only the batches that have not arrived.
+    pub(crate) fn append(&mut self, cluster: &mut Cluster, parts: Vec<Part>) -> Result<Vec<LogState>, ClientError> {
+        let mut states = vec![LogState::default(); parts.len()];
+        let mut open = Vec::from_iter(parts.into_iter().enumerate());
+        let mut is_retry = false;
+        cluster.retry(|cluster| {
+            let may_have_arrived = std::mem::replace(&mut is_retry, true);
+            let results = self.append_once(cluster, &Vec::from_iter(open.iter().map(|(_, part)| part.clone())))?;
+            let mut outcome = Ok(());
+            for ((place, mut part), result) in std::mem::take(&mut open).into_iter().zip(results) {
+                let refusal = match result {
+                    Ok(state) if may_have_arrived && !state.is_applied && skip_to(&mut part, state.end) => {
+                        ErrorCode::RequestTimedOut.into()
+                    }
+                    Ok(state) => {
+                        states[place] = state;
+                        continue;
+                    }
+                    Err(refusal) => refusal,
+                };
+                let topic = self.topics.get(&part.partition.topic).map_or("?", |(name, _)| name);
+                let what = format!("cannot import into topic '{topic}' partition {}", part.partition.partition);
+                outcome = Err(ClientError::kafka(refusal.code.code(), Some(&refusal.message), what));
+                if !refusal.code.is_retriable() {
+                    break;
+                }
+                open.push((place, part));
+            }
+            outcome
+        })?;
+        Ok(states)
+    }
+
+    /// One try. A leader that cannot be reached fails only its own parts, with a retriable code.
+    pub(crate) fn append_once(&mut self, cluster: &mut Cluster, parts: &[Part]) -> Result<Vec<Result<LogState, Refusal>>, ClientError> {
+        if self.is_stale || parts.iter().any(|part| self.leader(part).is_none()) {
+            let closed = cluster.import_control(&Control::List)?.topics.into_iter();
+            self.topics = closed.map(|topic| (topic.id, (topic.name, topic.leaders.iter().map(|(node, _)| *node).collect()))).collect();
+            // A node may have come back at another address.
+            cluster.metadata(crate::client::metadata::Topics::None)?;
+        }
+        self.is_stale = true;
+        let mut results = vec![Err(Refusal::from(ErrorCode::LeaderNotAvailable)); parts.len()];
+        let mut by_node: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
+        for (place, part) in parts.iter().enumerate() {
+            match self.leader(part) {
+                Some(node @ 0..) => by_node.entry(node).or_default().push(place),
+                Some(_) => {}
+                None => results[place] = Err(Refusal::new(ErrorCode::UnknownTopicId, "the topic was deleted or opened")),
+            }
+        }
+        let of = |places: &[usize]| places.iter().map(|place| parts[*place].clone()).collect();
+        let sent = Vec::from_iter(by_node.iter().map(|(node, places)| cluster.import_send(*node, self.run, of(places))));
+        for (places, sent) in by_node.values().zip(sent) {
+            match sent.and_then(|sent| cluster.import_receive(sent)) {
+                Ok(states) => places.iter().zip(states).for_each(|(place, state)| results[*place] = state),
+                Err(error) if error.is_retriable() || matches!(error, ClientError::Kafka { code: ErrorCode::BrokerNotAvailable, .. }) => {
+                    places.iter().for_each(|place| results[*place] = Err(Refusal::new(ErrorCode::NetworkException, error.to_string())));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        self.is_stale = results.iter().any(Result::is_err);
+        Ok(results)
+    }
+
+    fn leader(&self, part: &Part) -> Option<i32> {
+        self.topics.get(&part.partition.topic)?.1.get(usize::try_from(part.partition.partition).ok()?).copied()
+    }
+}
+
+/// Drops the batches below `end`. False if no earlier try of this part can have left the log there.
+fn skip_to(part: &mut Part, end: i64) -> bool {
+    let Some(mut reached) = part.expected_end else { return false };
+    while let Some(header) = BatchHeader::parse(&part.batches).ok().filter(|header| header.next_offset() <= end) {
+        part.batches = part.batches.slice(header.size_bytes().min(part.batches.len())..);
+        reached = header.next_offset();
+    }
+    part.expected_end = Some(end);
+    let next = BatchHeader::parse(&part.batches).map_or(part.fill_to.max(reached), |header| header.base_offset);
+    (reached..=next).contains(&end)
+}
