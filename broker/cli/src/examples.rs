@@ -142,6 +142,15 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
         &["coreline cluster elect", "coreline cluster elect --unclean", "coreline cluster elect orders:0 --unclean --execute"],
     ),
     ("cluster metadata", &["coreline cluster metadata --json"]),
+    (
+        "migrate",
+        &[
+            "coreline migrate --from kafka:9092 --dry-run",
+            "coreline migrate --from kafka:9092 --once --rate 100M",
+            "coreline migrate --from kafka:9092 --verify",
+            "coreline migrate --from kafka:9092 --cutover",
+        ],
+    ),
     ("group delete", &["coreline group delete shop", "coreline group delete 'test-*' --if-exists"]),
     ("topic delete", &["coreline topic delete orders", "coreline topic delete 'pri*'", "coreline topic delete 'pri*' --execute"]),
     ("config", &["coreline config", "coreline config --set num.partitions=3 | grep num.partitions", "coreline config --docs"]),

@@ -48,6 +48,7 @@ pub mod inspect;
 pub mod kafka_words;
 pub mod latency;
 pub mod local;
+mod migrate;
 mod moment;
 mod offsets;
 pub mod out;
@@ -99,6 +100,8 @@ pub enum ToolCommand {
     #[command(aliases = ["transactions", "txn"])]
     /// Inspect and end transactions: list, describe, abort.
     Transaction(transaction::TransactionArgs),
+    /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
+    Migrate(Box<migrate::MigrateArgs>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -128,6 +131,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Group(args) => group::run(args),
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Transaction(args) => transaction::run(args),
+        ToolCommand::Migrate(args) => migrate::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

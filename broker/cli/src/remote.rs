@@ -55,6 +55,53 @@ pub struct Remote {
     local: Option<PathBuf>,
 }
 
+/// The options that select a second cluster, from which a command reads.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Source {
+    /// Bootstrap brokers of the source.
+    #[arg(long, value_name = "HOST:PORT,...", required_unless_present = "from_profile", help_heading = "Source")]
+    from: Option<String>,
+    /// A client.properties file for the source.
+    #[arg(long, value_name = "FILE", help_heading = "Source")]
+    from_config: Option<PathBuf>,
+    /// Client setting for the source, as with -X; repeatable.
+    #[arg(long, value_name = "NAME=VALUE", help_heading = "Source")]
+    from_property: Vec<String>,
+    /// Profile of the source.
+    #[arg(long, value_name = "NAME", help_heading = "Source")]
+    from_profile: Option<String>,
+    /// Connect to the source with TLS.
+    #[arg(long, help_heading = "Source")]
+    from_tls: bool,
+    /// Log in to the source as this user.
+    #[arg(long, value_name = "NAME", help_heading = "Source")]
+    from_user: Option<String>,
+}
+
+impl Source {
+    /// The settings for a connection. The two clusters share only `--timeout`, so that no password goes to the wrong one.
+    pub(crate) fn settings(&self, target: &Remote) -> Result<Settings, Failure> {
+        let Source { from, from_config, from_property, from_profile, from_tls, from_user } = self.clone();
+        let remote = Remote {
+            brokers: from,
+            properties: from_property,
+            command_config: from_config,
+            profile: from_profile,
+            timeout: target.timeout.clone(),
+            tls: from_tls,
+            login: from_user,
+            ..Remote::default()
+        };
+        remote.settings(&remote.client_config()?, &Environment::default(), profile::load)
+    }
+
+    /// Advice about a connection, with the names of these options.
+    pub(crate) fn reword(advice: &str) -> String {
+        let names = [(" --brokers", " --from"), (" --tls", " --from-tls"), (" -U ", " --from-user "), (" -F", " --from-config")];
+        names.iter().fold(advice.replace(" -X ", " --from-property "), |text, (usual, own)| text.replace(usual, own))
+    }
+}
+
 /// The cluster connection and the output of a running command.
 pub(crate) struct Session {
     pub(crate) cluster: Cluster,

@@ -187,8 +187,11 @@ impl Connection {
         self.send_at(version, request)
     }
 
-    /// Waits for the size of the next response, and leaves the response unread.
+    /// Waits for the size of the response to the last request, and leaves it unread. Drops the responses to older requests.
     pub(super) fn announced(&mut self, api: &str, wait: Duration) -> Result<usize, ClientError> {
+        if let Some(&correlation) = self.waiting.iter().nth_back(1) {
+            self.answer_body(Sent { correlation, version: 0 }, api, wait)?;
+        }
         if let Some(frame) = self.early.front() {
             return Ok(frame.len());
         }

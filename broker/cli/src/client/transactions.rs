@@ -50,7 +50,7 @@ pub(crate) struct Open {
     pub(crate) first_offset: i64,
     /// The timestamp of the producer's last record.
     pub(crate) last_ms: i64,
-    coordinator_epoch: i32,
+    pub(crate) coordinator_epoch: i32,
 }
 
 impl Cluster {

@@ -94,7 +94,13 @@ fn group_settings(cluster: &mut Cluster) -> Result<BTreeMap<String, Values>, Cli
 /// Gives the cluster these rules, or with `dry_run` only asks it. Returns a sentence for each that it does not support.
 /// ACLs come last, because they may take rights from the caller; they are left alone if `wanted` has `None`.
 pub(crate) fn write(cluster: &mut Cluster, wanted: &Rules, mode: Mode, dry_run: bool) -> Result<Vec<String>, ClientError> {
-    let (present, mut unsupported) = (read(cluster)?, Vec::new());
+    let present = read(cluster)?;
+    change(cluster, present, wanted, mode, dry_run)
+}
+
+/// The same, as if the cluster had only the `present` rules.
+pub(crate) fn change(cluster: &mut Cluster, present: Rules, wanted: &Rules, mode: Mode, dry_run: bool) -> Result<Vec<String>, ClientError> {
+    let mut unsupported = Vec::new();
     let [has, wants] = [&present, wanted].map(|rules| BTreeMap::from_iter(rules.quotas.iter().map(|q| ((&q.entity, &q.name), q.value))));
     let set = wanted.quotas.iter().filter(|quota| has.get(&(&quota.entity, &quota.name)) != Some(&quota.value));
     let unset = present.quotas.iter().filter(|quota| mode == Mode::Mirror && !wants.contains_key(&(&quota.entity, &quota.name)));

@@ -1,0 +1,80 @@
+//! Shuts the source's clients out, by ACLs or by the operator's command, and lets them in again.
+//!
+//! Each denying ACL of the fence has a twin for a user that does not exist. By the twin any later command tells the fence from the source's
+//! own rules: it never copies the one, and never lifts the others.
+
+use std::collections::BTreeSet;
+use std::process::{Command, Stdio};
+
+use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
+
+use super::trouble::{Outcome, Place, Trouble};
+use super::{MigrateArgs, count};
+use crate::acl::rights;
+use crate::client::{Cluster, Settings, Stop};
+use crate::failure::Failure;
+use crate::transfer::{checks, rules};
+
+const TWIN: &str = "User:coreline-migrate-fence";
+
+fn denial(principal: &str, topic: &str) -> Acl {
+    Acl { permission: Permission::Deny, ..Acl::allow(principal, Operation::Write, ResourceType::Topic, topic) }
+}
+
+/// The source's own rules.
+pub(super) fn without_fence(mut acls: BTreeSet<Acl>) -> BTreeSet<Acl> {
+    for twin in Vec::from_iter(acls.iter().filter(|acl| acl.principal == TWIN).cloned()) {
+        acls.remove(&denial(EVERYBODY, &twin.name));
+        acls.remove(&twin);
+    }
+    acls
+}
+
+/// Denies writes to those of the topics that still allow them.
+pub(super) fn set_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
+    let present = rules::acls(source).on_source()?.unwrap_or_default();
+    let open = topics.iter().filter(|topic| !present.contains(&denial(EVERYBODY, topic)));
+    for principal in [TWIN, EVERYBODY] {
+        rights::create(source, &Vec::from_iter(open.clone().map(|topic| denial(principal, topic)))).on_source()?;
+    }
+    // Under allow.everyone.if.no.acl.found, the first rule for a topic takes it from everybody.
+    let needed = [Operation::Read, Operation::DescribeConfigs].map(|operation| (ResourceType::Topic, operation));
+    Ok(checks::rights(source, "the source once it is fenced", &needed, Some(topics))?)
+}
+
+/// Removes the fence of these topics, whichever command has set it.
+pub(super) fn lift_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
+    let present = rules::acls(source).on_source()?.unwrap_or_default();
+    let fenced = Vec::from_iter(topics.iter().filter(|topic| present.contains(&denial(TWIN, topic))));
+    for principal in [EVERYBODY, TWIN] {
+        rights::delete(source, &Vec::from_iter(fenced.iter().map(|topic| denial(principal, topic)))).on_source()?;
+    }
+    if !fenced.is_empty() {
+        note!("lifted the fence of {} on the source", count(fenced.len(), "topic"));
+    }
+    Ok(())
+}
+
+/// Lets the clients in again, also after Ctrl-C. Says what is left to the operator.
+pub(super) fn lift(args: &MigrateArgs, from: &Settings, topics: &[String]) {
+    let by_command = match (&args.fence_command, &args.unfence_command) {
+        (_, Some(command)) => shell("--unfence-command", command),
+        (Some(_), None) => Err(Trouble::failed("undo your --fence-command")),
+        (None, None) => Ok(()),
+    };
+    let connect = || Cluster::connect(Settings { stop: Stop::default(), ..from.clone() }).on_source();
+    let by_acls = args.fence.map_or(Ok(()), |_| lift_acls(&mut connect()?, topics));
+    for trouble in [by_command, by_acls].into_iter().filter_map(Result::err) {
+        note!("the source's clients may still be shut out: {}", Failure::from(trouble).sentence().unwrap_or_default());
+    }
+}
+
+/// Runs the command of an option. Its output goes to standard error.
+pub(super) fn shell(option: &str, command: &str) -> Outcome<()> {
+    note!("running {option}");
+    match Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(std::io::stderr()).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(Trouble::failed(format!("{option} failed with {status}"))),
+        Err(error) => Err(Trouble::failed(format!("cannot run {option}: sh: {error}"))),
+    }
+}

@@ -1,0 +1,244 @@
+//! The checks before a migration changes anything, and the plan that `--dry-run` prints.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coreline_wire::ErrorCode;
+use coreline_wire::acl::{Operation, ResourceType};
+use coreline_wire::message::import::{Begin, Control, Imports, NewTopic, Producers};
+use kafka_protocol::messages::{InitProducerIdRequest, ListTransactionsRequest};
+use serde::Serialize;
+
+use super::survey::{Clusters, Survey, id_of, partitions};
+use super::trouble::{Outcome, Place, Trouble};
+use super::{MigrateArgs, count, mirror};
+use crate::acl::rights;
+use crate::client::metadata::{Topic, Topics};
+use crate::client::{ClientError, Cluster, To};
+use crate::moment::show_bytes;
+use crate::out::{Out, Row, harmless};
+use crate::transfer::checks::{self, Sizes};
+use crate::transfer::settings::{self, Defaults, Values};
+use crate::transfer::{Mode, groups, rules};
+
+/// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
+const PRODUCER_ID_SPREAD: i64 = 1_000_000;
+/// Partitions after which a request to begin takes no further topic.
+const PARTITIONS_AT_ONCE: usize = 2000;
+
+#[derive(Default, Serialize)]
+struct Plan {
+    topics: Vec<TopicRow>,
+    groups: usize,
+    acls: usize,
+    quotas: usize,
+    /// Still to be written, with all replicas.
+    needed_bytes: u64,
+    free_bytes: u64,
+    missing_users: Vec<String>,
+    unsupported: Vec<String>,
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct TopicRow {
+    name: String,
+    partitions: usize,
+    replicas: i16,
+    bytes: u64,
+    copied_bytes: u64,
+    durability: String,
+    settings: Values,
+}
+
+impl Row for TopicRow {
+    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", "COPIED", "DURABILITY", "SETTINGS"];
+    fn cells(&self) -> Vec<String> {
+        let [size, copied] = [self.bytes, self.copied_bytes].map(|bytes| show_bytes(bytes as i64));
+        let settings = Vec::from_iter(self.settings.iter().map(|(name, value)| format!("{name}={value}"))).join(" ");
+        vec![self.name.clone(), self.partitions.to_string(), self.replicas.to_string(), size, copied, self.durability.clone(), settings]
+    }
+}
+
+/// Comes before any listing is trusted.
+pub(super) fn check_rights(args: &MigrateArgs, clusters: &mut Clusters, is_reading: bool) -> Outcome<()> {
+    // A missing login shows only at the first request.
+    clusters.source.metadata(Topics::None).on_source()?;
+    clusters.target.metadata(Topics::None).on_target()?;
+    if !clusters.source.supports::<ListTransactionsRequest>(&To::Any).on_source()? {
+        return Err(Trouble::failed("the source cannot list its transactions; it must be Kafka 3.0 or later"));
+    }
+    let topics = (!args.topic.is_empty() && !args.topic.iter().any(|name| name.contains(['*', '?']))).then_some(&args.topic[..]);
+    let to_fence = args.fence.map(|_| (ResourceType::Cluster, Operation::Alter));
+    checks::rights(&mut clusters.source, "the source", &[checks::TO_READ, to_fence.as_slice()].concat(), topics)?;
+    let to_compare = [(ResourceType::Cluster, Operation::Alter), (ResourceType::Topic, Operation::Read)];
+    Ok(checks::rights(&mut clusters.target, "the target", if is_reading { &to_compare } else { checks::TO_WRITE }, topics)?)
+}
+
+/// Prints the plan, or without `--dry-run` its summary, and fails if it cannot be carried out.
+pub(super) fn check_and_show(args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey, out: &mut Out) -> Outcome<()> {
+    let sizes = [checks::sizes(&mut clusters.source).on_source()?, checks::sizes(&mut clusters.target).on_target()?];
+    let mut plan = Plan { free_bytes: sizes[1].free.values().sum(), ..Plan::default() };
+    let topics = plan.add_topics(args, clusters, survey, &sizes)?;
+    plan.add_others(args, clusters, survey)?;
+    // A copy that has begun goes on with its other topics.
+    let is_strict = survey.closed.is_empty() || survey.copied.is_empty() || args.dry_run || args.cutover;
+    let mut refusals = Vec::from_iter(survey.refused.values().filter(|_| is_strict).cloned());
+    let unprotected = unprotected(args, enforces_rights(&mut clusters.source).on_source()?, &mut clusters.target)?;
+    if args.cutover { &mut refusals } else { &mut plan.warnings }.extend(unprotected);
+    if args.fence.is_some() && !enforces_rights(&mut clusters.source).on_source()? {
+        refusals.push("--fence acl needs a source that enforces ACLs; use --fence-command, or stop the clients".into());
+    }
+    plan.show(args.dry_run, out)?;
+    if !refusals.is_empty() {
+        refusals.iter().for_each(|why| note!("{}", harmless(why)));
+        return Err(Trouble::failed("nothing was changed"));
+    }
+    let left = partitions(&survey.copied).into_iter().map(|partition| {
+        let [there, here] = sizes.each_ref().map(|sizes| sizes.partitions.get(&partition).copied().unwrap_or(0));
+        there.saturating_sub(here)
+    });
+    checks::space(&sizes[1], plan.needed_bytes, left.max().unwrap_or(0))?;
+    let producers = producers(&mut clusters.source)?;
+    begin(&mut clusters.target, Begin { run: None, source: survey.label.clone(), producers, topics, validate_only: true }).map(drop)
+}
+
+impl Plan {
+    fn add_topics(&mut self, args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey, sizes: &[Sizes; 2]) -> Outcome<Vec<NewTopic>> {
+        let mut defaults = Defaults::of(&mut clusters.target).on_target()?;
+        let all = settings::read(&mut clusters.source, &survey.names()).on_source()?;
+        let (mut topics, mut unsupported) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
+        for (topic, settings) in survey.copied.iter().filter_map(|topic| Some((topic, all.get(&topic.name)?))) {
+            let fitted = defaults.for_target(&mut clusters.target, settings).on_target()?;
+            fitted.unsupported.into_iter().for_each(|setting| unsupported.entry(setting).or_default().push(&topic.name));
+            if settings.get("remote.storage.enable") == Some("true") {
+                self.warnings.push(format!("topic '{}' needs further space for its records in tiered storage", topic.name));
+            }
+            let (name, new) = (topic.name.clone(), new_topic(args, survey, topic, fitted.values.clone()));
+            let size = |sizes: &Sizes| sizes.partitions.range((name.clone(), 0)..(name.clone(), i32::MAX)).map(|(_, size)| size).sum();
+            let [bytes, copied_bytes]: [u64; 2] = sizes.each_ref().map(size);
+            let durability =
+                [&fitted.values, &defaults.values].iter().find_map(|of| of.get("durability.class")).cloned().unwrap_or_default();
+            let (partitions, replicas) = (topic.partitions.len(), new.replicas);
+            self.needed_bytes += bytes.saturating_sub(copied_bytes) * replicas as u64;
+            self.topics.push(TopicRow { name, partitions, replicas, bytes, copied_bytes, durability, settings: fitted.values });
+            topics.push(new);
+        }
+        self.unsupported.extend(unsupported.iter().map(|(setting, topics)| format!("the setting {setting} of {}", topics.join(", "))));
+        Ok(topics)
+    }
+
+    fn add_others(&mut self, args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
+        let Clusters { source, target, .. } = clusters;
+        let rules = mirror::rules_of(args, source)?;
+        self.unsupported.extend(rules::write(target, &rules, Mode::Add, true).on_target()?);
+        (self.acls, self.quotas) = (rules.acls.iter().flatten().count(), rules.quotas.len());
+        self.groups = groups::read(source, |topic| survey.copies(topic)).on_source()?.len();
+        let users = |cluster| match crate::user::describe(cluster, None) {
+            Err(ClientError::Unsupported { .. }) => Ok(BTreeSet::new()),
+            users => users.map(|users| BTreeSet::from_iter(users.into_iter().map(|user| user.name))),
+        };
+        let mut known = users(source).on_source()?;
+        let principals = rules.acls.iter().flatten().filter_map(|acl| acl.principal.strip_prefix("User:"));
+        known.extend(principals.filter(|name| !["*", "ANONYMOUS"].contains(name) && !name.contains('=')).map(str::to_owned));
+        self.missing_users = known.difference(&users(target).on_target()?).cloned().collect();
+        if let Some(id) = survey.source.cluster_id.as_ref().filter(|id| Some(*id) != survey.target.cluster_id.as_ref()) {
+            let advice = format!("a target that is first started with `coreline serve --cluster-id={id}` spares that");
+            self.warnings.push(format!("the cluster ids differ, so clients must restart at the cutover; {advice}"));
+        }
+        let nodes = survey.target.brokers.len();
+        if args.replicas.is_none() && survey.copied.iter().any(|topic| replicas(topic) > nodes) {
+            self.warnings
+                .push(format!("topics get fewer replicas than on the source, because the target has {}", count(nodes, "running node")));
+        }
+        Ok(())
+    }
+
+    fn show(&self, dry_run: bool, out: &mut Out) -> Outcome<()> {
+        let counts = [(self.topics.len(), "topic"), (self.groups, "group"), (self.acls, "ACL"), (self.quotas, "quota")];
+        let counts = counts.map(|(number, noun)| count(number, noun)).join(", ");
+        let [needed, free] = [self.needed_bytes, self.free_bytes].map(|bytes| show_bytes(bytes as i64));
+        let mut lines = vec![format!("to copy: {counts}; this needs {needed} of disk space, and {free} are free")];
+        if !self.missing_users.is_empty() {
+            let users = self.missing_users.join(", ");
+            lines
+                .push(format!("missing users: {users}; passwords cannot be copied, so add those who have one with `coreline user create`"));
+        }
+        lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
+        match (dry_run, out.json) {
+            (false, _) => lines.iter().for_each(|line| note!("{}", harmless(line))),
+            (true, true) => out.value(self)?,
+            (true, false) => {
+                out.table(&self.topics)?;
+                lines.extend(self.unsupported.iter().map(|what| format!("not supported by the target: {what}")));
+                lines.iter().try_for_each(|line| out.line(line))?;
+            }
+        }
+        Ok(out.flush()?)
+    }
+}
+
+pub(super) fn enforces_rights(cluster: &mut Cluster) -> Result<bool, ClientError> {
+    Ok(rules::acls(cluster)?.is_some() && cluster.retry(rights::Rules::settings)?.mode != "report")
+}
+
+/// Says so if a cutover would show everybody what the source protects.
+pub(super) fn unprotected(args: &MigrateArgs, source_enforces: bool, target: &mut Cluster) -> Outcome<Option<String>> {
+    let why = "the source enforces ACLs and the target does not; a cutover needs `coreline acl mode on`, or --without-acls";
+    Ok((source_enforces && !args.without_acls && !enforces_rights(target).on_target()?).then(|| why.to_owned()))
+}
+
+/// A partition that is being moved has more for a while.
+fn replicas(topic: &Topic) -> usize {
+    topic.partitions.iter().map(|p| p.replicas.len()).min().unwrap_or(1)
+}
+
+pub(super) fn new_topic(args: &MigrateArgs, survey: &Survey, topic: &Topic, settings: Values) -> NewTopic {
+    // A node that is down for the moment must not cost a new topic a replica.
+    let held = survey.target.topics.iter().filter_map(|topic| topic.partitions.first()).map(|p| p.replicas.len()).max();
+    let nodes = survey.target.brokers.len().max(held.unwrap_or(1));
+    NewTopic {
+        name: topic.name.clone(),
+        id: Some(id_of(topic)),
+        leader_epochs: topic.partitions.iter().map(|p| p.leader_epoch.max(0)).collect(),
+        replicas: args.replicas.unwrap_or(replicas(topic).min(nodes) as i16),
+        settings: settings.into_iter().collect(),
+    }
+}
+
+/// The bound of the source's producer ids, from a fresh one.
+pub(super) fn producers(source: &mut Cluster) -> Outcome<Producers> {
+    let make = |_| InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX);
+    let fresh = source.ask(&To::Any, make, |answer| {
+        let hint =
+            (answer.error_code == ErrorCode::ClusterAuthorizationFailed.code()).then_some("the user lacks IdempotentWrite on the cluster");
+        ClientError::check(answer.error_code, hint, || "cannot get a producer id".into()).map(|()| *answer.producer_id)
+    });
+    Ok(Producers::Keep { below: fresh.on_source()?.saturating_add(PRODUCER_ID_SPREAD) })
+}
+
+/// Sends the request in pieces that the target takes.
+pub(super) fn begin(target: &mut Cluster, mut request: Begin) -> Outcome<Imports> {
+    let (mut all, mut rest) = (Imports::default(), std::mem::take(&mut request.topics));
+    while !rest.is_empty() {
+        let mut partitions = 0;
+        let fitting = rest.iter().take_while(|topic| {
+            partitions += topic.leader_epochs.len();
+            partitions <= PARTITIONS_AT_ONCE
+        });
+        let topics = rest.drain(..fitting.count().max(1)).collect();
+        let begun = match target.import_control(&Control::Begin(Begin { topics, ..request.clone() })) {
+            Err(ClientError::Kafka { code: ErrorCode::InvalidProducerIdMapping, .. }) => {
+                let why = "the target has handed out producer ids that the source uses too, so new records could be dropped as duplicates";
+                return Err(Trouble::failed(format!("{why}; migrate into a new cluster, before any producer writes to it")));
+            }
+            Err(error @ ClientError::Kafka { code: ErrorCode::InvalidReplicationFactor, .. }) => {
+                return Err(Trouble::Passing(format!("target: {error}")));
+            }
+            begun => begun.on_target()?,
+        };
+        request.run = Some(begun.run).filter(|_| !request.validate_only);
+        all.run = begun.run;
+        all.topics.extend(begun.topics);
+    }
+    Ok(all)
+}

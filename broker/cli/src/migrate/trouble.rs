@@ -1,0 +1,73 @@
+//! `Trouble`: an error with the cluster that it came from, and whether a running migration waits it out.
+
+use coreline_wire::ErrorCode;
+
+use crate::client::ClientError;
+use crate::failure::Failure;
+use crate::remote::Source;
+
+pub(super) type Outcome<T> = Result<T, Trouble>;
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(super) enum Trouble {
+    /// It may be gone at the next try.
+    Passing(String),
+    /// A later command has taken the topics over.
+    Replaced,
+    Final(Failure),
+}
+
+impl Trouble {
+    pub(super) fn failed(why: impl Into<String>) -> Trouble {
+        Trouble::Final(Failure::Failed(why.into()))
+    }
+
+    fn of(error: ClientError, word: impl Fn(&str) -> String) -> Trouble {
+        match error {
+            ClientError::Kafka { code: ErrorCode::ProducerFenced, .. } => Trouble::Replaced,
+            ClientError::NoTopic { .. } | ClientError::Kafka { code: ErrorCode::BrokerNotAvailable, .. } => {
+                Trouble::Passing(word(&error.to_string()))
+            }
+            _ if error.is_retriable() => Trouble::Passing(word(&error.to_string())),
+            _ => Trouble::failed(word(&error.to_string())),
+        }
+    }
+}
+
+impl From<Failure> for Trouble {
+    fn from(failure: Failure) -> Trouble {
+        Trouble::Final(failure)
+    }
+}
+
+impl From<Trouble> for Failure {
+    fn from(trouble: Trouble) -> Failure {
+        match trouble {
+            Trouble::Passing(why) => Failure::Failed(why),
+            Trouble::Replaced => Failure::Failed("another `coreline migrate` has taken over, so this one ends".into()),
+            Trouble::Final(failure) => failure,
+        }
+    }
+}
+
+/// Names the cluster in an error.
+pub(super) trait Place<T> {
+    fn on_source(self) -> Outcome<T>;
+    fn on_target(self) -> Outcome<T>;
+}
+
+impl<T> Place<T> for Result<T, ClientError> {
+    fn on_source(self) -> Outcome<T> {
+        self.map_err(|error| Trouble::of(error, |why| format!("source: {}", Source::reword(why))))
+    }
+
+    fn on_target(self) -> Outcome<T> {
+        self.map_err(|error| Trouble::of(error, |why| format!("target: {why}")))
+    }
+}
+
+/// The same for a mistake in the source's options.
+pub(super) fn of_source(failure: Failure) -> Failure {
+    Failure::Usage(format!("source: {}", Source::reword(failure.sentence().unwrap_or_default())))
+}
