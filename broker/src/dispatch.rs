@@ -77,6 +77,8 @@ handlers! {
     CreateTopics => handle create_topics,
     DeleteTopics => handle delete_topics,
     DeleteRecords => handle delete_records,
+    ImportControl => handle import_control,
+    ImportAppend => handle import_append,
     InitProducerId => handle init_producer_id,
     OffsetForLeaderEpoch => handle offset_for_leader_epoch,
     AddOffsetsToTxn => handle add_offsets_to_txn,
@@ -237,7 +239,7 @@ mod tests {
     fn every_advertised_api_has_a_handler_and_no_other() {
         let mut served = SERVED.to_vec();
         served.sort_unstable();
-        assert_eq!(served, api::ALL.iter().map(|spec| spec.key).collect::<Vec<_>>());
+        assert_eq!(served, api::ALL.iter().chain(api::OWN).map(|spec| spec.key).collect::<Vec<_>>());
     }
 
     #[test]

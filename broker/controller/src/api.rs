@@ -7,6 +7,7 @@ use coreline_metadata::access::authorizer::Caller;
 use coreline_metadata::{ConfigResource, Endpoint, NodeFacts};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
+use coreline_wire::message::import::{Control, Imports};
 use serde::{Deserialize, Serialize};
 
 use super::security::{SecurityRequest, SecurityResponse};
@@ -157,6 +158,13 @@ pub enum ControllerRequest {
         /// The ids and broker epochs of the nodes that are known to have them.
         upgraded: Vec<(BrokerId, i64)>,
     },
+    /// A step of an import or a shrink.
+    Import(Control),
+    /// Let reborn topics take batches. The answer is `Maintained`.
+    LogsEmptied {
+        /// Entries of `ImportImage::reborn` whose replicas have all opened them.
+        topics: Vec<(TopicId, u64)>,
+    },
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.
@@ -225,6 +233,8 @@ pub enum ControllerResponse {
     Security(SecurityResponse),
     /// To `OnBehalf`: nothing was done.
     Refused(ApiError),
+    /// To `Import`.
+    Import(Result<Imports, ApiError>),
 }
 
 /// A topic to create.

@@ -5,11 +5,12 @@
 
 use coreline_metadata::MetadataImage;
 use coreline_metadata::access::{NoWitness, Witness};
+use coreline_metadata::record::MetadataRecord;
 
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
-    broker, client_quota, config, disks, election, features, isr, liveness, maintain, partitions, placement, producer_id, reassign,
+    broker, client_quota, config, disks, election, features, import, isr, liveness, maintain, partitions, placement, producer_id, reassign,
     registration, security, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
@@ -27,8 +28,16 @@ pub fn decide_witnessed<W: Witness>(image: &MetadataImage, request: &ControllerR
     };
     match refusal {
         Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
-        None => decide_allowed(image, request, env),
+        None => with_chosen_id(decide_allowed(image, request, env), env),
     }
+}
+
+/// Gives a cluster that this decision founds the id from the settings.
+fn with_chosen_id(mut decision: Decision<ControllerResponse>, env: &Env<'_>) -> Decision<ControllerResponse> {
+    if let (Some(MetadataRecord::ClusterId { id }), Some(chosen)) = (decision.records.first_mut(), &env.limits.cluster_id) {
+        id.clone_from(chosen);
+    }
+    decision
 }
 
 fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut Env<'_>) -> Decision<ControllerResponse> {
@@ -77,6 +86,10 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         }
         ControllerRequest::UpdateFeatures { updates, validate_only, node } => {
             features::update_features(image, updates, *validate_only, *node).map(ControllerResponse::UpdateFeatures)
+        }
+        ControllerRequest::Import(control) => import::decide(image, control, env).map(ControllerResponse::Import),
+        ControllerRequest::LogsEmptied { topics } => {
+            Decision { records: import::emptied(image, topics), answer: ControllerResponse::Maintained }
         }
         ControllerRequest::Security(request) => security::decide(image, request, env).map(ControllerResponse::Security),
         ControllerRequest::UnregisterBroker { id } => broker::unregister(image, *id).map(ControllerResponse::UnregisterBroker),

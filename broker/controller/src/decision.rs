@@ -48,6 +48,8 @@ pub struct ControllerLimits {
     pub partitions_max: usize,
     /// What this node's settings say about authorization.
     pub policy: Arc<Policy>,
+    /// `cluster.founding.id`.
+    pub cluster_id: Option<String>,
 }
 
 impl Default for ControllerLimits {
@@ -62,6 +64,7 @@ impl Default for ControllerLimits {
             partitions_per_request_max: 10_000,
             partitions_max: 1_000_000,
             policy: Arc::default(),
+            cluster_id: None,
         }
     }
 }

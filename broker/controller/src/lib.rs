@@ -23,6 +23,7 @@ mod disk_tests;
 mod disks;
 pub mod election;
 pub mod features;
+pub mod import;
 mod isr;
 pub mod limits;
 mod liveness;

@@ -39,6 +39,7 @@ pub(super) fn refusal<W: Witness>(
         ControllerRequest::DeleteTopics { topics: all } => topics(ApiKey::DeleteTopics, &mut all.iter().filter_map(|t| name_of(image, t))),
         ControllerRequest::AlterConfigs { resources, .. } => resources.iter().find_map(|alteration| config_refusal(&gate, alteration)),
         ControllerRequest::AlterClientQuotas { .. } => whole(ApiKey::AlterClientQuotas),
+        ControllerRequest::Import(_) => whole(ApiKey::ImportControl),
         ControllerRequest::ElectLeaders { .. } => whole(ApiKey::ElectLeaders),
         ControllerRequest::Reassign { .. } => whole(ApiKey::AlterPartitionReassignments),
         ControllerRequest::UpdateFeatures { .. } => whole(ApiKey::UpdateFeatures),
@@ -65,7 +66,7 @@ pub(super) fn refusal_without_caller(image: &MetadataImage, request: &Controller
         // Nodes create the internal ones.
         CreateTopics { topics, .. } => !topics.iter().all(|topic| is_internal_topic(&topic.name)),
         DeleteTopics { .. } | CreatePartitions { .. } | AlterConfigs { .. } | AlterClientQuotas { .. } => true,
-        ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } => true,
+        ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } | Import(_) => true,
         _ => false,
     };
     let message = "Authorization is on, and the node that received this request has not said who sent it.";

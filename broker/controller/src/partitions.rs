@@ -27,6 +27,8 @@ pub fn create_partitions(
     for request in topics {
         let result = if duplicates.contains(request.name.as_str()) {
             Err(duplicate_name())
+        } else if let Some(closed) = image.topic_by_name(&request.name).filter(|topic| image.closure(topic.id).is_some()) {
+            Err(super::import::is_closed(image, closed))
         } else {
             grow(image, request, records.len(), &mut nodes, limits).map(|added| records.extend(added))
         };
@@ -38,7 +40,7 @@ pub fn create_partitions(
     Decision { records, answer }
 }
 
-fn grow(
+pub(super) fn grow(
     image: &MetadataImage,
     request: &NewPartitions,
     in_request: usize,

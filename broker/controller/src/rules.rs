@@ -41,6 +41,7 @@ impl ControllerLimits {
                 config.transaction_state_log_replication_factor.into(),
             ),
             leaders_return: config.auto_leader_rebalance_enable,
+            cluster_id: config.cluster_founding_id.clone(),
             cluster_wide: promise::given(config),
             policy: Arc::new(Policy::of(config)),
             ..ControllerLimits::default()

@@ -21,12 +21,18 @@ use crate::api::{ApiError, CreatedTopic, DeletedTopic, NewTopic, TopicSelector};
 
 /// Names and partitions of the earlier topics of the same request.
 #[derive(Default)]
-struct Taken {
+pub(super) struct Taken {
     names: BTreeSet<String>,
     forms: BTreeMap<String, String>,
-    partitions: usize,
+    pub(super) partitions: usize,
     /// The load of the nodes, once a topic has needed it.
     nodes: Option<Spread>,
+}
+
+impl Taken {
+    pub(super) fn nodes(&mut self, image: &MetadataImage) -> &mut Spread {
+        self.nodes.get_or_insert_with(|| Spread::of(image))
+    }
 }
 
 /// One result per topic, in the request's order.
@@ -47,7 +53,7 @@ pub fn create_topics(
         let result = if duplicates.contains(topic.name.as_str()) {
             Err(duplicate_name())
         } else {
-            create_topic(image, topic, &mut taken, env).map(|(created, its_records)| {
+            create_topic(image, topic, None, &mut taken, env).map(|(created, its_records)| {
                 records.extend(its_records);
                 created
             })
@@ -70,15 +76,16 @@ fn asked_partitions(topics: &[NewTopic], env: &Env<'_>) -> usize {
     topics.iter().map(asked).fold(0, usize::saturating_add)
 }
 
-fn create_topic(
+pub(super) fn create_topic(
     image: &MetadataImage,
     topic: &NewTopic,
+    id: Option<TopicId>,
     taken: &mut Taken,
     env: &mut Env<'_>,
 ) -> Result<(CreatedTopic, Vec<MetadataRecord>), ApiError> {
     check_name(image, &topic.name, taken)?;
     let configs = check_configs(image, topic, env)?;
-    let id = env.random.topic_id();
+    let id = id.unwrap_or_else(|| env.random.topic_id());
     let partitions = place(image, topic, id, taken, env)?;
     let count = partitions.len() as i32;
     let replication_factor = partitions.first().map_or(0, |replicas| replicas.replicas.len()) as i16;
@@ -154,7 +161,7 @@ fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken
     }
     let count = usize::try_from(topic.partitions).unwrap_or(limits.partitions_default as usize);
     room(count)?;
-    let nodes = taken.nodes.get_or_insert_with(|| Spread::of(image));
+    let nodes = taken.nodes(image);
     let staying = if image.is_cluster() { nodes.len() } else { 1 };
     let default = limits.coordinator_factor(&topic.name, staying).unwrap_or(limits.factor(staying));
     placement::spread(image, nodes, id, count, usize::try_from(topic.replication_factor).unwrap_or(default))
@@ -196,6 +203,7 @@ pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decisio
             }
             (Some(topic), _) if *topic.name == *GROUP_OFFSETS_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, KEPT)),
             (Some(topic), _) if *topic.name == *TRANSACTION_STATE_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, STATE_KEPT)),
+            (Some(topic), _) if image.shrink_of(topic.id).is_some() => Err(super::import::is_closed(image, topic)),
             (Some(topic), _) => {
                 records.push(MetadataRecord::RemoveTopic { id: topic.id.0 });
                 Ok(())

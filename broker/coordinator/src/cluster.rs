@@ -45,7 +45,7 @@ impl ClusterChange {
     pub fn of(publication: &Publication) -> Option<ClusterChange> {
         let (image, delta) = (&publication.image, &publication.delta);
         let grown = delta.partitions_created.iter().map(|tp| &tp.topic).collect::<BTreeSet<_>>();
-        let live = delta.topics_created.iter().chain(grown).filter_map(|id| image.topic_name(*id));
+        let live = delta.topics_created.iter().chain(&delta.topics_renamed).chain(grown).filter_map(|id| image.topic_name(*id));
         let topics = live.chain(delta.topics_deleted.values().map(|topic| &topic.name));
         let topics: BTreeSet<String> = topics.map(|name| name.to_string()).collect();
         let is_group = |resource: &ConfigResource| resource.kind == ConfigResourceKind::Group;
@@ -83,7 +83,7 @@ impl Cluster {
 
     /// The names of all topics, unordered.
     pub fn names(&self) -> Vec<Arc<str>> {
-        self.0.topics().map(|topic| topic.name.clone()).collect()
+        self.0.topics().filter(|topic| !self.0.is_hidden(topic)).map(|topic| topic.name.clone()).collect()
     }
 
     /// Those of the names that a member may describe.

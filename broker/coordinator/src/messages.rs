@@ -256,6 +256,8 @@ pub struct OffsetCommit {
     pub topics: Vec<TopicCommit>,
     /// TxnOffsetCommit: the offsets count when this producer commits its transaction.
     pub transaction: Option<(Producer, Permit)>,
+    /// All its topics are closed to the members, so it counts whatever the state of the group.
+    pub is_import: bool,
 }
 
 /// The offsets of one topic.

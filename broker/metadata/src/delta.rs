@@ -17,6 +17,8 @@ pub struct MetadataDelta {
     pub topics_created: BTreeSet<TopicId>,
     /// Deleted topics in their last state.
     pub topics_deleted: BTreeMap<TopicId, Arc<TopicImage>>,
+    /// Topics that have exchanged their names in a shrink.
+    pub topics_renamed: BTreeSet<TopicId>,
     /// New partitions, including those of new topics.
     pub partitions_created: BTreeSet<TopicPartition>,
     /// Partitions of the earlier image whose leader, replicas or ISR changed.
@@ -41,6 +43,7 @@ impl MetadataDelta {
         MetadataDelta {
             topics_created: image.topics().map(|topic| topic.id).collect(),
             topics_deleted: BTreeMap::new(),
+            topics_renamed: BTreeSet::new(),
             partitions_created: image.partitions().map(|(tp, _)| tp).collect(),
             partitions_changed: BTreeSet::new(),
             configs_changed: image.configs().map(|(resource, _)| resource.clone()).collect(),
@@ -73,6 +76,7 @@ impl MetadataDelta {
         }
         let brokers = before.brokers().chain(after.brokers()).map(|broker| broker.id);
         delta.brokers_changed = brokers.filter(|id| before.broker(*id) != after.broker(*id)).collect();
+        crate::import::between(before, after, &mut delta);
         delta.features_changed = before.features != after.features;
         delta.client_quotas_changed = before.client_quotas != after.client_quotas;
         delta.security_changed = before.security != after.security;
@@ -100,6 +104,7 @@ impl MetadataDelta {
             self.topic_deleted(topic);
         }
         self.topics_created.extend(&later.topics_created);
+        self.topics_renamed.extend(&later.topics_renamed);
         self.partitions_created.extend(&later.partitions_created);
         for &tp in &later.partitions_changed {
             self.partition_changed(tp);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use coreline_wire::ids::{BrokerId, PartitionIndex, ProducerId, TopicId, TopicPartition};
 
 use super::client_quota::ClientQuotas;
+use super::import::ImportImage;
 use super::node::{DirectoryEpochs, FormerDurability, NodeFacts};
 pub use super::partition::PartitionImage;
 use super::security::SecurityImage;
@@ -40,6 +41,8 @@ pub struct MetadataImage {
     pub next_producer_id: ProducerId,
     /// Users, tokens and rights.
     pub security: Arc<SecurityImage>,
+    /// The topics that are closed to clients.
+    pub imports: Arc<ImportImage>,
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerImage>>>,
     pub(crate) topics: SharedMap<TopicId, Arc<TopicImage>>,
     pub(crate) topic_ids: SharedMap<Arc<str>, TopicId>,
@@ -125,7 +128,7 @@ pub struct Endpoint {
 /// A topic and its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {
-    /// Its id, which is never reused.
+    /// Its id. Only an import uses that of a deleted topic again.
     pub id: TopicId,
     /// Its name.
     pub name: Arc<str>,
@@ -198,9 +201,9 @@ impl MetadataImage {
         Self { position: ImagePosition::default(), controller_id: BrokerId::new(0), ..self.clone() }
     }
 
-    /// True if the replayed part of the metadata log removed this topic. Topic ids are never reused.
+    /// True if the replayed part of the metadata log removed this topic, and no import has brought its id back.
     pub fn was_removed(&self, id: TopicId) -> bool {
-        self.removed_topics.newest.contains(&id)
+        self.removed_topics.newest.contains(&id) && self.topic(id).is_none()
     }
 
     /// True if [`MetadataImage::was_removed`] knows every replayed removal. It forgets the oldest ones beyond a limit.

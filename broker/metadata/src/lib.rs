@@ -15,6 +15,7 @@ pub mod delta;
 pub mod disks;
 pub mod feature;
 pub mod image;
+pub mod import;
 pub mod node;
 pub mod partition;
 pub mod placement;

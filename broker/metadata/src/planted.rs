@@ -86,6 +86,20 @@ pub mod bugs {
         UnreachableLeaderKept,
         /// Each request for a vote dials anew, and gives up after the election timeout.
         VoteDialsAnew,
+        /// An imported partition keeps a leader epoch below that of its source.
+        EpochNotRaised,
+        /// The cluster hands out producer ids that imported batches have.
+        ProducerIdsNotMoved,
+        /// An open transaction of an importing topic is aborted, because no coordinator here knows it.
+        ImportedTransactionAborted,
+        /// An import leaves out transaction markers.
+        ImportedMarkerSkipped,
+        /// An import is acknowledged in the topic's own durability class.
+        ImportNotFlushed,
+        /// A topic that is imported again under its id finds the logs of the first time.
+        OldLogsKept,
+        /// A closed topic takes records from producers.
+        ClosedTopicTakesRecords,
         /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
         PermitOutlivesMarker,
         /// A first batch stays in the append queue of its shard while it asks the coordinator.

@@ -2,12 +2,14 @@
 //!
 //! A batch of records is one log entry and takes effect as a whole. It is encoded as one byte of format version followed by postcard. To
 //! keep logs readable, variants are only added at the end, and a record whose fields change becomes a new variant. A reader rejects a log
-//! with an unknown version or variant. A node that runs alone writes no variant from `RegisterNode` on, except `Security`.
+//! with an unknown version or variant. A node that runs alone writes no variant from `RegisterNode` on, except `Security` and
+//! those of imports.
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::client_quota::QuotaEntityType;
+use crate::import::ImportRecord;
 use crate::node::FormerDurability;
 use crate::security::SecurityRecord;
 use crate::{ConfigResourceKind, Endpoint, NodeFacts, PartitionImage};
@@ -169,6 +171,8 @@ pub enum MetadataRecord {
     },
     /// A change of users, tokens or rights.
     Security(SecurityRecord),
+    /// A step of an import or a shrink. Needs `coreline.version` 1.
+    Import(ImportRecord),
 }
 
 /// Why a batch of records cannot be read.

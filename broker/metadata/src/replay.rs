@@ -62,6 +62,7 @@ pub fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Met
             Arc::make_mut(&mut image.security).replay(record);
             delta.security_changed = true;
         }
+        MetadataRecord::Import(record) => crate::import::replay(image, delta, record),
         MetadataRecord::ProducerIdBlock { next_producer_id, .. } => {
             // Never reuse ids, whatever the record says.
             image.next_producer_id = image.next_producer_id.max(*next_producer_id);
@@ -190,12 +191,17 @@ fn change_partition(image: &mut MetadataImage, delta: &mut MetadataDelta, tp: To
     delta.partition_changed(tp);
 }
 
-fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId) {
+pub(crate) fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId) {
     let Some(topic) = image.topics.remove(&id) else {
         tracing::error!(topic = %id, "ignored RemoveTopic record: the topic does not exist");
         return;
     };
     image.removed_topics.note(id);
+    if image.closure(id).is_some() {
+        let imports = Arc::make_mut(&mut image.imports);
+        imports.closed.remove(&id);
+        imports.reborn.remove(&id);
+    }
     if image.former_durability.contains_key(&id) {
         Arc::make_mut(&mut image.former_durability).remove(&id);
     }

@@ -504,6 +504,12 @@ impl<D: Disk> Joining<D> {
         }
     }
 
+    /// True if `image` has deleted this partition's topic, and no later entry of this node's log imports it again.
+    pub fn is_deleted(&self, image: &MetadataImage, partition: TopicPartition) -> bool {
+        image.was_removed(partition.topic)
+            && self.topic_entries.get(&partition.topic.0).is_none_or(|entry| entry.index <= image.position.index)
+    }
+
     /// After the registration: true if the cluster has lost the creation of this partition's topic, because a voter has forgotten it.
     pub fn is_forgotten(&self, partition: TopicPartition) -> bool {
         self.topic_entries.get(&partition.topic.0).zip(self.node.quorum()).is_some_and(|(entry, log)| log.has_dropped(*entry))

@@ -10,6 +10,7 @@ use coreline_wire::ids::TopicId;
 use super::api::{ApiError, ControllerError, ControllerRequest};
 use crate::config::registry;
 use crate::metadata::MetadataImage;
+use crate::metadata::import::ImportRecord;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::security::SecurityRecord;
 use crate::security::audit::{self, Change};
@@ -58,9 +59,25 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
     let mut add = |action, name: &dyn ToString, detail: String| changes.push(Change { action, name: name.to_string(), detail });
     let mut partitions: BTreeMap<(TopicId, &'static str), usize> = BTreeMap::new();
     let mut count = |topic, action| *partitions.entry((topic, action)).or_default() += 1;
+    let mut created = BTreeMap::new();
     for record in records {
         match record {
-            MetadataRecord::Topic { name, id } => add("create-topic", name, format!("id {}", TopicId(*id))),
+            MetadataRecord::Topic { name, id } => {
+                created.insert(TopicId(*id), name.as_str());
+                add("create-topic", name, format!("id {}", TopicId(*id)));
+            }
+            MetadataRecord::Import(record) => {
+                let name = |id: &TopicId| image.topic_name(*id).map(|name| &**name).or(created.get(id).copied()).unwrap_or_default();
+                match record {
+                    ImportRecord::Close(id, now) if image.closure(*id).is_none_or(|was| was.run != now.run) => {
+                        add("close-topic", &name(id), format!("run {}, {}", now.run, now.source));
+                    }
+                    ImportRecord::Open(id) => add("open-topic", &name(id), format!("id {id}")),
+                    ImportRecord::Exchange(old, successor) => add("shrink-topic", &name(old), format!("id {old} becomes {successor}")),
+                    ImportRecord::OwnProducersFrom(first) => add("move-producer-ids", first, String::new()),
+                    ImportRecord::Close(..) | ImportRecord::Run(_) | ImportRecord::Reborn(..) => {}
+                }
+            }
             MetadataRecord::RemoveTopic { id } => {
                 add("delete-topic", &image.topic_name(TopicId(*id)).map_or("", |name| name), format!("id {}", TopicId(*id)));
             }

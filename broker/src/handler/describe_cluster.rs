@@ -64,7 +64,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result<Bytes, HandlerError> {
     let (node, may_know, image) = (shard.node_id().get(), gate.sees(ResourceType::Cluster, CLUSTER_NAME), shard.image());
     let may_operate = gate.operations(ResourceType::Cluster, CLUSTER_NAME) != 0;
-    let hides_topics = may_operate && !hidden(gate, image.topics().map(|topic| &*topic.name)).await.is_empty();
+    let hides_topics = may_operate && !hidden(gate, image.topics().map(|topic| &**image.public_name(topic))).await.is_empty();
     let json =
         move |health| Bytes::from(serde_json::to_vec(&Answer { node, hides_topics, health }).expect("it has only texts and numbers"));
     if !with_health || !may_know {
@@ -74,7 +74,8 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
     else {
         return Err(HandlerError::Stopping);
     };
-    facts.hidden = hidden(gate, facts.state.partitions.iter().map(|partition| &*partition.name.0)).await;
+    let names = facts.state.partitions.iter().map(|partition| &*partition.name.0).chain(facts.closed.keys().map(String::as_str));
+    facts.hidden = hidden(gate, names).await;
     Ok(health::verdict(*facts, move |health| json(Some(health))).await)
 }
 

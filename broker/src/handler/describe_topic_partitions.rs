@@ -40,7 +40,12 @@ pub fn answer(
 ) -> DescribeTopicPartitionsResponse {
     let (all, quiet) = (request.topics.is_empty(), gate.quiet());
     let mut names: Vec<String> = match all {
-        true => image.topics_sorted().iter().filter(|topic| quiet.topic(&topic.name)).map(|topic| topic.name.to_string()).collect(),
+        true => image
+            .topics_sorted()
+            .iter()
+            .filter(|topic| quiet.topic(&topic.name) && !image.is_hidden(topic))
+            .map(|topic| topic.name.to_string())
+            .collect(),
         false => request.topics.iter().map(|topic| topic.name.to_string()).collect(),
     };
     names.sort_unstable();

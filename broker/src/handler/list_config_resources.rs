@@ -47,7 +47,7 @@ fn answer(image: &MetadataImage, request: &ListConfigResourcesRequest, version: 
 /// The sorted names of a resource type.
 fn names(image: &MetadataImage, kind: i8) -> Vec<String> {
     match kind {
-        TOPIC => image.topics_sorted().into_iter().map(|topic| topic.name.to_string()).collect(),
+        TOPIC => image.topics_sorted().into_iter().filter(|topic| !image.is_hidden(topic)).map(|topic| topic.name.to_string()).collect(),
         BROKER | BROKER_LOGGER => image.live_brokers().map(|broker| broker.id.to_string()).collect(),
         _ => {
             let of_kind = image.configs().filter(|(resource, _)| resource.kind as i8 == kind);

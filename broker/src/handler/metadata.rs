@@ -112,7 +112,7 @@ pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, ga
             image
                 .topics_sorted()
                 .into_iter()
-                .filter(|topic| quiet.topic(&topic.name))
+                .filter(|topic| quiet.topic(&topic.name) && !image.is_hidden(topic))
                 .map(|topic| describe(image, topic, version, listener)),
         );
     } else {

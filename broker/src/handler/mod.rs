@@ -43,6 +43,8 @@ pub mod fetch;
 pub mod find_coordinator;
 pub mod get_telemetry_subscriptions;
 pub mod heartbeat;
+pub mod import_append;
+pub mod import_control;
 pub mod incremental_alter_configs;
 pub mod init_producer_id;
 pub mod join_group;

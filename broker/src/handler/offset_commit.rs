@@ -67,8 +67,12 @@ pub(super) async fn commit<K, F: Future<Output = CommitAnswer>>(
 ) -> Outcomes<K> {
     let (image, gate) = (shard.image(), shard.gate(ctx));
     let of_group = gate.refusal(ResourceType::Group, &group.group_id);
+    let is_closed = |topic: &Asked<K>| topic.name.as_ref().is_some_and(|name| image.is_closed(name));
+    let is_importer = super::import_control::is_importer(shard, ctx);
+    let group = OffsetCommit { is_import: is_importer && topics.iter().all(is_closed), ..group };
     let refusal = |topic: &mut Asked<K>| {
-        let code = of_group.or_else(|| gate.topic_refusal(topic.name.as_ref()?, ctx.api_version >= by_id::VERSION))?;
+        let code = of_group.or_else(|| gate.topic_refusal(topic.name.as_ref()?, ctx.api_version >= by_id::VERSION));
+        let code = code.or((!is_importer && is_closed(topic)).then_some(ErrorCode::CoordinatorLoadInProgress))?;
         // Without its name, nothing of it reaches the coordinator.
         topic.name = None;
         Some(code)
@@ -106,6 +110,7 @@ fn asked(request: OffsetCommitRequest, version: i16) -> (OffsetCommit, Vec<Asked
         reports_missing_group: version >= MISSING_GROUP_VERSION,
         topics: Vec::new(),
         transaction: None,
+        is_import: false,
     };
     (group, topics.collect())
 }
@@ -132,6 +137,7 @@ fn asked_by_id(request: by_id::OffsetCommitRequest, image: &MetadataImage) -> (O
         reports_missing_group: true,
         topics: Vec::new(),
         transaction: None,
+        is_import: false,
     };
     (group, topics.collect())
 }

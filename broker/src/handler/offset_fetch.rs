@@ -46,7 +46,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let (gate, forbidden) = (shard.gate(ctx), ErrorCode::TopicAuthorizationFailed.code());
     if ctx.api_version < BATCHED_VERSION {
         let asked = one_group(request);
-        let answer = fetch(shard, &gate, asked.clone()).await;
+        let answer = fetch(shard, ctx, &gate, asked.clone()).await;
         let is_ok = answer.error.is_ok();
         let mut response = respond_one(asked, answer, ctx.api_version);
         for topic in response.topics.iter_mut().filter(|topic| is_ok && !gate.topic(&topic.name)) {
@@ -57,7 +57,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let mut groups = Vec::new();
     for asked in several_groups(request) {
         let group_id = asked.group_id.clone();
-        groups.push((group_id, fetch(shard, &gate, asked).await));
+        groups.push((group_id, fetch(shard, ctx, &gate, asked).await));
     }
     let mut response = respond_several(groups);
     for topic in response.groups.iter_mut().flat_map(|group| &mut group.topics).filter(|topic| !gate.topic(&topic.name)) {
@@ -67,11 +67,16 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 }
 
 /// Asks the coordinator. Topics that the client may not describe have no offsets, and are left out unless the request names them.
-async fn fetch(shard: &Shard, gate: &Gate<'_>, asked: OffsetFetch) -> FetchAnswer {
+async fn fetch(shard: &Shard, ctx: &RequestContext, gate: &Gate<'_>, asked: OffsetFetch) -> FetchAnswer {
     if let Some(error) = gate.refusal(ResourceType::Group, &asked.group_id) {
         return FetchAnswer { error, topics: Vec::new() };
     }
     let (is_named, gate) = (asked.topics.is_some(), gate.quiet());
+    // A consumer that came early would take a missing or outdated offset for its position. Tools that list all offsets get them.
+    let names_closed = asked.topics.iter().flatten().any(|(name, _)| shard.image().is_closed(name) && gate.topic(name));
+    if names_closed && !super::import_control::is_importer(shard, ctx) {
+        return FetchAnswer { error: ErrorCode::CoordinatorLoadInProgress, topics: Vec::new() };
+    }
     let mut answer = shard.groups.fetch(asked).await;
     answer.topics.retain(|(name, _)| is_named || gate.topic(name));
     for (_, partitions) in answer.topics.iter_mut().filter(|(name, _)| is_named && !gate.topic(name)) {
@@ -85,7 +90,7 @@ async fn handle_by_id(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> H
     let (gate, mut groups) = (shard.gate(ctx), Vec::with_capacity(request.groups.len()));
     for group in request.groups {
         let asked = group_by_id(&group, request.require_stable, &shard.image());
-        let mut answer = fetch(shard, &gate, asked).await;
+        let mut answer = fetch(shard, ctx, &gate, asked).await;
         // The id of a topic that the client may not describe is unknown.
         answer.topics.retain(|(name, _)| gate.topic(name));
         groups.push(respond_by_id(group, answer, &shard.image()));

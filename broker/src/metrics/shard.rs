@@ -191,6 +191,7 @@ impl ShardMetrics {
         let distribution = |slot: &Option<Distribution>| slot.as_ref().map(Distribution::export);
         let apis = api::ALL
             .iter()
+            .chain(api::OWN)
             .filter(|spec| self.requests[api_slot(spec.key)].get() > 0)
             .map(|spec| {
                 let slot = api_slot(spec.key);

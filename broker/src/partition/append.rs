@@ -157,7 +157,7 @@ impl AppendDeadline {
 const LOADING_MAX: Duration = Duration::from_secs(1);
 
 /// Largest batch of a partition with followers: it has to fit into one frame between nodes, after the other records of an answer.
-const COPIED_BYTES_MAX: usize = coreline_wire::cluster::frame::FRAME_BYTES_MAX - (6 << 20);
+pub(super) const COPIED_BYTES_MAX: usize = coreline_wire::cluster::frame::FRAME_BYTES_MAX - (6 << 20);
 
 /// An append takes about as long as this number of lookups.
 const STEPS_OF_AN_APPEND: usize = 4;
@@ -269,6 +269,15 @@ pub(super) async fn place<D: Disk>(
         if origin == AppendOrigin::Client && partition.is_cut_off() {
             return Err(refuse(ErrorCode::NotLeaderOrFollower));
         }
+        if let Some(closed) = partition.closed().filter(|_| !crate::planted::planted!(ClosedTopicTakesRecords)) {
+            match claim {
+                Some(Claim::Marker(marker)) if partition.may_have_own_transaction(marker.producer.id) => {}
+                // Its transaction has no record here, and must be able to end.
+                Some(Claim::Marker(marker)) if marker.moment().is_some() => return placed(None, partition.log.log_end_offset()),
+                // Every client tries again after this code.
+                _ => return Err(Produced::failed(ErrorCode::NotEnoughReplicas, Some(closed.reason(&partition.topic)))),
+            }
+        }
         check_min_isr(partition, acks)?;
         // A log that does not know its producers takes no batch.
         if is_transactional && partition.log.knows_producers() {
@@ -329,7 +338,7 @@ pub(super) async fn place<D: Disk>(
 }
 
 /// How long an append still has to wait because this node is handing its partitions to their followers.
-fn held_for<D: Disk>(partitions: &PartitionManager<D>, partition: &Partition<D>) -> Option<Duration> {
+pub(super) fn held_for<D: Disk>(partitions: &PartitionManager<D>, partition: &Partition<D>) -> Option<Duration> {
     let left = partitions.held_until.get()?.saturating_duration_since(time::now());
     (!left.is_zero() && partition.isr().len() > 1).then_some(left)
 }

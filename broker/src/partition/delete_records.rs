@@ -22,6 +22,9 @@ const HIGH_WATERMARK: Offset = Offset::NONE;
 /// Time between two looks at the followers' log start offsets.
 const FOLLOWERS_EVERY: Duration = Duration::from_millis(5);
 
+/// A partition with the first offset to keep.
+type Checked<D> = Result<(Rc<Partition<D>>, Offset), ErrorCode>;
+
 /// Moves each partition's log start offset, all with one durable write. The answers have the order of the parts.
 pub async fn delete_records<D: Disk>(
     partitions: &PartitionManager<D>,
@@ -34,6 +37,16 @@ pub async fn delete_records<D: Disk>(
         pace.step().await;
         checked.push(check(partitions, id, before));
     }
+    move_starts(partitions, checked, deadline).await
+}
+
+/// The same for parts that are checked.
+pub(super) async fn move_starts<D: Disk>(
+    partitions: &PartitionManager<D>,
+    checked: Vec<Checked<D>>,
+    deadline: Instant,
+) -> Vec<RecordsDeleted> {
+    let mut pace = Pace::new();
     let moves: Vec<_> = checked.iter().flatten().map(|(partition, before)| (partition.log.clone(), *before)).collect();
     let count = moves.len();
     let store = partitions.store().clone();
@@ -50,7 +63,7 @@ pub async fn delete_records<D: Disk>(
             return checked.iter().map(|checked| failed(checked.as_ref().err().copied().unwrap_or(code))).collect();
         }
     };
-    let mut answers = Vec::with_capacity(parts.len());
+    let mut answers = Vec::with_capacity(checked.len());
     for checked in &checked {
         pace.step().await;
         answers.push(match checked {
@@ -103,11 +116,11 @@ fn answer<D: Disk>(partition: &Partition<D>, before: Offset, moved: Option<Resul
 }
 
 /// Checks a part and returns its partition with the first offset to keep.
-fn check<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, before: Offset) -> Result<(Rc<Partition<D>>, Offset), ErrorCode> {
+fn check<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, before: Offset) -> Checked<D> {
     let partition = partitions.get(id)?;
     partition.check_epoch(LeaderEpoch::NONE)?;
     let policy = partition.config().log.cleanup_policy;
-    if policy.compact && !policy.delete {
+    if policy.compact && !policy.delete || partition.closed().is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     let high_watermark = partition.high_watermark.get();

@@ -111,6 +111,13 @@ fn has_intact_replica<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartit
 
 /// Checks that this replica may answer.
 fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
+    if let Some(closed) = partition.closed() {
+        let (want, log) = (&part.want, &partition.log);
+        let is_ahead = want.fetch_offset > log.log_end_offset() || want.last_fetched_epoch > log.latest_epoch();
+        if closed.is_hidden || closed.is_filling() && is_ahead {
+            return Err(super::closed::NOT_YET);
+        }
+    }
     let epoch = part.want.current_leader_epoch;
     if part.source == Source::Leader || partition.leader_to_follow().is_none() {
         return partition.check_epoch(epoch);

@@ -76,7 +76,8 @@ impl<D: Disk> Partition<D> {
 
     /// Appends a batch of the leader of `epoch`; `None` if this replica no longer follows it.
     pub fn append_from_leader(&self, epoch: LeaderEpoch, batch: &ValidBatch) -> Option<Result<(), AppendError>> {
-        self.following(epoch)?;
+        // Its leader may still have the deleted topic of this id.
+        self.following(epoch).filter(|_| self.closed().is_none_or(|closed| !closed.is_reborn))?;
         let origin = if self.uses_reserve() { AppendOrigin::ReplicaOfCoordinator } else { AppendOrigin::Replica };
         let context = AppendContext { now_ms: time::now_ms(), leader_epoch: epoch, origin };
         Some(self.log.append(batch, context).map(drop))
@@ -155,7 +156,7 @@ impl<D: Disk> Partition<D> {
             tracing::info!(%partition, %topic, "copying a compacted log again: this replica is older than delete.retention.ms");
         } else if self.assigned.borrow().unclean_epoch > own.last_epoch {
             tracing::warn!(%partition, %topic, from = %end, to = %high_watermark, "acknowledged records are lost after an unclean election");
-        } else if self.config().log.cleanup_policy.compact && !self.is_electable() {
+        } else if self.closed().map_or(self.config().log.cleanup_policy.compact, |closed| closed.is_compacted) && !self.is_electable() {
             // The leader may never have seen an epoch whose records were all compacted away.
             tracing::info!(%partition, %topic, from = %end, "copying a compacted log again from where its leader epochs differ");
         } else {

@@ -92,6 +92,10 @@ fn epoch_end<D: Disk>(partitions: &PartitionManager<D>, query: &EpochQuery) -> E
     let checked = partitions.get(query.partition).and_then(|p| p.check_epoch(query.current_leader_epoch).map(|()| p));
     match checked {
         Err(error) => EpochFound { error, leader_epoch: LeaderEpoch::NONE, end_offset: Offset::NONE },
+        // The end of that epoch may not be copied yet, and a consumer would take the log end for a truncation.
+        Ok(partition) if partition.is_filling() && query.leader_epoch >= partition.log.latest_epoch() => {
+            EpochFound { error: super::closed::NOT_YET, leader_epoch: LeaderEpoch::NONE, end_offset: Offset::NONE }
+        }
         Ok(partition) => {
             let (leader_epoch, end_offset) = partition.epoch_end_offset(query.leader_epoch);
             EpochFound { error: ErrorCode::None, leader_epoch, end_offset }

@@ -63,7 +63,9 @@ struct TopicConfigs<'a> {
 
 impl TopicConfigs<'_> {
     fn of(&mut self, id: TopicId, name: &str) -> Rc<PartitionConfig> {
-        self.known.entry(id).or_insert_with(|| Rc::new((self.resolve)(self.image, name))).clone()
+        // A partition knows only the public name of a hidden topic.
+        let name = || self.image.topic_name(id).map_or(name, |name| &**name);
+        self.known.entry(id).or_insert_with(|| Rc::new((self.resolve)(self.image, name()))).clone()
     }
 }
 
@@ -318,7 +320,11 @@ impl<D: Disk> PartitionManager<D> {
     pub(super) async fn open(&self, id: TopicPartition, topic: &Arc<TopicImage>, config: Rc<PartitionConfig>) -> Result<(), StorageError> {
         assert_eq!(owner_shard(id, self.shards), self.shard, "partition {id} is opened on a shard that does not own it");
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
-        let log = match self.store.open_log_unloaded(id, config.log.clone()).await {
+        let opened = match config.closed.is_some_and(|closed| closed.is_reborn) {
+            true => Box::pin(self.store.renew_log(id, config.log.clone())).await,
+            false => self.store.open_log_unloaded(id, config.log.clone()).await,
+        };
+        let log = match opened {
             Ok(log) => log,
             Err(error) if error.is_disk_full() && !self.store.has_saved(id) => {
                 if self.roomless.borrow_mut().insert(id) {
@@ -339,7 +345,7 @@ impl<D: Disk> PartitionManager<D> {
             Err(StorageError::Closed) => return Ok(()),
             Err(error) => return Err(error),
         };
-        let partition = Partition::new(id, topic.name.clone(), self.broker, partition_image, config, log);
+        let partition = Partition::new(id, Arc::clone(self.image().public_name(topic)), self.broker, partition_image, config, log);
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
         self.assigned(&partition);
         Ok(())

@@ -11,6 +11,7 @@ use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+use coreline_wire::message::import;
 
 use super::claim::Claim;
 use crate::fetch_session::{FetchWant, Told};
@@ -310,6 +311,15 @@ pub enum PartitionRequest {
     LogSizes(List<TopicPartition>),
     /// The producers that logs remember.
     Producers(List<TopicPartition>),
+    /// Append batches of an import.
+    Import {
+        /// The run that sends them.
+        run: import::Run,
+        /// What each partition gets.
+        parts: List<import::Part>,
+        /// Longest wait for disks and followers.
+        timeout_ms: i32,
+    },
 }
 
 /// The answer to a [`PartitionRequest`], variant by variant.
@@ -331,4 +341,6 @@ pub enum PartitionReply {
     LogSizes(Vec<Option<LogSize>>),
     /// To `Producers`.
     Producers(Vec<Result<Vec<ActiveProducer>, ErrorCode>>),
+    /// To `Import`.
+    Imported(Vec<Result<import::LogState, import::Refusal>>),
 }

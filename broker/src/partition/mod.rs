@@ -7,6 +7,7 @@
 mod admission;
 pub mod append;
 pub mod changes;
+pub mod closed;
 pub mod delete_records;
 pub mod divergence;
 pub mod doubt;
@@ -14,6 +15,7 @@ pub mod fetch;
 pub mod first_batch;
 mod follower_wait;
 pub mod following;
+pub mod import;
 pub mod isr;
 pub mod leader;
 pub mod leading;
@@ -38,7 +40,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_storage::Log;
-use coreline_storage::config::{CleanupPolicy, LogConfig};
+use coreline_storage::config::{CleanupPolicy, DurabilityClass, LogConfig};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
@@ -58,6 +60,7 @@ use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{busy, clock};
 use crate::time;
 use changes::{Changes, Number};
+use closed::Closed;
 use divergence::LogShape;
 use role::Role;
 use succession::Trust;
@@ -78,6 +81,8 @@ pub struct PartitionConfig {
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`.
     pub throttled_followers: ThrottledReplicas,
+    /// Set while the topic is closed to clients.
+    pub closed: Option<Closed>,
 }
 
 impl PartitionConfig {
@@ -94,8 +99,17 @@ impl PartitionConfig {
             // Ignore the topic's setting: deletion by age or size would lose the offsets of active groups, or open transactions.
             log.cleanup_policy = CleanupPolicy { delete: false, compact: true };
         }
+        let closed = Closed::of(image, topic, log.cleanup_policy.compact);
+        if closed.is_some() {
+            log.cleanup_policy = CleanupPolicy { delete: false, compact: false };
+            // The source is given up as soon as the copy is acknowledged.
+            if !crate::planted::planted!(ImportNotFlushed) {
+                log.durability = DurabilityClass::Durable;
+            }
+        }
         PartitionConfig {
             log,
+            closed,
             min_insync_replicas: settings.min_insync_replicas,
             compression,
             compression_level: compression.and_then(|codec| settings.compression_level(codec)),
@@ -377,6 +391,16 @@ impl<D: Disk> Partition<D> {
     /// The current configuration.
     pub fn config(&self) -> Rc<PartitionConfig> {
         self.config.borrow().clone()
+    }
+
+    /// Set while the topic is closed to clients.
+    pub fn closed(&self) -> Option<Closed> {
+        self.config.borrow().closed
+    }
+
+    /// True while batches are imported into it.
+    fn is_filling(&self) -> bool {
+        self.closed().is_some_and(Closed::is_filling)
     }
 
     /// Applies a changed configuration.

@@ -201,6 +201,7 @@ mod tests {
         PartitionConfig {
             throttled_leaders: none.clone(),
             throttled_followers: none,
+            closed: None,
             log,
             min_insync_replicas: 1,
             compression,

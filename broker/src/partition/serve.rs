@@ -11,7 +11,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
-use super::{PartitionManager, append, delete_records, fetch, lookup};
+use super::{PartitionManager, append, delete_records, fetch, import, lookup};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
@@ -71,6 +71,9 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::EpochEnd(queries) => reply!(PartitionReply::Epochs(lookup::epoch_ends(&self, &queries).await)),
             PartitionRequest::DeleteRecords { parts, timeout_ms } => {
                 reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts, timeout_ms).await))
+            }
+            PartitionRequest::Import { run, parts, timeout_ms } => {
+                reply!(PartitionReply::Imported(import::import(&self, run, &parts, timeout_ms).await))
             }
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),

@@ -116,8 +116,18 @@ impl<D: Disk> Partition<D> {
 
     /// The producers whose transaction has been open since before this time, if this node leads.
     pub fn open_since(&self, before_ms: i64) -> Vec<ActiveProducer> {
-        let open = self.as_leader(|_| self.log.open_transactions()).unwrap_or_default();
+        let open = self.as_leader(|_| self.log.open_transactions()).filter(|_| self.ends_transactions()).unwrap_or_default();
         open.iter().filter(|open| open.since_ms < before_ms).filter_map(|open| self.log.producer(open.producer_id)).collect()
+    }
+
+    /// False if this producer has no open transaction that this cluster has to end.
+    pub(super) fn may_have_own_transaction(&self, id: ProducerId) -> bool {
+        self.ends_transactions() && (!self.log.knows_producers() || self.log.producer(id).is_some_and(|known| known.transaction.is_some()))
+    }
+
+    /// The markers of imported transactions come from their source.
+    fn ends_transactions(&self) -> bool {
+        !self.is_filling() || crate::planted::planted!(ImportedTransactionAborted)
     }
 
     /// No record below this offset belongs to a transaction whose end is not committed. The high watermark while the log does not know its

@@ -5,7 +5,8 @@
 //!
 //! A node that runs alone writes version 1. Version 2 is for clusters: the bytes of version 1, then `snapshot_cluster.rs` in postcard, its
 //! length as a u64, and a magic. Version 3 is written once there are users or rights: the bytes of version 1 or 2, then the security
-//! records in the same way. The bytes name their version themselves, because they also travel between nodes.
+//! records in the same way. Version 4 adds the imports likewise, once there has been one.
+//! The bytes name their version themselves, because they also travel between nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,23 +19,27 @@ use super::snapshot_cluster::ClusterContent;
 use super::stored::{StoredLogId, StoredMembershipConfig};
 use crate::metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaValues};
 use crate::metadata::image::{ConfigMap, PartitionImage};
+use crate::metadata::import::ImportImage;
 use crate::metadata::node::DirectoryEpochs;
 use crate::metadata::restore::Restore;
 use crate::metadata::security::SecurityRecord;
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage};
 
 /// Newest version of the content that this build reads and writes.
-pub const CONTENT_VERSION: u32 = 3;
+pub const CONTENT_VERSION: u32 = 4;
 /// The end of version 2. Version 1 ends with the length of a short list, so never with this.
 const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
 /// The end of version 3.
 const SECURITY_MAGIC: &[u8; 8] = b"CLQSvrs3";
+/// The end of version 4.
+const IMPORTS_MAGIC: &[u8; 8] = b"CLQSvrs4";
 /// Maximum size of a snapshot in bytes, enough for about ten million partitions.
 pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 /// The version of encoded content.
 pub fn version_of(bytes: &[u8]) -> u32 {
     match bytes.last_chunk() {
+        Some(IMPORTS_MAGIC) => 4,
         Some(SECURITY_MAGIC) => 3,
         Some(CLUSTER_MAGIC) => 2,
         _ => 1,
@@ -62,6 +67,8 @@ pub struct SnapshotContent {
     cluster: Option<ClusterContent>,
     #[rkyv(with = rkyv::with::Skip)]
     security: Vec<SecurityRecord>,
+    #[rkyv(with = rkyv::with::Skip)]
+    imports: Arc<ImportImage>,
 }
 
 #[derive(Clone, Debug, PartialEq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -129,6 +136,7 @@ impl SnapshotContent {
             features: image.features().map(|(name, level)| (name.to_string(), level)).collect(),
             cluster: ClusterContent::of(image),
             security: image.security.records(),
+            imports: Arc::clone(&image.imports),
         }
     }
 
@@ -141,18 +149,22 @@ impl SnapshotContent {
         if !self.security.is_empty() {
             append_part(&mut bytes, &self.security, SECURITY_MAGIC);
         }
+        if *self.imports != ImportImage::default() {
+            append_part(&mut bytes, &*self.imports, IMPORTS_MAGIC);
+        }
         bytes
     }
 
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
         let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
+        let (bytes, imports) = take_part(bytes, IMPORTS_MAGIC).map_err(|why| invalid(&format!("its part for imports: {why}")))?;
         let (bytes, security) = take_part(bytes, SECURITY_MAGIC).map_err(|why| invalid(&format!("its part for security: {why}")))?;
         let (bytes, cluster) = take_part(bytes, CLUSTER_MAGIC).map_err(|why| invalid(&format!("its part for the cluster: {why}")))?;
         let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
         aligned.extend_from_slice(bytes);
         let content = rkyv::from_bytes::<SnapshotContent, rancor::Error>(&aligned).map_err(|error| invalid(&error))?;
-        Ok(SnapshotContent { cluster, security: security.unwrap_or_default(), ..content })
+        Ok(SnapshotContent { cluster, security: security.unwrap_or_default(), imports: Arc::new(imports.unwrap_or_default()), ..content })
     }
 
     /// Builds the image. The error message describes a contradiction in the content.
@@ -181,6 +193,7 @@ impl SnapshotContent {
                 stored.overrides.iter().map(|(key, value)| (Arc::from(key.as_str()), Arc::from(value.as_str()))).collect();
             restore.add_config(ConfigResource { kind, name: Arc::from(stored.name.as_str()) }, overrides);
         }
+        image.imports = Arc::clone(&self.imports);
         image.forget_removed();
         if let Some(cluster) = &self.cluster {
             cluster.add_to(&mut image)?;

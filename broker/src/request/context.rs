@@ -204,6 +204,8 @@ pub struct ConnectionState {
     pub client_software: RefCell<Option<(String, String)>>,
     /// The quotas that bind its client.
     pub quotas: ResolvedCell,
+    /// The import whose appends the audit log was told of last.
+    pub audited_run: Cell<u64>,
 }
 
 impl ConnectionState {
@@ -218,6 +220,7 @@ impl ConnectionState {
             listener,
             protocol,
             copies_files: false,
+            audited_run: Cell::new(0),
             client_software: RefCell::new(None),
             quotas: ResolvedCell::default(),
         }

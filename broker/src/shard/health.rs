@@ -73,7 +73,15 @@ async fn gather(shard: &Shard) -> Condition {
     let stalled = if planted!(StallUnreported) { 0 } else { shard.partitions.stalled(STALLED_AFTER).await };
     let ((damaged, stats), image) = (shard.partitions.condition(), shard.image());
     let damaged = damaged.into_iter().filter_map(|tp| label(&image, tp)).take(DAMAGED_MAX).collect();
-    Condition { damaged, stalled, full: stats.space_low, free_bytes: i64::try_from(stats.free_bytes).ok(), ..Condition::default() }
+    let emptied_to = image.imports.reborn.values().max().copied();
+    Condition {
+        damaged,
+        stalled,
+        emptied_to,
+        full: stats.space_low,
+        free_bytes: i64::try_from(stats.free_bytes).ok(),
+        ..Condition::default()
+    }
 }
 
 /// What this node knows of itself.
@@ -93,7 +101,9 @@ pub async fn condition(shard: &Shard) -> Condition {
             all.full |= part.full;
             all.damaged.extend(part.damaged);
             all.stalled += part.stalled;
+            all.emptied_to = all.emptied_to.min(part.emptied_to);
         } else {
+            all.emptied_to = None;
             all.failure.get_or_insert_with(|| format!("shard {id} does not respond"));
         }
     }
@@ -152,6 +162,9 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
     let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect::<Vec<i32>>();
     let (mut pace, mut sorted) = (Pace::new(), std::collections::BTreeMap::new());
     for topic in image.topics() {
+        if let Some(closure) = image.closure(topic.id).filter(|_| !image.is_hidden(topic)) {
+            facts.closed.insert(topic.name.to_string(), closure.purpose);
+        }
         let (mut promise, is_damaged) = (None, damaged_topics.contains(&*topic.name));
         for (index, p) in (0..).zip(&topic.partitions) {
             pace.step().await;

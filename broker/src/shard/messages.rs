@@ -106,6 +106,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::FetchWait { .. } | PartitionRequest::FetchAtEnd { .. }) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Kind::Append,
+            ShardRequest::Partition(PartitionRequest::Import { .. }) => Kind::Parked,
             // It waits for commit and publication, which may in turn wait for this shard.
             ShardRequest::Controller(_) | ShardRequest::Quorum | ShardRequest::Health(_) => Kind::Parked,
             ShardRequest::Group(_) | ShardRequest::Partition(_) | ShardRequest::Condition => Kind::Ordinary,

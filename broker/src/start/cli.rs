@@ -264,6 +264,9 @@ struct Options {
     /// Port between the nodes of a cluster [default: port 9093 on the listener's host].
     #[arg(long, value_name = "HOST:PORT")]
     cluster_listen: Option<String>,
+    /// Id that a new cluster gets, such as that of the Kafka cluster it replaces [default: a random one].
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    cluster_id: Option<String>,
     /// Id of this node [default: 1, or given by the cluster].
     #[arg(long, value_name = "N")]
     node_id: Option<String>,
@@ -296,6 +299,7 @@ impl Options {
             ("--shards", "shards", self.shards),
             ("--join", "cluster.join", self.join),
             ("--cluster-listen", "cluster.listen", self.cluster_listen),
+            ("--cluster-id", "cluster.founding.id", self.cluster_id),
             ("--node-id", "node.id", self.node_id),
         ];
         let flags: Vec<_> = given.into_iter().filter_map(|(flag, key, value)| Some((flag, key, value?))).collect();

@@ -53,6 +53,10 @@ impl Boot {
         directory_id: [u8; 16],
         shards: u16,
     ) -> Result<Boot, Fatal> {
+        if let Some(wanted) = config.cluster_founding_id.as_ref().filter(|id| ***id != *image.cluster_id) {
+            let (id, how) = (&image.cluster_id, "omit --cluster-id, or found a new cluster with it on empty data directories");
+            return Err(Fatal::new(format!("this node's cluster has the id {id}, which cannot become {wanted}: {how}")));
+        }
         let mut journals = report.journals;
         while journals.len() < usize::from(shards) {
             journals.push(JournalId(random::number().map_err(no_randomness)?));

@@ -28,7 +28,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disk: &D
     let not_recovered = |error| judge_recovery(&error, &dir.topics());
     let recovered = match joining.local_image() {
         Some(old) => {
-            Some(coreline_storage::recover(disk, dir, &|id| !old.was_removed(id.topic), time::now_ms()).await.map_err(not_recovered)?)
+            Some(coreline_storage::recover(disk, dir, &|id| !joining.is_deleted(&old, id), time::now_ms()).await.map_err(not_recovered)?)
         }
         None => None,
     };

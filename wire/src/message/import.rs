@@ -106,7 +106,7 @@ pub enum Producers {
 pub struct NewTopic {
     /// Its name.
     pub name: String,
-    /// Its id; `None` for a new one. An id that this cluster may have had before is taken only while all nodes run.
+    /// Its id; `None` for a new one. If this cluster may have had it before, `Begin` must be repeated until all its replicas run.
     pub id: Option<TopicId>,
     /// For each partition the highest leader epoch of its batches and group offsets. Its own epoch is kept far above. A topic that has
     /// fewer partitions grows.
@@ -196,7 +196,7 @@ pub struct Append {
 pub struct Part {
     /// The partition.
     pub partition: TopicPartition,
-    /// If the log ends elsewhere, nothing is done and [`LogState::is_applied`] is false. `None` only asks for the state. A new log ends at 0.
+    /// If the log ends elsewhere, nothing is done and [`LogState::is_applied`] is false. `None` only asks for the state.
     pub expected_end: Option<i64>,
     /// Whole batches of any size, markers and empty ones included, with any gaps before and between them. A leader epoch that is not
     /// below the partition's gives UNKNOWN_LEADER_EPOCH, and a producer id that this cluster may hand out INVALID_PRODUCER_ID_MAPPING.

@@ -95,6 +95,36 @@ pub fn empty(header: &BatchHeader, out: &mut Vec<u8>) {
     seal(&mut header, &mut out[start..]);
 }
 
+/// A batch without records, producer and time, which only takes a log beyond `offset`.
+pub fn filler(offset: i64, leader_epoch: i32) -> Vec<u8> {
+    let header = BatchHeader {
+        base_offset: offset,
+        batch_length: 0,
+        partition_leader_epoch: leader_epoch,
+        magic: batch::MAGIC,
+        crc: 0,
+        attributes: Attributes::default(),
+        last_offset_delta: 0,
+        base_timestamp: -1,
+        max_timestamp: -1,
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        record_count: 0,
+    };
+    let mut out = Vec::new();
+    with_header(&header, &[], &mut out);
+    out
+}
+
+/// Appends a batch of these stored records under another header. Length and checksum are computed.
+pub fn with_header(header: &BatchHeader, payload: &[u8], out: &mut Vec<u8>) {
+    let (start, mut header) = (out.len(), *header);
+    out.resize(start + HEADER_BYTES, 0);
+    out.extend_from_slice(payload);
+    seal(&mut header, &mut out[start..]);
+}
+
 fn seal(header: &mut BatchHeader, batch: &mut [u8]) {
     header.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD_BYTES).expect("a part of a batch is below 2 GiB, as the batch was");
     let front = batch.first_chunk_mut::<HEADER_BYTES>().expect("room for the header was made");

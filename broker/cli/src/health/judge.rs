@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use coreline_wire::message::import::Purpose;
+
 use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, finding};
 use crate::cluster::state;
 use crate::moment::show_bytes;
@@ -45,7 +47,7 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
-        notes: notes(facts).into_iter().chain(of_open(facts)).collect(),
+        notes: notes(facts).into_iter().chain(of_closed(facts)).chain(of_open(facts)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }
@@ -99,6 +101,20 @@ fn of_addresses(facts: &Facts) -> Vec<Finding> {
 
 fn is_below_min_isr(facts: &Facts, p: &Placed) -> bool {
     facts.min_isr.get(&p.name).is_some_and(|min| p.in_sync.len() < *min)
+}
+
+fn of_closed(facts: &Facts) -> impl Iterator<Item = Finding> {
+    const NAMED_MAX: usize = 5;
+    let kinds = [
+        (true, "an import", "`coreline migrate --cutover` or `coreline backup restore` opens them; run it again if it has stopped"),
+        (false, "a shrink", "if `coreline topic shrink` has stopped, run it again, or with --cancel"),
+    ];
+    kinds.into_iter().filter_map(|(imports, work, next)| {
+        let topics = facts.closed.iter().filter(|(_, purpose)| matches!(purpose, Purpose::Import { .. }) == imports);
+        let names: Vec<&str> = topics.map(|(name, _)| if facts.hidden.contains(name) { HIDDEN } else { name }).collect();
+        let (some, more) = (names[..names.len().min(NAMED_MAX)].join(", "), if names.len() > NAMED_MAX { ", ..." } else { "" });
+        (!names.is_empty()).then(|| finding(format!("{} closed to clients for {work}: {some}{more}", count(names.len(), "topic")), next))
+    })
 }
 
 fn of_open(facts: &Facts) -> Option<Finding> {

@@ -7,6 +7,7 @@ mod judge;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_wire::message::import::Purpose;
 use serde::{Deserialize, Serialize};
 
 pub use crate::cluster::state::{Node, Placed, State};
@@ -64,6 +65,8 @@ pub struct Facts {
     pub apart: Vec<(String, Apart)>,
     /// What could not be seen.
     pub unseen: Vec<Finding>,
+    /// Topics that are closed to clients.
+    pub closed: BTreeMap<String, Purpose>,
     /// Topics that count, but must not be named.
     pub hidden: BTreeSet<String>,
 }
@@ -95,6 +98,8 @@ pub struct Condition {
     pub stalled: usize,
     /// It does not catch up with the controller's metadata.
     pub lacks_metadata: bool,
+    /// It has emptied the logs of topics that were imported under a used id, up to this position of the metadata log.
+    pub emptied_to: Option<u64>,
     /// It is starting or stopping.
     pub is_not_serving: bool,
     /// Ports whose certificate has expired, or whose new files were refused.

@@ -149,6 +149,7 @@ impl World {
             reports_missing_group: true,
             transaction: None,
             topics: vec![TopicCommit { name: name.to_owned(), id: topic, partitions }],
+            is_import: false,
         };
         self.request(who, GroupRequest::Commit(request));
     }

@@ -122,7 +122,7 @@ fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, Com
 
 impl ClassicGroup {
     fn validate_commit(&self, request: &OffsetCommit) -> ErrorCode {
-        if request.generation_id < 0 && self.is(ClassicState::Empty) {
+        if request.is_import || request.generation_id < 0 && self.is(ClassicState::Empty) {
             return ErrorCode::None;
         }
         if request.names_no_member() {

@@ -131,6 +131,12 @@ pub(super) fn check_addresses(text: &str) -> Result<(), String> {
     text.split(',').try_for_each(|text| with_port(text.trim()).map(drop))
 }
 
+/// Checks `cluster.founding.id`. Kafka's tools make 22 characters, but its brokers take others too.
+pub(super) fn check_id(text: &str) -> Result<(), String> {
+    let is_valid = (1..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    if is_valid { Ok(()) } else { Err("It takes 1 to 128 ASCII characters without spaces".to_owned()) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -456,7 +456,7 @@ impl Slot {
         let Some(state) = self.image.consumer.get(&request.group_id) else { return ErrorCode::UnknownMemberId };
         let epoch = request.generation_id;
         let in_transaction = request.transaction.is_some();
-        if epoch < 0 && state.members.is_empty() || in_transaction && request.names_no_member() {
+        if request.is_import || epoch < 0 && state.members.is_empty() || in_transaction && request.names_no_member() {
             return ErrorCode::None;
         }
         let Some(member) = state.members.get(&request.member_id) else { return ErrorCode::UnknownMemberId };

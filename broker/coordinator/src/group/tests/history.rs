@@ -419,6 +419,7 @@ impl World {
             reports_missing_group: self.chance(50),
             transaction: None,
             topics: vec![TopicCommit { name: TOPICS[self.draw(2) as usize].to_owned(), id, partitions }],
+            is_import: false,
         })
     }
 

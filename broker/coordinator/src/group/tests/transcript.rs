@@ -326,6 +326,7 @@ impl Runner {
                 .contains_key("producer")
                 .then(|| (producer(words), Permit { moment: Moment::default(), leader_epoch: LeaderEpoch::ZERO })),
             topics,
+            is_import: false,
         };
         self.request(label, GroupRequest::Commit(request));
     }

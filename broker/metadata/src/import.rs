@@ -1,0 +1,159 @@
+//! The topics that are closed to clients while they are imported or shrunk, and the records that close and open them.
+//!
+//! A shrink has two closed topics. At any time one of them has the public name, and the other a hidden one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coreline_wire::ids::{ProducerId, TopicId};
+use coreline_wire::message::import::{Closure, Purpose, Run};
+use serde::{Deserialize, Serialize};
+
+use crate::replay::remove_topic;
+use crate::{ConfigResource, MetadataDelta, MetadataImage, TopicImage};
+
+/// The imports of a cluster. Snapshots store its fields in this order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportImage {
+    /// The newest run.
+    pub last_run: Run,
+    /// Producer ids below this one belong to the source of an import. This cluster has handed out none of them.
+    pub own_producers_from: ProducerId,
+    /// The closed topics.
+    pub closed: BTreeMap<TopicId, Closure>,
+    /// Those whose id a deleted topic may have had, with the position of the metadata log before their creation. A node empties their
+    /// logs whenever it opens them, and they take no batch until every replica has done so.
+    pub reborn: BTreeMap<TopicId, u64>,
+}
+
+/// A change of [`ImportImage`]. Variants are only added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImportRecord {
+    /// A run begins.
+    Run(Run),
+    /// A topic is closed, or its closure changes.
+    Close(TopicId, Closure),
+    /// A topic is opened. If it is one of a shrink, the other one is deleted.
+    Open(TopicId),
+    /// The two topics of a shrink exchange their names. Settings stay with the names.
+    Exchange(TopicId, TopicId),
+    /// The cluster's own producer ids begin here.
+    OwnProducersFrom(ProducerId),
+    /// A topic enters [`ImportImage::reborn`], or leaves it.
+    Reborn(TopicId, Option<u64>),
+}
+
+/// The hidden name in the shrink of this topic.
+pub fn hidden_name(old: TopicId) -> String {
+    format!("__shrink-{old}")
+}
+
+impl MetadataImage {
+    /// Why a topic is closed to clients; `None` if it is open.
+    pub fn closure(&self, id: TopicId) -> Option<&Closure> {
+        self.imports.closed.get(&id)
+    }
+
+    /// Whether the topic of this name is closed to clients.
+    pub fn is_closed(&self, name: &str) -> bool {
+        !self.imports.closed.is_empty() && self.topic_id(name).is_some_and(|id| self.closure(id).is_some())
+    }
+
+    /// The old topic and its successor, if this is one of them.
+    pub fn shrink_of(&self, id: TopicId) -> Option<(TopicId, TopicId)> {
+        match self.closure(id)?.purpose {
+            Purpose::Import { .. } => None,
+            Purpose::ShrinkTo(successor) => Some((id, successor)),
+            Purpose::ShrinkFrom(old) => Some((old, id)),
+        }
+    }
+
+    /// True for the topic of a shrink that clients can neither list nor read.
+    pub fn is_hidden(&self, topic: &TopicImage) -> bool {
+        self.shrink_of(topic.id).is_some_and(|(old, _)| *topic.name == hidden_name(old))
+    }
+
+    /// The name under which people know a topic, also a hidden one.
+    pub fn public_name<'a>(&'a self, topic: &'a TopicImage) -> &'a Arc<str> {
+        let pair = self.shrink_of(topic.id).filter(|_| self.is_hidden(topic));
+        pair.and_then(|(old, successor)| self.topic_name(if topic.id == old { successor } else { old })).unwrap_or(&topic.name)
+    }
+
+    /// The lowest producer id that this cluster has handed out.
+    pub fn first_producer_id(&self) -> Option<ProducerId> {
+        Some(self.imports.own_producers_from).filter(|first| *first < self.next_producer_id)
+    }
+}
+
+pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &ImportRecord) {
+    match *record {
+        ImportRecord::Run(run) => Arc::make_mut(&mut image.imports).last_run = run,
+        ImportRecord::Close(id, ref closure) => change(image, delta, id, |imports| imports.closed.insert(id, closure.clone())),
+        ImportRecord::Open(id) => open(image, delta, id),
+        ImportRecord::Exchange(old, successor) => exchange(image, delta, old, successor),
+        ImportRecord::OwnProducersFrom(first) => {
+            Arc::make_mut(&mut image.imports).own_producers_from = first;
+            image.next_producer_id = image.next_producer_id.max(first);
+        }
+        ImportRecord::Reborn(id, Some(since)) => change(image, delta, id, |imports| imports.reborn.insert(id, since)),
+        ImportRecord::Reborn(id, None) => change(image, delta, id, |imports| imports.reborn.remove(&id)),
+    }
+}
+
+/// Partitions learn of a closure as they do of settings.
+fn change<T>(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId, edit: impl FnOnce(&mut ImportImage) -> T) {
+    let Some(name) = image.topic_name(id) else {
+        return tracing::error!(topic = %id, "ignored Import record: the topic does not exist");
+    };
+    delta.configs_changed.insert(ConfigResource::topic(name));
+    edit(Arc::make_mut(&mut image.imports));
+}
+
+fn open(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId) {
+    match image.shrink_of(id) {
+        Some((old, successor)) if id == old => remove_topic(image, delta, successor),
+        Some((old, _)) => {
+            remove_topic(image, delta, old);
+            // Groups still have offsets in its partitions under the public name.
+            if let Some((deleted, name)) = delta.topics_deleted.get_mut(&old).zip(image.topic_name(id)) {
+                Arc::make_mut(deleted).name = Arc::clone(name);
+            }
+        }
+        None => {}
+    }
+    change(image, delta, id, |imports| imports.closed.remove(&id));
+}
+
+fn exchange(image: &mut MetadataImage, delta: &mut MetadataDelta, old: TopicId, successor: TopicId) {
+    let Some((public, hidden)) = image.topic_name(old).cloned().zip(image.topic_name(successor).cloned()) else {
+        return tracing::error!(%old, %successor, "ignored Import record: a topic does not exist");
+    };
+    for (id, name) in [(old, hidden), (successor, public)] {
+        delta.configs_changed.insert(ConfigResource::topic(&name));
+        delta.topics_renamed.insert(id);
+        image.topic_ids.insert(Arc::clone(&name), id);
+        if let Some(topic) = image.topics.get_mut(&id) {
+            Arc::make_mut(topic).name = name;
+        }
+    }
+}
+
+/// Adds what imports have changed between two images to the rest of their delta.
+pub(crate) fn between(before: &MetadataImage, after: &MetadataImage, delta: &mut MetadataDelta) {
+    for (was, now) in before.topics().filter_map(|was| Some((was, after.topic(was.id)?))) {
+        let (id, reborn) = (now.id, after.imports.reborn.get(&now.id));
+        let is_same_life = reborn == before.imports.reborn.get(&id);
+        if reborn.is_some() && !is_same_life {
+            delta.topic_deleted(was);
+            delta.topic_created(id);
+            (0..now.partitions.len() as i32)
+                .for_each(|partition| delta.partition_created(coreline_wire::TopicPartition { topic: id, partition }));
+        }
+        if was.name != now.name {
+            delta.topics_renamed.insert(id);
+        }
+        if was.name != now.name || before.closure(id) != after.closure(id) || !is_same_life {
+            delta.configs_changed.insert(ConfigResource::topic(&now.name));
+        }
+    }
+}
