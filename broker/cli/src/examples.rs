@@ -78,6 +78,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
         "topic add-partitions",
         &["coreline topic add-partitions orders -n 1", "coreline topic add-partitions orders payments --to 6 --dry-run"],
     ),
+    ("topic shrink", &["coreline topic shrink orders --to 2 --dry-run", "coreline topic shrink orders --to 2 --execute"]),
     ("topic trim", &["coreline topic trim payments -o @-7d --dry-run", "coreline topic trim payments -o end"]),
     (
         "config list",

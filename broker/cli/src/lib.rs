@@ -16,6 +16,7 @@
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
+//! | `shrink/` | fewer partitions, also for the simulation |
 //! | `health/` | the rules of health, also for the broker |
 //! | `latency/` | why requests are slow, also for the console |
 //! | `inspect` | what a running broker adds to a debug bundle |
@@ -61,6 +62,7 @@ mod quota;
 mod range;
 mod record_json;
 mod remote;
+pub mod shrink;
 mod template;
 mod token;
 mod topic;
@@ -84,7 +86,7 @@ pub use remote::Remote;
 #[derive(Subcommand, Debug)]
 pub enum ToolCommand {
     #[command(alias = "topics")]
-    /// Manage topics: create, list, describe, alter, delete, add partitions, replicas, trim.
+    /// Manage topics: create, list, describe, alter, delete, add partitions, shrink, replicas, trim.
     Topic(topic::TopicArgs),
     /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
     Cluster(cluster::ClusterArgs),

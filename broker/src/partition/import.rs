@@ -102,7 +102,7 @@ impl<'a, D: Disk> Filling<'a, D> {
             }
         }
         if part.fill_to > filling.end.get() {
-            let filler = retain::filler(part.fill_to - 1, filling.partition.log.latest_epoch().get());
+            let filler = retain::filler(part.fill_to - 1, filling.partition.log.latest_epoch().get().max(0));
             let filler = filling.validate(RawBatch::new(filler.into()))?;
             filling.append(filler).await?;
         }

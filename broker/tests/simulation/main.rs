@@ -10,6 +10,7 @@
 mod client;
 mod cluster;
 mod history;
+mod import;
 mod load;
 mod membership;
 mod seeds;

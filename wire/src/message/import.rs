@@ -17,7 +17,7 @@ use crate::ids::{TopicId, TopicPartition};
 /// The client id under which group offsets of closed topics are read and written.
 pub const CLIENT_ID: &str = "coreline-import";
 /// Longest source and longest note of a topic, in bytes.
-pub const TEXT_BYTES_MAX: usize = 256 << 10;
+pub const TEXT_BYTES_MAX: usize = 2 << 20;
 /// Longest request, not counting its batches.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Set in the producer ids of batches that were imported with [`Producers::Retire`]. No cluster hands out such an id.

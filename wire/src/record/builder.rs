@@ -122,8 +122,13 @@ impl BatchBuilder {
 
     /// Appends a record of another batch as it is, with the next offset.
     pub fn push_record(&mut self, timestamp_ms: i64, record: &Record<'_>) {
+        self.push_record_at(self.last_offset_delta + 1, timestamp_ms, record);
+    }
+
+    /// The same at a given offset delta, above all before it.
+    pub fn push_record_at(&mut self, offset_delta: i32, timestamp_ms: i64, record: &Record<'_>) {
         let headers = record.headers.iter().map(|header| (header.key, header.value));
-        self.push_named(self.last_offset_delta + 1, timestamp_ms, record.key, record.value, headers);
+        self.push_named(offset_delta, timestamp_ms, record.key, record.value, headers);
     }
 
     fn push_named<'h>(

@@ -1,4 +1,4 @@
-//! `coreline topic`: the arguments of create, list, describe, alter, delete, add-partitions, replicas and trim.
+//! `coreline topic`: the arguments of create, list, describe, alter, delete, add-partitions, shrink, replicas and trim.
 
 mod change;
 pub(crate) mod show;
@@ -10,6 +10,7 @@ use crate::failure::Failure;
 use crate::key_value;
 use crate::pattern::Pattern;
 use crate::remote::Remote;
+use crate::shrink::command::{self as shrink, ShrinkArgs};
 
 /// Manage topics.
 #[derive(Args, Debug)]
@@ -34,6 +35,8 @@ enum TopicCommand {
     Delete(DeleteArgs),
     /// Add partitions to topics. Keys then map to different partitions.
     AddPartitions(AddArgs),
+    /// Merge the partitions of a topic into fewer, keeping all records and each key's order. Stop its clients first.
+    Shrink(ShrinkArgs),
     /// Change the number of replicas of topics.
     Replicas(ReplicasArgs),
     /// Delete the records of a topic before an offset or time.
@@ -188,6 +191,7 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
             change::delete(&mut args.remote.open()?, delete, &patterns)
         }
         TopicCommand::AddPartitions(add) => change::add_partitions(&mut args.remote.open()?, add),
+        TopicCommand::Shrink(fewer) => shrink::run(&args.remote, fewer),
         TopicCommand::Replicas(replicas) => moves::replicas(&mut args.remote.open()?, replicas),
         TopicCommand::Trim(trim) => {
             let point = crate::range::point(&trim.offset)?;

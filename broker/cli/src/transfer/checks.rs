@@ -149,7 +149,7 @@ pub(crate) fn sizes(cluster: &mut Cluster) -> Result<Sizes, ClientError> {
             ClientError::check(answer.error_code, None, || format!("the disks of broker {node}"))?;
             // Directories on one file system report the same figures.
             let disks = BTreeSet::from_iter(answer.results.iter().map(|dir| (dir.total_bytes, dir.usable_bytes)));
-            disks.iter().filter_map(|(_, free)| u64::try_from(*free).ok()).for_each(|free| *sizes.free.entry(node).or_default() += free);
+            disks.iter().filter_map(|(total, free)| room(*total, *free)).for_each(|free| *sizes.free.entry(node).or_default() += free);
             for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
                 for p in &topic.partitions {
                     let size = sizes.partitions.entry((topic.name.to_string(), p.partition_index)).or_default();
@@ -159,6 +159,12 @@ pub(crate) fn sizes(cluster: &mut Cluster) -> Result<Sizes, ClientError> {
         }
         Ok(sizes)
     })
+}
+
+/// The free bytes above the default of `log.dir.free.min.bytes`, below which a node refuses the records of all topics.
+fn room(total: i64, free: i64) -> Option<u64> {
+    let reserve = (total / 50).clamp(64 << 20, 512 << 20).min(total / 4);
+    Some(u64::try_from(free).ok()?.saturating_sub(u64::try_from(reserve).unwrap_or(0)))
 }
 
 /// Fails unless every broker has room for its even share of `bytes`, which counts all replicas, and for the `largest` partition.

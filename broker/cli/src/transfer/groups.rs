@@ -32,11 +32,13 @@ pub(crate) struct Group {
 
 /// Where a group continues in a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Offset {
-    pub(crate) offset: i64,
+pub struct Offset {
+    /// Of the next record to read.
+    pub offset: i64,
     /// -1 for none.
-    pub(crate) leader_epoch: i32,
-    pub(crate) metadata: String,
+    pub leader_epoch: i32,
+    /// The client's own text.
+    pub metadata: String,
 }
 
 impl Group {

@@ -1,0 +1,129 @@
+//! `Connected`: the requests of a shrink to a real cluster, their retries, and the progress line. Its futures block and never wait.
+
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use coreline_wire::ErrorCode;
+use coreline_wire::message::import::{Control, Imports, LogState, Part, Refusal, Run};
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+
+use super::{Fault, GroupOffsets, Plan, Site, checks};
+use crate::client::metadata::Topics;
+use crate::client::{ClientError, To};
+use crate::remote::Session;
+use crate::transfer::groups::{self, Group};
+use crate::transfer::meter::Meter;
+
+/// Pause after a passing fault.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// See the module documentation.
+pub(super) struct Connected {
+    pub(super) session: Session,
+    topic: String,
+    /// Bytes of each old partition.
+    pub(super) sizes: Vec<u64>,
+    meter: Meter,
+    reached: Vec<i64>,
+    /// The first fault since the copy last advanced.
+    failing_since: Option<Instant>,
+}
+
+impl Connected {
+    pub(super) fn new(session: Session, topic: &str) -> Connected {
+        Connected {
+            session,
+            topic: topic.to_owned(),
+            sizes: Vec::new(),
+            meter: Meter::new("copied"),
+            reached: Vec::new(),
+            failing_since: None,
+        }
+    }
+
+    /// Repeats a step until it succeeds, or has not advanced within the timeout. The error is a sentence.
+    pub(super) fn persist<T>(&mut self, mut step: impl AsyncFnMut(&mut Connected) -> Result<T, Fault>) -> Result<T, String> {
+        self.failing_since = None;
+        loop {
+            let Poll::Ready(outcome) = pin!(step(self)).poll(&mut Context::from_waker(Waker::noop())) else {
+                unreachable!("requests block")
+            };
+            self.meter.end();
+            let has_time = self.failing_since.get_or_insert_with(Instant::now).elapsed() < self.session.cluster.timeout();
+            match outcome {
+                Ok(done) => return Ok(done),
+                Err(Fault::Passing(why)) if has_time && !self.session.stop.is_raised() => self.meter.say(&format!("trying again: {why}")),
+                Err(Fault::Passing(why) | Fault::Lasting(why)) => return Err(why),
+            }
+            #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
+            std::thread::sleep(RETRY);
+            // A node may be back at another address. If the cluster does not answer, the step says so.
+            self.session.cluster.forget_routes();
+            let _ = self.session.cluster.metadata(Topics::None);
+        }
+    }
+
+    fn unless_stopped(&self) -> Result<(), ClientError> {
+        if self.session.stop.is_raised() { Err(ClientError::Interrupted) } else { Ok(()) }
+    }
+}
+
+impl From<ClientError> for Fault {
+    fn from(error: ClientError) -> Fault {
+        let is_absent = matches!(error, ClientError::Kafka { code: ErrorCode::BrokerNotAvailable, .. });
+        if is_absent || error.is_retriable() { Fault::Passing(error.to_string()) } else { Fault::Lasting(error.to_string()) }
+    }
+}
+
+impl Site for Connected {
+    async fn control(&mut self, control: Control) -> Result<Imports, Fault> {
+        self.unless_stopped()?;
+        Ok(self.session.cluster.import_control(&control)?)
+    }
+
+    async fn append(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Vec<Result<LogState, Refusal>>, Fault> {
+        let sent = self.session.cluster.import_send(node, run, parts)?;
+        Ok(self.session.cluster.import_receive(sent)?)
+    }
+
+    async fn fetch(&mut self, node: i32, request: FetchRequest) -> Result<FetchResponse, Fault> {
+        loop {
+            self.unless_stopped()?;
+            let response = self.session.cluster.call(&To::Node(node), |_| request.clone())?;
+            // Over a quota, the broker holds the next request back.
+            if response.throttle_time_ms == 0 || !response.responses.is_empty() {
+                return Ok(response);
+            }
+        }
+    }
+
+    async fn check_clients(&mut self) -> Result<(), Fault> {
+        checks::clients(&mut self.session.cluster, &self.topic)?.map_or(Ok(()), |running| Err(Fault::Lasting(running)))
+    }
+
+    async fn groups(&mut self) -> Result<Vec<GroupOffsets>, Fault> {
+        let all = groups::read(&mut self.session.cluster, |topic| topic == self.topic)?.into_iter();
+        Ok(all
+            .filter_map(|(name, mut group)| {
+                Some(GroupOffsets { name, is_share: group.is_share, offsets: group.topics.remove(&self.topic)? })
+            })
+            .collect())
+    }
+
+    async fn commit(&mut self, GroupOffsets { name, is_share, offsets }: GroupOffsets) -> Result<(), Fault> {
+        Ok(groups::write_one(&mut self.session.cluster, &name, &Group { is_share, topics: [(self.topic.clone(), offsets)].into() })?)
+    }
+
+    fn progress(&mut self, plan: &Plan, reached: &[i64]) {
+        if reached.iter().zip(&self.reached).any(|(now, before)| now > before) {
+            self.failing_since = None;
+        }
+        reached.clone_into(&mut self.reached);
+        let done = plan.sources.iter().zip(&self.sizes).zip(reached.iter().cycle()).map(|((source, bytes), offset)| {
+            let left = (source.end - source.reached(*offset)) as f64 / (source.end - source.start).max(1) as f64;
+            ((1.0 - left) * *bytes as f64) as u64
+        });
+        self.meter.show(done.sum(), self.sizes.iter().sum());
+    }
+}
