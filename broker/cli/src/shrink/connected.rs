@@ -82,6 +82,15 @@ impl Site for Connected {
         Ok(self.session.cluster.import_control(&control)?)
     }
 
+    async fn control_all(&mut self, control: Control) -> Result<(), Fault> {
+        // A node that is missing from a list after this has to catch up before it serves.
+        self.control(control.clone()).await?;
+        for node in self.session.cluster.metadata(Topics::None)?.brokers {
+            self.session.cluster.import_control_at(node.id, &control)?;
+        }
+        Ok(())
+    }
+
     async fn append(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Vec<Result<LogState, Refusal>>, Fault> {
         let sent = self.session.cluster.import_send(node, run, parts)?;
         Ok(self.session.cluster.import_receive(sent)?)

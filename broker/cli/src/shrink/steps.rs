@@ -38,6 +38,8 @@ pub enum Fault {
 pub trait Site {
     /// ImportControl.
     async fn control(&mut self, control: Control) -> Result<Imports, Fault>;
+    /// ImportControl to every live node. A node answers when it has the metadata of the controller.
+    async fn control_all(&mut self, control: Control) -> Result<(), Fault>;
     /// ImportAppend, with one answer for each part.
     async fn append(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Vec<Result<LogState, Refusal>>, Fault>;
     /// Fetch, in version 12.
@@ -111,8 +113,9 @@ impl Shrink {
             site.check_clients().await?;
             plan.share_groups = site.groups().await?.into_iter().filter(|group| group.is_share).collect();
             store_plan(site, held, &plan).await?;
-            site.control(Control::Exchange { run: held.run, successor: held.successor }).await?;
         }
+        // A coordinator that has not learned of the exchange would store offsets under the old id, and they would go with that topic.
+        site.control_all(Control::Exchange { run: held.run, successor: held.successor }).await?;
         let mut groups = site.groups().await?;
         groups.retain(|group| !group.is_share);
         groups.extend(plan.share_groups.iter().cloned());

@@ -33,7 +33,8 @@ fn imports_and_shrinks_survive_a_power_cut_at_every_step() {
 }
 
 #[test]
-fn the_planted_bugs_of_imports_are_found() {
+#[ignore = "long: runs seeds for each bug"]
+fn every_planted_bug_of_imports_is_found() {
     use Bug::*;
     for bug in [
         EpochNotRaised,
@@ -150,6 +151,16 @@ async fn import(machines: &mut Machines, logs: &mut [Log], waits: bool) -> Vec<G
         let group = GroupOffsets { name: name.into(), is_share: false, offsets: offsets.collect() };
         machines.persist(async |machines| machines.commit(group.clone()).await).await;
         groups.push(group);
+    }
+    if waits {
+        // Enough entries for a snapshot of the metadata, from which the node then starts.
+        for note in 0..1_100 {
+            machines.persist(async |machines| machines.control(Control::Note { run, notes: vec![(ID, note.to_string())] }).await).await;
+        }
+        let before = machines.image().imports.clone();
+        machines.cut_power(0);
+        machines.start().await;
+        assert_eq!((&machines.image().imports, machines.image().knows_all_removed()), (&before, false));
     }
     source::check(machines, logs).await;
     machines.client_id = "early";

@@ -1,4 +1,4 @@
-//! `Machines`: one or three nodes and a client of them. The power is cut at every request that changes something, the first time it is sent.
+//! `Machines`: one or three nodes and a client of them. The power is cut when a step is requested for the first time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -165,6 +165,12 @@ impl Machines {
         Ok(R::Response::decode(&mut answer, version).unwrap())
     }
 
+    async fn control_at(&mut self, node: i32, control: &Control) -> Result<Imports, Fault> {
+        let step = (*control != Control::List).then(|| format!("{control:?}").chars().take_while(char::is_ascii_alphabetic).collect());
+        let answer = self.exchange(node, (ApiKey::ImportControl, 0), &import::encode(control), step).await?;
+        import::decode::<ControlResponse>(&answer).unwrap().map_err(|refusal| Fault::of("ImportControl", refusal))
+    }
+
     pub(super) async fn coordinator(&mut self, key: &str, key_type: i8) -> Result<i32, Fault> {
         let node = self.any();
         let found = self.call(node, 3, FindCoordinatorRequest::default().with_key(text(key)).with_key_type(key_type), None).await?;
@@ -183,9 +189,16 @@ impl Machines {
 
 impl Site for Machines {
     async fn control(&mut self, control: Control) -> Result<Imports, Fault> {
-        let (node, step) = (self.any(), (control != Control::List).then(|| format!("{control:?}").chars().take(4).collect()));
-        let answer = self.exchange(node, (ApiKey::ImportControl, 0), &import::encode(&control), step).await?;
-        import::decode::<ControlResponse>(&answer).unwrap().map_err(|refusal| Fault::of("ImportControl", refusal))
+        let node = self.any();
+        self.control_at(node, &control).await
+    }
+
+    async fn control_all(&mut self, control: Control) -> Result<(), Fault> {
+        self.control(control.clone()).await?;
+        for node in self.image().live_brokers() {
+            self.control_at(node.id.get(), &control).await?;
+        }
+        Ok(())
     }
 
     async fn append(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Vec<Result<LogState, Refusal>>, Fault> {
