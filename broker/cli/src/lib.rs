@@ -15,6 +15,8 @@
 //! | `input` | the input of `produce` |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
+//! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
+//! | `shrink/` | fewer partitions, also for the simulation |
 //! | `health/` | the rules of health, also for the broker |
 //! | `latency/` | why requests are slow, also for the console |
 //! | `inspect` | what a running broker adds to a debug bundle |
@@ -47,6 +49,7 @@ pub mod inspect;
 pub mod kafka_words;
 pub mod latency;
 pub mod local;
+mod migrate;
 mod moment;
 mod offsets;
 pub mod out;
@@ -59,10 +62,12 @@ mod quota;
 mod range;
 mod record_json;
 mod remote;
+pub mod shrink;
 mod template;
 mod token;
 mod topic;
 mod transaction;
+mod transfer;
 mod user;
 
 pub use coreline_auth::{self as tls, scram};
@@ -81,7 +86,7 @@ pub use remote::Remote;
 #[derive(Subcommand, Debug)]
 pub enum ToolCommand {
     #[command(alias = "topics")]
-    /// Manage topics: create, list, describe, alter, delete, add partitions, replicas, trim.
+    /// Manage topics: create, list, describe, alter, delete, add partitions, shrink, replicas, trim.
     Topic(topic::TopicArgs),
     /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
     Cluster(cluster::ClusterArgs),
@@ -97,6 +102,8 @@ pub enum ToolCommand {
     #[command(aliases = ["transactions", "txn"])]
     /// Inspect and end transactions: list, describe, abort.
     Transaction(transaction::TransactionArgs),
+    /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
+    Migrate(Box<migrate::MigrateArgs>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -126,6 +133,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Group(args) => group::run(args),
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Transaction(args) => transaction::run(args),
+        ToolCommand::Migrate(args) => migrate::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

@@ -64,7 +64,9 @@ struct TopicConfigs<'a> {
 
 impl TopicConfigs<'_> {
     fn of(&mut self, id: TopicId, name: &str) -> Rc<PartitionConfig> {
-        self.known.entry(id).or_insert_with(|| Rc::new((self.resolve)(self.image, name))).clone()
+        // A partition knows only the public name of a hidden topic.
+        let name = || self.image.topic_name(id).map_or(name, |name| &**name);
+        self.known.entry(id).or_insert_with(|| Rc::new((self.resolve)(self.image, name()))).clone()
     }
 }
 
@@ -330,7 +332,11 @@ impl<D: Disk> PartitionManager<D> {
     pub(super) async fn open(&self, id: TopicPartition, topic: &Arc<TopicImage>, config: Rc<PartitionConfig>) -> Result<(), StorageError> {
         assert_eq!(self.layout.owner(id), self.shard, "partition {id} is opened on a shard that does not own it");
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
-        let log = match self.stores.open_log_unloaded(id, config.log.clone()).await {
+        let opened = match config.closed.is_some_and(|closed| closed.is_reborn) {
+            true => Box::pin(self.stores.renew_log(id, config.log.clone())).await,
+            false => self.stores.open_log_unloaded(id, config.log.clone()).await,
+        };
+        let log = match opened {
             Ok(log) => log,
             Err(error) if error.is_disk_full() && !self.stores.has_saved(id) => {
                 if self.roomless.borrow_mut().insert(id) {
@@ -355,7 +361,7 @@ impl<D: Disk> PartitionManager<D> {
             }
             Err(error) => return Err(error),
         };
-        let partition = Partition::new(id, topic.name.clone(), self.broker, partition_image, config, log);
+        let partition = Partition::new(id, Arc::clone(self.image().public_name(topic)), self.broker, partition_image, config, log);
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
         if self.roomless.borrow_mut().remove(&id) {
             self.fenced.borrow_mut().remove(&id);

@@ -11,6 +11,7 @@ use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+use coreline_wire::message::import;
 
 use super::claim::Claim;
 use super::watch::Signal;
@@ -367,6 +368,15 @@ pub enum PartitionRequest {
     MoveLogs(List<(TopicPartition, usize)>),
     /// The producers that logs remember.
     Producers(List<TopicPartition>),
+    /// Append batches of an import.
+    Import {
+        /// The run that sends them.
+        run: import::Run,
+        /// What each partition gets.
+        parts: List<import::Part>,
+        /// Longest wait for disks and followers.
+        timeout_ms: i32,
+    },
 }
 
 /// The answer to a [`PartitionRequest`], variant by variant.
@@ -388,4 +398,6 @@ pub enum PartitionReply {
     LogsMoving(Vec<ErrorCode>),
     /// To `Producers`.
     Producers(Vec<Result<Vec<ActiveProducer>, ErrorCode>>),
+    /// To `Import`.
+    Imported(Vec<Result<import::LogState, import::Refusal>>),
 }

@@ -11,7 +11,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
-use super::{PartitionManager, append, delete_records, fetch, lookup, watch};
+use super::{PartitionManager, append, delete_records, fetch, import, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
@@ -66,6 +66,9 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
                 reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts, timeout_ms).await))
             }
             PartitionRequest::MoveLogs(parts) => reply!(PartitionReply::LogsMoving(self.move_logs(&parts).await)),
+            PartitionRequest::Import { run, parts, timeout_ms } => {
+                reply!(PartitionReply::Imported(import::import(&self, run, &parts, timeout_ms).await))
+            }
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
         }

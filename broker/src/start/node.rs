@@ -30,7 +30,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     let not_recovered = |error| judge_recovery(&error, &dir.topics());
     let old = joining.local_image();
     let mut inventory = match &old {
-        Some(old) => disks.recover(&|id| !old.was_removed(id.topic), time::now_ms()).await.inspect(|found| log_recovery(&found.report)),
+        Some(old) => disks.recover(&|id| !joining.is_deleted(old, id), time::now_ms()).await.inspect(|found| log_recovery(&found.report)),
         None => further_dirs::empty(disks).await.map(|()| Inventory::default()),
     }
     .map_err(not_recovered)?;

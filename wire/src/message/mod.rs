@@ -6,6 +6,7 @@ pub mod chunk;
 pub mod current_leader;
 pub mod delete_groups;
 pub mod fetch;
+pub mod import;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
