@@ -20,6 +20,7 @@ mod growth;
 mod identity;
 mod latency;
 mod links;
+mod migrate;
 mod one_cluster;
 mod operate;
 mod prometheus;

@@ -184,5 +184,7 @@ fn remove(target: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientE
         });
     }
     let partitions = group.topics.iter().flat_map(|(topic, offsets)| offsets.keys().map(|index| (topic.clone(), *index)));
-    target.delete_committed(name, &Vec::from_iter(partitions))?.values().try_for_each(|code| check(code.code()))
+    target.delete_committed(name, &Vec::from_iter(partitions))?.values().try_for_each(|code| check(code.code()))?;
+    // An empty group that stays, because it has members or the user lacks the right, does no harm.
+    if target.committed(name)?.is_empty() { target.delete_group(name).map(drop) } else { Ok(()) }
 }

@@ -40,8 +40,9 @@ impl Meter {
             self.samples.pop_front();
         }
         let (since, before) = self.samples[0];
-        let rate = done.saturating_sub(before) as f64 / (now - since).as_secs_f64().max(0.001);
-        self.say(&sentence(self.verb, done, total, rate));
+        if now - since >= Duration::from_millis(500) {
+            self.say(&sentence(self.verb, done, total, done.saturating_sub(before) as f64 / (now - since).as_secs_f64()));
+        }
     }
 
     /// Shows other text in its place.
