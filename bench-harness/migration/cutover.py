@@ -218,10 +218,10 @@ class Trial:
     def second_wave(self) -> None:
         stage, bootstrap = self.stage, free_address()
         self.relays.append(Relay(bootstrap, self.apps))
-        self.on_source(f"topic create {' '.join(CLIENTS)} -p 2")
+        self.on_source(f"topic create {' '.join(CLIENTS)} -p 2 --replicas 1")
         # Elections raise the leader epochs, which the clients remember.
-        for replicas, topic in itertools.product(("1", "2", "1,2"), CLIENTS):
-            self.on_source(f"cluster move {topic} --to {replicas} --wait")
+        for move, topic in itertools.product((" --to 1", " --to 2", ":0 --to 1"), CLIENTS):
+            self.on_source(f"cluster move {topic}{move} --wait")
         apps = [Application(stage, name, bootstrap) for name in CLIENTS]
         until("the clients", lambda: all(len(app.events["read"]) > 250 for app in apps))
         hook = "--{0}-command=touch {0}; while [ -e {0} ]; do sleep 0.02; done"
