@@ -2,14 +2,17 @@
 //!
 //! [`AclIndex`] decides by them. The broker and the command line share both, so `coreline acl check` says what the broker does.
 
+mod hosts;
 mod index;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use hosts::hosts_of;
 pub use index::{AclIndex, Asker, Defaults, Verdict};
 
 /// The name of the one resource of the type cluster.
