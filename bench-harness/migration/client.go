@@ -54,8 +54,8 @@ func withSarama(name, bootstrap string) func([]byte) {
 	sarama.Logger = log.Default()
 	config := sarama.NewConfig()
 	config.Producer.Idempotent, config.Producer.RequiredAcks, config.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
-	// Its three retries of 100 ms would not outlast an election either.
-	config.Producer.Retry.Max, config.Producer.Return.Successes = 600, true
+	// With the default of three retries, writes fail after a second without brokers, and a circuit breaker then opens for 10 s.
+	config.Producer.Retry.Max, config.Metadata.Retry.Max, config.Producer.Return.Successes = 200, 200, true
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	producer := must(sarama.NewSyncProducer([]string{bootstrap}, config))
 	group := must(sarama.NewConsumerGroup([]string{bootstrap}, name, config))

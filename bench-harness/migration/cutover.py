@@ -100,7 +100,7 @@ class Trial:
                 f"--cluster-id={CLUSTER_ID} --cluster-listen {inner[node]} --join {','.join(inner)}"
                 f" --set listeners=PLAINTEXT://{plain[node]},SASL_SSL://{secure[node]}"
                 " --set ssl.keystore.location=server.pem --set authorization.mode=on"
-                " --set insecure.listeners=CLUSTER"
+                " --set insecure.listeners=CLUSTER --set group.initial.rebalance.delay.ms=0"
                 " --set super.users=User:ANONYMOUS --set journal.file.bytes=4194304",
             )
         return ",".join(plain), ",".join(secure)
@@ -134,6 +134,8 @@ class Trial:
         for codec in ("none", "gzip", "snappy", "lz4", "zstd"):
             lines = "".join(f"{n}:{random.randbytes(200).hex()}\n" for n in range(2000))
             self.on_source(f"produce old-codecs -K : -z {codec} --batch-bytes 20000", lines)
+        self.on_source("topic create old-gaps --replicas 1")
+        self.on_source("cluster move old-gaps --to 2 --wait")
         self.on_source("produce old-emptied -p 0", "a\nb\n")
         self.on_source("topic trim old-emptied -p 0 -o 2")
         self.on_source("topic trim old-codecs -o 333")
@@ -163,6 +165,9 @@ class Trial:
             time.sleep(0.15)
 
     def kill_leaders(self) -> None:
+        self.on_source("produce old-gaps -v before-a-gap")
+        # After the restart this empty segment is a gap at the log's end, of more than 2^31 offsets.
+        (self.stage.folder / f"kafka2/old-gaps-0/{self.runs << 32:020}.log").touch()
         self.stage.restart("kafka2")
         self.stage.restart(f"coreline{self.runs % 3}")
 
@@ -188,6 +193,7 @@ class Trial:
         self.finish(self.start("--verify"))
         there, here = self.view(self.source), self.view(self.target)
         assert there == here, [name for name in there if there[name] != here[name]]
+        assert str(3 << 32) in self.on_source("offsets get old-gaps")
         print(f"equal for a client: {', '.join(there)}", flush=True)
 
     def view(self, brokers: str) -> dict[str, object]:
@@ -207,7 +213,7 @@ class Trial:
         return {
             "records": sorted(lines(f"consume old-codecs old-transactions {read}")),
             "last values": {key: value for key, value in table.items() if value},
-            "log offsets": lines("offsets get old-codecs old-emptied old-transactions"),
+            "log offsets": lines("offsets get old-codecs old-emptied old-gaps old-transactions"),
             "group offset": (at.offset, at.metadata, at.leader_epoch),
             "retention": setting("topic old-codecs retention.ms"),
             "group setting": setting("group readers consumer.session.timeout.ms"),

@@ -1,6 +1,7 @@
 //! `coreline migrate` between two Corelines. `bench-harness/migration/` has the trial from Apache Kafka with stock clients.
 
 use std::fs::{self, File};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use coreline_cli::examples::EXAMPLES;
@@ -27,7 +28,10 @@ struct Side {
 
 impl Side {
     fn start(options: &str) -> Side {
-        let home = dir();
+        Side::start_in(dir(), options)
+    }
+
+    fn start_in(home: TempDir, options: &str) -> Side {
         let options = Vec::from_iter(SMALL.split_whitespace().chain(options.split_whitespace()));
         Side { broker: Broker::start(CORELINE, &home.path().join("data"), &options), home }
     }
@@ -201,6 +205,23 @@ fn changes_of_the_source_are_followed_or_named() {
 }
 
 #[test]
+fn a_source_that_went_back_to_a_snapshot_blocks_the_cutover() {
+    let (Side { broker, home }, target, snapshot) = (Side::start(""), Side::start(""), dir());
+    cli::run(CORELINE, broker.addr, &["topic", "create", "shorter", "longer"], "").ok();
+    broker.stop();
+    assert!(Command::new("cp").arg("-a").arg(home.path().join("data")).arg(snapshot.path()).status().unwrap().success());
+    let source = Side::start_in(home, "");
+    source.ok("produce shorter -v lost");
+    source.ok("produce longer -v lost --no-idempotence");
+    target.migrate(&source, "--once").ok();
+    let source = Side::start_in(snapshot, "");
+    (0..2).for_each(|_| drop(source.ok("produce longer -v kept --no-idempotence")));
+    for topic in ["shorter", "longer"] {
+        target.migrate(&source, &format!("{CUTOVER} --topic {topic}")).fails(1, "the source has truncated its log");
+    }
+}
+
+#[test]
 fn a_missed_tombstone_has_its_topic_copied_again() {
     let (source, target) = (Side::start("--set log.cleaner.backoff.ms=50"), Side::start(""));
     source.ok("topic create t sound -c cleanup.policy=compact -c delete.retention.ms=1 -c segment.ms=1 -c min.cleanable.dirty.ratio=0");
@@ -245,7 +266,8 @@ fn the_copy_survives_kills_of_the_command_and_of_a_leader() {
     source.said(" left");
     drop(first);
     let mut second = source.leave_for(&brokers, &format!("{CUTOVER} --verify --rate 128K"));
-    source.said("coreline: copied");
+    source.said("to copy");
+    sleep(Duration::from_secs(1));
     let leader = target.leader("t", 0);
     target.kill(&[leader]);
     target.spawn(leader);

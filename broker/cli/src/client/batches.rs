@@ -120,8 +120,6 @@ impl Cluster {
         let names: BTreeMap<Uuid, &str> = asked.positions.iter().map(|position| (position.topic_id, &*position.partition.0)).collect();
         let offsets: BTreeMap<&Partition, i64> = asked.positions.iter().map(|position| (&position.partition, position.offset)).collect();
         let mut chunks = Vec::new();
-        let mut all = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        let is_empty = answer.throttle_time_ms == 0 && all.all(|data| data.records.as_ref().is_none_or(Bytes::is_empty));
         for topic in answer.responses {
             let name = if topic.topic.is_empty() { names.get(&topic.topic_id).copied().unwrap_or_default() } else { topic.topic.as_str() };
             for data in topic.partitions {
@@ -129,16 +127,17 @@ impl Cluster {
                 chunks.extend(offsets.get(&partition).copied().map(|offset| chunk(partition, offset, data)));
             }
         }
-        if is_empty {
-            for chunk in chunks.iter_mut().filter(|chunk| chunk.error == ErrorCode::None && chunk.offset < chunk.high_watermark) {
+        // The first partition that has a batch gets it whatever its size. Those after it may be empty for lack of room.
+        for chunk in chunks.iter_mut().take_while(|chunk| chunk.batches.is_empty() && answer.throttle_time_ms == 0) {
+            if chunk.error == ErrorCode::None && chunk.offset < chunk.high_watermark {
                 self.pass_gap(node, chunk)?;
             }
         }
         Ok((chunks, admitted))
     }
 
-    /// Compaction can leave nothing between an offset and the end. An empty response does not prove that, since a broker that is short of
-    /// memory or waits for tiered storage gives one too. So the partition is asked for alone, twice, with time to answer.
+    /// Compaction can leave nothing between an offset and the end. One empty response does not prove that, since a broker that throttles
+    /// or waits for tiered storage gives one too. So the partition is asked for alone, twice, with time to answer.
     fn pass_gap(&mut self, node: i32, chunk: &mut Chunk) -> Result<(), ClientError> {
         let position = [Position::new(chunk.partition.clone(), chunk.offset)];
         for _ in 0..2 {

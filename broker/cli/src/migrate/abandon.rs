@@ -23,8 +23,8 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
     let source = Cluster::connect(from.clone()).and_then(|mut source| Ok((source.briefly(|s| s.metadata(Topics::All))?, source)));
     let source = match source.on_source() {
         Ok(source) => Some(source),
-        // A refused login is no lost source.
-        Err(Trouble::Passing(why)) if args.source_lost && why.contains("if this listener has") => return Err(Trouble::failed(why)),
+        // A missing or refused login is no lost source.
+        Err(Trouble::Passing(why)) if args.source_lost && why.contains("SASL") => return Err(Trouble::failed(why)),
         Err(trouble @ Trouble::Final(_)) => return Err(trouble),
         Err(trouble) => {
             note!("{}", Failure::from(trouble).sentence().unwrap_or_default());
@@ -52,8 +52,9 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
         if args.dry_run {
             return conclude(out, "would be deleted", &names, &format!("would delete the copies of {}", names.join(", ")));
         }
-        source.map_or(Ok(()), |(_, mut source)| fence::lift_acls(&mut source, &names))?;
+        // In this order, so that no cutover that is running finishes without its fence.
         cancel(target, &chosen, &others)?;
+        source.map_or(Ok(()), |(_, mut source)| fence::lift_acls(&mut source, &names))?;
         return conclude(out, "deleted", &names, &format!("deleted the copy of {topics}"));
     }
     let brokers = target.retry(|target| target.metadata(Topics::None)).on_target()?.brokers;

@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{LogState, Part, Refusal, Run};
-use coreline_wire::record::Batches;
+use coreline_wire::record::BatchHeader;
 use kafka_protocol::messages::OffsetForLeaderEpochRequest;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use uuid::Uuid;
 
 use super::survey::{Clusters, id_of, offsets};
-use super::track::{Step, Track, truncated};
+use super::track::{Step, Track, is_same, truncated};
 use super::trouble::{Outcome, Place, Trouble};
 use super::{named, pause};
 use crate::client::batches::{Asked, Chunk, Position, RESPONSE_BYTES};
@@ -69,6 +69,11 @@ impl Board {
 
     fn led_by(&self, node: i32) -> impl Iterator<Item = (&Partition, &Track)> {
         self.tracks.iter().filter(move |(_, track)| track.leader == node && track.stopped.is_none())
+    }
+
+    /// A broker whose connection broke may come back with another log.
+    fn distrust(&mut self, node: i32) {
+        self.tracks.values_mut().filter(|track| track.leader == node).for_each(|track| track.checked_in = None);
     }
 
     fn report(&mut self, trouble: Trouble) {
@@ -206,30 +211,27 @@ impl Worker<'_> {
             }
             // The connection is about to carry other fetches.
             self.ahead.clear();
-            let is_sound = (found.leader_epoch >= copy.last_epoch && found.end_offset >= copy.end)
-                || self.is_still_there(&partition, found.end_offset.min(copy.end - 1).max(copy.start), copy)?;
+            let is_sound = self.is_still_there(&partition, copy, found.end_offset)?;
             if let Some(track) = self.shared.board().tracks.get_mut(&partition).filter(|track| track.copy == Some(copy)) {
                 track.checked_in = Some(leader_epoch);
-                track.stopped = (!is_sound).then(|| truncated(found.end_offset.clamp(0, copy.end)));
+                track.stopped = track.stopped.take().or((!is_sound).then(|| truncated(found.end_offset.clamp(0, copy.end))));
             }
         }
         outcome
     }
 
-    /// The epochs can disagree without a loss: the copy may end in a gap, and a rebuilt replica does not know compacted epochs. So the
-    /// copy's first batch with records from `offset` on is looked up on the source.
-    fn is_still_there(&mut self, partition: &Partition, mut offset: i64, copy: LogState) -> Outcome<bool> {
-        let first = |cluster: &mut Cluster, offset| {
-            let chunk = cluster.read_batches(&[Position::new(partition.clone(), offset)])?.pop();
-            Ok(chunk.and_then(|chunk| Batches::new(chunk.batches).next()?.ok()).map(|(header, _)| header))
-        };
+    /// Whether the source has the end of the copy, whose last leader epoch ends there at `epoch_end`. Beyond that the copy may have only
+    /// a gap. Its last batch is compared too, because a source that was restored from a snapshot uses leader epochs a second time.
+    fn is_still_there(&mut self, partition: &Partition, copy: LogState, epoch_end: i64) -> Outcome<bool> {
+        let mut offset = epoch_end.min(copy.end - 1).max(copy.start);
         while offset < copy.end {
-            let ours = first(&mut self.target, offset).on_target()?;
+            let ours = first_batch(self.shared, &mut self.target, partition, offset).on_target()?;
             let ours = ours.ok_or_else(|| Trouble::Passing(format!("target: {} has no batch at offset {offset}", named(partition))))?;
             if ours.record_count > 0 {
-                let theirs = first(&mut self.source, offset).on_source()?;
-                let is_compacted_away = |base_offset| base_offset >= copy.end;
-                if !theirs.is_some_and(|theirs| theirs == ours || is_compacted_away(theirs.base_offset)) {
+                let theirs = first_batch(self.shared, &mut self.source, partition, offset).on_source()?;
+                let is_there = theirs.filter(|theirs| theirs.base_offset < ours.next_offset()).map(|theirs| is_same(&theirs, &ours));
+                // Otherwise retention or compaction may have removed it.
+                if !is_there.unwrap_or(epoch_end >= copy.end) {
                     return Ok(false);
                 }
                 // A log that has the last batch has those before it.
@@ -247,7 +249,8 @@ impl Worker<'_> {
             return Ok(());
         };
         let (shared, Fetch { asked, asked_ms, epochs }) = (self.shared, fetch);
-        let (chunks, _held) = self.source.take_batches(asked, |bytes| shared.hold(bytes * COPIES_OF_A_RESPONSE)).on_source()?;
+        let answer = self.source.take_batches(asked, |bytes| shared.hold(bytes * COPIES_OF_A_RESPONSE));
+        let (chunks, _held) = answer.inspect_err(|_| shared.board().distrust(node)).on_source()?;
         let (mut taken, mut parts, mut lost, mut outcome) = (Vec::new(), Vec::new(), BTreeMap::new(), Ok(()));
         let (mut board, now_ms) = (shared.board(), now_ms());
         for chunk in chunks {
@@ -296,7 +299,8 @@ impl Worker<'_> {
             return Ok(None);
         }
         let (asked_ms, epochs) = (now_ms(), positions.iter().map(|position| (position.partition.clone(), position.leader_epoch)).collect());
-        Ok(Some(Fetch { asked: self.source.ask_batches(node, positions, bytes, wait).on_source()?, asked_ms, epochs }))
+        let asked = self.source.ask_batches(node, positions, bytes, wait).inspect_err(|_| self.shared.board().distrust(node));
+        Ok(Some(Fetch { asked: asked.on_source()?, asked_ms, epochs }))
     }
 
     /// Sends one part for each partition, and passes the place and result of each that succeeds to `take`.
@@ -343,6 +347,17 @@ impl Worker<'_> {
             pause(due.saturating_duration_since(Instant::now()).min(POLL));
         }
     }
+}
+
+/// The batch at an offset or after it; `None` if the offset is out of range or at the end.
+fn first_batch(shared: &Shared, cluster: &mut Cluster, partition: &Partition, offset: i64) -> Result<Option<BatchHeader>, ClientError> {
+    cluster.retry(|cluster| {
+        let node = cluster.by_leader(std::slice::from_ref(partition))?.into_keys().next().unwrap_or(-1);
+        let asked = cluster.ask_batches(node, vec![Position::new(partition.clone(), offset)], 1, Duration::ZERO)?;
+        let (chunks, _held) = cluster.take_batches(asked, |bytes| shared.hold(bytes))?;
+        chunks.iter().filter(|chunk| chunk.error.is_retriable()).try_for_each(Chunk::check)?;
+        Ok(chunks.first().and_then(|chunk| BatchHeader::parse(&chunk.batches).ok()))
+    })
 }
 
 /// Asks a leader where leader epochs end. `epochs` gives the epoch in question and the leader's own, or -1.

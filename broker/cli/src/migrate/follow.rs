@@ -108,6 +108,7 @@ impl<'a> Migration<'a> {
             if self.due[place] <= Instant::now() {
                 let seconds = if self.attempt(chore)?.is_some() { seconds } else { 1 };
                 self.due[place] = Instant::now() + Duration::from_secs(seconds);
+                self.show_progress();
             }
         }
         self.heed_copier()?;
@@ -197,9 +198,11 @@ impl<'a> Migration<'a> {
             match survey.closed.get(name) {
                 Some(copy) if copy.state.run > self.run => return Err(Trouble::Replaced),
                 Some(_) => {}
-                // That is the advice for a topic that cannot go on.
+                // The topic has been cut over, so its fence must stay.
+                None if !self.is_stopped(name) && survey.opened.iter().any(|topic| topic.name == *name) => return Err(Trouble::Replaced),
+                // Deleting the copy is the advice for a topic that cannot go on.
                 None if self.survey.refused.contains_key(name) || self.is_stopped(name) => {}
-                None => return Err(Trouble::failed(format!("another command has opened or deleted the copy of topic '{name}'"))),
+                None => return Err(Trouble::failed(format!("another command has deleted the copy of topic '{name}'"))),
             }
         }
         let gone = Vec::from_iter(self.epochs.keys().filter(|name| !survey.closed.contains_key(*name)).cloned());
@@ -264,19 +267,21 @@ impl<'a> Migration<'a> {
     pub(super) fn settle_doubts(&mut self) -> Outcome<()> {
         let is_ripe = |track: &Track| track.doubts > 0 && track.stopped.is_none() && track.caught_up_ms > 0;
         let ripe = Vec::from_iter(self.copier.board().tracks.iter().filter(|(_, t)| is_ripe(t)).map(|(p, t)| (p.clone(), t.doubts)));
-        for (partition, doubts) in ripe {
-            let Some(id) = self.survey.copied.iter().find(|topic| topic.name == partition.0).map(id_of) else { continue };
-            let mut verifier = Verifier::default();
-            let difference = verifier.compare(&mut self.clusters, std::slice::from_ref(&partition))?.pop();
-            let tries = self.tries.entry(partition.0.clone()).or_default();
+        for of_topic in ripe.chunk_by(|a, b| a.0.0 == b.0.0) {
+            let (name, partitions) = (&of_topic[0].0.0, Vec::from_iter(of_topic.iter().map(|(partition, _)| partition.clone())));
+            let Some(id) = self.survey.copied.iter().find(|topic| topic.name == *name).map(id_of) else { continue };
+            let difference = Verifier::default().compare(&mut self.clusters, &partitions)?.pop();
+            let tries = self.tries.entry(name.clone()).or_default();
             if let Some(why) = difference.as_ref().filter(|_| *tries < TRIES_MAX) {
                 *tries += 1;
                 self.say_once(format!("{why}; the source compacted it faster than it was copied, so the topic is copied again"));
-                self.forget(&partition.0);
+                self.forget(name);
                 self.clusters.target.import_control(&Control::Cancel { run: self.run, topics: vec![id] }).on_target()?;
                 return self.sync_topics();
             }
-            if let Some(track) = self.copier.board().tracks.get_mut(&partition) {
+            let mut board = self.copier.board();
+            for (partition, doubts) in of_topic {
+                let Some(track) = board.tracks.get_mut(partition) else { continue };
                 match difference {
                     Some(_) => track.stopped = Some("the source removes tombstones too early; raise its delete.retention.ms".into()),
                     None => track.doubts -= doubts,
@@ -308,6 +313,7 @@ impl<'a> Migration<'a> {
         }
         let (caught_up_ms, obstacles) = (self.caught_up_ms(), self.obstacles().len());
         match (now_ms() - caught_up_ms) / 1000 {
+            _ if caught_up_ms == 0 && self.extents.is_empty() => {}
             _ if caught_up_ms == 0 && !is_known => self.meter.say("waiting for the target's leaders"),
             _ if caught_up_ms == 0 => self.meter.show(done, total),
             0 if obstacles > 0 => self.meter.say("following the source, except for what is named above"),

@@ -118,7 +118,8 @@ impl Plan {
             let [bytes, copied_bytes]: [u64; 2] = sizes.each_ref().map(size);
             let durability =
                 [&fitted.values, &defaults.values].iter().find_map(|of| of.get("durability.class")).cloned().unwrap_or_default();
-            let (partitions, replicas) = (topic.partitions.len(), new.replicas);
+            let begun = survey.target.topic(&name).map(|copy| replicas(copy) as i16);
+            let (partitions, replicas) = (topic.partitions.len(), begun.unwrap_or(new.replicas));
             self.needed_bytes += bytes.saturating_sub(copied_bytes) * replicas as u64;
             self.topics.push(TopicRow { name, partitions, replicas, bytes, copied_bytes, durability, settings: fitted.values });
             topics.push(new);

@@ -14,6 +14,7 @@ use coreline_wire::ErrorCode;
 use coreline_wire::record::{BatchHeader, Batches, validate};
 
 use super::survey::{Clusters, Offsets, Survey, offsets, partitions};
+use super::track::is_same;
 use super::trouble::{Outcome, Place, Trouble};
 use super::{conclude, count, named, pause};
 use crate::client::batches::Position;
@@ -261,12 +262,11 @@ impl Leftovers {
 
     /// Takes the batches at one offset. Fails if compaction does not explain their difference.
     fn take_unequal(&mut self, pair: &[Option<Batch>; 2]) -> Result<(), String> {
-        let origin = |(header, _): &Batch| (header.partition_leader_epoch, header.producer_id, header.base_sequence, header.last_offset());
         let [theirs, ours] = pair.each_ref().map(|batch| batch.as_ref().filter(|(header, _)| header.record_count > 0));
         let Some((header, _)) = theirs.or(ours) else { return Ok(()) };
         let records = [self.digests(theirs)?, self.digests(ours)?];
         let mut common = records[0].iter().filter_map(|(delta, digest)| Some((digest, records[1].get(delta)?)));
-        if theirs.zip(ours).is_some_and(|(a, b)| origin(a) != origin(b)) || common.any(|(a, b)| a != b) {
+        if theirs.zip(ours).is_some_and(|(a, b)| !is_same(&a.0, &b.0)) || common.any(|(a, b)| a != b) {
             return Err("differs".into());
         }
         if theirs.and(ours).is_some() {
