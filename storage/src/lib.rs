@@ -1,6 +1,6 @@
 //! The log of a shard: journal, segments, indexes, recovery.
 //!
-//! Knows batches and disks; never sockets, groups or replicas. Only `io/` touches the kernel.
+//! Knows batches and disks; never sockets, groups or replicas. Only `io/` and the offline `repair/` touch the kernel.
 
 /// True where a bug is planted; false, at no cost, in a release build.
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
@@ -29,6 +29,7 @@ mod notify;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
 pub mod planted;
 pub mod recovery;
+pub mod repair;
 pub mod segment;
 pub mod snapshot_file;
 pub mod space;

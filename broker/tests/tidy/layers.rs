@@ -142,12 +142,13 @@ fn modules(sources: &[Source], root: &str, layers: &[&[&str]]) -> Vec<String> {
     complaints
 }
 
-pub(crate) const STORAGE_RULE: &str = "Inside storage every folder is a layer of its own and uses only those below it: verify -> store -> recovery -> cleaner -> \
+pub(crate) const STORAGE_RULE: &str = "Inside storage every folder is a layer of its own and uses only those below it: repair -> verify -> store -> recovery -> cleaner -> \
 checkpoint -> log -> journal -> segment -> space -> data_dir, snapshot_file -> io -> nouns. There are no exceptions: move what is used down, pass it in, or \
 let the upper layer call.";
 
 /// Layers from the top. A file outside a folder may share one with others; a folder may not.
 const STORAGE_LAYERS: &[&[&str]] = &[
+    &["repair"],
     &["verify"],
     &["store"],
     &["recovery"],

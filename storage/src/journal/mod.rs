@@ -25,6 +25,7 @@ mod marks;
 mod read_ahead;
 mod recycle;
 mod replay;
+pub(crate) mod salvage;
 mod shared;
 pub(crate) mod signal;
 mod space;
