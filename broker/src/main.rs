@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coreline_broker::security::audit;
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
-use coreline_broker::start::{bundle, log_tool, logging, preflight, recover, shards};
+use coreline_broker::start::{bundle, clone, log_tool, logging, preflight, recover, shards};
 use coreline_broker::sys::Allocator;
 
 #[global_allocator]
@@ -20,6 +20,7 @@ fn main() -> ExitCode {
         Command::Log(command) => return ExitCode::from(u8::try_from(log_tool::run(&command)).unwrap_or(1)),
         Command::Bundle(wanted) => return ExitCode::from(u8::try_from(bundle::run(&wanted)).unwrap_or(1)),
         Command::Recover(command) => return ExitCode::from(u8::try_from(recover::run(&command)).unwrap_or(1)),
+        Command::Clone(command) => return ExitCode::from(u8::try_from(clone::run(&command)).unwrap_or(1)),
         Command::Tool(command) => return ExitCode::from(u8::try_from(coreline_cli::run(&command)).unwrap_or(1)),
         Command::Config(command) => return ExitCode::from(u8::try_from(coreline_cli::run_config(&command, &MetadataLogs)).unwrap_or(1)),
         Command::Print(text) => return ExitCode::from(u8::try_from(coreline_cli::print(&text)).unwrap_or(1)),

@@ -299,6 +299,14 @@ impl MetadataImage {
         self.brokers.get(&id)
     }
 
+    /// Removes the listeners of all brokers, and replaces their addresses between nodes. For the clone of a cluster.
+    pub fn forget_addresses(&mut self, instead: &str) {
+        for broker in Arc::make_mut(&mut self.brokers).values_mut().map(Arc::make_mut) {
+            broker.endpoints.clear();
+            broker.node.iter_mut().for_each(|node| instead.clone_into(&mut node.address));
+        }
+    }
+
     /// All registered brokers by id, including fenced ones.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<BrokerImage>> {
         self.brokers.values()

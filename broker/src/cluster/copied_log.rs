@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use coreline_storage::io::Disk;
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::Node;
@@ -16,6 +17,7 @@ use super::describing::node_of;
 use super::finding::REPLY_WITHIN;
 use crate::metadata::MetadataImage;
 use crate::peer::{Hello, Purpose};
+use crate::quorum::rename::NO_ADDRESS;
 
 /// What a log knew of its quorum when it was closed.
 pub(super) struct CopiedLog {
@@ -67,6 +69,27 @@ impl<D: Disk> Node<D> {
         };
         let others = self.known_addresses().into_iter().filter(|address| *address != own.address);
         others.map(knows_more).collect::<FuturesUnordered<_>>().any(async |knows| knows).await
+    }
+
+    /// The addresses of the running cluster, if this directory is the copy of one of its nodes and is meant to run beside it: it has
+    /// another address, and `--join` leads to none of the registered nodes.
+    pub(super) async fn uninvited_by(&self, image: &MetadataImage, is_old_copy: bool) -> Option<String> {
+        let (own, join) = (self.peers.identity().get(), self.config.join_addresses());
+        let original = &image.broker(own.node_id)?.node.as_ref()?.address;
+        let registered = Vec::from_iter(image.brokers().filter_map(|broker| Some(broker.node.as_ref()?.address.as_str())));
+        if original == NO_ADDRESS || join.iter().chain([&own.address]).any(|address| registered.contains(&address.as_str())) {
+            return None;
+        }
+        // Every release says so only in these words.
+        let original_runs = self.ask(original).await.is_err_and(|why| why.contains("copies of one data directory"));
+        let is_ahead = async |address: &&str| self.ask(address).await.is_ok_and(|(_, found)| found.asker_is_old_copy);
+        if !(original_runs || is_old_copy && join_all(registered.iter().map(is_ahead)).await.contains(&true)) {
+            return None;
+        }
+        let is_member = async |address: &String| {
+            self.ask(address).await.is_ok_and(|(link, found)| found.leader.is_some() || registered.contains(&link.other().address.as_str()))
+        };
+        (!join_all(join.iter().map(is_member)).await.contains(&true)).then(|| registered.join(","))
     }
 
     /// Closes the log of a copy, unless it knows no other voter.

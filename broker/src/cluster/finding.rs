@@ -15,6 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use super::calls::{Call, Reply, Whereabouts, exchange};
 use super::{Node, TICK, voters};
 use crate::peer::{Hello, Link, PeerError, Peers, Purpose};
+use crate::quorum::rename::NO_ADDRESS;
 use crate::runtime::clock;
 
 /// Time for a reply that needs no entry in the log.
@@ -99,7 +100,7 @@ impl<D: Disk> Node<D> {
     pub(super) fn known_addresses(&self) -> BTreeSet<String> {
         let image = self.image();
         let registered = image.brokers().filter_map(|broker| Some(broker.node.as_ref()?.address.clone()));
-        registered.chain(self.config.join_addresses()).collect()
+        registered.filter(|address| address != NO_ADDRESS).chain(self.config.join_addresses()).collect()
     }
 
     /// True if this node leads the quorum and hears from a majority.

@@ -224,6 +224,15 @@ impl<D: Disk> Joining<D> {
         self.introduce();
         let (is_old_copy, has_lost_entries) =
             join(self.is_old_copy(&image), clock::within(ASKED_WITHIN, self.node.has_lost_entries())).await;
+        if let Some(original) = self.node.uninvited_by(&image, is_old_copy).await {
+            self.node.close_log().await;
+            let path = dir.root().display();
+            return Err(Fatal::new(format!(
+                "{path} is a copy of a node whose cluster still runs, and --join names none of its nodes. To start the copies as a new \
+                 cluster, first run `coreline cluster clone --data-dir {path} --name NAME` on each. To take the node's place, add \
+                 {original} to --join"
+            )));
+        }
         if has_lost_entries == Some(true) && self.place != Place::Copy {
             self.place = Place::Copy;
             if let Err(error) = place_file::mark_copy(disk, dir).await {
@@ -237,7 +246,7 @@ impl<D: Disk> Joining<D> {
             tracing::warn!("the data directory is an older copy; this node will copy the metadata from the others");
             self.node.close_log().await;
         }
-        if let Some(file) = self.file.as_mut().filter(|_| is_old_copy) {
+        if let Some(file) = self.file.as_mut().filter(|_| is_old_copy && !(self.place == Place::Copy && image.is_cluster())) {
             // The copy may have run alone since, and so have counted epochs that the cluster has never given it.
             file.epoch = 0;
         }

@@ -29,7 +29,7 @@ mod lease;
 mod lines;
 mod living;
 pub mod node_file;
-mod place_file;
+pub(crate) mod place_file;
 mod ran_alone;
 mod reach;
 mod readiness;

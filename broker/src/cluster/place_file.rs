@@ -11,7 +11,7 @@ const BYTES_MAX: usize = 16 << 10;
 
 /// What the file says of its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(crate) enum Place {
     /// There is no file: the directory is new, or of an earlier release.
     Unknown,
     Same,
@@ -19,17 +19,17 @@ pub(super) enum Place {
     Copy,
 }
 
-pub(super) fn path(dir: &DataDir) -> PathBuf {
+pub(crate) fn path(dir: &DataDir) -> PathBuf {
     dir.root().join("place")
 }
 
-pub(super) async fn read<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Place> {
+pub(crate) async fn read<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Place> {
     let Some(noted) = disk.read_file(&path(dir), BYTES_MAX).await? else { return Ok(Place::Unknown) };
     Ok(if disk.place_of(&path(dir)).await?.as_bytes() == noted { Place::Same } else { Place::Copy })
 }
 
 /// Keeps the knowledge that the directory is a copy for the next start.
-pub(super) async fn mark_copy<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<()> {
+pub(crate) async fn mark_copy<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<()> {
     disk.write_file(&path(dir), b"restored\n").await?;
     disk.sync_dir(dir.root()).await
 }

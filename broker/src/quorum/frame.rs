@@ -134,6 +134,22 @@ pub fn scan(bytes: &[u8], first_sequence: Option<u64>) -> Result<Scan, ScanError
     Ok(Scan { frames, end: at as u64, torn })
 }
 
+/// Every good frame of a file, whatever lies between them; `None` for a file of a newer build.
+pub fn sound_frames(bytes: &[u8]) -> Option<Vec<Frame>> {
+    let (mut frames, mut at) = (Vec::new(), 0);
+    while at < bytes.len() {
+        at += match read_frame(bytes, at) {
+            Ok(Some((frame, len))) => {
+                frames.push(frame);
+                len
+            }
+            Err(BadFrame::Newer(_)) => return None,
+            Ok(None) | Err(BadFrame::Bad(_)) => BLOCK_BYTES,
+        };
+    }
+    Some(frames)
+}
+
 enum BadFrame {
     Newer(u32),
     Bad(String),

@@ -16,6 +16,7 @@ pub mod mark;
 pub mod member;
 pub mod network;
 pub mod offline;
+pub mod rename;
 pub mod runtime;
 pub mod snapshot;
 mod snapshot_cluster;

@@ -88,6 +88,8 @@ pub struct Lifecycle {
     events: Sender<Event>,
     /// Woken by each event. A simulated main thread waits here, because it cannot block on the channel.
     pub reported: AtomicWaker,
+    /// Holds up the ends of transactions on all shards.
+    pub commit_pause: super::commit_pause::CommitPause,
 }
 
 impl Lifecycle {
@@ -99,6 +101,7 @@ impl Lifecycle {
             waiting: Mutex::default(),
             events,
             reported: AtomicWaker::new(),
+            commit_pause: Default::default(),
         }
     }
 

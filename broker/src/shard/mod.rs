@@ -7,6 +7,7 @@ pub mod deposed;
 pub mod group;
 pub mod health;
 pub mod latency;
+pub mod commit_pause;
 pub mod lifecycle;
 pub mod messages;
 pub mod producer_ids;

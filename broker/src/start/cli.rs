@@ -12,6 +12,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{Config, ConfigError, Environment, print};
 use crate::start::bundle::Bundle;
+use crate::start::clone::CloneCommand;
 use crate::start::log_tool::LogCommand;
 use crate::start::preflight::trial;
 use crate::start::recover::RecoverCommand;
@@ -32,6 +33,8 @@ pub enum Command {
     Bundle(Box<Bundle>),
     /// Make a stopped node the only voter of its cluster.
     Recover(RecoverCommand),
+    /// Make the copy of a data directory part of a new cluster.
+    Clone(CloneCommand),
     /// Run a command against a cluster.
     Tool(Box<ToolCommand>),
     /// Show or change settings of a running cluster or a stopped broker.
@@ -70,6 +73,7 @@ pub fn definition() -> clap::Command {
     // It is not among the commands of `coreline_cli`, which know nothing of a broker's files.
     Arguments::command()
         .mut_subcommand("cluster", |cluster| cluster.subcommand(RecoverCommand::augment_args(clap::Command::new("recover"))))
+        .mut_subcommand("cluster", |cluster| cluster.subcommand(CloneCommand::augment_args(clap::Command::new("clone"))))
 }
 
 /// Parses arguments; the first one is the program's name.
@@ -82,6 +86,9 @@ where
     let matches = command().try_get_matches_from(args).map_err(CliError::Usage)?;
     if let Some(recover) = matches.subcommand_matches("cluster").and_then(|cluster| cluster.subcommand_matches("recover")) {
         return RecoverCommand::from_arg_matches(recover).map(Command::Recover).map_err(CliError::Usage);
+    }
+    if let Some(clone) = matches.subcommand_matches("cluster").and_then(|cluster| cluster.subcommand_matches("clone")) {
+        return CloneCommand::from_arg_matches(clone).map(Command::Clone).map_err(CliError::Usage);
     }
     let arguments = Arguments::from_arg_matches(&matches).map_err(|error| CliError::Usage(error.format(&mut command())))?;
     match arguments.action {
@@ -169,7 +176,7 @@ struct Arguments {
 enum Action {
     /// Run the broker.
     Serve(Box<Options>),
-    /// Inspect the data directory of a stopped broker.
+    /// Inspect or repair the data directory of a stopped broker.
     Log {
         #[command(subcommand)]
         command: LogCommand,

@@ -136,7 +136,7 @@ fn refuse_if_led(dir: &DataDir, image: &MetadataImage, tls: Option<Arc<TlsContex
 }
 
 /// The image of the new log. The other nodes are fenced, so that the replicas of `node` that are in sync stay eligible as leaders.
-fn leap(mut image: MetadataImage, node: BrokerId) -> MetadataImage {
+pub(super) fn leap(mut image: MetadataImage, node: BrokerId) -> MetadataImage {
     let others: Vec<_> = image.live_brokers().filter(|broker| broker.id != node).map(|broker| (broker.id, broker.epoch)).collect();
     let mut env = Env { limits: &ControllerLimits::default(), configs: &RegisteredConfigs(Arc::default()), random: &mut SystemRandom };
     for (id, epoch) in others {
@@ -166,6 +166,12 @@ fn replace_log(dir: &DataDir, image: &MetadataImage, file: &NodeFile) -> Result<
         offline::begin_log(&disk, &other, image, member).await?;
         file.write(&disk, dir).await.map_err(|error| judge_storage(&error))
     })?;
+    exchange_log(dir)
+}
+
+/// Exchanges the metadata log and the one in `quorum.old/`, durably.
+pub(super) fn exchange_log(dir: &DataDir) -> Result<(), Fatal> {
+    let other = dir.root().join(OLD_LOG);
     let exchanged = renameat2(AT_FDCWD, &other, AT_FDCWD, &dir.quorum(), RenameFlags::RENAME_EXCHANGE).map_err(std::io::Error::from);
     let flushed = exchanged.and_then(|()| std::fs::File::open(dir.root())?.sync_all());
     flushed.map_err(|error| Fatal::new(format!("cannot exchange {} and {}: {error}", other.display(), dir.quorum().display())))

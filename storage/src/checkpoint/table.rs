@@ -317,7 +317,7 @@ const VERSION: u32 = 3;
 /// Of a table with cuts. A release that does not know them must refuse it, or it would recover removed records.
 const VERSION_WITH_CUTS: u32 = 4;
 /// The same content with transactions in a producer snapshot. A release that does not know them would show aborted records.
-pub(crate) const VERSION_WITH_TRANSACTIONS: u32 = 5;
+const VERSION_WITH_TRANSACTIONS: u32 = 5;
 /// Largest table, bytes: about a million partitions with small producer snapshots.
 pub(crate) const TABLE_BYTES_MAX: usize = 512 << 20;
 

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
+use coreline_wire::message::import::RETIRED_PRODUCER;
 use coreline_wire::record::batch::HEADER_BYTES;
 use futures_lite::future::block_on;
 
@@ -229,7 +230,7 @@ impl Walk<'_> {
             outcome.records += u64::from(header.record_count.unsigned_abs());
         }
         (outcome.end, outcome.epoch) = (header.next_offset(), Some(self.epochs.latest()));
-        outcome.producer_id = outcome.producer_id.max(Some(header.producer_id));
+        outcome.producer_id = outcome.producer_id.max(Some(header.producer_id).filter(|id| *id < RETIRED_PRODUCER));
     }
 
     /// Gives up the offsets below `to`. False if the log ends here.

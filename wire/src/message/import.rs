@@ -20,6 +20,8 @@ pub const CLIENT_ID: &str = "coreline-import";
 pub const TEXT_BYTES_MAX: usize = 256 << 10;
 /// Longest request, not counting its batches.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
+/// Longest [`Control::PauseCommits`]. Transactions of Kafka Streams time out after 10 s.
+pub const PAUSE_MS_MAX: u32 = 8_000;
 /// Set in the producer ids of batches that were imported with [`Producers::Retire`]. No cluster hands out such an id.
 pub const RETIRED_PRODUCER: i64 = 1 << 62;
 
@@ -70,6 +72,17 @@ pub enum Control {
         run: Run,
         /// The new note of each.
         notes: Vec<(TopicId, String)>,
+    },
+    /// For a backup: the broker that is asked holds up EndTxn requests. The answer's `run` names the pause. CONCURRENT_TRANSACTIONS during
+    /// another one.
+    PauseCommits {
+        /// It ends by itself after this time, or after [`PAUSE_MS_MAX`].
+        ms: u32,
+    },
+    /// Ends a pause. REQUEST_TIMED_OUT unless it has lasted until now.
+    ResumeCommits {
+        /// Its name.
+        pause: u64,
     },
 }
 

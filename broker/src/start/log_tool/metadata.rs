@@ -201,7 +201,7 @@ async fn mark(disk: &OfflineDisk, quorum: &Path, found: &mut Found) -> Option<u6
 }
 
 /// The last entry in the newest snapshot, if there is one; `None` if it cannot be read.
-async fn snapshot(disk: &OfflineDisk, quorum: &Path, found: &mut Found) -> Option<Option<LogId>> {
+pub(super) async fn snapshot(disk: &OfflineDisk, quorum: &Path, found: &mut Found) -> Option<Option<LogId>> {
     let read = SnapshotFile::open(disk, quorum, "metadata", *b"CLQS", CONTENT_VERSION, CONTENT_BYTES_MAX).await;
     match read {
         Err(error) => {

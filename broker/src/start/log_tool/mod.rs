@@ -7,6 +7,8 @@ mod choice;
 mod json;
 mod lines;
 pub(crate) mod metadata;
+mod repair;
+mod salvage;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +47,8 @@ pub enum LogCommand {
         #[arg(long)]
         records: bool,
     },
+    /// Keep every sound record of a damaged directory, list the lost offsets, and make it start again.
+    Repair(repair::Repair),
 }
 
 /// Which directory, and what of it.
@@ -102,6 +106,7 @@ pub fn run(command: &LogCommand) -> i32 {
     let (target, records, dump) = match command {
         LogCommand::Verify(target) => (target, false, false),
         LogCommand::Dump { target, records } => (target, *records, true),
+        LogCommand::Repair(args) => return exit_code(repair::run(args)),
     };
     let out: Box<dyn Write> = Box::new(std::io::BufWriter::new(std::io::stdout().lock()));
     let done = match target.dir.is_file() {

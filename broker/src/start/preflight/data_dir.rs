@@ -56,6 +56,9 @@ fn check_content(path: &Path, named: &[String]) -> Result<(), Fatal> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         names => names.map_err(|error| judge(path, formatted, &error))?,
     };
+    if coreline_storage::repair::is_interrupted(&data_dir::DataDir::new(path)) {
+        return Err(Fatal::new(format!("a repair of {} was interrupted: run `coreline log repair` again", path.display())));
+    }
     if formatted {
         warn_root(path);
         return Ok(());

@@ -1,0 +1,123 @@
+//! `coreline cluster clone`: makes the copy of a data directory a node of a new cluster, which knows nothing of the original's addresses.
+//!
+//! The new cluster id follows from the old one and a name, so the copies agree on it without meeting.
+
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+
+use clap::Args;
+use coreline_auth::scram::Hash;
+use coreline_cli::failure::Failure;
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::io::OfflineDisk;
+use coreline_storage::verify::Severity;
+use coreline_wire::ids::BrokerId;
+use futures_lite::future::block_on;
+
+use super::config_stored::{check_owner, node_of};
+use super::log_tool::metadata::{self, Found};
+use super::recover::exchange_log;
+use crate::cluster::joining::OLD_LOG;
+use crate::cluster::node_file::NodeFile;
+use crate::cluster::place_file::{self, Place};
+use crate::error::{Fatal, judge_storage};
+use crate::quorum::{offline, rename};
+
+/// Make the copy of a data directory part of a new cluster, for a restore or a drill. Run it on the copy of every node.
+#[derive(Args, Debug)]
+pub struct CloneCommand {
+    /// The copy; of a node with several directories, the one with the metadata log.
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// Any name for the new cluster, the same for all its copies.
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    name: String,
+    /// Show what would be done.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Runs the command and returns its exit code.
+pub fn run(command: &CloneCommand) -> i32 {
+    match clone(command) {
+        Ok(report) => coreline_cli::print(&report),
+        Err(failure) => coreline_cli::exit_code(Err(failure)),
+    }
+}
+
+fn clone(CloneCommand { data_dir: path, name, dry_run }: &CloneCommand) -> Result<String, Failure> {
+    let (dir, shown) = (DataDir::new(path), path.display());
+    let node = BrokerId::new(node_of(&dir)?);
+    check_owner(path)?;
+    let lock = if *dry_run { dir.lock_existing() } else { dir.lock().map(Some) };
+    let _lock = lock.map_err(|error| Failure::Usage(format!("{error}: stop the node first")))?;
+    let file = block_on(NodeFile::read(&OfflineDisk, &dir)).map_err(|error| Failure::Failed(judge_storage(&error).sentence))?;
+    let mut found = Found::default();
+    block_on(metadata::read(&dir, &mut found));
+    let is_damaged = found.findings.iter().any(|finding| finding.severity == Severity::Damage);
+    if is_damaged && file.is_none() {
+        return Err(Failure::Failed(format!("the metadata log in {shown} is damaged: run `coreline log repair {shown}` first")));
+    }
+    let old = file.as_ref().map(|file| file.cluster_id.as_str()).filter(|id| !id.is_empty()).unwrap_or(&found.image.cluster_id);
+    if old.is_empty() {
+        return Err(Failure::Usage(format!("{shown} has no metadata log: name the node's directory that has files in quorum/")));
+    }
+    let id = id_of_clone(old, name);
+    if *found.image.cluster_id == id {
+        return Ok(format!("{shown} is already node {node} of the clone '{name}' (cluster {id}). For another clone, choose another name.\n"));
+    }
+    let failed = |fatal: Fatal| Failure::Failed(fatal.sentence);
+    refuse_original(&dir).map_err(failed)?;
+    let next = match &file {
+        None => "Start it like any data directory.\n".to_owned(),
+        Some(_) => {
+            let nodes = coreline_cli::out::list(&Vec::from_iter(found.image.brokers().map(|broker| broker.id)));
+            let known = if is_damaged { "Its metadata log is damaged, and comes from the others".into() } else { format!("Nodes: {nodes}") };
+            format!("{known}. Clone each copy with the same name, then start them with a --join that names only the copies.\n")
+        }
+    };
+    if *dry_run {
+        return Ok(format!("{shown} would become node {node} of the new cluster {id}. Nothing was changed.\n{next}"));
+    }
+    // Earlier releases have reset the epoch of a copy that met its original.
+    let epoch = |file: &NodeFile| found.image.broker(node).filter(|_| file.epoch == 0).map_or(file.epoch, |broker| broker.epoch);
+    let file = file.map(|file| NodeFile { cluster_id: id.clone(), epoch: epoch(&file), ..file });
+    rewrite(&dir, &id, file.as_ref(), is_damaged).map_err(|fatal| Failure::Failed(format!("{fatal}; run the command again")))?;
+    Ok(format!("{shown} is now node {node} of the new cluster {id}.\n{next}"))
+}
+
+fn refuse_original(dir: &DataDir) -> Result<(), Fatal> {
+    offline::on_disk(dir, async |disk| match place_file::read(&disk, dir).await.map_err(|error| judge_storage(&error.into()))? {
+        Place::Copy | Place::Unknown => Ok(()),
+        Place::Same => Err(Fatal::new(format!(
+            "a node has run in {}, and would leave its cluster for good. If this is a copy all the same, such as the snapshot of a \
+             volume, run `echo restored > {}` first",
+            dir.root().display(),
+            place_file::path(dir).display()
+        ))),
+    })
+}
+
+/// The node's file changes first, because it decides whom the node talks to.
+fn rewrite(dir: &DataDir, id: &str, file: Option<&NodeFile>, drops_log: bool) -> Result<(), Fatal> {
+    let other = dir.root().join(OLD_LOG);
+    let removed = if other.exists() { fs::remove_dir_all(&other) } else { Ok(()) };
+    let created = removed.and_then(|()| fs::create_dir_all(dir.quorum())).and_then(|()| fs::DirBuilder::new().mode(0o700).create(&other));
+    let written = created.and_then(|()| if drops_log { Ok(()) } else { rename::copy(&dir.quorum(), &other, id) });
+    written.map_err(|error| Fatal::new(format!("cannot write {}: {error}", other.display())))?;
+    if let Some(file) = file {
+        offline::on_disk(dir, async |disk| file.write(&disk, dir).await.map_err(|error| judge_storage(&error)))?;
+    }
+    exchange_log(dir)
+}
+
+/// An id in Kafka's form. Its end is a checksum with the name, so that repeating the command leaves it as it is.
+fn id_of_clone(id: &str, name: &str) -> String {
+    let hash = |text: &str, chars: usize| -> String {
+        Hash::Sha256.sign(name.as_bytes(), text.as_bytes()).iter().take(chars).map(|byte| char::from(b'a' + byte % 26)).collect()
+    };
+    // The last of 22 characters of base64 has only two bits.
+    let complete = |front: &str| format!("{front}{}A", hash(front, 7));
+    if id.get(..14).is_some_and(|front| complete(front) == id) { id.to_owned() } else { complete(&hash(id, 14)) }
+}

@@ -1,0 +1,142 @@
+//! `Salvage`: a new metadata log for a node that runs alone, from the readable entries of the old one and from its partitions.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use coreline_cli::failure::Failure;
+use coreline_storage::StorageError;
+use coreline_storage::data_dir::{DataDir, Meta};
+use coreline_storage::io::{Disk, OfflineDisk};
+use coreline_storage::repair::Outcome;
+use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicPartition};
+use futures_lite::future::block_on;
+
+use super::metadata::{self, Found};
+use crate::cluster::joining::OLD_LOG;
+use crate::error::{Fatal, judge_storage};
+use crate::metadata::record::{MetadataRecord, decode_batch};
+use crate::metadata::replay::replay_batch;
+use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
+use crate::quorum::stored::{FrameBody, StoredPayload};
+use crate::quorum::{frame, offline};
+use crate::random;
+use crate::start::recover::{exchange_log, leap};
+
+/// A directory with a higher number is taken for a stray one.
+const PARTITIONS_MAX: i32 = 1_000_000;
+
+pub(super) struct Salvage {
+    pub(super) image: MetadataImage,
+    pub(super) notes: Vec<String>,
+    node: BrokerId,
+    has_identity: bool,
+}
+
+impl Salvage {
+    /// `None` if the metadata log is sound and knows all that the partitions have.
+    pub(super) fn plan(
+        dir: &DataDir,
+        found: &Found,
+        is_damaged: bool,
+        partitions: &BTreeMap<TopicPartition, &Outcome>,
+    ) -> Result<Option<Salvage>, Failure> {
+        let meta = block_on(dir.read_meta(&OfflineDisk)).ok().flatten();
+        let mut notes = Vec::new();
+        let image = if is_damaged || found.is_empty { readable(dir, &mut notes)? } else { found.image.clone() };
+        let node = meta.as_ref().map(|meta| BrokerId::new(meta.node_id)).or(image.brokers().next().map(|broker| broker.id));
+        if image.is_cluster() {
+            return Err(Failure::Failed("nothing was changed: this node of a cluster has lost the files cluster.a and cluster.b".into()));
+        }
+        let mut salvage = Salvage { image, notes, node: node.unwrap_or(BrokerId::new(1)), has_identity: meta.is_some() };
+        for (tp, outcome) in partitions.iter().filter(|(tp, _)| tp.partition < PARTITIONS_MAX) {
+            salvage.adopt(*tp, outcome);
+        }
+        let is_needed = is_damaged || !salvage.has_identity || salvage.image != found.image;
+        Ok(is_needed.then_some(salvage))
+    }
+
+    /// Makes the metadata know a partition, its leader epochs and its producer ids.
+    fn adopt(&mut self, tp: TopicPartition, outcome: &Outcome) {
+        let (image, node, mut records) = (&mut self.image, self.node, Vec::new());
+        if image.was_removed(tp.topic) {
+            return;
+        }
+        if image.topic(tp.topic).is_none() {
+            let name = format!("recovered-{}", tp.topic);
+            self.notes.push(format!("A topic has lost its name and settings. It is now {name}, with endless retention."));
+            records.push(MetadataRecord::Topic { id: tp.topic.0, name: name.clone() });
+            for key in ["retention.ms", "retention.bytes"] {
+                let (resource, value) = (name.clone(), Some("-1".into()));
+                records.push(MetadataRecord::Config { kind: ConfigResourceKind::Topic, resource, key: key.into(), value });
+            }
+        }
+        for partition in image.topic(tp.topic).map_or(0, |topic| topic.partitions.len() as i32)..=tp.partition {
+            let (replicas, isr, leader_epoch) = (vec![node], vec![node], LeaderEpoch::new(0));
+            records.push(MetadataRecord::Partition { topic: tp.topic.0, partition, replicas, isr, leader: node, leader_epoch });
+        }
+        replay_batch(image, &mut MetadataDelta::default(), &records);
+        if let Some((known, leader_epoch)) = image.partition(tp).zip(outcome.epoch).filter(|(known, epoch)| known.leader_epoch < *epoch) {
+            let state = Box::new(PartitionImage { leader_epoch, ..known.clone() });
+            replay_batch(image, &mut MetadataDelta::default(), &[MetadataRecord::PartitionState { partition: tp, state }]);
+        }
+        if let Some(id) = outcome.producer_id {
+            image.next_producer_id = image.next_producer_id.max(ProducerId::new(id + 1));
+        }
+    }
+
+    /// Replaces the log, which stays in `quorum.old/`, and writes a lost identity.
+    pub(super) fn write(self, dir: &DataDir) -> Result<(), Failure> {
+        let (other, node, mut directory_id) = (dir.root().join(OLD_LOG), self.node, [0; 16]);
+        let written = offline::on_disk(dir, async |disk| {
+            if !self.has_identity {
+                random::fill(&mut directory_id).map_err(|error| Fatal::new(format!("cannot get random numbers: {error}")))?;
+                let meta = Meta { cluster_id: String::new(), node_id: node.get(), directory_id };
+                write_identity(&disk, dir, &meta).await.map_err(|error| judge_storage(&error))?;
+            }
+            dir.create_dirs(&disk).await.map_err(|error| judge_storage(&error))?;
+            offline::begin_log(&disk, &other, &leap(self.image, node), u64::from(node.get().unsigned_abs())).await?;
+            fs::set_permissions(&other, fs::Permissions::from_mode(0o700)).map_err(|error| Fatal::new(format!("{OLD_LOG}: {error}")))
+        });
+        written.and_then(|()| exchange_log(dir)).map_err(|fatal| Failure::Failed(format!("{fatal}; run the command again")))
+    }
+}
+
+/// Only an empty directory can be formatted, so the files come from one.
+async fn write_identity<D: Disk>(disk: &D, dir: &DataDir, meta: &Meta) -> Result<(), StorageError> {
+    let empty = DataDir::new(dir.root().join(OLD_LOG));
+    disk.remove_dir_all(empty.root()).await?;
+    disk.create_dir(empty.root()).await?;
+    empty.open_or_format(disk, meta).await?;
+    for name in ["meta.a", "meta.b"] {
+        disk.rename(&empty.root().join(name), &dir.root().join(name)).await?;
+    }
+    Ok(())
+}
+
+/// The newest readable snapshot with every readable entry after it.
+fn readable(dir: &DataDir, notes: &mut Vec<String>) -> Result<MetadataImage, Failure> {
+    let mut found = Found::default();
+    let covered = block_on(metadata::snapshot(&OfflineDisk, &dir.quorum(), &mut found)).flatten().map_or(0, |last| last.index);
+    let (mut image, mut entries) = (found.image, BTreeMap::new());
+    let files = fs::read_dir(dir.quorum()).into_iter().flatten().flatten().map(|file| file.path());
+    for path in files.filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
+        let refused = |why: &dyn std::fmt::Display| Failure::Failed(format!("nothing was changed: cannot read {}: {why}", path.display()));
+        let bytes = fs::read(&path).map_err(|error| refused(&error))?;
+        for frame in frame::sound_frames(&bytes).ok_or_else(|| refused(&"it is of a newer release"))? {
+            let FrameBody::Entries { entries: some, .. } = frame.body else { continue };
+            for entry in some.into_iter().filter(|entry| entry.id.index > covered) {
+                let records = if let StoredPayload::Records(blob) = &entry.payload { decode_batch(&blob.0) } else { Ok(Vec::new()) };
+                entries.insert(entry.id.index, records.map_err(|error| refused(&error))?);
+            }
+        }
+    }
+    entries.values().for_each(|records| replay_batch(&mut image, &mut MetadataDelta::default(), records));
+    image.position.index = entries.keys().next_back().copied().unwrap_or(covered);
+    let (last, lost) = (image.position.index, image.position.index - covered - entries.len() as u64);
+    notes.push(format!(
+        "The metadata log has lost {lost} of its first {last} entries, and any later ones. Check retention with `coreline config list \
+         --data-dir` before the start, and topics, users and ACLs after it."
+    ));
+    Ok(image)
+}
