@@ -57,7 +57,11 @@ fn quotas(cluster: &mut Cluster) -> Result<Vec<Quota>, ClientError> {
     })?;
     for entry in entries.unwrap_or_default() {
         let parts = entry.entity.iter().map(|part| (part.entity_type.to_string(), part.entity_name.as_deref().map(str::to_owned)));
-        quotas.extend(entry.values.iter().map(|one| Quota { entity: parts.clone().collect(), name: one.key.to_string(), value: one.value }));
+        quotas.extend(entry.values.iter().map(|one| Quota {
+            entity: parts.clone().collect(),
+            name: one.key.to_string(),
+            value: one.value,
+        }));
     }
     quotas.sort_by(|a, b| (&a.entity, &a.name).cmp(&(&b.entity, &b.name)));
     Ok(quotas)
@@ -90,7 +94,13 @@ fn group_settings(cluster: &mut Cluster) -> Result<BTreeMap<String, Values>, Cli
 /// Gives the cluster these rules, or with `dry_run` only asks it. Returns a sentence for each that it does not support.
 /// ACLs come last, because they may take rights from the caller; they are left alone if `wanted` has `None`.
 pub(crate) fn write(cluster: &mut Cluster, wanted: &Rules, mode: Mode, dry_run: bool) -> Result<Vec<String>, ClientError> {
-    let (present, mut unsupported) = (read(cluster)?, Vec::new());
+    let present = read(cluster)?;
+    change(cluster, present, wanted, mode, dry_run)
+}
+
+/// The same, as if the cluster had only the `present` rules.
+pub(crate) fn change(cluster: &mut Cluster, present: Rules, wanted: &Rules, mode: Mode, dry_run: bool) -> Result<Vec<String>, ClientError> {
+    let mut unsupported = Vec::new();
     let [has, wants] = [&present, wanted].map(|rules| BTreeMap::from_iter(rules.quotas.iter().map(|q| ((&q.entity, &q.name), q.value))));
     let set = wanted.quotas.iter().filter(|quota| has.get(&(&quota.entity, &quota.name)) != Some(&quota.value));
     let unset = present.quotas.iter().filter(|quota| mode == Mode::Mirror && !wants.contains_key(&(&quota.entity, &quota.name)));
@@ -133,6 +143,9 @@ fn alter_quota(cluster: &mut Cluster, quota: &Quota, remove: bool, dry_run: bool
     let entry = EntryData::default().with_entity(quota.entity.iter().map(part).collect()).with_ops(vec![change]);
     let make = |_| AlterClientQuotasRequest::default().with_entries(vec![entry.clone()]).with_validate_only(dry_run);
     cluster.ask(&To::Controller, make, |answer| {
-        answer.entries.iter().try_for_each(|one| ClientError::check(one.error_code, one.error_message.as_deref(), || "client quotas".into()))
+        answer
+            .entries
+            .iter()
+            .try_for_each(|one| ClientError::check(one.error_code, one.error_message.as_deref(), || "client quotas".into()))
     })
 }
