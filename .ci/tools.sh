@@ -5,7 +5,7 @@
 export CI="${CI:-true}"
 # What only helps the next edit or a debugger makes a build from nothing slower.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=false
-PATH=$PATH:/usr/sbin:/sbin
+PATH=$PATH:/usr/sbin:/sbin:$PWD/target/seaweedfs/bin
 
 apt_get() {
   local as_root=()
@@ -37,6 +37,8 @@ want_test_tools() {
     go:golang-go node:nodejs npm python3 chromium-headless-shell jq shellcheck
   want prometheus
   want promtool
+  # Debian has no SeaweedFS. Without micromamba, put `weed` on the PATH.
+  command -v weed >/dev/null || micromamba create -y -q -p "$PWD/target/seaweedfs" -c conda-forge seaweedfs=4.18
   python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
 }
 

@@ -151,6 +151,10 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
             "coreline migrate --from kafka:9092 --cutover",
         ],
     ),
+    ("backup create", &["coreline backup create backups --dry-run", "coreline backup create backups --keep 7"]),
+    ("backup list", &["coreline backup list backups"]),
+    ("backup verify", &["coreline backup verify backups"]),
+    ("backup restore", &["coreline backup restore backups --topic payments --as old-payments"]),
     ("group delete", &["coreline group delete shop", "coreline group delete 'test-*' --if-exists"]),
     ("topic delete", &["coreline topic delete orders", "coreline topic delete 'pri*'", "coreline topic delete 'pri*' --execute"]),
     ("config", &["coreline config", "coreline config --set num.partitions=3 | grep num.partitions", "coreline config --docs"]),
@@ -162,6 +166,8 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("debug bundle", &["coreline debug bundle --data-dir coreline-data -o bundle.tar.gz"]),
     ("log verify", &["coreline log verify coreline-data"]),
     ("log dump", &["coreline log dump coreline-data --topic payments --records"]),
+    ("log repair", &["coreline log repair coreline-data --dry-run", "coreline log repair coreline-data"]),
+    ("cluster clone", &["cp -aL coreline-data copy && coreline cluster clone --data-dir copy --name drill"]),
 ];
 
 /// Commands for several nodes with their examples: a session with nodes 1 to 4 and the topic `orders`, which has one replica.

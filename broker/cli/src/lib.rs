@@ -16,6 +16,7 @@
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
+//! | `backup/`, `https` | backups; HTTP clients for their buckets and for the broker |
 //! | `health/` | the rules of health, also for the broker |
 //! | `latency/` | why requests are slow, also for the console |
 //! | `inspect` | what a running broker adds to a debug bundle |
@@ -29,6 +30,7 @@ macro_rules! note {
 
 pub mod access;
 mod acl;
+mod backup;
 mod client;
 mod client_config;
 mod cluster;
@@ -43,6 +45,7 @@ pub mod failure;
 mod group;
 pub mod health;
 pub mod help;
+pub mod https;
 mod input;
 pub mod inspect;
 pub mod kafka_words;
@@ -79,6 +82,7 @@ pub use config::command::{ConfigCommand, StoredSettings};
 pub use config::{command as config_command, rows as config_rows};
 use failure::Failure;
 pub use remote::Remote;
+pub use transfer::meter::Meter;
 
 /// A command that connects to a cluster.
 #[derive(Subcommand, Debug)]
@@ -102,6 +106,8 @@ pub enum ToolCommand {
     Transaction(transaction::TransactionArgs),
     /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
     Migrate(Box<migrate::MigrateArgs>),
+    /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
+    Backup(Box<backup::BackupArgs>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -132,6 +138,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Transaction(args) => transaction::run(args),
         ToolCommand::Migrate(args) => migrate::run(args),
+        ToolCommand::Backup(args) => backup::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

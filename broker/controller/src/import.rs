@@ -89,6 +89,9 @@ impl Draft {
         check_feature(&self.image)?;
         let (run, done) = match control {
             Control::List => return Ok((0, self.image.imports.closed.keys().copied().collect())),
+            Control::PauseCommits { .. } | Control::ResumeCommits { .. } => {
+                return Err(ApiError::new(ErrorCode::InvalidRequest, "Each broker pauses its own commits."));
+            }
             Control::Begin(begin) => return self.begin(begin, env),
             Control::Shrink { topic, partitions, .. } => return self.shrink(topic, *partitions, env),
             Control::Promote { run, topics } => (run, topics.iter().try_for_each(|id| self.promote(*run, *id))),

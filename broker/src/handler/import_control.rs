@@ -18,10 +18,19 @@ use crate::runtime::ShardId;
 use crate::shard::Shard;
 use crate::shard::messages::{ShardReply, ShardRequest};
 
-/// Passes the request to the controller.
+/// Passes the request to the controller, unless it is about a pause of this node.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let control = Control::decode(&body).map_err(|error| HandlerError::close(error.to_string()))?;
-    answer(control_imports(shard, ctx, control).await)
+    let (pauses, now_us) = (&shard.lifecycle.commit_pause, crate::time::monotonic_us());
+    answer(match control {
+        Control::PauseCommits { ms } => match pauses.begin(now_us, ms) {
+            Some(run) => Ok(Imports { run, ..Imports::default() }),
+            None => Err(ApiError::new(ErrorCode::ConcurrentTransactions, "Another backup has paused the commits.")),
+        },
+        Control::ResumeCommits { pause } if pauses.end(now_us, pause) => Ok(Imports::default()),
+        Control::ResumeCommits { .. } => Err(ApiError::new(ErrorCode::RequestTimedOut, "The pause of commits has run out.")),
+        control => control_imports(shard, ctx, control).await,
+    })
 }
 
 async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) -> Result<Imports, ApiError> {

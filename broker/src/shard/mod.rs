@@ -3,11 +3,11 @@
 //! Always held as `Rc<Shard>` on the shard's own thread. Other shards are reached by messages, never by pointer.
 
 pub mod ask;
+pub mod commit_pause;
 pub mod deposed;
 pub mod group;
 pub mod health;
 pub mod latency;
-pub mod commit_pause;
 pub mod lifecycle;
 pub mod messages;
 pub mod producer_ids;

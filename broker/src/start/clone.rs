@@ -65,7 +65,9 @@ fn clone(CloneCommand { data_dir: path, name, dry_run }: &CloneCommand) -> Resul
     }
     let id = id_of_clone(old, name);
     if *found.image.cluster_id == id {
-        return Ok(format!("{shown} is already node {node} of the clone '{name}' (cluster {id}). For another clone, choose another name.\n"));
+        return Ok(format!(
+            "{shown} is already node {node} of the clone '{name}' (cluster {id}). For another clone, choose another name.\n"
+        ));
     }
     let failed = |fatal: Fatal| Failure::Failed(fatal.sentence);
     refuse_original(&dir).map_err(failed)?;
@@ -73,7 +75,8 @@ fn clone(CloneCommand { data_dir: path, name, dry_run }: &CloneCommand) -> Resul
         None => "Start it like any data directory.\n".to_owned(),
         Some(_) => {
             let nodes = coreline_cli::out::list(&Vec::from_iter(found.image.brokers().map(|broker| broker.id)));
-            let known = if is_damaged { "Its metadata log is damaged, and comes from the others".into() } else { format!("Nodes: {nodes}") };
+            let known =
+                if is_damaged { "Its metadata log is damaged, and comes from the others".into() } else { format!("Nodes: {nodes}") };
             format!("{known}. Clone each copy with the same name, then start them with a --join that names only the copies.\n")
         }
     };

@@ -11,8 +11,10 @@
 #![allow(clippy::unwrap_used)]
 
 mod actor;
+mod backup;
 mod commands;
 mod committed;
+mod copies;
 mod disks;
 mod distance;
 mod failover;

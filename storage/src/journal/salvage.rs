@@ -57,7 +57,9 @@ pub(crate) async fn read(dir: &Path, journal: u64, memory_dir: &Path, visit: &mu
         }
     }
     let Some(memory) = memory(dir, memory_dir).await else { return Ok(()) };
-    let Some(left) = shared::left(&memory, journal, generation, frames.last().map_or(0, |(_, sequence, ..)| *sequence)) else { return Ok(()) };
+    let Some(left) = shared::left(&memory, journal, generation, frames.last().map_or(0, |(_, sequence, ..)| *sequence)) else {
+        return Ok(());
+    };
     left.for_each(|(header, bytes)| take(&header, &bytes, None));
     for (sequence, header, data) in arena::left(&memory) {
         visit(Part { frame: FrameId { generation, sequence }, header, at: 0, data: &data, place: None });

@@ -79,7 +79,12 @@ pub struct Plan {
 }
 
 /// Reads the whole store and changes nothing. `progress` gets the number of bytes read since its last call.
-pub fn survey(dir: &DataDir, memory_dir: &Path, keep: &dyn Fn(TopicPartition) -> Keep, progress: &mut dyn FnMut(u64)) -> StorageResult<Plan> {
+pub fn survey(
+    dir: &DataDir,
+    memory_dir: &Path,
+    keep: &dyn Fn(TopicPartition) -> Keep,
+    progress: &mut dyn FnMut(u64),
+) -> StorageResult<Plan> {
     let (table, covers) = readable_tables(dir)?;
     let mut plan = Plan { dir: dir.clone(), memory_dir: memory_dir.to_owned(), table, covers, partitions: BTreeMap::new() };
     let mut left = BTreeSet::from_iter(block_on(dir.list_partitions(&OfflineDisk))?);
@@ -89,7 +94,8 @@ pub fn survey(dir: &DataDir, memory_dir: &Path, keep: &dyn Fn(TopicPartition) ->
         let mut journaled = Journaled::read(&plan, first)?;
         from = journaled.until;
         left.extend(journaled.partitions());
-        for tp in left.range(first..).copied().take_while(|tp| from.is_none_or(|until| *tp < until)).filter(|tp| keep(*tp) != Keep::Nothing) {
+        for tp in left.range(first..).copied().take_while(|tp| from.is_none_or(|until| *tp < until)).filter(|tp| keep(*tp) != Keep::Nothing)
+        {
             let planned = partition::plan(&dir.partition(tp), (tp, keep(tp)), plan.table.get(&tp), &journaled.take(tp), progress)?;
             plan.partitions.insert(tp, planned);
         }
@@ -121,13 +127,17 @@ impl Plan {
 /// Merges every copy of a table that can be read. An older one only knows less of what is lost.
 fn readable_tables(dir: &DataDir) -> StorageResult<(CheckpointTable, Vec<Covered>)> {
     let mut tables = Vec::new();
-    for file in source::list(&dir.checkpoints())?.iter().filter(|file| file.name.ends_with(".a") || file.name.ends_with(".b")) {
-        let path = dir.checkpoints().join(&file.name);
-        let Ok(Some(bytes)) = block_on(OfflineDisk.read_file(&path, table::TABLE_BYTES_MAX)) else { continue };
-        match open_envelope(&path, &bytes, table::KIND, table::VERSION_WITH_TRANSACTIONS) {
-            Ok(snapshot) => tables.extend(table::decode(snapshot.version, &snapshot.bytes)),
+    for name in BTreeSet::from_iter(block_on(table::table_names(&OfflineDisk, dir)).unwrap_or_default()) {
+        let copy = |ending| {
+            let path = dir.checkpoints().join(format!("{name}.{ending}"));
+            let bytes = block_on(OfflineDisk.read_file(&path, table::TABLE_BYTES_MAX)).ok()??;
+            let snapshot = open_envelope(&path, &bytes, table::KIND, u32::MAX).ok()?;
+            table::decode(snapshot.version, &snapshot.bytes).ok()
+        };
+        match block_on(table::CheckpointFile::open(&OfflineDisk, dir, &name)) {
+            Ok((file, found)) => tables.extend(found.map(|found| (file.head(file.sequence(), file.covers().to_vec()), found))),
             Err(error @ StorageError::NewerFormat { .. }) => return Err(error),
-            Err(_) => {}
+            Err(_) => tables.extend(["a", "b"].into_iter().filter_map(copy)),
         }
     }
     tables.sort_by_key(|(head, _)| head.sequence);

@@ -138,7 +138,8 @@ pub fn finish(dir: &DataDir) -> StorageResult<PathBuf> {
 }
 
 fn sync(dir: &DataDir) -> StorageResult<()> {
-    let synced = File::create(dir.root().join(".flush")).and_then(|file| nix::unistd::syncfs(&file).map_err(io::Error::from).and(file.sync_data()));
+    let synced =
+        File::create(dir.root().join(".flush")).and_then(|file| nix::unistd::syncfs(&file).map_err(io::Error::from).and(file.sync_data()));
     wrap(IoOp::Sync, dir.root(), synced)
 }
 

@@ -20,6 +20,11 @@ impl Cluster {
         self.retry(|cluster| cluster.supports::<Body<CONTROL, 1>>(&To::Any))
     }
 
+    /// Sends an ImportControl request to one broker, without retries.
+    pub(crate) fn import_control_at(&mut self, node: i32, control: &Control) -> Result<Imports, ClientError> {
+        self.call(&To::Node(node), |_| Body::<CONTROL, 1>(vec![import::encode(control)]))?.read::<ControlResponse>()?.map_err(refused)
+    }
+
     /// Sends an ImportControl request, with retries.
     pub(crate) fn import_control(&mut self, control: &Control) -> Result<Imports, ClientError> {
         let body = import::encode(control);

@@ -30,6 +30,8 @@ pub struct Transaction {
     pub timeout_ms: i32,
     /// When the open transaction began; `None` if none is open.
     pub started_ms: Option<i64>,
+    /// When the newest transaction began, open or not.
+    pub last_started_ms: i64,
     /// The partitions of the open transaction, sorted. While it ends, those whose marker is not confirmed.
     pub partitions: Vec<Partition>,
 }
@@ -79,6 +81,7 @@ impl Cluster {
                     partitions.sort();
                     all.push(Transaction {
                         started_ms: (state == "Ongoing" || state.starts_with("Prepare")).then_some(one.transaction_start_time_ms),
+                        last_started_ms: one.transaction_start_time_ms,
                         id,
                         state,
                         coordinator: node,
@@ -170,7 +173,7 @@ impl Cluster {
     }
 
     /// Leader and leader epoch of each partition of the coordinators. An error while one has no leader: nobody lists its transactions.
-    fn coordinator_epochs(&mut self) -> Result<BTreeMap<i32, (i32, i32)>, ClientError> {
+    pub(crate) fn coordinator_epochs(&mut self) -> Result<BTreeMap<i32, (i32, i32)>, ClientError> {
         match self.topics(&[STATE_TOPIC.to_string()], false) {
             Ok(topics) => Ok(topics.iter().flat_map(|t| &t.partitions).map(|p| (p.index, (p.leader, p.leader_epoch))).collect()),
             Err(ClientError::NoTopic { .. }) => Ok(BTreeMap::new()),

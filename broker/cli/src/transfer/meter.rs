@@ -13,7 +13,7 @@ const WINDOW_SECONDS: usize = 20;
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// See the module documentation.
-pub(crate) struct Meter {
+pub struct Meter {
     verb: &'static str,
     line: Progress,
     /// Bytes done, at most one sample per second.
@@ -25,13 +25,13 @@ pub(crate) struct Meter {
 
 impl Meter {
     /// `verb` begins the line, such as `copied`.
-    pub(crate) fn new(verb: &'static str) -> Meter {
+    pub fn new(verb: &'static str) -> Meter {
         let log_due = (!std::io::stderr().is_terminal()).then(|| Instant::now() + Duration::from_secs(1));
         Meter { verb, line: Progress::new(false), samples: VecDeque::new(), log_due, logged: String::new() }
     }
 
     /// Shows bytes done of an estimated total. What is done at the first call does not count for the rate.
-    pub(crate) fn show(&mut self, done: u64, total: u64) {
+    pub fn show(&mut self, done: u64, total: u64) {
         let now = Instant::now();
         if self.samples.back().is_none_or(|(at, _)| now - *at >= Duration::from_secs(1)) {
             self.samples.push_back((now, done));
@@ -45,7 +45,7 @@ impl Meter {
     }
 
     /// Shows other text in its place.
-    pub(crate) fn say(&mut self, text: &str) {
+    pub fn say(&mut self, text: &str) {
         self.line.show(|| harmless(text));
         if self.log_due.is_some_and(|due| due <= Instant::now()) && self.logged != text {
             (self.log_due, self.logged) = (Some(Instant::now() + LOG_INTERVAL), text.to_owned());
@@ -54,7 +54,7 @@ impl Meter {
     }
 
     /// Removes the line, before other output.
-    pub(crate) fn end(&mut self) {
+    pub fn end(&mut self) {
         self.line.end();
     }
 }

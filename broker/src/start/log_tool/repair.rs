@@ -90,7 +90,9 @@ pub(super) fn run(args: &Repair) -> Result<(), Failure> {
         if args.dry_run {
             return Err(Failure::Failed(format!("a repair of {} was interrupted: run it again without --dry-run", dir.root().display())));
         }
-        report.notes.push(format!("Finished an interrupted repair; the old files are in {}.", repair::finish(dir).map_err(failed)?.display()));
+        report
+            .notes
+            .push(format!("Finished an interrupted repair; the old files are in {}.", repair::finish(dir).map_err(failed)?.display()));
     }
     repair_all(args, &dirs, report)
 }
@@ -128,7 +130,7 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
         return Err(of_cluster(&format!("{} has lost its identity (meta.a and meta.b)", dir.root().display())));
     }
     let keep = |tp| match found.image.partition(tp) {
-        _ if found.fate(tp) == Fate::Removed => Keep::Nothing,
+        None if found.image.was_removed(tp.topic) || !dirs.iter().any(|dir| dir.partition(tp).exists()) => Keep::Nothing,
         known if args.last_copy || node_file.is_none() || known.is_some_and(|known| known.replicas.len() == 1) => Keep::Everything,
         _ => Keep::Prefix,
     };
@@ -178,7 +180,9 @@ fn survey(args: &Repair, dirs: &[&DataDir], keep: &dyn Fn(TopicPartition) -> Kee
         let needed = plan.bytes_needed() + SPARE_BYTES;
         if free < needed {
             let (path, free, needed) = (dir.root().display(), free >> 20, needed.div_ceil(1 << 20));
-            return Err(Failure::Failed(format!("nothing was changed, because {path} has {free} MiB of free space and needs {needed} MiB")));
+            return Err(Failure::Failed(format!(
+                "nothing was changed, because {path} has {free} MiB of free space and needs {needed} MiB"
+            )));
         }
         plans.push(plan);
     }
@@ -218,13 +222,15 @@ impl Report {
         let cut = |at| format!("{name} ends at offset {at} and copies the rest from another replica; without one, use --last-copy.");
         self.notes.extend(outcome.cut_at.map(cut));
         for (all, result) in [(&outcome.aborted, "it counts as aborted"), (&outcome.undecided, "the producer's next marker decides it")] {
-            let note = |(id, at): &(i64, i64)| format!("{name}: the transaction of producer {id} at offset {at} may have lost its end; {result}.");
+            let note =
+                |(id, at): &(i64, i64)| format!("{name}: the transaction of producer {id} at offset {at} may have lost its end; {result}.");
             self.notes.extend(all.iter().map(note));
         }
     }
 
     fn lines(&self) -> impl Iterator<Item = String> {
-        let lost = self.lost.iter().map(|it| format!("lost: {} offsets {} to {}, in {}", it.partition, it.first_offset, it.last_offset, it.file));
+        let lost =
+            self.lost.iter().map(|it| format!("lost: {} offsets {} to {}, in {}", it.partition, it.first_offset, it.last_offset, it.file));
         self.damage.iter().map(|damage| format!("damage: {damage}")).chain(lost).chain(self.notes.iter().cloned())
     }
 

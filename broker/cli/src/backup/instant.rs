@@ -1,0 +1,215 @@
+//! `Instant`: the log ends and group offsets of a cluster at a moment when no transaction is ending.
+//!
+//! A transaction's markers reach its partitions one by one, and the logs do not tell which of them belong together. So the ends are read
+//! between two listings of all transactions, and count only if none can have ended in between. Each transaction then has all its markers
+//! below the ends and its offsets among those of the groups, or none of either. A busy cluster has no such moment by itself, so its
+//! brokers are asked to hold up EndTxn meanwhile. Group offsets are read before the ends, and so lie at or below them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use coreline_wire::ErrorCode;
+use coreline_wire::message::import::{Control, PAUSE_MS_MAX};
+use kafka_protocol::messages::OffsetForLeaderEpochRequest;
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+
+use super::{sleep, some_of};
+use crate::client::metadata::{Topic, Topics};
+use crate::client::offsets::{EARLIEST, LATEST};
+use crate::client::transactions::Transaction;
+use crate::client::{ClientError, Cluster, Partition, To, topic_name};
+use crate::transfer::groups::{self, Groups};
+
+pub(super) type Filter<'a> = &'a dyn Fn(&str) -> bool;
+
+pub(super) struct Instant {
+    pub(super) time_ms: i64,
+    pub(super) nodes: usize,
+    pub(super) topics: Vec<Topic>,
+    /// From the log start to the high watermark.
+    pub(super) offsets: BTreeMap<Partition, Range<i64>>,
+    pub(super) groups: Groups,
+}
+
+impl Instant {
+    /// With whole transactions.
+    pub(super) fn take(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<Instant, ClientError> {
+        let (mut ms, mut may_pause) = (PAUSE_MS_MAX / 8, cluster.can_import()?);
+        cluster.retry(|cluster| {
+            let (coordinators, mut pauses) = (cluster.coordinator_epochs()?, BTreeMap::new());
+            let mut attempt = || {
+                if may_pause && !coordinators.is_empty() {
+                    // Nobody is held up for a backup that is waiting for an election.
+                    Instant::read(cluster, is_wanted)?;
+                    may_pause = pause(cluster, &coordinators, ms, &mut pauses)?;
+                }
+                between_listings(cluster, is_wanted, may_pause && !pauses.is_empty())
+            };
+            let taken = attempt();
+            let resumed =
+                Vec::from_iter(pauses.into_iter().map(|(node, pause)| cluster.import_control_at(node, &Control::ResumeCommits { pause })));
+            if let Some(error) = resumed.into_iter().find_map(Result::err) {
+                ms = (2 * ms).min(PAUSE_MS_MAX);
+                return Err(error);
+            }
+            if cluster.coordinator_epochs()? == coordinators { taken } else { Err(busy("the coordinators keep moving")) }
+        })
+    }
+
+    /// Without regard to transactions.
+    pub(super) fn read(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<Instant, ClientError> {
+        let (time_ms, groups) = (crate::now_ms(), groups::read(cluster, is_wanted)?);
+        cluster.retry(|cluster| {
+            let mut metadata = cluster.metadata(Topics::All)?;
+            metadata.topics.retain(|topic| !topic.internal && is_wanted(&topic.name));
+            for topic in &metadata.topics {
+                ClientError::check(topic.error.code(), None, || format!("topic '{}'", topic.name))?;
+            }
+            let all =
+                Vec::from_iter(metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (topic.name.clone(), p.index))));
+            let mut list = |time| cluster.offsets_at(&all, time, false).map_err(retriable);
+            let (starts, ends) = (list(EARLIEST)?, list(LATEST)?);
+            let range = |p: &Partition| Some((p.clone(), starts.get(p)?.offset.min(ends.get(p)?.offset)..ends.get(p)?.offset));
+            let offsets = all.iter().map(range).collect::<Option<_>>().ok_or_else(|| busy("a leader has left out a partition"))?;
+            Ok(Instant { time_ms, nodes: metadata.brokers.len(), topics: metadata.topics, offsets, groups: groups.clone() })
+        })
+    }
+}
+
+/// False if the user or a node is not able to.
+fn pause(
+    cluster: &mut Cluster,
+    coordinators: &BTreeMap<i32, (i32, i32)>,
+    ms: u32,
+    pauses: &mut BTreeMap<i32, u64>,
+) -> Result<bool, ClientError> {
+    for node in std::collections::BTreeSet::from_iter(coordinators.values().map(|(node, _)| *node)) {
+        match cluster.import_control_at(node, &Control::PauseCommits { ms }) {
+            Ok(answer) => _ = pauses.insert(node, answer.run),
+            Err(ClientError::Unsupported { .. } | ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => {
+                return Ok(false);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(true)
+}
+
+fn between_listings(cluster: &mut Cluster, is_wanted: Filter<'_>, is_paused: bool) -> Result<Instant, ClientError> {
+    let unquiet = |id: &str| {
+        let advice = if is_paused { "" } else { "; pausing commits takes Alter on the cluster, and all nodes upgraded" };
+        busy(&format!("those of '{id}' keep ending{advice}"))
+    };
+    // Commits that are under way get time to finish. A transaction is known by the millisecond of its start, which must have passed too.
+    let (mut before, mut waits) = (cluster.transactions(|_| true)?, [2, 4, 8, 16, 32, 64, 128, 256].into_iter());
+    while let Some(ms) = waits.next().filter(|_| !before.is_empty()) {
+        sleep(ms);
+        let earlier = std::mem::replace(&mut before, cluster.transactions(|_| true)?);
+        match may_have_ended(&earlier, &before, is_paused) {
+            None => break,
+            Some(id) if waits.len() == 0 || !is_paused => return Err(unquiet(id)),
+            Some(_) => {}
+        }
+    }
+    let instant = Instant::read(cluster, is_wanted)?;
+    may_have_ended(&before, &cluster.transactions(|_| true)?, is_paused).map_or(Ok(instant), |id| Err(unquiet(id)))
+}
+
+/// A transactional id that may have had markers written between two sorted listings. In a pause, none that begins can commit.
+fn may_have_ended<'a>(before: &[Transaction], after: &'a [Transaction], is_paused: bool) -> Option<&'a str> {
+    let key = |it: &Transaction| (it.producer_id, it.producer_epoch, it.last_started_ms, it.started_ms);
+    let has_ended = |now: &&Transaction| match before.binary_search_by(|it| it.id.cmp(&now.id)).map(|at| &before[at]) {
+        _ if now.state == "PrepareCommit" => true,
+        Ok(was) if was.started_ms.is_some() || !is_paused => key(was) != key(now),
+        _ => !is_paused,
+    };
+    after.iter().find(has_ended).map(|it| it.id.as_str())
+}
+
+/// Waits until the leaders' logs, as they are now, can be read to their ends. `acks=1` acknowledges records above the high watermark.
+pub(super) fn await_replication(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<(), ClientError> {
+    let mut ends = cluster.retry(|cluster| log_ends(cluster, is_wanted))?;
+    let deadline = std::time::Instant::now() + cluster.timeout();
+    while !ends.is_empty() && std::time::Instant::now() < deadline {
+        match cluster.offsets_at(&Vec::from_iter(ends.keys().cloned()), LATEST, false) {
+            Ok(readable) => ends.retain(|partition, end| readable.get(partition).is_some_and(|at| at.offset < *end)),
+            Err(ClientError::NoTopic { topic }) => ends.retain(|partition, _| partition.0 != topic),
+            Err(error) => return Err(error),
+        }
+        sleep(if ends.is_empty() { 0 } else { 50 });
+    }
+    if !ends.is_empty() {
+        let names = Vec::from_iter(ends.keys().map(|(topic, index)| format!("{topic}-{index}")));
+        note!("warning: {} have too few replicas in sync; the backup lacks their newest acks=1 records", some_of(&names));
+    }
+    Ok(())
+}
+
+fn log_ends(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<BTreeMap<Partition, i64>, ClientError> {
+    let (mut ends, mut asked) = (BTreeMap::new(), BTreeMap::<i32, BTreeMap<&str, Vec<_>>>::new());
+    let topics = cluster.metadata(Topics::All)?.topics;
+    for topic in topics.iter().filter(|topic| !topic.internal && is_wanted(&topic.name)) {
+        for p in topic.partitions.iter().filter(|p| p.leader >= 0) {
+            let one = OffsetForLeaderPartition::default().with_partition(p.index).with_leader_epoch(p.leader_epoch);
+            asked.entry(p.leader).or_default().entry(&topic.name).or_default().push(one.with_current_leader_epoch(p.leader_epoch));
+        }
+    }
+    for (node, topics) in asked {
+        let topics =
+            topics.into_iter().map(|(name, some)| OffsetForLeaderTopic::default().with_topic(topic_name(name)).with_partitions(some));
+        let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
+        for topic in cluster.call(&To::Node(node), |_| request)?.topics {
+            for p in topic.partitions {
+                ClientError::check(p.error_code, None, || format!("the end of topic '{}' partition {}", &*topic.topic, p.partition))?;
+                ends.insert((topic.topic.to_string(), p.partition), p.end_offset);
+            }
+        }
+    }
+    Ok(ends)
+}
+
+/// The next listing has no topic that was deleted meanwhile.
+fn retriable(error: ClientError) -> ClientError {
+    if matches!(error, ClientError::NoTopic { .. }) { busy(&error.to_string()) } else { error }
+}
+
+fn busy(why: &str) -> ClientError {
+    ClientError::kafka(ErrorCode::RequestTimedOut.code(), Some(why), "found no moment at which all transactions are whole".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listings_between_which_nothing_can_have_committed_agree() {
+        let listing = |(state, start): (&str, i64)| {
+            let started_ms = (!state.starts_with("Complete")).then_some(start);
+            let (id, state, partitions) = ("a".into(), state.to_owned(), Vec::new());
+            [Transaction {
+                id,
+                state,
+                coordinator: 1,
+                producer_id: 1,
+                producer_epoch: 0,
+                timeout_ms: 1,
+                started_ms,
+                last_started_ms: start,
+                partitions,
+            }]
+        };
+        for (before, after, agree) in [
+            (("Ongoing", 1), ("Ongoing", 1), [true, true]),
+            (("CompleteCommit", 1), ("CompleteCommit", 1), [true, true]),
+            (("CompleteCommit", 1), ("Ongoing", 5), [false, true]),
+            (("Ongoing", 1), ("Ongoing", 5), [false, false]),
+            (("Ongoing", 1), ("CompleteCommit", 1), [false, false]),
+            (("PrepareCommit", 1), ("PrepareCommit", 1), [false, false]),
+            (("PrepareCommit", 1), ("CompleteCommit", 1), [false, false]),
+        ] {
+            let found = [false, true].map(|is_paused| may_have_ended(&listing(before), &listing(after), is_paused).is_none());
+            assert_eq!(found, agree, "{before:?} {after:?}");
+        }
+        assert!(may_have_ended(&[], &listing(("CompleteCommit", 1)), false).is_some());
+    }
+}

@@ -1,0 +1,159 @@
+//! `coreline backup create|list|verify|restore`: backups of a running cluster in a directory or an S3 bucket.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `place`, `bucket` | named files in a directory or a bucket |
+//! | `manifest`, `pack` | the two kinds of files; `storage/FORMAT.md` has their bytes |
+//! | `catalog` | which backups a place has, and their removal |
+//! | `instant` | the log ends and group offsets of a moment at which all transactions are whole |
+//! | `increment` | whether fetched batches continue what is stored; pure |
+//! | `create`, `verify`, `restore` | the commands |
+
+mod bucket;
+mod catalog;
+mod create;
+mod increment;
+mod instant;
+mod manifest;
+mod pack;
+mod place;
+mod restore;
+mod verify;
+
+use clap::{Args, Subcommand};
+use serde::Serialize;
+
+use crate::embed::hosted;
+use crate::failure::Failure;
+use crate::moment::{show_bytes, show_time};
+use crate::out::{Out, Row};
+use crate::pattern::Pattern;
+use crate::remote::Remote;
+use catalog::Catalog;
+use manifest::Manifest;
+use place::PlaceArgs;
+
+/// The arguments of `coreline backup`.
+#[derive(Args, Debug)]
+pub struct BackupArgs {
+    #[command(flatten)]
+    remote: Remote,
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Subcommand, Debug)]
+enum BackupCommand {
+    /// Back up records, topic settings, group offsets, ACLs and quotas, but no passwords. Copies only what the place lacks.
+    Create(create::Create),
+    /// List the backups in a place.
+    List(PlaceArgs),
+    /// Check that the backups in a place are complete and undamaged. Needs no cluster.
+    Verify(verify::Verify),
+    /// Restore a backup, or some of its topics, with the same offsets. The topics must not exist.
+    Restore(restore::Restore),
+}
+
+pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
+    if hosted::is_active() {
+        return Err(Failure::Usage("this command uses files; run it in a terminal".into()));
+    }
+    match &args.command {
+        BackupCommand::Create(create) => create::run(create, &args.remote),
+        BackupCommand::Verify(verify) => verify::run(verify, &mut args.remote.out()),
+        BackupCommand::Restore(restore) => restore::run(restore, &args.remote),
+        BackupCommand::List(place) => list(place, &mut args.remote.out()),
+    }
+}
+
+fn list(args: &PlaceArgs, out: &mut Out) -> Result<(), Failure> {
+    let place = args.open()?;
+    let (catalog, mut rows, mut result) = (Catalog::read(&place)?, Vec::new(), Ok(()));
+    for number in &catalog.finished {
+        match catalog.manifest(*number) {
+            Ok(manifest) => rows.push(Summary::of(&manifest, manifest.packs.iter().map(|pack| pack.bytes).sum())),
+            Err(damage) => result = Err(damage),
+        }
+    }
+    out.rows(&rows)?;
+    out.flush()?;
+    result.and(catalog.choose(None).map(drop))
+}
+
+/// Which topics a command is about.
+#[derive(Args, Debug)]
+struct Choice {
+    /// Only these topics, by name or pattern; repeatable.
+    #[arg(short, long = "topic", alias = "topics", value_name = "TOPIC,...", value_delimiter = ',')]
+    topics: Vec<String>,
+    /// Not these topics.
+    #[arg(long, value_name = "TOPIC,...", value_delimiter = ',')]
+    exclude: Vec<String>,
+}
+
+impl Choice {
+    /// The test for a name. Fails if a `--topic` fits none of the `names` that `owner` has.
+    fn filter(&self, names: &[String], owner: &str) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
+        let (only, not) = (Pattern::parse_all(&self.topics, false)?, Pattern::parse_all(&self.exclude, false)?);
+        if let Some(unused) = only.iter().find(|pattern| !names.iter().any(|name| pattern.fits(name))) {
+            return Err(Failure::Failed(format!("{owner} has no topic '{}'", unused.text())));
+        }
+        Ok(move |name: &str| (only.is_empty() || only.iter().any(|it| it.fits(name))) && !not.iter().any(|it| it.fits(name)))
+    }
+}
+
+/// A backup, or the part of it that a command has handled.
+#[derive(Serialize)]
+struct Summary {
+    backup: u32,
+    time: String,
+    cluster_id: String,
+    topics: Vec<String>,
+    partitions: usize,
+    groups: usize,
+    bytes: u64,
+}
+
+impl Summary {
+    fn of(manifest: &Manifest, bytes: u64) -> Summary {
+        Summary {
+            backup: manifest.number,
+            time: show_time(manifest.time_ms),
+            cluster_id: manifest.cluster_id.clone(),
+            topics: manifest.topics.keys().cloned().collect(),
+            partitions: manifest.logs().count(),
+            groups: manifest.groups.len(),
+            bytes,
+        }
+    }
+
+    /// Prints `backup 1 of TIME {state}: ..., 3 MiB {bytes}`.
+    fn print(&self, out: &mut Out, state: &str, bytes: &str) -> Result<(), Failure> {
+        let Summary { backup, time, partitions, groups, .. } = self;
+        let (topics, size) = (self.topics.len(), show_bytes(self.bytes as i64));
+        let line = format!("backup {backup} of {time} {state}: {topics} topics, {partitions} partitions, {groups} groups, {size} {bytes}");
+        if out.json { out.value(self) } else { out.line(&line) }?;
+        out.flush()
+    }
+}
+
+impl Row for Summary {
+    const HEAD: &'static [&'static str] = &["BACKUP", "TIME", "TOPICS", "PARTITIONS", "GROUPS", "SIZE"];
+
+    fn cells(&self) -> Vec<String> {
+        let [topics, partitions, groups] = [self.topics.len(), self.partitions, self.groups].map(|count| count.to_string());
+        vec![self.backup.to_string(), self.time.clone(), topics, partitions, groups, show_bytes(self.bytes as i64)]
+    }
+}
+
+/// The first few of many names.
+fn some_of<T: AsRef<str>>(names: &[T]) -> String {
+    const SHOWN: usize = 10;
+    let more = (names.len() > SHOWN).then(|| format!("and {} more", names.len() - SHOWN));
+    names.iter().take(SHOWN).map(|name| crate::out::quoted(name.as_ref())).chain(more).collect::<Vec<_>>().join(", ")
+}
+
+fn sleep(ms: u64) {
+    #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
+    std::thread::sleep(std::time::Duration::from_millis(ms));
+}

@@ -1,0 +1,155 @@
+//! `Place`: the named files of a directory or an S3 bucket. A file appears whole or not at all, and is durable when it is written.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use clap::Args;
+
+use super::bucket::Bucket;
+use crate::failure::Failure;
+use crate::moment::show_bytes;
+
+/// In a directory: the file that is being written.
+const WRITING: &str = "writing.tmp";
+
+#[derive(Args, Debug)]
+pub(super) struct PlaceArgs {
+    /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY.
+    #[arg(value_name = "PLACE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    place: String,
+    /// Address of the S3 service [default: $AWS_ENDPOINT_URL, else Amazon's in $AWS_REGION].
+    #[arg(long, value_name = "URL", aliases = ["endpoint-url", "s3-endpoint"])]
+    endpoint: Option<String>,
+}
+
+pub(super) enum Place {
+    Directory(PathBuf),
+    Bucket(Box<Bucket>),
+}
+
+impl PlaceArgs {
+    /// Neither reads nor writes.
+    pub(super) fn open(&self) -> Result<Place, Failure> {
+        match self.place.split_once("://") {
+            Some(("s3", path)) => Ok(Place::Bucket(Box::new(Bucket::new(path, self.endpoint.clone()).map_err(Failure::Usage)?))),
+            _ if self.endpoint.is_some() => Err(Failure::Usage("--endpoint needs a place of the form s3://BUCKET/PREFIX".into())),
+            Some(("file", path)) => Ok(Place::Directory(path.into())),
+            None if !self.place.starts_with("s3:") => Ok(Place::Directory(PathBuf::from(&self.place))),
+            _ => Err(Failure::Usage(format!("'{}' is neither a directory nor of the form s3://BUCKET/PREFIX", self.place))),
+        }
+    }
+}
+
+impl Place {
+    /// The files of a folder with their sizes, by `FOLDER/NAME`.
+    pub(super) fn list(&self, folder: &str) -> Result<BTreeMap<String, u64>, Failure> {
+        let listed = match self {
+            Place::Bucket(bucket) => bucket.list(folder),
+            Place::Directory(root) => match fs::read_dir(root.join(folder)) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
+                entries => entries.and_then(Iterator::collect).map(|entries: Vec<fs::DirEntry>| {
+                    let sized =
+                        |it: &fs::DirEntry| Some((format!("{folder}/{}", it.file_name().display()), it.path().metadata().ok()?.len()));
+                    entries.iter().filter_map(sized).collect()
+                }),
+            },
+        };
+        self.judge("list", folder, listed)
+    }
+
+    pub(super) fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Failure> {
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        let read = match self {
+            _ if bytes.is_empty() => Ok(()),
+            Place::Bucket(bucket) => bucket.read(name, range.start, &mut bytes),
+            Place::Directory(root) => File::open(root.join(name)).and_then(|file| file.read_exact_at(&mut bytes, range.start)),
+        };
+        self.judge("read", name, read.map(|()| bytes.into()))
+    }
+
+    /// With `is_new`, a bucket refuses to replace the file. A directory is locked instead.
+    pub(super) fn write(&self, name: &str, pieces: &[&[u8]], is_new: bool) -> Result<(), Failure> {
+        let written = match self {
+            Place::Bucket(bucket) => bucket.write(name, &pieces.concat(), is_new),
+            Place::Directory(root) => write_file(root, name, pieces).inspect_err(|_| _ = fs::remove_file(root.join(WRITING))),
+        };
+        self.judge("write", name, written)
+    }
+
+    pub(super) fn remove(&self, name: &str) -> Result<(), Failure> {
+        let removed = match self {
+            Place::Bucket(bucket) => bucket.remove(name),
+            Place::Directory(root) => fs::remove_file(root.join(name)),
+        };
+        self.judge("remove", name, removed)
+    }
+
+    /// Fails if a directory cannot take that much. A bucket tells only by its first write.
+    pub(super) fn check_room(&self, bytes: u64) -> Result<(), Failure> {
+        let Place::Directory(root) = self else { return Ok(()) };
+        let existing = root.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+        let disk = nix::unistd::access(existing, nix::unistd::AccessFlags::W_OK).and_then(|()| nix::sys::statvfs::statvfs(existing));
+        let free = self.judge("write to", "", disk.map(|disk| disk.blocks_available() * disk.fragment_size()).map_err(io::Error::from))?;
+        if free >= bytes {
+            return Ok(());
+        }
+        let [free, bytes] = [free, bytes].map(|bytes| show_bytes(bytes as i64));
+        Err(Failure::Failed(format!("{self} has {free} of free disk space, and the backup needs about {bytes}")))
+    }
+
+    /// Creates a directory, and keeps other writers out of it until the result is dropped.
+    pub(super) fn lock(&self) -> Result<Option<File>, Failure> {
+        let Place::Directory(root) = self else { return Ok(None) };
+        let directory = self.judge("create", "", create_dir(root).and_then(|()| File::open(root)))?;
+        match directory.try_lock() {
+            Err(fs::TryLockError::WouldBlock) => Err(Failure::Failed(format!("another backup is being written to {self}"))),
+            // Not every network file system has locks.
+            _ => Ok(Some(directory)),
+        }
+    }
+
+    pub(super) fn damage(&self, name: &str, why: impl fmt::Display) -> Failure {
+        Failure::Failed(format!("{self}/{name} is damaged: {why}"))
+    }
+
+    fn judge<T>(&self, verb: &str, name: &str, result: io::Result<T>) -> Result<T, Failure> {
+        result.map_err(|error| Failure::Failed(format!("cannot {verb} {self}/{name}: {error}")))
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Place::Directory(root) => f.write_str(root.to_string_lossy().trim_end_matches('/')),
+            Place::Bucket(bucket) => bucket.fmt(f),
+        }
+    }
+}
+
+fn write_file(root: &Path, name: &str, pieces: &[&[u8]]) -> io::Result<()> {
+    let path = root.join(name);
+    let folder = path.parent().unwrap_or(root);
+    create_dir(folder)?;
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(root.join(WRITING))?;
+    pieces.iter().try_for_each(|piece| file.write_all(piece))?;
+    file.sync_all()?;
+    fs::rename(root.join(WRITING), &path)?;
+    File::open(folder)?.sync_all()
+}
+
+/// Durably, and for the owner alone, since no ACL protects the records here.
+fn create_dir(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let above = path.parent().filter(|above| !above.as_os_str().is_empty());
+    above.map_or(Ok(()), create_dir)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    File::open(above.unwrap_or(Path::new(".")))?.sync_all()
+}
