@@ -17,6 +17,7 @@
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
 //! | `backup/`, `https` | backups; HTTP clients for their buckets and for the broker |
+//! | `shrink/` | fewer partitions, also for the simulation |
 //! | `health/` | the rules of health, also for the broker |
 //! | `latency/` | why requests are slow, also for the console |
 //! | `inspect` | what a running broker adds to a debug bundle |
@@ -64,6 +65,7 @@ mod quota;
 mod range;
 mod record_json;
 mod remote;
+pub mod shrink;
 mod template;
 mod token;
 mod topic;
@@ -88,7 +90,7 @@ pub use transfer::meter::Meter;
 #[derive(Subcommand, Debug)]
 pub enum ToolCommand {
     #[command(alias = "topics")]
-    /// Manage topics: create, list, describe, alter, delete, add partitions, replicas, trim.
+    /// Manage topics: create, list, describe, alter, delete, add partitions, shrink, replicas, trim.
     Topic(topic::TopicArgs),
     /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
     Cluster(cluster::ClusterArgs),

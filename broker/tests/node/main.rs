@@ -22,6 +22,7 @@ mod retention;
 mod security;
 mod service;
 mod settings;
+mod shrink;
 mod stored_settings;
 mod tool;
 mod tool_records;
