@@ -17,6 +17,7 @@ use futures_lite::future::block_on;
 
 use super::config_stored::{check_owner, node_of};
 use super::log_tool::metadata::{self, Found};
+use super::log_tool::repair::home;
 use super::recover::exchange_log;
 use crate::cluster::joining::OLD_LOG;
 use crate::cluster::node_file::NodeFile;
@@ -27,9 +28,9 @@ use crate::quorum::{offline, rename};
 /// Make the copy of a data directory part of a new cluster, for a restore or a drill. Run it on the copy of every node.
 #[derive(Args, Debug)]
 pub struct CloneCommand {
-    /// The copy; of a node with several directories, the one with the metadata log.
-    #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
+    /// The copy; all of them for a node with several directories.
+    #[arg(long, value_name = "DIR,...", value_delimiter = ',', required = true)]
+    data_dir: Vec<PathBuf>,
     /// Any name for the new cluster, the same for all its copies.
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: String,
@@ -46,11 +47,14 @@ pub fn run(command: &CloneCommand) -> i32 {
     }
 }
 
-fn clone(CloneCommand { data_dir: path, name, dry_run }: &CloneCommand) -> Result<String, Failure> {
-    let (dir, shown) = (DataDir::new(path), path.display());
+fn clone(CloneCommand { data_dir: paths, name, dry_run }: &CloneCommand) -> Result<String, Failure> {
+    let dirs = Vec::from_iter(paths.iter().map(DataDir::new));
+    let dir = home(&dirs)?.clone();
+    let (path, shown) = (dir.root(), dir.root().display());
     let node = BrokerId::new(node_of(&dir)?);
     check_owner(path)?;
-    let lock = if *dry_run { dir.lock_existing() } else { dir.lock().map(Some) };
+    dirs.iter().try_for_each(|dir| node_of(dir).map(drop))?;
+    let lock: Result<Vec<_>, _> = dirs.iter().map(|dir| if *dry_run { dir.lock_existing() } else { dir.lock().map(Some) }).collect();
     let _lock = lock.map_err(|error| Failure::Usage(format!("{error}: stop the node first")))?;
     let file = block_on(NodeFile::read(&OfflineDisk, &dir)).map_err(|error| Failure::Failed(judge_storage(&error).sentence))?;
     let mut found = Found::default();
@@ -61,7 +65,7 @@ fn clone(CloneCommand { data_dir: path, name, dry_run }: &CloneCommand) -> Resul
     }
     let old = file.as_ref().map(|file| file.cluster_id.as_str()).filter(|id| !id.is_empty()).unwrap_or(&found.image.cluster_id);
     if old.is_empty() {
-        return Err(Failure::Usage(format!("{shown} has no metadata log: name the node's directory that has files in quorum/")));
+        return Err(Failure::Usage(format!("{shown} has no metadata log")));
     }
     let id = id_of_clone(old, name);
     if *found.image.cluster_id == id {
@@ -86,7 +90,7 @@ fn clone(CloneCommand { data_dir: path, name, dry_run }: &CloneCommand) -> Resul
     // Earlier releases have reset the epoch of a copy that met its original.
     let epoch = |file: &NodeFile| found.image.broker(node).filter(|_| file.epoch == 0).map_or(file.epoch, |broker| broker.epoch);
     let file = file.map(|file| NodeFile { cluster_id: id.clone(), epoch: epoch(&file), ..file });
-    rewrite(&dir, &id, file.as_ref(), is_damaged).map_err(|fatal| Failure::Failed(format!("{fatal}; run the command again")))?;
+    rewrite((&dir, &dirs), &id, file.as_ref(), is_damaged).map_err(|fatal| Failure::Failed(format!("{fatal}; run the command again")))?;
     Ok(format!("{shown} is now node {node} of the new cluster {id}.\n{next}"))
 }
 
@@ -103,13 +107,13 @@ fn refuse_original(dir: &DataDir) -> Result<(), Fatal> {
 }
 
 /// The node's file changes first, because it decides whom the node talks to.
-fn rewrite(dir: &DataDir, id: &str, file: Option<&NodeFile>, drops_log: bool) -> Result<(), Fatal> {
+fn rewrite((dir, all): (&DataDir, &[DataDir]), id: &str, file: Option<&NodeFile>, drops_log: bool) -> Result<(), Fatal> {
     let other = dir.root().join(OLD_LOG);
     let removed = if other.exists() { fs::remove_dir_all(&other) } else { Ok(()) };
     let created = removed.and_then(|()| fs::create_dir_all(dir.quorum())).and_then(|()| fs::DirBuilder::new().mode(0o700).create(&other));
     let written = created.and_then(|()| if drops_log { Ok(()) } else { rename::copy(&dir.quorum(), &other, id) });
     written.map_err(|error| Fatal::new(format!("cannot write {}: {error}", other.display())))?;
-    if let Some(file) = file {
+    for (dir, file) in all.iter().filter_map(|dir| Some((dir, file?))) {
         offline::on_disk(dir, async |disk| file.write(&disk, dir).await.map_err(|error| judge_storage(&error)))?;
     }
     exchange_log(dir)

@@ -118,13 +118,13 @@ fn transactions_are_whole_with_their_offsets_while_they_run() {
 }
 
 #[test]
-fn increments_follow_compaction_trimming_and_replaced_topics() {
+fn increments_follow_compaction_trimming_and_shrunk_or_replaced_topics() {
     let (mut source, target) = (single(), single());
     let place = place(&source);
-    run(&source, "topic create grows trimmed emptied replaced deleted -p 2 -c retention.ms=-1");
+    run(&source, "topic create shrunk grows trimmed emptied replaced deleted -p 2 -c retention.ms=-1");
     let eagerly = "-c delete.retention.ms=1 -c internal.segment.bytes=5000 -c min.cleanable.dirty.ratio=0";
     run(&source, &format!("topic create keys -c cleanup.policy=compact {eagerly}"));
-    words("grows trimmed emptied replaced deleted keys").iter().for_each(|topic| produce(&source, topic, 0..200));
+    words("shrunk grows trimmed emptied replaced deleted keys").iter().for_each(|topic| produce(&source, topic, 0..200));
     run(&source, &format!("backup create {place} --dry-run"));
     assert!(!Path::new(&place).exists());
     let create = format!("backup create {place}");
@@ -135,6 +135,7 @@ fn increments_follow_compaction_trimming_and_replaced_topics() {
 
     let deleted = records(&source, "deleted");
     let changes = "topic trim trimmed -o 57;topic trim emptied -o end;topic delete replaced deleted;topic create replaced;\
+        topic shrink shrunk --to 1 --execute;\
         offsets commit g grows:0=7 trimmed:1=60;produce keys -k 5 --tombstone;quota set --client-id c producer_byte_rate=12345";
     changes.split(';').for_each(|line| drop(run(&source, line)));
     produce(&source, "replaced", 500..900);
@@ -147,7 +148,7 @@ fn increments_follow_compaction_trimming_and_replaced_topics() {
     run(&target, &format!("backup restore {place} --dry-run"));
     assert!(!run(&target, "topic list").contains("grows"));
     run(&target, &format!("backup restore {place}"));
-    for topic in words("grows trimmed emptied replaced") {
+    for topic in words("shrunk grows trimmed emptied replaced") {
         let [was, is] = [&source, &target].map(|cluster| (records(cluster, topic), run(cluster, &format!("offsets get {topic}"))));
         assert_eq!(was, is, "{topic}");
     }

@@ -75,6 +75,8 @@ pub struct Plan {
     /// The newest readable entry of each partition.
     table: CheckpointTable,
     covers: Vec<Covered>,
+    /// The entries that stay as they are.
+    moving: CheckpointTable,
     partitions: BTreeMap<TopicPartition, PartitionPlan>,
 }
 
@@ -86,9 +88,16 @@ pub fn survey(
     progress: &mut dyn FnMut(u64),
 ) -> StorageResult<Plan> {
     let (table, covers) = readable_tables(dir)?;
-    let mut plan = Plan { dir: dir.clone(), memory_dir: memory_dir.to_owned(), table, covers, partitions: BTreeMap::new() };
+    let mut plan =
+        Plan { dir: dir.clone(), memory_dir: memory_dir.to_owned(), table, covers, moving: BTreeMap::new(), partitions: BTreeMap::new() };
     let mut left = BTreeSet::from_iter(block_on(dir.list_partitions(&OfflineDisk))?);
     left.extend(plan.table.iter().filter(|(_, entry)| !entry.is_given_up()).map(|(tp, _)| *tp));
+    // A partition on its way between two directories has no files here yet, or none any more.
+    let moving = source::list(&dir.root().join("moving"))?;
+    let moving = moving.iter().filter_map(|entry| DataDir::parse_partition(entry.name.rsplit_once('.')?.0));
+    let moving = BTreeSet::from_iter(moving.filter(|tp| !dir.partition(*tp).exists()));
+    plan.moving = moving.iter().filter_map(|tp| Some((*tp, plan.table.get(tp)?.clone()))).collect();
+    let keep = |tp| if moving.contains(&tp) { Keep::Nothing } else { keep(tp) };
     let mut from = Some(TopicPartition::default());
     while let Some(first) = from {
         let mut journaled = Journaled::read(&plan, first)?;

@@ -156,7 +156,8 @@ fn segment_files(
         files.retain(|base, _| entry.keeps_segment(*base));
         files.entry(entry.point.segment_base).and_modify(|file| file.size = file.size.min(u64::from(entry.point.position)));
     }
-    let first = files.keys().chain(pieces.segments.keys()).next().copied();
+    let summed = listed.iter().filter_map(|file| if let FileKind::Sums(base) = name::parse(&file.name) { Some(base) } else { None });
+    let first = files.keys().copied().chain(summed).min().or(pieces.segments.keys().next().copied());
     let start = entry.map(|entry| entry.log_start).or(first).unwrap_or(Offset::ZERO);
     // Compaction merges segments, so an earlier name says nothing.
     let cleaned_to = exchange.map_or(Offset::ZERO, |it| it.content.cleaned_to);

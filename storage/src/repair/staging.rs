@@ -11,7 +11,7 @@ use super::Plan;
 use super::journaled::{Journaled, Piece, Pieces};
 use super::partition::{PartitionPlan, SegmentPlan, Step};
 use super::source::{self, Source, WINDOW_BYTES};
-use crate::checkpoint::table::{self, BASE_NAME, CheckpointEntry, CheckpointTable, TableHead};
+use crate::checkpoint::table::{self, BASE_NAME, CheckpointEntry, TableHead};
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::StorageResult;
 use crate::io::{IoError, IoOp};
@@ -32,7 +32,7 @@ impl Plan {
         for left in [STAGED, COMMITTED].map(|name| self.dir.root().join(name)).iter().filter(|left| left.exists()) {
             wrap(IoOp::Remove, left, fs::remove_dir_all(left))?;
         }
-        let (mut entries, mut journaled) = (CheckpointTable::new(), Journaled::read(self, TopicPartition::default())?);
+        let (mut entries, mut journaled) = (self.moving.clone(), Journaled::read(self, TopicPartition::default())?);
         for (tp, plan) in &self.partitions {
             if journaled.until.is_some_and(|until| *tp >= until) {
                 journaled = Journaled::read(self, *tp)?;

@@ -20,6 +20,7 @@ use crate::recovery::journal_end::{is_beyond, log_continues};
 use crate::recovery::redo::{Redo, RedoBatch, RedoSegment};
 use crate::recovery::run::Coverage;
 use crate::segment::name;
+use crate::segment::sums::{SUMS_FILE_BYTES_MAX, decode_signed};
 
 /// Journal content by partition, with an entry for every partition in any journal.
 pub(super) type AllHeld = BTreeMap<TopicPartition, Held>;
@@ -31,6 +32,8 @@ pub(super) struct Held {
     redo: Option<Redo>,
     /// It was already reported that recovery of this partition stops.
     stopped: bool,
+    /// A journal has announced bulk data.
+    is_anchored: bool,
     /// The start of the last block, up to the recovery point.
     pub(super) head: Option<Head>,
     /// Batches that are missing in the segments, with their positions. Kept only for visitors that want them.
@@ -48,6 +51,14 @@ impl Held {
             Some(end) => log_continues(disk, log, &end, base).await.unwrap_or(false),
             None => false,
         }
+    }
+
+    /// The same for an anchored log, whose file may be longer without a loss. Its checksums cover only what was durable in a journal.
+    pub(super) async fn lacks_summed(&self, disk: &OfflineDisk, dir: &Path, tp: TopicPartition, base: Offset) -> bool {
+        let Some(end) = self.redo.as_ref().map(Redo::end).filter(|end| end.segment_base <= base && !self.stopped) else { return false };
+        let Ok(Some(file)) = disk.read_file(&dir.join(name::sums_file(base)), SUMS_FILE_BYTES_MAX).await else { return false };
+        let known = if base == end.segment_base { end.position } else { 0 };
+        self.is_anchored && decode_signed(base, tp, &file).is_ok_and(|sidecar| sidecar.sums.end() > known)
     }
 
     /// Reports and keeps the records that the next start will write from this journal.
@@ -85,6 +96,7 @@ impl Held {
                 }
             }
         }
+        self.is_anchored |= redo.has_leftovers();
         redo.written();
     }
 }

@@ -393,7 +393,7 @@ async fn segments(
     let (held_or_none, point) = (held.unwrap_or(&none), entry.map(|entry| entry.point));
     for log in logs.iter().filter(|log| log.waits.is_none() && cut.is_none()) {
         let path = dir.join(name::log_file(log.base));
-        if held_or_none.lacks(disk, point, (&path, log.base, log.size)).await {
+        if held_or_none.lacks(disk, point, (&path, log.base, log.size)).await || held_or_none.lacks_summed(disk, dir, tp, log.base).await {
             let why = "the segment has records that neither the checkpoint nor the journal contains: the end of the journal is lost, with acknowledged records";
             visitor.item(Item::Finding(Finding { severity: Severity::Damage, path, position: None, why: why.to_string() }));
         }
@@ -467,7 +467,7 @@ async fn exchange(
 }
 
 async fn producers(disk: &OfflineDisk, dir: &Path, tp: TopicPartition, entry: Option<&CheckpointEntry>, visitor: &mut dyn Visitor) {
-    let Some(saved) = entry.map(|entry| &entry.producers) else { return };
+    let Some(saved) = entry.map(|entry| &entry.producers).filter(|saved| **saved != SavedProducers::lost()) else { return };
     match crate::log::producers_file::load_producers(disk, dir, saved).await {
         Ok(Some((table, offset))) if *saved != SavedProducers::None => {
             let table: ProducerTable = table;

@@ -7,7 +7,7 @@ mod choice;
 mod json;
 mod lines;
 pub(crate) mod metadata;
-mod repair;
+pub(super) mod repair;
 mod salvage;
 mod text;
 

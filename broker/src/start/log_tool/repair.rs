@@ -98,7 +98,7 @@ pub(super) fn run(args: &Repair) -> Result<(), Failure> {
 }
 
 fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(), Failure> {
-    let home = home(dirs, args.last_copy)?;
+    let home = home(dirs)?;
     let node_file = block_on(NodeFile::read(&OfflineDisk, home)).map_err(|error| of_cluster(&error.to_string()))?;
     let mut found = Found::default();
     block_on(metadata::read(home, &mut found));
@@ -121,6 +121,9 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
     report.damage.extend(check.count.checked_sub(FINDINGS_MAX + 1).map(|more| format!("{} more; see `coreline log verify`", more + 1)));
     if node_file.is_some() && has_damaged_log {
         report.notes.push("The next start copies the metadata log from the other nodes.".into());
+    }
+    if report.damage.iter().any(|damage| dirs.iter().any(|dir| damage.starts_with(&*dir.checkpoints().to_string_lossy()))) {
+        report.notes.push("A checkpoint is lost: trimmed records may return, and a loss at either end of a log may not be listed.".into());
     }
     if damaged.is_empty() {
         return report.print(args, "Nothing needs a repair.");
@@ -159,15 +162,15 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
     report.print(args, &format!("Repaired: {totals}"))
 }
 
-/// The directory with the metadata log.
-fn home(dirs: &[DataDir], last_copy: bool) -> Result<&DataDir, Failure> {
+/// Of one node's directories, the one with the metadata log. If that is empty, the first.
+pub(in crate::start) fn home(dirs: &[DataDir]) -> Result<&DataDir, Failure> {
     let has = |dir: &DataDir, name: &str| ["a", "b"].iter().any(|copy| dir.root().join(name).with_extension(copy).exists());
-    let has_log = |dir: &&DataDir| has(dir, "cluster") || std::fs::read_dir(dir.quorum()).is_ok_and(|mut files| files.next().is_some());
+    let has_log = |dir: &&DataDir| std::fs::read_dir(dir.quorum()).is_ok_and(|mut files| files.next().is_some());
     match dirs.iter().filter(has_log).collect::<Vec<_>>()[..] {
         [home] => Ok(home),
-        [] if last_copy || !has(&dirs[0], "disks") => Ok(&dirs[0]),
-        [] => Err(Failure::Usage("name all directories of the node; if the one with the metadata log is lost, add --last-copy".into())),
-        _ => Err(Failure::Usage("these directories belong to several nodes: repair one node at a time".into())),
+        [] if dirs.len() > 1 || !has(&dirs[0], "disks") => Ok(&dirs[0]),
+        [] => Err(Failure::Usage("this node has several data directories: name all of them".into())),
+        _ => Err(Failure::Usage("these directories belong to several nodes: name one node at a time".into())),
     }
 }
 
