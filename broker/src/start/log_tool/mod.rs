@@ -8,6 +8,8 @@ mod give_up;
 mod json;
 mod lines;
 pub(crate) mod metadata;
+pub(super) mod repair;
+mod salvage;
 mod several;
 mod text;
 
@@ -49,6 +51,8 @@ pub enum LogCommand {
         #[arg(long)]
         records: bool,
     },
+    /// Keep every sound record of a damaged directory, list the lost offsets, and make it start again.
+    Repair(repair::Repair),
 }
 
 /// Which directory, and what of it.
@@ -112,6 +116,7 @@ pub fn run(command: &LogCommand) -> i32 {
         }
         LogCommand::Verify(target) => (target, false, false),
         LogCommand::Dump { target, records } => (target, *records, true),
+        LogCommand::Repair(args) => return exit_code(repair::run(args)),
     };
     let out: Box<dyn Write> = Box::new(std::io::BufWriter::new(std::io::stdout().lock()));
     let done = match target.dir.is_file() && target.more.is_empty() {
