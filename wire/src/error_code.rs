@@ -1,4 +1,4 @@
-//! Kafka's error codes: number, name and whether a client may retry. One table, as of Kafka 4.1.
+//! Kafka's error codes: number, name and whether a client may retry. One table, as of Kafka 4.4.
 //!
 //! The numbers and names are the protocol's; a code we do not know reads as `UNKNOWN_SERVER_ERROR`, as Kafka's own clients do.
 //! Callers: every handler that answers, every decoder that reports which code applies.
@@ -248,6 +248,9 @@ error_codes! {
     (StreamsInvalidTopologyEpoch, 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", false),
     (StreamsTopologyFenced, 132, "STREAMS_TOPOLOGY_FENCED", false),
     (ShareSessionLimitReached, 133, "SHARE_SESSION_LIMIT_REACHED", true),
+    (GroupDeletionFailed, 134, "GROUP_DELETION_FAILED", false),
+    (StreamsTopologyDescriptionUpdateFailed, 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", false),
+    (ControllerIdNotRegistered, 136, "CONTROLLER_ID_NOT_REGISTERED", false),
 }
 
 #[cfg(test)]
@@ -261,6 +264,9 @@ mod tests {
             match (code.err(), ErrorCode::try_from_code(code)) {
                 (None, Some(ErrorCode::None)) => {}
                 (Some(ResponseError::Unknown(_)), None) => assert_eq!(ErrorCode::from_code(code), ErrorCode::UnknownServerError),
+                (Some(ResponseError::Unknown(_)), Some(ours)) => {
+                    assert!(ours >= ErrorCode::GroupDeletionFailed, "{ours} is older than 4.4")
+                }
                 (Some(theirs), Some(ours)) => {
                     assert_eq!(ours.code(), code);
                     assert_eq!(theirs.to_string(), format!("{ours:?}"));

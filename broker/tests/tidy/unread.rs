@@ -1,5 +1,6 @@
 //! Declared but unused: settings that no code reads and metrics that no code updates mislead the operator.
 
+use coreline_broker::config::group::reaches_groups;
 use coreline_broker::config::{BROKER_KEYS, TOPIC_KEYS};
 
 use crate::source::Source;
@@ -31,7 +32,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     for key in BROKER_KEYS {
         // A dynamic broker setting is the default of a topic setting, which is checked itself.
         let reaches_topics = TOPIC_KEYS.iter().any(|topic| topic.synonym() == Some(key.name));
-        if !reaches_topics && !key.doc.contains("has no effect") && !reads(&readers, key.name) {
+        if !reaches_topics && !reaches_groups(key.name) && !key.doc.contains("has no effect") && !reads(&readers, key.name) {
             complaints.push(format!("the broker setting {} is read nowhere", key.name));
         }
     }

@@ -5,6 +5,7 @@
 
 use super::authorization::{check_authorizer, check_super_users};
 use super::cluster::{check_address, check_addresses};
+use super::group_keys::settings_with_group_keys;
 use super::key::{Spec, Unit, settings};
 use super::listener::{check_host_port, check_listeners, check_overrides};
 use super::sasl::{ALGORITHMS, check_jaas};
@@ -20,7 +21,7 @@ const MIGRATION_POLICIES: &[&str] = &["bidirectional", "downgrade", "upgrade", "
 /// Smallest `log.segment.bytes` and `segment.bytes`, as Kafka 4 has it (KIP-1030).
 pub const SEGMENT_BYTES_MIN: i64 = 1024 * 1024;
 
-settings! {
+settings_with_group_keys! {
     /// The broker's settings, one typed field per key of [`BROKER_KEYS`].
     pub struct Settings from BROKER_KEYS {
         /// ID of this node in its cluster. Belongs to the data directory. With `cluster.join` the cluster chooses it unless it is set.

@@ -134,7 +134,8 @@ pub static ABSENT: &[Absent] = &[
     passed_over(&["transaction.state.log.load.buffer.size"], "coordinators read 1 MiB at a time"),
     passed_over(&["transaction.two.phase.commit.enable"], "there is no two-phase commit"),
     passed_over(&["add.partitions.to.txn.*"], "a request waits in the coordinator instead of backing off"),
-    passed_over(&["share.*", "group.share.*", "group.streams.*"], "there are no share groups and no streams groups"),
+    passed_over(&["share.*"], "the state of share groups has its own implementation"),
+    passed_over(&["group.share.*", "group.streams.*"], "one built-in assignor runs at each change, and there are no Java plug-ins"),
     passed_over(
         &[
             "group.consumer.assignment.interval.ms",
@@ -145,7 +146,7 @@ pub static ABSENT: &[Absent] = &[
     ),
     passed_over(
         &["group.coordinator.rebalance.protocols"],
-        "both protocols are always enabled; see `group.version` and `group.consumer.migration.policy`",
+        "all protocols are always enabled; see `group.version` and `group.consumer.migration.policy`",
     ),
     passed_over(
         &[
@@ -206,10 +207,8 @@ pub static GONE: &[Absent] = &[
 ];
 
 /// Unsupported group settings.
-pub static ABSENT_OF_GROUPS: &[Absent] = &[
-    passed_over(&["consumer.assignment.interval.ms"], "the target assignment is computed at each change"),
-    passed_over(&["share.*", "streams.*"], "there are no share groups and no streams groups"),
-];
+pub static ABSENT_OF_GROUPS: &[Absent] =
+    &[passed_over(&["consumer.assignment.interval.ms"], "the target assignment is computed at each change")];
 
 /// Dynamic broker settings of Kafka without effect here: validated as in Kafka, stored, and listed where they are set.
 pub static NO_EFFECT_KEYS: &[Key] = &[

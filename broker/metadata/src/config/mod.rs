@@ -19,6 +19,8 @@ pub mod effective;
 mod environment;
 pub mod exposure;
 pub mod file;
+pub mod group;
+mod group_keys;
 pub mod kafka_absent;
 mod kafka_file;
 mod kafka_quorum;
@@ -547,23 +549,7 @@ fn relations(config: &Config) -> Vec<Problem> {
         "group.min.session.timeout.ms",
         format!("must not exceed group.max.session.timeout.ms, which is {}", config.group_max_session_timeout_ms),
     );
-    check(
-        (config.group_consumer_min_session_timeout_ms..=config.group_consumer_max_session_timeout_ms)
-            .contains(&config.group_consumer_session_timeout_ms),
-        "group.consumer.session.timeout.ms",
-        "must be between group.consumer.min.session.timeout.ms and group.consumer.max.session.timeout.ms".into(),
-    );
-    check(
-        (config.group_consumer_min_heartbeat_interval_ms..=config.group_consumer_max_heartbeat_interval_ms)
-            .contains(&config.group_consumer_heartbeat_interval_ms),
-        "group.consumer.heartbeat.interval.ms",
-        "must be between group.consumer.min.heartbeat.interval.ms and group.consumer.max.heartbeat.interval.ms".into(),
-    );
-    check(
-        config.group_consumer_heartbeat_interval_ms < config.group_consumer_session_timeout_ms,
-        "group.consumer.heartbeat.interval.ms",
-        "must be shorter than group.consumer.session.timeout.ms".into(),
-    );
+    group::contradictions(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
     check(
         config.max_connections_per_ip > 0 || !config.max_connections_per_ip_overrides.is_empty(),
         "max.connections.per.ip",

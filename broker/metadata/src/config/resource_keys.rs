@@ -6,10 +6,11 @@
 use coreline_wire::error_code::ErrorCode;
 use regex::bytes::{Regex, RegexBuilder};
 
+use super::ConfigMap;
 use super::alter::AlterError;
+pub use super::group::{ShareStart, check_group};
+use super::group::{check_dead_letter_topic, check_share_start};
 use super::key::{Spec, Unit, settings};
-use super::{Config, ConfigMap, Value};
-use crate::protocol_text;
 
 settings! {
     /// The effective settings of one group.
@@ -20,6 +21,56 @@ settings! {
         /// A member of a consumer group (KIP-848) that sends no heartbeat for this long is removed.
         consumer_session_timeout_ms: i32 = "consumer.session.timeout.ms" =>
             Spec::new("45000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.consumer.session.timeout.ms");
+        /// Heartbeat interval in a share group.
+        share_heartbeat_interval_ms: i32 = "share.heartbeat.interval.ms" =>
+            Spec::new("5000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.share.heartbeat.interval.ms");
+        /// A share group removes a member that is silent for this long.
+        share_session_timeout_ms: i32 = "share.session.timeout.ms" =>
+            Spec::new("45000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.share.session.timeout.ms");
+        /// Accepted, has no effect: each change is assigned at once.
+        share_assignment_interval_ms: i32 = "share.assignment.interval.ms" =>
+            Spec::new("1000").range(0, 15_000).unit(Unit::Ms).dynamic().synonym("group.share.assignment.interval.ms");
+        /// Where a share group starts in a partition: `latest`, `earliest`, or a time ago, such as `by_duration:P1DT12H`.
+        share_auto_offset_reset: String = "share.auto.offset.reset" => Spec::new("latest").check(check_share_start).dynamic();
+        /// Whether a share group gets records of open and aborted transactions.
+        share_isolation_level: String = "share.isolation.level" =>
+            Spec::new("read_uncommitted").one_of(&["read_committed", "read_uncommitted"]).dynamic();
+        /// A record that is not acknowledged for this long is delivered again.
+        share_record_lock_duration_ms: i32 = "share.record.lock.duration.ms" =>
+            Spec::new("30000").at_least(1000).unit(Unit::Ms).dynamic().synonym("group.share.record.lock.duration.ms");
+        /// Most deliveries of a record to a share group.
+        share_delivery_count_limit: i32 = "share.delivery.count.limit" =>
+            Spec::new("5").at_least(2).dynamic().synonym("group.share.delivery.count.limit");
+        /// Most records in flight per share group and partition.
+        share_partition_max_record_locks: i32 = "share.partition.max.record.locks" =>
+            Spec::new("2000").at_least(100).dynamic().synonym("group.share.partition.max.record.locks");
+        /// Whether consumers may renew their locks.
+        share_renew_acknowledge_enable: bool = "share.renew.acknowledge.enable" => Spec::new("true").dynamic();
+        /// Topic for the records that a share group rejects or gives up on; empty for none.
+        errors_deadletterqueue_topic_name: String = "errors.deadletterqueue.topic.name" =>
+            Spec::new("").check(check_dead_letter_topic).dynamic();
+        /// Whether a dead letter has the key and value of its record.
+        errors_deadletterqueue_copy_record_enable: bool = "errors.deadletterqueue.copy.record.enable" => Spec::new("false").dynamic();
+        /// Heartbeat interval in a streams group.
+        streams_heartbeat_interval_ms: i32 = "streams.heartbeat.interval.ms" =>
+            Spec::new("5000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.streams.heartbeat.interval.ms");
+        /// A streams group removes a member that is silent for this long.
+        streams_session_timeout_ms: i32 = "streams.session.timeout.ms" =>
+            Spec::new("45000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.streams.session.timeout.ms");
+        /// Accepted, has no effect: each change is assigned at once.
+        streams_assignment_interval_ms: i32 = "streams.assignment.interval.ms" =>
+            Spec::new("1000").range(0, 15_000).unit(Unit::Ms).dynamic().synonym("group.streams.assignment.interval.ms");
+        /// How long an empty streams group waits for more members.
+        streams_initial_rebalance_delay_ms: i32 = "streams.initial.rebalance.delay.ms" =>
+            Spec::new("3000").at_least(0).unit(Unit::Ms).dynamic().synonym("group.streams.initial.rebalance.delay.ms");
+        /// Standby copies of each task with state.
+        streams_num_standby_replicas: i32 = "streams.num.standby.replicas" =>
+            Spec::new("0").at_least(0).dynamic().synonym("group.streams.num.standby.replicas");
+        /// Client tags in which the copies of a task should differ.
+        streams_rack_aware_assignment_tags: Vec<String> = "streams.rack.aware.assignment.tags" =>
+            Spec::new("").dynamic().synonym("group.streams.rack.aware.assignment.tags");
+        /// Accepted, has no effect: there is one assignor.
+        streams_assignor_name: Option<String> = "streams.assignor.name" => Spec::unset().one_of(&["sticky"]).dynamic();
     }
 }
 
@@ -83,37 +134,10 @@ pub fn check_client_metrics(set: &ConfigMap) -> Result<(), AlterError> {
     }
 }
 
-/// Checks all settings of a group against the broker's bounds.
-pub fn check_group(config: &Config, set: &ConfigMap) -> Result<(), AlterError> {
-    let number = |name: &str| set.get(name).and_then(|text| text.parse::<i64>().ok());
-    let refuse = |message: String| Err(AlterError::new(ErrorCode::InvalidConfig, message));
-    for (name, min, max, defaults) in [
-        (
-            "consumer.heartbeat.interval.ms",
-            "group.consumer.min.heartbeat.interval.ms",
-            "group.consumer.max.heartbeat.interval.ms",
-            (5_000, 15_000),
-        ),
-        ("consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms", (45_000, 60_000)),
-    ] {
-        let bound = |key: &str, default: i64| match config.entry(key).map(|(_, entry)| &entry.value) {
-            Some(Value::Int(n)) => *n,
-            _ => default,
-        };
-        let Some(value) = number(name) else { continue };
-        if value < bound(min, defaults.0) {
-            return refuse(protocol_text::below_setting(name, min));
-        }
-        if value > bound(max, defaults.1) {
-            return refuse(format!("{name} must be at most {max}"));
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
 
     fn map(pairs: &[(&str, &str)]) -> ConfigMap {
         pairs.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect()

@@ -60,6 +60,8 @@ settings! {
         /// internal topics always are; DescribeConfigs shows the class in force. Coreline's own.
         durability_class: String = "durability.class" =>
             Spec::new("durable").one_of(DURABILITY_CLASSES).dynamic().synonym("log.durability.class");
+        /// Whether share groups may write their dead letters to this topic.
+        errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable" => Spec::new("false").dynamic();
         /// How long the files of a deleted segment stay on disk. Accepted, has no effect: the files are removed at once, and readers that
         /// have them open finish.
         file_delete_delay_ms: i64 = "file.delete.delay.ms" =>
