@@ -98,6 +98,8 @@ api_keys! {
     (PushTelemetry, 72),
     (ListConfigResources, 74),
     (DescribeTopicPartitions, 75),
+    (ShareFetch, 78),
+    (ShareAcknowledge, 79),
 }
 
 impl ApiKey {
@@ -230,6 +232,8 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::PushTelemetry, 0, 0, 0),
     row(ApiKey::ListConfigResources, 0, 1, 0),
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
+    row(ApiKey::ShareFetch, 1, 2, 0),
+    row(ApiKey::ShareAcknowledge, 1, 2, 0),
 ];
 
 /// Versions that are served and newer than `kafka-protocol`: for each API the highest version which that crate reads and writes. Whose next
@@ -240,6 +244,8 @@ pub const LATER: &[(ApiKey, i16)] = &[
     (ApiKey::OffsetFetch, 9),
     (ApiKey::WriteTxnMarkers, 1),
     (ApiKey::DescribeLogDirs, 4),
+    (ApiKey::ShareFetch, 1),
+    (ApiKey::ShareAcknowledge, 1),
 ];
 
 /// The highest version that `kafka-protocol` reads and writes, at most this one. Versions that it does not know are none here.
@@ -290,6 +296,7 @@ mod tests {
             ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest, ConsumerGroupDescribe => ConsumerGroupDescribeRequest,
             GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
             PushTelemetry => PushTelemetryRequest, ListConfigResources => ListConfigResourcesRequest, DescribeTopicPartitions => DescribeTopicPartitionsRequest,
+            ShareFetch => ShareFetchRequest, ShareAcknowledge => ShareAcknowledgeRequest,
         }
     }
 

@@ -12,6 +12,7 @@ mod admin_requests;
 mod requests;
 mod schema;
 mod security_requests;
+mod share_requests;
 mod transaction_requests;
 
 #[cfg(test)]

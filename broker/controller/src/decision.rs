@@ -7,7 +7,7 @@ use coreline_wire::ids::TopicId;
 
 use coreline_metadata::MetadataImage;
 use coreline_metadata::access::authorizer::Policy;
-use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_metadata::record::MetadataRecord;
 
 /// Records to commit, and the answer to the request.
@@ -38,6 +38,8 @@ pub struct ControllerLimits {
     pub offsets_replication_factor: Option<usize>,
     /// `transaction.state.log.replication.factor`; `None` if it is not set.
     pub transactions_replication_factor: Option<usize>,
+    /// `share.coordinator.state.topic.replication.factor`, if it is set.
+    pub share_replication_factor: Option<usize>,
     /// `auto.leader.rebalance.enable`: preferred leaders return by themselves.
     pub leaders_return: bool,
     /// This node's static values of the cluster-wide settings. They become the cluster's if this node founds one.
@@ -57,6 +59,7 @@ impl Default for ControllerLimits {
             replication_factor_default: None,
             offsets_replication_factor: None,
             transactions_replication_factor: None,
+            share_replication_factor: None,
             leaders_return: true,
             cluster_wide: Vec::new(),
             partitions_per_request_max: 10_000,
@@ -80,6 +83,7 @@ impl ControllerLimits {
         let set = match topic {
             GROUP_OFFSETS_TOPIC => self.offsets_replication_factor,
             TRANSACTION_STATE_TOPIC => self.transactions_replication_factor,
+            SHARE_STATE_TOPIC => self.share_replication_factor,
             _ => return None,
         };
         Some(set.unwrap_or(nodes.clamp(1, REPLICATION_FACTOR)))

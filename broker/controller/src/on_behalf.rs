@@ -58,12 +58,16 @@ pub(super) fn refusal<W: Witness>(
     code.map(|code| ApiError::new(code, "Not authorized: the ACLs do not allow this."))
 }
 
+fn is_for_dead_letters(image: &MetadataImage, topic: &str) -> bool {
+    image.configs().any(|(_, set)| set.get("errors.deadletterqueue.topic.name").is_some_and(|name| **name == *topic))
+}
+
 /// A node that does not know yet that authorization is on passes on the requests of anonymous clients without saying so.
 pub(super) fn refusal_without_caller(image: &MetadataImage, request: &ControllerRequest) -> Option<ApiError> {
     use ControllerRequest::*;
     let is_of_client = match request {
-        // Nodes create the internal ones.
-        CreateTopics { topics, .. } => !topics.iter().all(|topic| is_internal_topic(&topic.name)),
+        // Nodes create the internal ones, and those for dead letters.
+        CreateTopics { topics, .. } => !topics.iter().all(|topic| is_internal_topic(&topic.name) || is_for_dead_letters(image, &topic.name)),
         DeleteTopics { .. } | CreatePartitions { .. } | AlterConfigs { .. } | AlterClientQuotas { .. } => true,
         ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } => true,
         _ => false,

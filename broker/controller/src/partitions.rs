@@ -1,6 +1,6 @@
 //! Decides CreatePartitions. The number of partitions can only increase; any other request is an error, as in Kafka.
 
-use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, is_coordinator_topic};
+use coreline_metadata::image::{TRANSACTION_STATE_TOPIC, is_coordinator_topic};
 use coreline_metadata::protocol_text;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataImage, TopicImage};
@@ -60,7 +60,7 @@ fn grow(
     if is_coordinator_topic(&request.name) {
         // Diverges: Kafka adds partitions, and then does not find the offsets of most groups, or the state of most transactions.
         let name = &request.name;
-        let held = if request.name == GROUP_OFFSETS_TOPIC { "a group's offsets" } else { "the state of a transaction" };
+        let held = if request.name == TRANSACTION_STATE_TOPIC { "the state of a transaction" } else { "a group's offsets" };
         return invalid(format!("The number of partitions of {name} cannot be changed: it determines which partition holds {held}."));
     }
     let added = wanted - has;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_metadata::protocol_text;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::topic_name::{self, CLUSTER_METADATA_TOPIC};
@@ -167,6 +167,9 @@ const KEPT: &str =
 /// The same for the topic of transactions.
 const STATE_KEPT: &str = "__transaction_state holds the state of all transactions and cannot be deleted: open ones would never end.";
 
+/// The same for the topic of share groups.
+const SHARE_KEPT: &str = "__share_group_state holds the progress of all share groups and cannot be deleted: delete groups instead.";
+
 /// Returns one result per selector, in the request's order. A topic that is selected twice is not deleted.
 pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decision<Vec<DeletedTopic>> {
     let resolve = |selector: &TopicSelector| match selector {
@@ -196,6 +199,7 @@ pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decisio
             }
             (Some(topic), _) if *topic.name == *GROUP_OFFSETS_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, KEPT)),
             (Some(topic), _) if *topic.name == *TRANSACTION_STATE_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, STATE_KEPT)),
+            (Some(topic), _) if *topic.name == *SHARE_STATE_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, SHARE_KEPT)),
             (Some(topic), _) => {
                 records.push(MetadataRecord::RemoveTopic { id: topic.id.0 });
                 Ok(())

@@ -22,6 +22,7 @@ pub mod machine;
 pub mod messages;
 mod messages_admin;
 pub mod partition;
+pub mod share;
 mod timer;
 pub mod transaction;
 

@@ -363,15 +363,17 @@ impl BrokerImage {
 pub const GROUP_OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Name of the topic that holds transaction records.
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
+/// Name of the topic that holds how far share groups have come.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// True for the topics that coordinators write. They are compacted, keep their partitions, and grow with the cluster.
 pub fn is_coordinator_topic(name: &str) -> bool {
-    name == GROUP_OFFSETS_TOPIC || name == TRANSACTION_STATE_TOPIC
+    name == GROUP_OFFSETS_TOPIC || name == TRANSACTION_STATE_TOPIC || name == SHARE_STATE_TOPIC
 }
 
 /// True for the names that Kafka marks as internal in Metadata.
 pub fn is_internal_topic(name: &str) -> bool {
-    name == GROUP_OFFSETS_TOPIC || name == TRANSACTION_STATE_TOPIC || name == "__share_group_state"
+    is_coordinator_topic(name)
 }
 
 #[cfg(test)]

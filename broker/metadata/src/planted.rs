@@ -86,6 +86,32 @@ pub mod bugs {
         UnreachableLeaderKept,
         /// Each request for a vote dials anew, and gives up after the election timeout.
         VoteDialsAnew,
+        /// Records that were acquired for a share consumer but never sent count as delivered.
+        UnsentDeliveryCounted,
+        /// An offset after the batches that were read is acquired.
+        AcquiredBeyondRead,
+        /// Offsets that a stored share state does not mention count as finished.
+        LoadedHoleArchived,
+        /// Offsets that compaction has removed stay available.
+        CompactedHoleKept,
+        /// The deliveries of a share session that closes do not count.
+        ClosedSessionUncounted,
+        /// Records stay together up to their last delivery.
+        BadRecordTakesBatch,
+        /// A share state is not cut where the log was.
+        ShareStateOutlivesLog,
+        /// The share coordinator takes any write.
+        ShareStateUnfenced,
+        /// An acknowledgement is answered before its state is committed.
+        AcceptedBeforeStored,
+        /// A leader delivers to share consumers without a recent word from the share coordinator.
+        DeposedLeaderDelivers,
+        /// Each shard may fill the limits of a ShareFetch.
+        ShareLimitsPerShard,
+        /// Each ShareFetch of a session starts with the same partition.
+        FirstSharePartitionFixed,
+        /// A share session outlives its replacement, and its end releases that one's records.
+        OldSessionReleases,
         /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
         PermitOutlivesMarker,
         /// A first batch stays in the append queue of its shard while it asks the coordinator.

@@ -18,6 +18,8 @@ macro_rules! texts {
 }
 
 texts! {
+    dead_letter_rejected() = "Offset rejected by client.";
+    dead_letter_exhausted() = "Offset delivery count exceeded the threshold.";
     same_partition_count(count) = "Topic already has {count} partition(s).";
     fewer_partitions(topic, count, asked) = "The topic {topic} currently has {count} partition(s); {asked} would not be an increase.";
     assignment_count(added, given) = "Attempted to add {added} additional partition(s), but only {given} assignment(s) were specified.";

@@ -12,6 +12,8 @@ use crate::api::ApiKey;
 pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
     Some(match api {
         ApiKey::Produce | ApiKey::Fetch => return None,
+        ApiKey::ShareFetch => &super::share_requests::SHARE_FETCH,
+        ApiKey::ShareAcknowledge => &super::share_requests::SHARE_ACKNOWLEDGE,
         ApiKey::ListOffsets => &LIST_OFFSETS,
         ApiKey::Metadata => &METADATA,
         ApiKey::OffsetCommit => &OFFSET_COMMIT,

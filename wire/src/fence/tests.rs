@@ -118,6 +118,16 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
         ApiKey::OffsetCommit if version == offset_commit::VERSION => {
             return through(body, |b| OffsetCommitRequest::decode(b, version), |r, w| r.write(w));
         }
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
+            // The flat list drops topics without partitions, so the content is compared instead of the bytes.
+            let decode = |bytes: &[u8]| crate::message::share::ShareRequest::decode(api, &Bytes::copy_from_slice(bytes), version);
+            let (request, mut written) = (decode(body).map_err(|e| e.to_string())?, Vec::new());
+            request.write(api, version, &mut written);
+            assert_eq!((check_request(api.code(), version, &written).is_ok(), decode(&written)), (true, Ok(request)));
+            if version > 1 {
+                return Ok(body.to_vec());
+            }
+        }
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => {
             return through(body, |b| OffsetFetchRequest::decode(b, version), |r, w| r.write(w));
         }
@@ -146,6 +156,7 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
         };
     }
     dispatch! {
+        ShareFetch => ShareFetchRequest, ShareAcknowledge => ShareAcknowledgeRequest,
         ListOffsets => ListOffsetsRequest, Metadata => MetadataRequest, OffsetCommit => OffsetCommitRequest,
         OffsetFetch => OffsetFetchRequest, FindCoordinator => FindCoordinatorRequest, JoinGroup => JoinGroupRequest,
         Heartbeat => HeartbeatRequest, LeaveGroup => LeaveGroupRequest, SyncGroup => SyncGroupRequest,

@@ -7,6 +7,7 @@ pub mod fetch;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
+pub mod share;
 mod topic;
 pub mod write_txn_markers;
 

@@ -18,6 +18,7 @@ pub mod builder;
 pub mod compression;
 pub mod control;
 pub mod crc32c;
+pub mod excerpt;
 pub mod iter;
 mod lz4_frame;
 pub mod retain;

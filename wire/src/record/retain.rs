@@ -95,7 +95,7 @@ pub fn empty(header: &BatchHeader, out: &mut Vec<u8>) {
     seal(&mut header, &mut out[start..]);
 }
 
-fn seal(header: &mut BatchHeader, batch: &mut [u8]) {
+pub(super) fn seal(header: &mut BatchHeader, batch: &mut [u8]) {
     header.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD_BYTES).expect("a part of a batch is below 2 GiB, as the batch was");
     let front = batch.first_chunk_mut::<HEADER_BYTES>().expect("room for the header was made");
     header.write(front);

@@ -50,6 +50,7 @@ pub const fn row(api: ApiKey) -> Row {
         // Topics that Metadata creates need the row of CreateTopics.
         Api::ListOffsets | Api::Metadata | Api::DescribeTopicPartitions => each(&[(Topic, Describe)]),
         Api::OffsetForLeaderEpoch => each(&[(Topic, Describe)]).or_cluster(ClusterAction),
+        Api::ShareFetch | Api::ShareAcknowledge => each(&[(Group, Read), (Topic, Read)]),
         Api::DescribeProducers => each(&[(Topic, Read)]),
         // Any one topic is enough.
         Api::InitProducerId => each(&[(Topic, Write), (TransactionalId, Write)]).or_cluster(IdempotentWrite),

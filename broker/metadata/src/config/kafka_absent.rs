@@ -134,7 +134,7 @@ pub static ABSENT: &[Absent] = &[
     passed_over(&["transaction.state.log.load.buffer.size"], "coordinators read 1 MiB at a time"),
     passed_over(&["transaction.two.phase.commit.enable"], "there is no two-phase commit"),
     passed_over(&["add.partitions.to.txn.*"], "a request waits in the coordinator instead of backing off"),
-    passed_over(&["share.*"], "the state of share groups has its own implementation"),
+    passed_over(&["share.*"], "share state is a compacted topic of snapshots, written on its shard without a delay"),
     passed_over(&["group.share.*", "group.streams.*"], "one built-in assignor runs at each change, and there are no Java plug-ins"),
     passed_over(
         &[

@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use coreline_wire::message::offset_commit::{self, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
 use coreline_wire::message::offset_fetch::{self, OffsetFetchGroup, OffsetFetchRequest};
+use coreline_wire::message::share::{Acknowledgement, FetchLimits, ShareRequest};
 use coreline_wire::message::write_txn_markers::{WritableMarker, WriteTxnMarkersRequest};
 use coreline_wire::{ApiKey, TopicId};
 
@@ -34,6 +35,19 @@ pub(super) fn body(api: ApiKey, version: i16) -> Option<Bytes> {
             let all = OffsetFetchGroup { group_id: "other".into(), member_epoch: -1, ..OffsetFetchGroup::default() };
             OffsetFetchRequest { groups: vec![group, all], require_stable: true }.write(&mut out);
         }
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
+            let id = |partition| coreline_wire::TopicPartition { topic: ID, partition };
+            let request = ShareRequest {
+                group_id: Some("group".into()),
+                member_id: Some("member".into()),
+                session_epoch: 7,
+                limits: FetchLimits { max_wait_ms: 500, min_bytes: 1, max_bytes: 4096, max_records: 10, batch_size: 5, acquire_mode: 1 },
+                renews: true,
+                partitions: vec![(id(3), vec![Acknowledgement::all(20, 29, 1)])],
+                forgotten: vec![id(4)],
+            };
+            request.write(api, version, &mut out);
+        }
         ApiKey::WriteTxnMarkers => {
             let topics = vec![("events".into(), vec![0, 3])];
             let marker = WritableMarker {
@@ -56,6 +70,7 @@ pub(super) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Option<Result<St
     let told = match api {
         ApiKey::OffsetCommit if version == offset_commit::VERSION => OffsetCommitRequest::decode(body, version).map(|r| format!("{r:#?}")),
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => OffsetFetchRequest::decode(body, version).map(|r| format!("{r:#?}")),
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge if version > 1 => ShareRequest::decode(api, body, version).map(|r| format!("{r:#?}")),
         ApiKey::WriteTxnMarkers => WriteTxnMarkersRequest::decode(body, version).map(|r| format!("{r:#?}")),
         _ => return None,
     };

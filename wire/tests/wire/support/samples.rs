@@ -40,6 +40,7 @@ pub(crate) fn body(api: ApiKey, v: i16) -> Option<Bytes> {
     let v = known_version(api.code(), v);
     Some(match api {
         ApiKey::Produce | ApiKey::Fetch => return None,
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => unreachable!("it has a later sample"),
         ApiKey::ListOffsets => encode(list_offsets(v), v),
         ApiKey::Metadata => encode(metadata_request(v), v),
         ApiKey::OffsetCommit => encode(offset_commit(v), v),
@@ -374,6 +375,7 @@ pub(crate) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Result<String, S
     }
     dispatch! {
         Produce => ProduceRequest, Fetch => FetchRequest,
+        ShareFetch => ShareFetchRequest, ShareAcknowledge => ShareAcknowledgeRequest,
         ListOffsets => ListOffsetsRequest, Metadata => MetadataRequest, OffsetCommit => OffsetCommitRequest,
         OffsetFetch => OffsetFetchRequest, FindCoordinator => FindCoordinatorRequest, JoinGroup => JoinGroupRequest,
         Heartbeat => HeartbeatRequest, LeaveGroup => LeaveGroupRequest, SyncGroup => SyncGroupRequest,
