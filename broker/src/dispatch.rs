@@ -62,6 +62,8 @@ macro_rules! handlers {
 handlers! {
     Produce => begin produce,
     Fetch => handle fetch,
+    ShareFetch => handle share_fetch,
+    ShareAcknowledge => handle share_acknowledge,
     ListOffsets => handle list_offsets,
     Metadata => handle metadata,
     OffsetCommit => handle offset_commit,
@@ -127,7 +129,7 @@ handlers! {
 pub fn queue(api: ApiKey) -> Queue {
     match api {
         ApiKey::Produce => Queue::Produce,
-        ApiKey::Fetch => Queue::Fetch,
+        ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => Queue::Fetch,
         _ => Queue::Net,
     }
 }
@@ -137,7 +139,7 @@ pub fn request_kind(api: Option<ApiKey>) -> RequestKind {
     match api {
         Some(ApiKey::Produce) => RequestKind::Append,
         // A long poll, a rebalance.
-        Some(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup) => RequestKind::LongPoll,
+        Some(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch) => RequestKind::LongPoll,
         _ => RequestKind::Other,
     }
 }
@@ -246,7 +248,7 @@ mod tests {
             api::ALL.iter().map(|spec| spec.key).filter(|key| super::request_kind(Some(*key)) == kind).collect::<Vec<_>>()
         };
         assert_eq!(by_kind(RequestKind::Append), [ApiKey::Produce]);
-        assert_eq!(by_kind(RequestKind::LongPoll), [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup]);
+        assert_eq!(by_kind(RequestKind::LongPoll), [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::ShareFetch]);
         assert_eq!(request_kind(None), RequestKind::Other);
     }
 

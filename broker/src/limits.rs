@@ -117,6 +117,23 @@ pub const SPARE_LIST_BYTES: usize = 64 * 1024;
 /// Most bytes of kept buffers of one size.
 pub const SPARE_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 
+/// Most pairs of share group and partition that a node delivers from at a time, divided among its shards. Fetches for more fail.
+pub const SHARE_PARTITIONS_MAX: i64 = 100_000;
+/// Such a pair is dropped from memory when nobody has fetched from it for this long.
+pub const SHARE_IDLE: std::time::Duration = std::time::Duration::from_secs(300);
+/// Share groups whose settings a shard remembers.
+pub const SHARE_GROUPS_CACHED: usize = 2048;
+/// Most bytes of records in a ShareFetch response, which holds them in memory. Its first batch may be larger.
+pub const SHARE_FETCH_BYTES_MAX: i32 = 16 << 20;
+/// Bytes of one read for a share group.
+pub const SHARE_READ_BYTES: i32 = 256 << 10;
+/// Most such reads per partition and response.
+pub const SHARE_READS_MAX: usize = 128;
+/// Bytes that a shard keeps of these reads for the next fetches. Beyond it, each fetch reads for itself.
+pub const SHARE_CACHED_BYTES_MAX: i64 = 32 << 20;
+/// A batch that unpacks to more is sent whole to share consumers, and not copied into dead letters.
+pub const SHARE_UNPACKED_BYTES_MAX: usize = 16 << 20;
+
 /// Messages in one lane of the mesh (one ordered pair of shards), a power of two. When it is full, the sender queues within its credits.
 pub const MESH_LANE_MESSAGES: usize = 256;
 /// Most open ordinary requests from one shard to another, and the same number of appends; further callers wait.

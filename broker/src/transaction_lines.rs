@@ -1,8 +1,8 @@
-//! The connections between nodes for transactions: questions of partitions to coordinators, and markers the other way.
+//! The connections between nodes for transactions and share groups: questions to coordinators, markers and dead letters.
 //!
-//! One line to each node that is called, between the metadata shards. Calls are numbered and answered in any order, because a question may
-//! be parked until a marker on the same line is written. A line that fails a call is closed with all its calls, and the next one dials.
-//! Nothing is sent again here: the callers decide that.
+//! One line to each node that is called: for transactions between the metadata shards, for share groups from each shard to its counterpart.
+//! Calls are numbered and answered in any order, because a question may be parked until a marker on the same line is written. A line that
+//! fails a call is closed with all its calls, and the next one dials. Nothing is sent again here: the callers decide that.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -15,14 +15,16 @@ use futures_channel::oneshot;
 use futures_lite::future::or;
 use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::peer::{Link, Peers, Purpose};
 use crate::purgatory::Watermark;
+use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue};
-use crate::runtime::{ShardId, clock};
 use crate::shard::Shard;
-use crate::shard::transaction::relay::{self, Call, OtherNodes, Reply};
+use crate::shard::share::calls;
+use crate::shard::transaction::relay;
 use crate::time;
 
 /// Frame kind of calls and their replies.
@@ -36,27 +38,84 @@ const FENCED_POLL: Duration = Duration::from_millis(100);
 
 /// Lets the metadata shard call other nodes and answer them, until it drains.
 pub fn start(shard: &Rc<Shard>, peers: &Rc<Peers>) {
+    let _ = shard.other_nodes.set(Box::new(open::<relay::Call>(shard, peers)));
+}
+
+/// The same for share groups, on any shard.
+pub fn start_for_shares(shard: &Rc<Shard>, peers: &Rc<Peers>) {
+    let _ = shard.share.other_nodes.set(Box::new(open::<calls::Call>(shard, peers)));
+}
+
+/// What travels on one kind of line.
+trait Call: Serialize + DeserializeOwned + 'static {
+    const PURPOSE: Purpose;
+    type Reply: Serialize + DeserializeOwned;
+
+    /// The time after which the other node gives up on it.
+    fn patience(&self) -> Duration;
+    async fn serve(self, shard: &Rc<Shard>) -> Option<Self::Reply>;
+}
+
+impl Call for relay::Call {
+    const PURPOSE: Purpose = Purpose::Transaction;
+    type Reply = relay::Reply;
+
+    fn patience(&self) -> Duration {
+        self.limit()
+    }
+
+    async fn serve(self, shard: &Rc<Shard>) -> Option<relay::Reply> {
+        relay::serve(shard, self).await
+    }
+}
+
+impl Call for calls::Call {
+    const PURPOSE: Purpose = Purpose::Share;
+    type Reply = calls::Reply;
+
+    fn patience(&self) -> Duration {
+        calls::ANSWERED_WITHIN
+    }
+
+    async fn serve(self, shard: &Rc<Shard>) -> Option<calls::Reply> {
+        clock::within(self.patience(), calls::carry_out(shard, self)).await
+    }
+}
+
+impl relay::OtherNodes for Lines<relay::Call> {
+    fn call(&self, node: BrokerId, call: relay::Call) -> LocalBoxFuture<'_, Option<relay::Reply>> {
+        self.send(node, call)
+    }
+}
+
+impl calls::OtherNodes for Lines<calls::Call> {
+    fn call(&self, node: BrokerId, call: calls::Call) -> LocalBoxFuture<'_, Option<calls::Reply>> {
+        self.send(node, call)
+    }
+}
+
+fn open<C: Call>(shard: &Rc<Shard>, peers: &Rc<Peers>) -> Lines<C> {
     let lines = Lines { shard: Rc::downgrade(shard), peers: Rc::downgrade(peers), open: RefCell::default() };
-    let _ = shard.other_nodes.set(Box::new(lines));
     let shard = Rc::downgrade(shard);
     let accept = move |link| {
         if let Some(shard) = shard.upgrade() {
-            spawn(&shard, answer(Rc::clone(&shard), link));
+            spawn(&shard, answer::<C>(Rc::clone(&shard), link));
         }
     };
-    peers.on_accept(Purpose::Transaction, Rc::new(accept));
+    peers.on_accept(C::PURPOSE, Rc::new(accept));
+    lines
 }
 
-struct Lines {
+struct Lines<C: Call> {
     shard: Weak<Shard>,
     peers: Weak<Peers>,
-    open: RefCell<BTreeMap<BrokerId, Weak<Line>>>,
+    open: RefCell<BTreeMap<BrokerId, Weak<Line<C>>>>,
 }
 
 /// The calling end. Its task holds it, and so do its calls.
-struct Line {
-    outbox: Outbox<Call>,
-    waiting: RefCell<BTreeMap<u32, oneshot::Sender<Option<Reply>>>>,
+struct Line<C: Call> {
+    outbox: Outbox<C>,
+    waiting: RefCell<BTreeMap<u32, oneshot::Sender<Option<C::Reply>>>>,
     next: Cell<u32>,
     /// 1 once it takes no more calls.
     closed: Watermark<i64>,
@@ -68,13 +127,13 @@ struct Outbox<M> {
     sender: WakerCell,
 }
 
-impl OtherNodes for Lines {
-    fn call(&self, node: BrokerId, call: Call) -> LocalBoxFuture<'_, Option<Reply>> {
+impl<C: Call> Lines<C> {
+    fn send(&self, node: BrokerId, call: C) -> LocalBoxFuture<'_, Option<C::Reply>> {
         Box::pin(async move {
             let shard = self.shard.upgrade()?;
             let line = self.line(&shard, node).filter(|line| line.waiting.borrow().len() < CALLS_MAX)?;
             let (number, (answer, answered)) = (line.next.replace(line.next.get().wrapping_add(1)), oneshot::channel());
-            let until = time::now() + call.limit() + TRAVEL;
+            let until = time::now() + call.patience() + TRAVEL;
             line.waiting.borrow_mut().insert(number, answer);
             line.outbox.push(number, call);
             let giving_up = async {
@@ -94,19 +153,20 @@ fn is_fenced(shard: &Shard, node: BrokerId) -> bool {
     shard.image().broker(node).is_none_or(|broker| broker.fenced)
 }
 
-impl Lines {
-    fn line(&self, shard: &Rc<Shard>, node: BrokerId) -> Option<Rc<Line>> {
+impl<C: Call> Lines<C> {
+    fn line(&self, shard: &Rc<Shard>, node: BrokerId) -> Option<Rc<Line<C>>> {
         if let Some(line) = self.open.borrow().get(&node).and_then(Weak::upgrade).filter(|line| line.closed.get() == 0) {
             return Some(line);
         }
         let (peers, address) = (self.peers.upgrade()?, shard.image().broker(node)?.node.as_ref()?.address.clone());
+        let counterpart = shard.image().layout(node).map_or(0, |layout| shard.id.0 % layout.shards());
         let line = Rc::new(Line { outbox: Outbox::new(), waiting: RefCell::default(), next: Cell::new(0), closed: Watermark::new(0) });
         self.open.borrow_mut().insert(node, Rc::downgrade(&line));
         let own = Closing(Rc::clone(&line));
         spawn(shard, async move {
             let line = &own.0;
             let carrying = async {
-                let link = peers.dial(&address, Purpose::Transaction, ShardId::METADATA.0).await.map_err(io::Error::other)?;
+                let link = peers.dial(&address, C::PURPOSE, counterpart).await.map_err(io::Error::other)?;
                 if link.other().node_id != node {
                     return Err(io::Error::other("another node answers there"));
                 }
@@ -116,22 +176,24 @@ impl Lines {
                 line.closed.at_least(1).await;
                 Ok(())
             };
-            or(closed, carrying).await.inspect_err(|error| tracing::debug!(%node, %address, %error, "a line for transactions has ended"))
+            or(closed, carrying)
+                .await
+                .inspect_err(|error| tracing::debug!(%node, %address, %error, purpose = ?C::PURPOSE, "a line has ended"))
         });
         Some(line)
     }
 }
 
 /// Closes its line when the task ends, however it does.
-struct Closing(Rc<Line>);
+struct Closing<C: Call>(Rc<Line<C>>);
 
-impl Drop for Closing {
+impl<C: Call> Drop for Closing<C> {
     fn drop(&mut self) {
         self.0.close();
     }
 }
 
-impl Line {
+impl<C: Call> Line<C> {
     fn close(&self) {
         self.closed.advance(1);
         drop(self.waiting.take());
@@ -171,14 +233,14 @@ impl<M: Serialize> Outbox<M> {
 }
 
 /// The answering end. Each call is a task, so that a full socket never stops one that holds the append queue.
-async fn answer(shard: Rc<Shard>, link: Link) -> io::Result<()> {
-    let outbox = Rc::new(Outbox::<Option<Reply>>::new());
+async fn answer<C: Call>(shard: Rc<Shard>, link: Link) -> io::Result<()> {
+    let outbox = Rc::new(Outbox::<Option<C::Reply>>::new());
     let receiving = async {
         while Rc::strong_count(&outbox) + outbox.queue.borrow().len() <= CALLS_MAX + 1 {
             let frame = link.receive().await?;
-            let (call, own, outbox) = (frame.decode()?, Rc::clone(&shard), Rc::clone(&outbox));
+            let (call, own, outbox) = (frame.decode::<C>()?, Rc::clone(&shard), Rc::clone(&outbox));
             spawn(&shard, async move {
-                outbox.push(frame.request, relay::serve(&own, call).await);
+                outbox.push(frame.request, call.serve(&own).await);
                 Ok(())
             });
         }

@@ -58,7 +58,8 @@ fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId]) {
 fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &ControllerLimits) {
     let (image, nodes) = (changes.image, changes.nodes);
     let staying = image.brokers().count() - leaving.len();
-    let own = [GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].map(|name| image.topic_id(name).zip(limits.coordinator_factor(name, staying)));
+    let own = [GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC]
+        .map(|name| image.topic_id(name).zip(limits.coordinator_factor(name, staying)));
     let own_factor = |topic: TopicId| own.iter().flatten().find(|(id, _)| *id == topic).map(|(_, factor)| *factor);
     let factor_min = |topic: TopicId| own_factor(topic).unwrap_or(0).min(staying);
     let is_due = |(tp, partition): &(TopicPartition, &PartitionImage)| {

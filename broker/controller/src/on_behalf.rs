@@ -67,7 +67,9 @@ pub(super) fn refusal_without_caller(image: &MetadataImage, request: &Controller
     use ControllerRequest::*;
     let is_of_client = match request {
         // Nodes create the internal ones, and those for dead letters.
-        CreateTopics { topics, .. } => !topics.iter().all(|topic| is_internal_topic(&topic.name) || is_for_dead_letters(image, &topic.name)),
+        CreateTopics { topics, .. } => {
+            !topics.iter().all(|topic| is_internal_topic(&topic.name) || is_for_dead_letters(image, &topic.name))
+        }
         DeleteTopics { .. } | CreatePartitions { .. } | AlterConfigs { .. } | AlterClientQuotas { .. } => true,
         ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } => true,
         _ => false,

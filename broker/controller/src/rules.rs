@@ -40,7 +40,10 @@ impl ControllerLimits {
                 "transaction.state.log.replication.factor",
                 config.transaction_state_log_replication_factor.into(),
             ),
-            share_replication_factor: if_set("share.coordinator.state.topic.replication.factor", config.share_state_replication_factor.into()),
+            share_replication_factor: if_set(
+                "share.coordinator.state.topic.replication.factor",
+                config.share_state_replication_factor.into(),
+            ),
             leaders_return: config.auto_leader_rebalance_enable,
             cluster_wide: promise::given(config),
             policy: Arc::new(Policy::of(config)),

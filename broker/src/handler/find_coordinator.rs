@@ -8,7 +8,7 @@
 //! - v6: share group keys (KIP-932)
 //!
 //! The first request creates the topic. Until it exists, and while a partition has no leader, the response is COORDINATOR_NOT_AVAILABLE,
-//! which clients retry. Share groups are not supported and return INVALID_REQUEST with a message, which clients report without a retry.
+//! which clients retry. A share key, `group:topic id:partition`, is looked up in `__share_group_state`.
 
 use std::rc::Rc;
 
@@ -23,13 +23,15 @@ use super::codec;
 use crate::coordinator::partition::partition_of;
 use crate::coordinator::transaction::messages::Request;
 use crate::metadata::MetadataImage;
-use crate::metadata::image::{GROUP_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use crate::metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::request::{HandlerResult, RequestContext};
 use crate::security::gate::Gate;
-use crate::shard::{Shard, transaction};
+use crate::shard::{Shard, share, transaction};
 
 /// First version with several keys.
 const BATCHED_VERSION: i16 = 4;
+/// First version with share keys.
+const SHARE_VERSION: i16 = 6;
 const NO_TOPIC: &str = "the coordinator's topic is not available yet";
 
 /// The address of the coordinator, or an error.
@@ -60,20 +62,29 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let keys = if ctx.api_version < BATCHED_VERSION { std::slice::from_ref(&request.key) } else { &request.coordinator_keys };
     let refusal = match key_type {
         // A client without rights does not create the topic.
-        0 | 1 if gate.is_on() && keys.iter().all(|key| forbidden(&gate.quiet(), key).is_some()) => None,
+        0..=2 if gate.is_on() && keys.iter().all(|key| forbidden(&gate.quiet(), key).is_some()) => None,
         0 => Some(shard.groups.locate().await).filter(|error| !error.is_ok()).map(|error| (error, NO_TOPIC)),
         1 => Some(transaction::call(shard, Request::Locate).await.error()).filter(|error| !error.is_ok()).map(|error| (error, NO_TOPIC)),
-        2 => Some((ErrorCode::InvalidRequest, "share groups are not served by this broker")),
+        2 if ctx.api_version < SHARE_VERSION => Some((ErrorCode::InvalidRequest, "share keys need version 6")),
+        2 if !keys.iter().any(|key| is_share_key(key)) => None,
+        2 => Some(share::calls::create_topic(shard).await).filter(|error| !error.is_ok()).map(|error| (error, NO_TOPIC)),
         _ => Some((ErrorCode::InvalidRequest, "the coordinator's key type is not known")),
     };
     let image = shard.image();
     let place = |key: &str| match forbidden(&gate, key).map(|error| (error, "Not authorized: the ACLs do not allow this.")).or(refusal) {
         Some((error, message)) => Place::nowhere(error, message),
+        None if key_type == 2 && is_share_key(key) => coordinator(&image, SHARE_STATE_TOPIC, key, &ctx.connection.listener),
+        None if key_type == 2 => Place::nowhere(ErrorCode::InvalidRequest, "a share key has the form GROUP:TOPIC_ID:PARTITION"),
         None => {
             coordinator(&image, if key_type == 1 { TRANSACTION_STATE_TOPIC } else { GROUP_OFFSETS_TOPIC }, key, &ctx.connection.listener)
         }
     };
     codec::encode(ctx, &respond(request, ctx.api_version, place))
+}
+
+fn is_share_key(key: &str) -> bool {
+    let parts: Vec<&str> = key.rsplitn(3, ':').collect();
+    matches!(parts[..], [partition, topic, group] if partition.parse::<i32>().is_ok() && topic.len() == 22 && !group.trim().is_empty())
 }
 
 fn coordinator(image: &MetadataImage, topic: &str, key: &str, listener: &str) -> Place {

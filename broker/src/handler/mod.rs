@@ -66,6 +66,8 @@ pub mod refused;
 pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
+pub mod share_acknowledge;
+pub mod share_fetch;
 pub mod sync_group;
 mod tokens;
 mod transactions;

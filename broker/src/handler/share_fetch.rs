@@ -52,7 +52,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 
 /// Handles a ShareFetch or a ShareAcknowledge.
 pub(super) async fn serve(api: ApiKey, shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
-    let mut request = ShareRequest::decode(api, &body, ctx.api_version).map_err(|e| HandlerError::close(format!("malformed {api}: {e}")))?;
+    let mut request =
+        ShareRequest::decode(api, &body, ctx.api_version).map_err(|e| HandlerError::close(format!("malformed {api}: {e}")))?;
     if body.len() > limits::PATIENT_FETCH_BYTES_MAX {
         request.limits.max_wait_ms = request.limits.max_wait_ms.min(500);
     }
@@ -163,7 +164,13 @@ fn verdicts(api: ApiKey, request: ShareRequest, access: &mut Access<'_>, rows: &
     parts
 }
 
-async fn fetch(visit: &Visit<'_>, turn: &Turn, mut limits: FetchLimits, access: &mut Access<'_>, rows: &mut Rows) -> Result<(), HandlerError> {
+async fn fetch(
+    visit: &Visit<'_>,
+    turn: &Turn,
+    mut limits: FetchLimits,
+    access: &mut Access<'_>,
+    rows: &mut Rows,
+) -> Result<(), HandlerError> {
     let (shard, ctx) = (visit.shard, visit.ctx);
     let is_readable = |id: &TopicPartition| access.check(*id).map_err(|error| rows.of(*id).fetched = error.into()).is_ok();
     let mut partitions: Vec<_> = turn.partitions.iter().copied().filter(is_readable).collect();

@@ -178,6 +178,24 @@ metrics! {
         ReplicaTruncations = "coreline_replica_truncations_total",
         /// Times that copying a partition was interrupted by an error of the leader's or the follower's log; it is tried again.
         ReplicaErrors = "coreline_replica_errors_total",
+        /// Records that were locked for share consumers.
+        ShareAcquired = "coreline_share_acquired_records_total",
+        /// Records that share consumers have accepted.
+        ShareAccepted = "coreline_share_accepted_records_total",
+        /// Records that share consumers have released, or held when their session ended.
+        ShareReleased = "coreline_share_released_records_total",
+        /// Records that share consumers have rejected.
+        ShareRejected = "coreline_share_rejected_records_total",
+        /// Records whose lock has expired.
+        ShareExpired = "coreline_share_expired_records_total",
+        /// Records that were given up at the delivery limit.
+        ShareExhausted = "coreline_share_exhausted_records_total",
+        /// Records written to dead-letter topics.
+        DeadLettersWritten = "coreline_share_dead_letters_total",
+        /// Dead letters that were dropped because their topic is set up wrongly.
+        DeadLettersLost = "coreline_share_lost_dead_letters_total",
+        /// Writes to `__share_group_state` that had to be repeated.
+        ShareStateRetries = "coreline_share_state_retries_total",
         /// Transactions that this node has committed as their coordinator, with all their markers written.
         TransactionsCommitted = "coreline_transactions_committed_total",
         /// Transactions that this node has aborted as their coordinator, for whatever reason, with all their markers written.
@@ -208,6 +226,14 @@ metrics! {
         FetchSessions = "coreline_fetch_sessions",
         /// Consumer groups this shard coordinates.
         Groups = "coreline_groups",
+        /// Open share sessions.
+        ShareSessions = "coreline_share_sessions",
+        /// Pairs of share group and partition that this shard delivers from.
+        SharePartitions = "coreline_share_partitions",
+        /// Pairs of share group and partition whose state this shard stores.
+        ShareStates = "coreline_share_states",
+        /// Batches kept for the next fetches of share consumers.
+        ShareCachedBytes = "coreline_share_cached_bytes",
         /// Transactional ids this shard coordinates.
         TransactionalIds = "coreline_transactional_ids",
         /// Markers of decided transactions that their partitions have not confirmed to this coordinator.

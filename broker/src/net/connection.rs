@@ -41,7 +41,7 @@ use crate::runtime::credits::WakerCell;
 use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{busy, clock, stall};
-use crate::shard::Shard;
+use crate::shard::{Shard, share};
 use crate::spare::BoxedFuture;
 use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
 use crate::time::{self, monotonic_us};
@@ -246,6 +246,8 @@ pub async fn serve(
     let ended = AssertUnwindSafe(reader.run()).catch_unwind().await;
     match ended {
         Ok(why) => {
+            // Already here, so that a waiting ShareFetch acquires nothing for a client that is gone.
+            share::session::disconnected(&reader.shard, state.id);
             connection.last_answers(&why).await;
             connection.close(why);
         }
@@ -258,6 +260,7 @@ pub async fn serve(
     // Nobody reads the responses any more: cancel the requests that still run, including long polls.
     let running = connection.pipeline.borrow_mut().abandon();
     drop(running);
+    share::session::disconnected(&reader.shard, state.id);
     writer.cancel().await;
     net.connections.borrow_mut().remove(&state.id);
     let client_id = reader.client_id.as_deref().unwrap_or("");

@@ -148,6 +148,7 @@ mod tests {
             65 => DescribeTransactionsResponse, 66 => ListTransactionsResponse, 68 => ConsumerGroupHeartbeatResponse,
             69 => ConsumerGroupDescribeResponse, 71 => GetTelemetrySubscriptionsResponse, 72 => PushTelemetryResponse,
             74 => ListConfigResourcesResponse, 75 => DescribeTopicPartitionsResponse,
+            78 => ShareFetchResponse, 79 => ShareAcknowledgeResponse,
         }
     }
 

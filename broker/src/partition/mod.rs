@@ -17,6 +17,7 @@ pub mod following;
 pub mod isr;
 pub mod leader;
 pub mod leading;
+pub mod led;
 pub mod lookup;
 pub mod manager;
 pub mod messages;

@@ -8,9 +8,11 @@ use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_storage::{StorageError, StoreStats};
 use coreline_wire::TopicPartition;
+use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
+use super::led::LedPartition;
 use super::{PartitionManager, append, delete_records, fetch, lookup};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
@@ -27,6 +29,8 @@ pub trait Partitions<R> {
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats);
     /// Counts the partitions that this node leads and that acknowledge nothing within `limit`, although they have enough replicas in sync.
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
+    /// One partition, for share groups.
+    fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
     /// Id, bytes of the log and high watermark of each.
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
@@ -87,6 +91,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {
         Box::pin(self.count_stalled(limit))
+    }
+
+    fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode> {
+        Ok(self.get(id)?)
     }
 
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)> {

@@ -17,6 +17,8 @@ pub enum Purpose {
     Replica,
     /// Questions to transaction coordinators, and their markers.
     Transaction,
+    /// State and dead letters of share groups. From version 3.
+    Share,
 }
 
 /// The identity of a node. Later versions may only add fields at the end.

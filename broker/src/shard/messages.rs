@@ -12,6 +12,7 @@ use futures_util::FutureExt;
 
 use super::Shard;
 use super::quorum::QuorumView;
+use super::share;
 use super::transaction::{self, relay};
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::coordinator::messages::{GroupRequest, GroupResponse};
@@ -44,6 +45,8 @@ pub enum ShardRequest {
     Relay(BrokerId, Box<relay::Call>),
     /// For the owner of partitions.
     Partition(PartitionRequest),
+    /// About share groups, for the owner of partitions or of a session.
+    Share(Box<share::serve::Request>),
     /// A new metadata image; answered when this shard's partitions match it.
     Publish(Publication),
     /// The state of a cluster's quorum, from the metadata shard.
@@ -79,6 +82,8 @@ pub enum ShardReply {
     Relayed(Option<relay::Reply>),
     /// To `Partition`.
     Partition(PartitionReply),
+    /// To `Share`.
+    Share(Box<share::serve::Reply>),
     /// To `Publish`.
     Published,
     /// To `Quorum`.
@@ -102,6 +107,7 @@ pub enum ShardReply {
 impl MeshRequest for ShardRequest {
     fn kind(&self) -> Kind {
         match self {
+            ShardRequest::Share(_) => Kind::Parked,
             ShardRequest::Group(request) if request.may_park() => Kind::Parked,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::FetchWait { .. } | PartitionRequest::FetchAtEnd { .. }) => Kind::Parked,
@@ -119,7 +125,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Controller(_) | ShardRequest::Group(_) | ShardRequest::Publish(_) | ShardRequest::Quorum => Queue::Net,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Queue::Net,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Queue::Produce,
-            ShardRequest::Partition(_) => Queue::Fetch,
+            ShardRequest::Partition(_) | ShardRequest::Share(_) => Queue::Fetch,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
             ShardRequest::Health(_) | ShardRequest::Condition => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
@@ -151,6 +157,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             ShardRequest::Transaction(request) => ShardReply::Transaction(Box::pin(transaction::call(&shard, *request)).await),
             ShardRequest::Relay(node, call) => ShardReply::Relayed(Box::pin(relay::call(&shard, node, *call)).await),
             ShardRequest::Partition(request) => Rc::clone(&shard.partitions).serve(request).await,
+            ShardRequest::Share(request) => share::serve::serve(shard, *request).await,
             ShardRequest::Publish(publication) => {
                 let followed = AssertUnwindSafe(shard.publish(&publication)).catch_unwind().await;
                 let error = match followed {

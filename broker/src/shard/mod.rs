@@ -13,6 +13,7 @@ pub mod producer_ids;
 pub mod quorum;
 pub mod remote;
 pub mod route;
+pub mod share;
 pub mod topic_log;
 pub mod topics;
 pub mod transaction;
@@ -99,6 +100,8 @@ pub struct Shard {
     pub other_nodes: OnceCell<Box<dyn transaction::relay::OtherNodes>>,
     /// Client quotas.
     pub quotas: Rc<ShardQuotas>,
+    /// Sessions, deliveries and state of share groups.
+    pub share: share::ShareGroups,
     /// Checks passwords and tokens.
     pub logins: Logins,
     /// Metrics that clients push.
@@ -156,6 +159,7 @@ impl Shard {
         latency::name_topics(self);
         *self.image.borrow_mut() = publication.image.clone();
         self.renew_authorizer();
+        share::follow(self, publication);
         if let Some(groups) = &self.coordinator {
             groups.follow(publication, self.node_id());
             if let Some(change) = ClusterChange::of(publication) {
@@ -190,6 +194,7 @@ impl Shard {
     /// Ends the long polls of this shard when the broker is stopping.
     pub fn stop_parked(&self) {
         self.stopping.advance(1);
+        self.share.stop();
     }
 
     /// Increases with each change of the client metrics subscriptions.
@@ -217,6 +222,7 @@ impl Shard {
         metrics.total(Counter::Allocations, sys::allocations());
         self.partitions.observe();
         transaction::observe(self);
+        share::observe(self);
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);
         if self.id == ShardId::METADATA {
             self.quotas.observe();

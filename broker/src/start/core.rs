@@ -38,6 +38,7 @@ use crate::shard::group::{self, ShardGroupDriver};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{self, Mesh};
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
+use crate::shard::share::ShareGroups;
 use crate::shard::transaction::{self, hanging, markers, relay};
 use crate::shard::{Connections, Shard};
 use crate::spare::BoxedFuture;
@@ -176,6 +177,7 @@ impl<D: Disk> Core<D> {
             quotas,
             telemetry,
             logins: Logins::new(Arc::clone(&process.providers)),
+            share: ShareGroups::new(Rc::clone(&known)),
             telemetry_version: Cell::new(0),
             sampling: Default::default(),
             inspector: OnceCell::new(),
@@ -242,7 +244,8 @@ impl<D: Disk> Core<D> {
             node.attach(&self.shard);
         }
         let replication = self.follow().await?;
-        let coordinating = self.coordinate();
+        let mut coordinating = self.coordinate();
+        coordinating.push(self.coordinate_shares());
         let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
@@ -273,6 +276,15 @@ impl<D: Disk> Core<D> {
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { timers.run().await }));
         tasks.push(task_queue::spawn(Queue::Net, "markers", async move { markers::run(&shard, &driver).await }));
         tasks
+    }
+
+    /// Starts this shard's share coordinator.
+    fn coordinate_shares(&self) -> Task<()> {
+        if let Some((peers, _)) = &self.peers {
+            transaction_lines::start_for_shares(&self.shard, peers);
+        }
+        let driver = self.shard.share.driver.clone();
+        task_queue::spawn(Queue::Background, "coordinator", async move { driver.run().await })
     }
 
     /// In a cluster: reports damaged partitions, then starts to copy. Returns when all cores do.

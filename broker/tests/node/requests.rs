@@ -148,6 +148,9 @@ fn empty(api: ApiKey, version: i16) -> Vec<u8> {
     match (api, version) {
         (ApiKey::OffsetCommit, 10) => coreline_wire::message::OffsetCommitRequest::default().write(&mut own),
         (ApiKey::OffsetFetch, 10) => coreline_wire::message::OffsetFetchRequest::default().write(&mut own),
+        (ApiKey::ShareFetch | ApiKey::ShareAcknowledge, 2) => {
+            coreline_wire::message::share::ShareRequest::default().write(api, version, &mut own);
+        }
         (ApiKey::Produce, _) => return encoded(&ProduceRequest::default().with_acks(-1), version),
         _ => {}
     }
@@ -164,6 +167,7 @@ fn empty(api: ApiKey, version: i16) -> Vec<u8> {
         };
     }
     all! {
+        ShareFetch => ShareFetchRequest, ShareAcknowledge => ShareAcknowledgeRequest,
         DescribeAcls => DescribeAclsRequest, CreateAcls => CreateAclsRequest, DeleteAcls => DeleteAclsRequest,
         Fetch => FetchRequest, ListOffsets => ListOffsetsRequest, Metadata => MetadataRequest, OffsetCommit => OffsetCommitRequest,
         OffsetFetch => OffsetFetchRequest, FindCoordinator => FindCoordinatorRequest, JoinGroup => JoinGroupRequest,

@@ -94,7 +94,9 @@ impl Sessions {
     /// Continues or closes a session; `None` if it is not here.
     pub fn change(&mut self, (group, member): (&str, &str), change: &Change) -> Option<Result<Turn, Outcome>> {
         if change.epoch == CLOSING_EPOCH {
-            return self.remove((group, member)).map(|member| Ok(Turn { member, partitions: Arc::default(), added: Vec::new(), fetches: 0 }));
+            return self
+                .remove((group, member))
+                .map(|member| Ok(Turn { member, partitions: Arc::default(), added: Vec::new(), fetches: 0 }));
         }
         Some(self.by_group.get_mut(group)?.get_mut(member)?.change(change, &mut self.partitions))
     }

@@ -40,7 +40,8 @@ pub(super) struct ReadBatches {
 /// Reads a queue's log like a consumer.
 pub(super) async fn fetch(shard: &Shard, queue: &ShareQueue, from: Offset, max_bytes: i32, committed_only: bool) -> Fetched {
     let want = FetchWant { fetch_offset: from, max_bytes, current_leader_epoch: queue.epoch, last_fetched_epoch: LeaderEpoch::NONE };
-    let parts = List::of(FetchPart { partition: queue.key.partition, want, source: Source::Leader, committed_only, reader: Reader::Copying });
+    let parts =
+        List::of(FetchPart { partition: queue.key.partition, want, source: Source::Leader, committed_only, reader: Reader::Copying });
     let fetched = match Rc::clone(&shard.partitions).serve(PartitionRequest::FetchRead { parts, max_bytes }).await {
         ShardReply::Partition(PartitionReply::Fetched(answers)) => answers.into_iter().next(),
         _ => None,
@@ -152,9 +153,10 @@ async fn join(chunks: &[Chunk]) -> Result<Bytes, ErrorCode> {
         let bytes = match chunk {
             Chunk::Bytes(bytes) => bytes.clone(),
             Chunk::Tail(slice) => Bytes::from_owner(slice.clone()),
-            Chunk::File(span) => {
-                blocking::read_range(Arc::clone(&span.file), span.position, span.len).await.map_err(|_| ErrorCode::KafkaStorageError)?.into()
-            }
+            Chunk::File(span) => blocking::read_range(Arc::clone(&span.file), span.position, span.len)
+                .await
+                .map_err(|_| ErrorCode::KafkaStorageError)?
+                .into(),
         };
         if chunks.len() == 1 {
             return Ok(bytes);

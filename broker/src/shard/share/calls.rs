@@ -97,7 +97,11 @@ pub(super) async fn call(shard: &Rc<Shard>, partition: TopicPartition, errand: E
         return carry_out(shard, Call { partition, errand }).await;
     }
     let others = shard.share.other_nodes.get().filter(|_| shard.image().has_level(feature::CORELINE, 1));
-    others.ok_or(ErrorCode::LeaderNotAvailable)?.call(leader, Call { partition, errand }).await.unwrap_or(Err(ErrorCode::LeaderNotAvailable))
+    others
+        .ok_or(ErrorCode::LeaderNotAvailable)?
+        .call(leader, Call { partition, errand })
+        .await
+        .unwrap_or(Err(ErrorCode::LeaderNotAvailable))
 }
 
 /// Carries out a call on this node, from any shard.

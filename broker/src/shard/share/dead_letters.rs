@@ -129,7 +129,12 @@ async fn create(shard: &Shard, name: &str) -> Result<(), Failure> {
 }
 
 /// The first letters as a batch, and the offset of the first one that is left. A record that is gone or too large is only named.
-async fn compose(shard: &Shard, queue: &ShareQueue, letters: &[DeadLetters], bytes_max: usize) -> Result<(BatchBuilder, Offset), ErrorCode> {
+async fn compose(
+    shard: &Shard,
+    queue: &ShareQueue,
+    letters: &[DeadLetters],
+    bytes_max: usize,
+) -> Result<(BatchBuilder, Offset), ErrorCode> {
     let (source, copies) = (queue.key.partition, queue.terms().settings.errors_deadletterqueue_copy_record_enable);
     let topic = shard.image().topic_name(source.topic).cloned().ok_or(ErrorCode::UnknownTopicId)?;
     let (mut batch, mut read, mut pace) = (BatchBuilder::new(), None::<ReadBatches>, Pace::new());
@@ -155,11 +160,17 @@ async fn compose(shard: &Shard, queue: &ShareQueue, letters: &[DeadLetters], byt
                 ("__dlq.errors.message", &cause),
             ];
             let texts = headers.iter().map(|(name, text)| name.len() + text.len());
-            let fits = batch.size_bytes() + FRAMING_BYTES + key.into_iter().chain(value).map(<[u8]>::len).chain(texts).sum::<usize>() <= bytes_max;
+            let fits =
+                batch.size_bytes() + FRAMING_BYTES + key.into_iter().chain(value).map(<[u8]>::len).chain(texts).sum::<usize>() <= bytes_max;
             if batch.record_count() > 0 && (!fits || batch.size_bytes() >= BATCH_BYTES) {
                 return Ok((batch, offset));
             }
-            batch.push(time::now_ms(), key.filter(|_| fits), value.filter(|_| fits), &headers.map(|(name, text)| (name, Some(text.as_bytes()))));
+            batch.push(
+                time::now_ms(),
+                key.filter(|_| fits),
+                value.filter(|_| fits),
+                &headers.map(|(name, text)| (name, Some(text.as_bytes()))),
+            );
             pace.step().await;
         }
     }

@@ -103,7 +103,11 @@ impl Visit<'_> {
         ticket: Option<Arc<Ticket>>,
     ) -> Result<(Vec<SharePartition>, Budget), MeshError> {
         let request = Request::Acquire(Arc::clone(self.member), owner.parts.iter().copied().collect(), budget, ticket);
-        if let Reply::Acquired(answers, left) = ask(self.shard, owner.shard, request).await? { Ok((answers, left)) } else { Err(MeshError::Panicked) }
+        if let Reply::Acquired(answers, left) = ask(self.shard, owner.shard, request).await? {
+            Ok((answers, left))
+        } else {
+            Err(MeshError::Panicked)
+        }
     }
 
     async fn collect(&self, owners: &[Share<TopicPartition>], mut budget: Budget) -> Result<Vec<SharePartition>, MeshError> {
@@ -119,7 +123,12 @@ impl Visit<'_> {
         Ok(all)
     }
 
-    async fn wait_for_records(&self, owners: &[Share<TopicPartition>], budget: Budget, deadline: Instant) -> Result<Vec<SharePartition>, MeshError> {
+    async fn wait_for_records(
+        &self,
+        owners: &[Share<TopicPartition>],
+        budget: Budget,
+        deadline: Instant,
+    ) -> Result<Vec<SharePartition>, MeshError> {
         let (ticket, _parked) = (Arc::new(Ticket::default()), self.shard.metrics.held(Gauge::DelayedOperations));
         let mut first = select_all(owners.iter().map(|owner| Box::pin(self.acquire_on(owner, budget, Some(Arc::clone(&ticket))))));
         let (reply, ..) = match self.ctx.parked(clock::within(deadline.saturating_duration_since(time::now()), &mut first)).await {

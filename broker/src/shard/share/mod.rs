@@ -200,7 +200,11 @@ fn new_topic(config: &Config) -> NewTopic {
         name: SHARE_STATE_TOPIC.to_owned(),
         partitions: config.share_state_num_partitions,
         // With -1 the controller chooses by the number of nodes.
-        replication_factor: if is_set("share.coordinator.state.topic.replication.factor") { config.share_state_replication_factor } else { -1 },
+        replication_factor: if is_set("share.coordinator.state.topic.replication.factor") {
+            config.share_state_replication_factor
+        } else {
+            -1
+        },
         configs: configs.into_iter().chain(min_isr).map(|(key, value)| (key.to_owned(), Some(value))).collect(),
         ..NewTopic::default()
     }

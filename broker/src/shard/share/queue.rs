@@ -165,7 +165,13 @@ impl ShareQueue {
     }
 
     /// Reads and locks records as far as the budget goes, and adds them to `answer`. Call [`ShareQueue::check_lease`] first.
-    pub(super) async fn acquire(&self, shard: &Shard, member: &Member, budget: &mut Budget, answer: &mut SharePartition) -> Result<(), ErrorCode> {
+    pub(super) async fn acquire(
+        &self,
+        shard: &Shard,
+        member: &Member,
+        budget: &mut Budget,
+        answer: &mut SharePartition,
+    ) -> Result<(), ErrorCode> {
         if self.is_busy.replace(true) {
             return Ok(());
         }

@@ -231,7 +231,8 @@ async fn acknowledge(shard: &Shard, member: &Member, parts: &[(TopicPartition, V
     for (id, applied) in applied {
         let outcome = match applied {
             Err(refusal) => refusal,
-            Ok((version, queue)) => match clock::within(deadline.saturating_duration_since(time::now()), queue.until_stored(version)).await {
+            Ok((version, queue)) => match clock::within(deadline.saturating_duration_since(time::now()), queue.until_stored(version)).await
+            {
                 Some(true) => Outcome::OK,
                 Some(false) => Outcome::new(ErrorCode::NotLeaderOrFollower, "the leader has changed, or the group's offsets were reset"),
                 None => Outcome::new(ErrorCode::CoordinatorNotAvailable, "cannot write __share_group_state; the records may come again"),
