@@ -18,6 +18,8 @@ pub struct Bounds {
     pub end: Offset,
     /// Whether another node could have taken over.
     pub is_replicated: bool,
+    /// Whether clients should look for a successor.
+    pub is_cut_off: bool,
 }
 
 /// A partition on its owner shard.
@@ -33,11 +35,14 @@ pub trait LedPartition {
 impl<D: Disk> LedPartition for Partition<D> {
     fn bounds(&self, committed_only: bool) -> Result<Bounds, ErrorCode> {
         self.check_epoch(LeaderEpoch::NONE)?;
-        if self.is_cut_off() {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
         let end = if committed_only { self.last_stable_offset() } else { self.high_watermark.get() };
-        Ok(Bounds { epoch: self.leader_epoch(), start: self.log.log_start_offset(), end, is_replicated: self.replica_count() > 1 })
+        Ok(Bounds {
+            epoch: self.leader_epoch(),
+            start: self.log.log_start_offset(),
+            end,
+            is_replicated: self.replica_count() > 1,
+            is_cut_off: self.is_cut_off(),
+        })
     }
 
     fn end_mark(&self, committed_only: bool) -> &Watermark {

@@ -52,6 +52,8 @@ pub mod recipes;
 #[cfg(feature = "brokers")]
 pub mod requests;
 #[cfg(feature = "brokers")]
+pub mod share;
+#[cfg(feature = "brokers")]
 pub mod sockets;
 #[cfg(feature = "brokers")]
 pub mod toolchain;

@@ -4,6 +4,7 @@
 
 mod groups;
 mod interop;
+mod queues;
 mod start;
 mod tools;
 

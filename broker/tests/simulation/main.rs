@@ -50,6 +50,11 @@ fn transactions_are_whole_or_not_at_all() {
 }
 
 #[test]
+fn a_share_group_finishes_every_record_once() {
+    explore("a_share_group_finishes", cluster::run_with_share_group, 3, &[("share deliveries", 1), ("dead letters", 2)]);
+}
+
+#[test]
 fn one_seed_twice_gives_the_same_cluster() {
     let run = |seed| outcome(cluster::run, seed, Plan::default()).unwrap();
     (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));

@@ -112,11 +112,12 @@ impl ShareGroups {
 /// The queue of a group in a partition that this shard leads. A new one starts to load.
 fn open(shard: &Rc<Shard>, group: &Arc<str>, id: TopicPartition) -> Result<Rc<ShareQueue>, ErrorCode> {
     if let Some(queue) = shard.share.find(group, id) {
-        return Ok(queue);
+        // Its locks stay, in case it still leads.
+        return if queue.bounds()?.is_cut_off { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(queue) };
     }
     let partition = shard.partitions.led(id)?;
     let bounds = partition.bounds(false)?;
-    if shard.stopping.get() > 0 {
+    if shard.stopping.get() > 0 || bounds.is_cut_off {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
     if shard.metrics.gauge(Gauge::SharePartitions) >= limits::SHARE_PARTITIONS_MAX / i64::from(shard.count) {

@@ -30,8 +30,8 @@ static GO: Recipe = Recipe {
 };
 
 /// The newest releases are those of `broker/tests/clients/start/mod.rs`.
-static PYTHON: Recipe = Recipe { folder: "start-python", run: &["./venv/bin/python", "-B"], ..recipes::PYTHON };
-static JAVA: Recipe = Recipe {
+pub(crate) static PYTHON: Recipe = Recipe { folder: "start-python", run: &["./venv/bin/python", "-B"], ..recipes::PYTHON };
+pub(crate) static JAVA: Recipe = Recipe {
     folder: "start-java",
     build: &[recipes::MAVEN],
     run: &[

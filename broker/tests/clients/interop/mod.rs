@@ -16,7 +16,7 @@
 //! | `CI=true` | a missing toolchain is a failure instead of a printed skip |
 
 mod client;
-mod exactly_once;
+pub(crate) mod exactly_once;
 mod kcat;
 mod records;
 mod scenario;

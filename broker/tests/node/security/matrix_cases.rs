@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use coreline_wire::acl::Operation::{self, *};
 use coreline_wire::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use coreline_wire::acl::{ANY, Acl};
-use coreline_wire::message::{offset_commit, offset_fetch};
+use coreline_wire::message::{offset_commit, offset_fetch, share};
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::{TopicId, api};
 use kafka_protocol::messages::*;
@@ -83,6 +83,8 @@ fn records() -> Vec<Case> {
         case("", &[(Topic, Write)], |n, _| produce(n.topic, n.id, BatchBuilder::new())),
         case("transactional", &[(Topic, Write), (TransactionalId, Write)], transactional),
         case("", &[(Topic, Read)], |n, _| fetch(n.topic, n.id)),
+        in_share_session(api::ApiKey::ShareFetch),
+        in_share_session(api::ApiKey::ShareAcknowledge),
         case("", &[(Topic, Describe)], |n, _| {
             let partitions = vec![with!(list_offsets_request::ListOffsetsPartition { timestamp: -1 })];
             let topics = vec![with!(list_offsets_request::ListOffsetsTopic { name: s(n.topic), partitions: partitions })];
@@ -105,6 +107,27 @@ fn records() -> Vec<Case> {
             with!(InitProducerIdRequest { transactional_id: Some(s(TRANSACTIONAL_ID)) })
         }),
     ]
+}
+
+/// Opens a session and names a partition that the topic does not have, so that the answer depends on the rights alone.
+fn in_share_session(key: api::ApiKey) -> Case {
+    let ask = move |client: &mut Client, n: Names, version| {
+        let mut call = |key: api::ApiKey, request: &share::ShareRequest| {
+            let mut body = Vec::new();
+            request.write(key, version, &mut body);
+            client.send_body(key.code(), version, &body);
+            share::ShareResponse::decode(key, &client.receive_body(key.code(), version), version).unwrap()
+        };
+        let mut request = share::ShareRequest { group_id: Some(n.group.into()), member_id: Some("member".into()), ..Default::default() };
+        call(api::ApiKey::ShareFetch, &request);
+        let id = coreline_wire::TopicPartition { topic: TopicId(n.id.into_bytes()), partition: 999 };
+        request.partitions = vec![(id, vec![share::Acknowledgement::all(0, 0, share::ACCEPT)])];
+        let response = call(key, &share::ShareRequest { session_epoch: 1, limits: coreline_testkit::share::limits(1, 0), ..request });
+        let outcomes = response.partitions.iter().flat_map(|p| [&p.fetched, &p.acknowledged]).chain([&response.outcome]);
+        outcomes.map(|outcome| format!("error_code: {}", outcome.error.code())).collect::<Vec<_>>().join(" ")
+    };
+    let shape = case("", &[(Group, Read), (Topic, Read)], |_, _| ShareFetchRequest::default());
+    Case { key: key.code(), name: key.name().to_owned(), ask: Box::new(ask), ..shape }
 }
 
 fn metadata(topic: Option<metadata_request::MetadataRequestTopic>, version: i16) -> MetadataRequest {

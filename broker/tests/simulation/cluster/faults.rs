@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_broker::metadata::PartitionImage;
-use coreline_broker::metadata::image::TRANSACTION_STATE_TOPIC;
+use coreline_broker::metadata::image::{SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::spawn_on;
 use coreline_storage::io::sim::{CrashMode, Fault, Hang, Rng};
@@ -229,7 +229,17 @@ impl Faults {
     /// A partition that has clients.
     fn partition(&mut self) -> Option<PartitionImage> {
         let image = replicas::newest_image(&self.nodes)?;
-        let names = [DURABLE, DURABLE, WEAK, keys::TOPIC, OFFSETS_TOPIC, ledger::TOPIC, TRANSACTION_STATE_TOPIC, TRANSACTION_STATE_TOPIC];
+        let names = [
+            DURABLE,
+            DURABLE,
+            WEAK,
+            keys::TOPIC,
+            OFFSETS_TOPIC,
+            ledger::TOPIC,
+            TRANSACTION_STATE_TOPIC,
+            TRANSACTION_STATE_TOPIC,
+            SHARE_STATE_TOPIC,
+        ];
         let topics = names.map(|name| image.topic_by_name(name)?.partition(0));
         let partitions: Vec<&PartitionImage> = topics.into_iter().flatten().collect();
         (!partitions.is_empty()).then(|| pick(&mut self.rng, &partitions).clone())

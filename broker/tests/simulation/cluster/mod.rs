@@ -21,6 +21,8 @@ mod replication;
 mod returns;
 mod scene;
 mod shape;
+mod share_groups;
+mod share_load;
 mod transaction_requests;
 mod transactional;
 mod transactions;
@@ -76,17 +78,22 @@ pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
 
 /// A quarter of the seeds have transactions.
 pub(crate) fn run(seed: u64, _: Plan) -> Ran {
-    run_seed(seed, seed % 4 == 3)
+    run_seed(seed, seed % 4 == 3, false)
 }
 
 pub(crate) fn run_with_transactions(seed: u64, _: Plan) -> Ran {
-    run_seed(seed, true)
+    run_seed(seed, true, false)
 }
 
-fn run_seed(seed: u64, has_transactions: bool) -> Ran {
+pub(crate) fn run_with_share_group(seed: u64, _: Plan) -> Ran {
+    run_seed(seed, false, true)
+}
+
+fn run_seed(seed: u64, has_transactions: bool, has_share_group: bool) -> Ran {
     let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
     let shape = Shape::new(&mut rng);
     let shape = if has_transactions { shape.with_transactions(&mut rng) } else { shape };
+    let shape = if has_share_group { shape.with_share_group() } else { shape };
     tracing::info!(?shape);
     let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
     let mut watch = Watch::new(&nodes, &weak);
@@ -150,6 +157,7 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     let mut faults = Faults::new(&probe, &shape, &weak, rng.next_u64());
     faults.found().await;
     create_topics(&nodes, &shape).await;
+    let share_load = if shape.has_share_group { Some(share_load::ShareLoad::start(&nodes, rng.next_u64()).await) } else { None };
 
     let loads: Vec<&Arc<Load>> = [&durable].into_iter().chain(shape.weak.map(|_| &weak)).collect();
     let mut producers = Vec::new();
@@ -190,6 +198,9 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     assert!(written.is_some(), "a producer has no acknowledgement {REST_WITHIN:?} after the cluster is whole");
     let behind = || shape.members.iter().map(|group| GROUPS[*group]).find(|group| !durable.is_consumed(group));
     wait_for("the groups", async || behind().map_or(Ok(()), |group| Err(format!("group {group} is behind")))).await;
+    if let Some(share_load) = share_load {
+        share_load.check(&durable).await;
+    }
     durable.is_over.store(true, Ordering::Relaxed);
     futures_util::future::join_all(members).await;
     let fates = futures_util::future::OptionFuture::from(keyed).await.flatten().unwrap_or_default();

@@ -7,7 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coreline_broker::coordinator::partition::partition_of;
-use coreline_broker::metadata::image::TRANSACTION_STATE_TOPIC;
+use coreline_broker::metadata::image::{SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_broker::runtime::clock;
+use coreline_broker::shard::share::admin;
 use coreline_wire::TopicPartition;
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -21,6 +23,7 @@ use super::load::Load;
 use super::nodes::Nodes;
 use super::replicas::newest_image;
 use super::requests::EARLIEST;
+use super::share_load::on_node;
 
 /// The key of its records.
 pub(super) const KEY: &[u8] = b"probe";
@@ -79,6 +82,12 @@ impl Probe {
             TRANSACTION_STATE_TOPIC => {
                 let request = InitProducerIdRequest::default().with_transactional_id(Some(id().into())).with_transaction_timeout_ms(1_000);
                 checked(client.call(&leader, 4, &request, TIMEOUT).await?.error_code)
+            }
+            // It has one partition, and only brokers write to it.
+            SHARE_STATE_TOPIC => {
+                let node = self.nodes.addresses().iter().position(|address| *address == leader).unwrap();
+                let write = on_node(&self.nodes, node, async |shard| admin::delete(&shard, "probe", &[Default::default()]).await[0]);
+                checked(clock::within(TIMEOUT, write).await.flatten().ok_or(Failed::TimedOut)?.code())
             }
             _ => self.write_and_read(client, &leader, topic, partition).await,
         }

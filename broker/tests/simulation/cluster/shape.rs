@@ -31,6 +31,7 @@ pub(super) struct Shape {
     pub(super) weak: Option<&'static str>,
     pub(super) keyed: Option<Cleanup>,
     pub(super) transactions: Option<Transactions>,
+    pub(super) has_share_group: bool,
     /// Longest pause of a producer.
     pub(super) pause: Duration,
     /// The group of each consumer, as an index.
@@ -74,6 +75,7 @@ impl Shape {
                 .then(|| pick(rng, &["replicated", "replicated", "memory"])),
             keyed,
             transactions: None,
+            has_share_group: false,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),
             members: pick::<&[usize]>(rng, &[&[], &[], &[], &[0], &[1], &[0], &[1], &[0, 1]]).to_vec(),
             operator: rng.percent(40).then(|| Duration::from_millis(pick(rng, &[200, 800]))),
@@ -96,6 +98,11 @@ impl Shape {
             calm: Duration::from_secs(5),
             ..short
         }
+    }
+
+    pub(super) fn with_share_group(mut self) -> Shape {
+        self.settings.extend(super::share_load::SETTINGS.map(str::to_owned));
+        Shape { has_share_group: true, members: Vec::new(), ..self }
     }
 
     pub(super) fn with_transactions(mut self, rng: &mut Rng) -> Shape {
