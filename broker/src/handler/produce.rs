@@ -20,7 +20,7 @@ use super::listed::Listed;
 use super::other_replicas::NamedLeaders;
 use crate::error::HandlerError;
 use crate::metadata::MetadataImage;
-use crate::metadata::image::TRANSACTION_STATE_TOPIC;
+use crate::metadata::image::GROUP_OFFSETS_TOPIC;
 use crate::partition::claim::Claim;
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart, Produced};
 use crate::request::{Begun, HandlerResult, RequestContext, Response};
@@ -126,7 +126,7 @@ fn transaction_refusal(gate: &Gate<'_>, id: Option<&str>, partitions: &[ProduceP
 
 /// Whether a client may append to an internal topic. A forged state of transactions would commit or abort those of others.
 fn may_write_internal(gate: &Gate<'_>, topic: &str, client_id: Option<&str>) -> bool {
-    client_id == Some(ADMIN_CLIENT_ID) && topic != TRANSACTION_STATE_TOPIC && gate.cluster()
+    client_id == Some(ADMIN_CLIENT_ID) && topic == GROUP_OFFSETS_TOPIC && gate.cluster()
 }
 
 type Part = (usize, TopicPartition, ProducePart);

@@ -2,7 +2,7 @@
 //!
 //! | setting | effective class |
 //! |---|---|
-//! | any, for an internal topic | `durable` |
+//! | any, for the topics of offsets and transactions | `durable` |
 //! | `flush.messages=1` or `flush.ms=0` | `durable`: with these, Kafka flushes before each acknowledgement |
 //! | otherwise | `durability.class`; if weaker than `durable`, `flush.messages` and `flush.ms` limit the loss after a power failure |
 //!
@@ -12,7 +12,7 @@ use coreline_storage::config::DurabilityClass;
 
 use super::topic::{ConfigSource, Overrides, Resolved, Synonym};
 use super::{Config, TopicSettings, Value, registry};
-use crate::image::is_internal_topic;
+use crate::image::{SHARE_STATE_TOPIC, is_internal_topic};
 
 /// Name of the setting.
 pub const KEY: &str = "durability.class";
@@ -24,7 +24,7 @@ pub fn in_force(topic: &str, settings: &TopicSettings) -> DurabilityClass {
 
 /// The class of a topic with this value of `durability.class`, whose flush settings may ask for a flush of every append.
 pub(super) fn of(topic: &str, class: &str, flushes_each: bool) -> DurabilityClass {
-    if is_internal_topic(topic) || flushes_each {
+    if is_always_durable(topic) || flushes_each {
         return DurabilityClass::Durable;
     }
     match class {
@@ -32,6 +32,11 @@ pub(super) fn of(topic: &str, class: &str, flushes_each: bool) -> DurabilityClas
         "memory" => DurabilityClass::Memory,
         _ => DurabilityClass::Durable,
     }
+}
+
+/// The acknowledgements of share groups are as frequent as records, and have a class like them.
+fn is_always_durable(topic: &str) -> bool {
+    is_internal_topic(topic) && topic != SHARE_STATE_TOPIC
 }
 
 /// The DescribeConfigs result for `durability.class`, from the resolved value of the setting itself. Shows the effective class; if another
@@ -42,7 +47,7 @@ pub fn describe(config: &Config, topic: &str, overrides: &Overrides<'_>, set: Re
     if set.value == durable || in_force(topic, &settings) != DurabilityClass::Durable {
         return set;
     }
-    let (name, source) = if is_internal_topic(topic) {
+    let (name, source) = if is_always_durable(topic) {
         (KEY, ConfigSource::Default)
     } else {
         let name = if settings.flush_messages == 1 { "flush.messages" } else { "flush.ms" };

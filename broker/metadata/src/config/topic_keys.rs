@@ -57,7 +57,7 @@ settings! {
         /// What an acknowledgement promises. `durable`: flushed, survives a power cut. `replicated`: survives the end of the
         /// process; a power cut can lose at most about the last 2 s. `memory`: nothing, the end of the process can lose it too.
         /// Kafka's behaviour is close to `replicated`. `flush.messages=1` and `flush.ms=0` make a topic `durable` whatever is set here, and
-        /// internal topics always are; DescribeConfigs shows the class in force. Coreline's own.
+        /// the topics of offsets and transactions always are; DescribeConfigs shows the class in force. Coreline's own.
         durability_class: String = "durability.class" =>
             Spec::new("durable").one_of(DURABILITY_CLASSES).dynamic().synonym("log.durability.class");
         /// Whether share groups may write their dead letters to this topic.

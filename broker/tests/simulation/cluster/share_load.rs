@@ -150,10 +150,11 @@ impl Book {
                 .acknowledge(self.partition, verdicts().map(|(offset, kind)| Acknowledgement::all(offset, offset, kind)).collect())
                 .await?;
             let held = arrived..sent.min(asked + LOCKED_FOR);
-            for (offset, kind) in verdicts() {
+            for (&(offset, own), &kind) in records.iter().zip(&kinds) {
                 let mut fates = self.fates.borrow_mut();
                 let fate = fates.get_mut(&offset).unwrap();
-                let holders = fate.deliveries.iter().filter(|(of, _, at)| of.is_some() && *of == term && held.contains(at));
+                let holders =
+                    fate.deliveries.iter().filter(|(of, count, at)| of.is_some() && *of == term && *count >= own && held.contains(at));
                 assert!(holders.count() < 2, "offset {offset} has two holders in {held:?}: {fate:?}");
                 fate.finished = fate.finished.or((kind != RELEASE).then(|| self.nodes.now()));
             }
