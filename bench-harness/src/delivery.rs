@@ -8,6 +8,7 @@ use crate::result::ConsumerDelivery;
 
 /// Gaps remembered per stream.
 pub const GAPS_MAX: usize = 64;
+const UNORDERED_GAPS_MAX: usize = 10_000;
 
 /// Ranges of records without acknowledgement remembered per stream.
 pub const NOT_ACKED_MAX: usize = 4096;
@@ -66,6 +67,8 @@ pub struct Checker {
     /// Records in gaps that were dropped because there were too many.
     forgotten: u64,
     overflowed: bool,
+    /// False for a share group, whose members overtake each other.
+    is_ordered: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -86,7 +89,13 @@ impl Checker {
             foreign: 0,
             forgotten: 0,
             overflowed: false,
+            is_ordered: true,
         }
+    }
+
+    /// Allows any order, with a gap for each record that a share group can have in flight.
+    pub fn allow_any_order(&mut self) {
+        self.is_ordered = false;
     }
 
     /// Adds a record. An unknown stream counts as damage.
@@ -107,8 +116,9 @@ impl Checker {
     #[cold]
     fn out_of_line(&mut self, stream: usize, sequence: u64) {
         let s = &mut self.streams[stream];
+        let gaps_max = if self.is_ordered { GAPS_MAX } else { UNORDERED_GAPS_MAX };
         if sequence > s.next {
-            if s.gaps.len() < GAPS_MAX {
+            if s.gaps.len() < gaps_max {
                 s.gaps.push((s.next, sequence));
             } else {
                 self.forgotten += sequence - s.next;
@@ -120,7 +130,7 @@ impl Checker {
         match s.gaps.iter().position(|g| (g.0..g.1).contains(&sequence)) {
             None => self.duplicates += 1,
             Some(i) => {
-                self.reordered += 1;
+                self.reordered += u64::from(self.is_ordered);
                 let (from, to) = s.gaps[i];
                 match (from < sequence, sequence + 1 < to) {
                     (false, false) => {
@@ -130,7 +140,7 @@ impl Checker {
                     (false, true) => s.gaps[i] = (sequence + 1, to),
                     (true, true) => {
                         s.gaps[i] = (from, sequence);
-                        if s.gaps.len() < GAPS_MAX {
+                        if s.gaps.len() < gaps_max {
                             s.gaps.insert(i + 1, (sequence + 1, to));
                         } else {
                             self.forgotten += to - sequence - 1;

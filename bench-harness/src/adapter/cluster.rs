@@ -30,6 +30,8 @@ pub(super) fn kafka(index: usize, place: &Place, addresses: &[String]) -> Settin
         ("controller.quorum.voters", voters.join(",")),
         ("default.replication.factor", replicas.to_string()),
         ("offsets.topic.replication.factor", replicas.to_string()),
+        ("share.coordinator.state.topic.replication.factor", replicas.to_string()),
+        ("share.coordinator.state.topic.min.isr", (replicas - 1).to_string()),
         ("min.insync.replicas", (replicas - 1).to_string()),
     ];
     settings.map(|(key, value)| (key.to_string(), value)).into()

@@ -17,13 +17,15 @@ const CLUSTER_ID: &str = "Y29yZWxpbmUtYmVuY2ggMQ";
 const JVM: [&str; 5] =
     ["-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-Djava.awt.headless=true"];
 /// What a single node on loopback needs; everything else is Kafka's default. Shown in every report.
-const NEEDED: [(&str, &str); 7] = [
+const NEEDED: [(&str, &str); 9] = [
     ("process.roles", "broker,controller"),
     ("node.id", "1"),
     ("controller.listener.names", "CONTROLLER"),
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
     ("share.coordinator.state.topic.replication.factor", "1"),
 ];
 

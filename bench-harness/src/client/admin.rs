@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use coreline_wire::{ApiKey, ErrorCode, TopicId};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest,
     ListOffsetsRequest, MetadataRequest, RequestHeader, TopicName,
@@ -344,6 +345,19 @@ impl Admin {
         let answer = self.call(ApiKey::FindCoordinator, &request)?;
         check("finding the coordinator", answer.error_code)?;
         resolve(&format!("{}:{}", answer.host.as_str(), answer.port), &self.flag)
+    }
+
+    /// Lets a new share group start at the first record.
+    pub fn prepare_share_group(&mut self, group: &str, record_limit: bool) -> io::Result<()> {
+        const GROUP: i8 = 32;
+        if self.version(ApiKey::ShareFetch)? < 2 && record_limit {
+            return Err(bad("record_limit needs version 2 of ShareFetch, which the server does not have"));
+        }
+        let start = AlterableConfig::default().with_name("share.auto.offset.reset".into()).with_value(Some("earliest".into()));
+        let resource = AlterConfigsResource::default().with_resource_type(GROUP).with_resource_name(group.to_owned().into());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![start])]);
+        let answer = self.call(ApiKey::IncrementalAlterConfigs, &request)?;
+        answer.responses.iter().try_for_each(|response| check("setting share.auto.offset.reset", response.error_code))
     }
 
     /// Offsets of all partitions led by `node`: -2 the first, -1 the end. Others stay as they are.

@@ -3,7 +3,7 @@
 use coreline_wire::ApiKey;
 
 /// API and the versions this client speaks. Group members are those of the classic protocol, in the last versions that are not flexible.
-const SPOKEN: [(ApiKey, i16, i16); 15] = [
+const SPOKEN: [(ApiKey, i16, i16); 17] = [
     (ApiKey::Produce, 3, 13),
     (ApiKey::Fetch, 4, 18),
     (ApiKey::ListOffsets, 1, 7),
@@ -18,6 +18,8 @@ const SPOKEN: [(ApiKey, i16, i16); 15] = [
     (ApiKey::CreateTopics, 2, 5),
     (ApiKey::DeleteTopics, 1, 5),
     (ApiKey::InitProducerId, 0, 4),
+    (ApiKey::IncrementalAlterConfigs, 0, 1),
+    (ApiKey::ShareFetch, 1, 2),
     (ApiKey::ApiVersions, 0, 0),
 ];
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `worker` | a load thread: its poll, timers and actors |
 //! | `producer`, `producer_request`, `producer_answer`, `template` | producers: batches, requests, responses, batch template |
-//! | `reader`, `records`, `group` | readers: fetch loop; check of records; group membership |
+//! | `reader`, `records`, `group`, `share` | readers: fetch loop; check of records; group membership; share groups |
 //! | `link`, `idle` | reconnecting connections; idle connections |
 //! | `cells`, `shared` | measurements of a thread; shared state |
 
@@ -17,6 +17,7 @@ mod producer_answer;
 mod producer_request;
 pub mod reader;
 mod records;
+mod share;
 pub mod shared;
 pub mod template;
 pub mod worker;

@@ -14,6 +14,7 @@ use super::group::Membership;
 use super::link::Link;
 use super::producer::is_leadership;
 use super::records::Taker;
+use super::share::ShareGroup;
 use super::shared::Context;
 use crate::client::admin::encode;
 use crate::client::fetch::{self, Ask, SESSIONS_FROM};
@@ -43,6 +44,8 @@ pub struct ReaderSet {
     /// Next offset by partition.
     pub(super) positions: Vec<i64>,
     pub(super) members: Vec<Member>,
+    /// In place of `members`.
+    share: Option<ShareGroup>,
     started: bool,
     churn_at_ns: u64,
     churned: usize,
@@ -138,6 +141,7 @@ impl ReaderSet {
             checker: Checker::new(streams),
             positions,
             members: Vec::new(),
+            share: None,
             started: false,
             churn_at_ns: NEVER,
             churned: 0,
@@ -154,9 +158,26 @@ impl ReaderSet {
         self.members.push(Member { number, lanes: tokens.iter().map(|t| FetchLane::new(*t)).collect(), assigned: Vec::new(), group });
     }
 
+    /// Gives the set the members of a share group, each with a token per broker and one for its heartbeats.
+    pub fn make_share_group(&mut self, name: String, tokens: Vec<Vec<u64>>) {
+        self.share = Some(ShareGroup::new(name, &self.config, tokens));
+        self.checker.allow_any_order();
+    }
+
+    /// For a share group: the bytes of responses per byte of keys and values, and with a backlog the seconds until its first record.
+    pub fn share_figures(&self) -> Vec<(&'static str, f64)> {
+        let Some(share) = self.share.as_ref().filter(|_| self.bytes > 0) else { return Vec::new() };
+        let first = share.first_record_ns.filter(|_| self.backlog_end.iter().any(|end| *end > 0));
+        let first = first.map(|at| ("first_record_s", at.saturating_sub(self.began_ns) as f64 / 1e9));
+        first.into_iter().chain([("bytes_per_payload_byte", share.response_bytes as f64 / self.bytes as f64)]).collect()
+    }
+
     /// Whether every consumer is ready.
     pub fn is_ready(&self) -> bool {
-        self.config.start_at_s > 0 || (self.started && self.members.iter().all(|m| m.group.as_ref().is_none_or(Membership::is_stable)))
+        self.config.start_at_s > 0
+            || (self.started
+                && self.share.as_ref().is_none_or(ShareGroup::is_stable)
+                && self.members.iter().all(|m| m.group.as_ref().is_none_or(Membership::is_stable)))
     }
 
     /// Whether its latency is measured.
@@ -196,7 +217,7 @@ impl ReaderSet {
             (0..self.members.len()).for_each(|m| self.spread(m, c));
         }
         self.churn(c);
-        let mut wake = self.churn_at_ns;
+        let mut wake = self.share.as_mut().map_or(self.churn_at_ns, |share| share.pump(c));
         for m in 0..self.members.len() {
             wake = wake.min(Membership::pump(self, m, c));
             for lane in 0..self.members[m].lanes.len() {
@@ -344,6 +365,9 @@ impl ReaderSet {
 
     /// A socket is writable: of a lane, or (after all lanes) of the group connection.
     pub fn on_writable(&mut self, m: usize, lane: usize, c: &mut Context<'_>) {
+        if let Some(share) = &mut self.share {
+            return share.on_writable(m, lane, c);
+        }
         match self.members[m].lanes.get_mut(lane) {
             Some(l) => {
                 if l.link.on_writable().is_err() {
@@ -356,6 +380,12 @@ impl ReaderSet {
 
     /// A socket is readable: of a lane or of the group connection.
     pub fn on_readable(&mut self, m: usize, lane: usize, c: &mut Context<'_>) {
+        if let Some(share) = &mut self.share {
+            let before = c.cells.counts.received_bytes;
+            share.on_readable(m, lane, &mut self.checker, &mut self.positions, c);
+            self.bytes += c.cells.counts.received_bytes.saturating_sub(before);
+            return;
+        }
         if lane >= self.members[m].lanes.len() {
             return Membership::on_readable(self, m, c);
         }
@@ -401,7 +431,7 @@ impl ReaderSet {
         let before = c.cells.counts.received_bytes;
         let (mut leaders, mut is_refused, mut hint, topology) = (false, false, 0, c.topology);
         let check_order = self.config.from_start || self.config.start_at_s == 0;
-        let mut taker = Taker { c, checker: &mut self.checker, latency: self.config.latency, check_order };
+        let mut taker = Taker { c, checker: &mut self.checker, latency: self.config.latency, check_order, end: i64::MAX };
         let (positions, lost_place, changed) = (&mut self.positions, &mut l.lost_place, &mut l.changed);
         let head = fetch::read(body, version, |part| {
             let Some(number) = topology.number(part.topic, part.partition, hint) else { return };
@@ -467,6 +497,9 @@ impl ReaderSet {
     /// Checks the timeouts of requests. Called a few times per second.
     pub fn check_timeouts(&mut self, c: &mut Context<'_>) {
         let patience = u64::from(self.config.max_wait_ms) * 1_000_000 + ANSWER_NS;
+        if let Some(share) = &mut self.share {
+            share.check_timeouts(patience, c);
+        }
         for m in 0..self.members.len() {
             for lane in 0..self.members[m].lanes.len() {
                 if self.members[m].lanes[lane].in_flight.is_some_and(|(_, sent, _)| c.now.saturating_sub(sent) > patience) {
@@ -483,7 +516,7 @@ impl ReaderSet {
         let caught_up = ordered && ends.is_some_and(|ends| parts.iter().all(|part| part.has_reached(ends)));
         // Readers that began at the end do not read earlier records.
         let sent = if first.config.from_start { sent } else { &sent[..streams_of_run.min(sent.len())] };
-        let in_group = parts.iter().flat_map(|part| &part.members).any(|m| m.group.is_some());
+        let in_group = first.share.is_some() || parts.iter().flat_map(|part| &part.members).any(|m| m.group.is_some());
         let mut checker = first.checker.clone();
         others.iter().for_each(|part| checker.join(&part.checker));
         checker.finish(&first.name, sent, caught_up, in_group || !idempotent)
@@ -497,7 +530,8 @@ impl ReaderSet {
     /// Throughput of a set that reads from the start, in MB/s until it reached the end of the preloaded data (or until now), and the
     /// seconds it took, if it did.
     pub fn backlog(parts: &[&ReaderSet], now: u64) -> Option<(f64, Option<f64>)> {
-        let began_ns = parts.iter().filter(|part| part.started && part.config.from_start).map(|part| part.began_ns).min()?;
+        let began_ns =
+            parts.iter().filter(|part| part.started && part.config.from_start && part.share.is_none()).map(|part| part.began_ns).min()?;
         let reached_ns = parts.iter().map(|part| part.reached_ns).min().filter(|reached| *reached > 0);
         let reached_ns = reached_ns.and_then(|_| parts.iter().map(|part| part.reached_ns).max());
         let seconds = |until: u64| until.saturating_sub(began_ns) as f64 / 1e9;

@@ -24,6 +24,8 @@ pub(super) struct Taker<'a, 'c> {
     pub(super) latency: bool,
     /// Whether the order can be checked: false for a reader that began at the end during the load.
     pub(super) check_order: bool,
+    /// Records from this offset on belong to another member of a share group.
+    pub(super) end: i64,
 }
 
 /// Samples of the same times, recorded at once.
@@ -37,7 +39,9 @@ struct Same {
 impl Taker<'_, '_> {
     /// Checks the batches of one partition from `position` on and returns the next offset. An incomplete last batch is ignored.
     pub(super) fn take(&mut self, partition: PartitionNumber, mut position: i64, mut records: &[u8]) -> i64 {
-        while let Ok(header) = BatchHeader::parse(records) {
+        while let Ok(header) = BatchHeader::parse(records)
+            && header.base_offset < self.end
+        {
             let Some((batch, rest)) = records.split_at_checked(header.size_bytes()) else { break };
             records = rest;
             if header.last_offset() < position {
@@ -80,7 +84,7 @@ impl Taker<'_, '_> {
         for record in records {
             let Ok(record) = record else { return false };
             // A fetch may begin inside a batch.
-            if header.base_offset + i64::from(record.offset_delta) < position {
+            if !(position..self.end).contains(&(header.base_offset + i64::from(record.offset_delta))) {
                 continue;
             }
             let value = record.value.unwrap_or_default();

@@ -119,6 +119,13 @@ impl Worker {
             let config = &s.consumers[consumers];
             let mut set = ReaderSet::new(config, copy, part, streams, positions.clone(), ends);
             let at = worker.readers.len();
+            if config.assignment == Assignment::Share {
+                let tokens =
+                    (0..config.members as usize).map(|m| (0..=nodes).map(|lane| worker.token(Owner::Reader(at, m, lane))).collect());
+                set.make_share_group(group_name(plan.run_id, &config.name, copy), tokens.collect());
+                worker.readers.push(set);
+                continue;
+            }
             for (m, number) in (part..config.members).step_by(config.threads as usize).enumerate() {
                 let tokens: Vec<u64> = (0..nodes).map(|lane| worker.token(Owner::Reader(at, m, lane))).collect();
                 let group = (config.assignment == Assignment::Group).then(|| job.coordinators.get(&consumers)).flatten().map(|address| {

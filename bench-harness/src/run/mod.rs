@@ -303,6 +303,9 @@ impl Run<'_> {
             put("group.rejoins".to_string(), rebalances as f64);
         }
         for (name, parts) in verdict::sets(outcome) {
+            for (figure, value) in parts.iter().flat_map(|part| part.share_figures()) {
+                put(format!("consumer.{name}.{figure}"), value);
+            }
             let Some((rate, seconds)) = ReaderSet::backlog(&parts, outcome.ended_ns) else { continue };
             put(format!("consumer.{name}.mb_per_s"), rate);
             if let Some(seconds) = seconds {

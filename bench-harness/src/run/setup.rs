@@ -141,7 +141,12 @@ pub(super) fn coordinators(
     flag: &AtomicBool,
 ) -> Result<BTreeMap<usize, SocketAddr>, BenchError> {
     let mut found = BTreeMap::new();
-    for (i, consumers) in scenario.consumers.iter().enumerate().filter(|(_, c)| c.assignment == Assignment::Group) {
+    for (i, consumers) in scenario.consumers.iter().enumerate().filter(|(_, c)| c.assignment != Assignment::Manual) {
+        for copy in (0..consumers.copies).filter(|_| consumers.assignment == Assignment::Share) {
+            admin
+                .prepare_share_group(&group_name(run_id, &consumers.name, copy), consumers.record_limit)
+                .map_err(|e| failed(name, flag, e))?;
+        }
         let begun = Instant::now();
         let address = loop {
             match admin.coordinator(&group_name(run_id, &consumers.name, 0)) {

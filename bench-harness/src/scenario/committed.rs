@@ -21,6 +21,8 @@ committed![
     "connections-10k",
     "partitions-10k",
     "group-churn",
+    "queue",
+    "queue-small-polls",
     "restart",
     "idle",
     "start-up",

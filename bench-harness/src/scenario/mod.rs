@@ -267,6 +267,8 @@ pub enum Assignment {
     Manual,
     /// By a consumer group.
     Group,
+    /// By a share group, whose members share partitions.
+    Share,
 }
 
 /// One kind of consumers.
@@ -302,6 +304,10 @@ pub struct Consumers {
     pub churn_ms: u32,
     /// Group session timeout in milliseconds.
     pub session_timeout_ms: u32,
+    /// Records that a member of a share group asks for.
+    pub max_records: u32,
+    /// Whether it never gets more, or else whole batches.
+    pub record_limit: bool,
 }
 
 /// Idle connections and unused partitions.

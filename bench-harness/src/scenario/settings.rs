@@ -260,14 +260,18 @@ fn producers(r: &mut Reader) -> Result<Producers, String> {
 
 fn consumer(r: &mut Reader, name: &str) -> Result<Consumers, String> {
     let key = |k: &str| format!("consumers.{name}.{k}");
-    let assignment = r.choice(&key("assignment"), "manual", &["manual", "group"], "how partitions are assigned")?;
+    let assignment = r.choice(&key("assignment"), "manual", &["manual", "group", "share"], "how partitions are assigned")?;
     let start = r.choice(&key("from"), "end", &["start", "end"], "start offset")?;
     let c = Consumers {
         name: name.to_string(),
         copies: r.int(&key("copies"), 1, 1..=10_000, "number of independent sets of consumers, each of which reads everything")? as u32,
         members: r.int(&key("members"), 1, 1..=10_000, "consumers (group members) of a set, which share the partitions")? as u32,
         threads: r.int(&key("threads"), 1, 1..=256, "manual: load threads of a set, at most `members` and `generator.threads`")? as u32,
-        assignment: if assignment == "group" { Assignment::Group } else { Assignment::Manual },
+        assignment: match &assignment[..] {
+            "group" => Assignment::Group,
+            "share" => Assignment::Share,
+            _ => Assignment::Manual,
+        },
         from_start: start == "start",
         start_at_s: r.int(
             &key("start_at_s"),
@@ -288,11 +292,16 @@ fn consumer(r: &mut Reader, name: &str) -> Result<Consumers, String> {
             "group: milliseconds after which a member leaves and the previous one returns; 0: never",
         )? as u32,
         session_timeout_ms: r.int(&key("session_timeout_ms"), 10_000, 6_000..=300_000, "group: `session.timeout.ms`")? as u32,
+        max_records: r.int(&key("max_records"), 500, 1..=1_000_000, "share: `max.poll.records`")? as u32,
+        record_limit: r.flag(&key("record_limit"), false, "share: `share.acquire.mode=record_limit`")?,
     };
-    if c.churn_ms > 0 && c.assignment == Assignment::Manual {
+    if c.assignment == Assignment::Share && !c.from_start {
+        return Err(r.complain(&key("assignment"), "a share group needs from = \"start\""));
+    }
+    if c.churn_ms > 0 && c.assignment != Assignment::Group {
         return Err(r.complain(&key("churn_ms"), "needs assignment = \"group\""));
     }
-    if c.threads > 1 && c.assignment == Assignment::Group {
+    if c.threads > 1 && c.assignment != Assignment::Manual {
         return Err(r.complain(&key("threads"), "must be 1 for a group: its members share one thread"));
     }
     if c.threads > c.members {
