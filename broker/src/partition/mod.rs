@@ -20,6 +20,7 @@ pub mod import;
 pub mod isr;
 pub mod leader;
 pub mod leading;
+pub mod led;
 pub mod lookup;
 pub mod manager;
 pub mod messages;

@@ -8,9 +8,11 @@ use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_storage::{StorageError, StoreStats};
 use coreline_wire::TopicPartition;
+use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
+use super::led::LedPartition;
 use super::{PartitionManager, append, delete_records, fetch, import, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
@@ -29,6 +31,8 @@ pub trait Partitions<R> {
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
     /// Has the watches of consumers look at their partitions again. Called once a second.
     fn sweep_watches(&self);
+    /// One partition, for share groups.
+    fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
     /// Id, bytes of the log and high watermark of each.
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
@@ -88,6 +92,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn sweep_watches(&self) {
         self.watches.sweep();
+    }
+
+    fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode> {
+        Ok(self.get(id)?)
     }
 
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)> {

@@ -13,6 +13,7 @@ use futures_util::FutureExt;
 
 use super::Shard;
 use super::quorum::QuorumView;
+use super::share;
 use super::transaction::{self, relay};
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::coordinator::messages::{GroupRequest, GroupResponse};
@@ -47,6 +48,8 @@ pub enum ShardRequest {
     Partition(PartitionRequest),
     /// A connection that moves here (`net/connection/moving.rs`); answered with `Pong`.
     Connection(Box<dyn Any + Send>),
+    /// About share groups, for the owner of partitions or of a session.
+    Share(Box<share::serve::Request>),
     /// A new metadata image; answered when this shard's partitions match it.
     Publish(Publication),
     /// The state of a cluster's quorum, from the metadata shard.
@@ -82,6 +85,8 @@ pub enum ShardReply {
     Relayed(Option<relay::Reply>),
     /// To `Partition`.
     Partition(PartitionReply),
+    /// To `Share`.
+    Share(Box<share::serve::Reply>),
     /// To `Publish`.
     Published,
     /// To `Quorum`.
@@ -105,6 +110,7 @@ pub enum ShardReply {
 impl MeshRequest for ShardRequest {
     fn kind(&self) -> Kind {
         match self {
+            ShardRequest::Share(_) => Kind::Parked,
             ShardRequest::Group(request) if request.may_park() => Kind::Parked,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::FetchWatch { .. }) => Kind::Parked,
@@ -124,7 +130,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Controller(_) | ShardRequest::Group(_) | ShardRequest::Publish(_) | ShardRequest::Quorum => Queue::Net,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Queue::Net,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Queue::Produce,
-            ShardRequest::Partition(_) => Queue::Fetch,
+            ShardRequest::Partition(_) | ShardRequest::Share(_) => Queue::Fetch,
             ShardRequest::Connection(_) => Queue::Net,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
             ShardRequest::Health(_) | ShardRequest::Condition => Queue::Background,
@@ -161,6 +167,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
                 Rc::clone(&shard.net).adopt(shard, connection);
                 ShardReply::Pong
             }
+            ShardRequest::Share(request) => share::serve::serve(shard, *request).await,
             ShardRequest::Publish(publication) => {
                 let followed = AssertUnwindSafe(shard.publish(&publication)).catch_unwind().await;
                 let error = match followed {

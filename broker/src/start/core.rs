@@ -41,6 +41,7 @@ use crate::shard::group::{self, ShardGroupDriver};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{self, Mesh};
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
+use crate::shard::share::ShareGroups;
 use crate::shard::transaction::{self, hanging, markers, relay};
 use crate::shard::{Connections, Shard};
 use crate::spare::BoxedFuture;
@@ -182,6 +183,7 @@ impl<D: Disk> Core<D> {
             quotas,
             telemetry,
             logins: Logins::new(Arc::clone(&process.providers)),
+            share: ShareGroups::new(Rc::clone(&known)),
             telemetry_version: Cell::new(0),
             sampling: Default::default(),
             inspector: OnceCell::new(),
@@ -250,7 +252,8 @@ impl<D: Disk> Core<D> {
             node.attach(&self.shard);
         }
         let replication = self.follow().await?;
-        let coordinating = self.coordinate();
+        let mut coordinating = self.coordinate();
+        coordinating.push(self.coordinate_shares());
         let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
@@ -281,6 +284,15 @@ impl<D: Disk> Core<D> {
         }
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
         tasks
+    }
+
+    /// Starts this shard's share coordinator.
+    fn coordinate_shares(&self) -> Task<()> {
+        if let Some((peers, _)) = &self.peers {
+            transaction_lines::start_for_shares(&self.shard, peers);
+        }
+        let driver = self.shard.share.driver.clone();
+        task_queue::spawn(Queue::Background, "coordinator", async move { driver.run().await })
     }
 
     /// In a cluster: reports damaged partitions, then starts to copy. Returns when all cores do.

@@ -23,6 +23,13 @@ use crate::random;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::time;
 
+/// Refuses a `--cluster-id` that is not this cluster's.
+pub(super) fn check_founding_id(config: &Config, image: &MetadataImage) -> Result<(), Fatal> {
+    let Some(wanted) = config.cluster_founding_id.as_ref().filter(|id| ***id != *image.cluster_id) else { return Ok(()) };
+    let (id, how) = (&image.cluster_id, "omit --cluster-id, or found a new cluster with it on empty data directories");
+    Err(Fatal::new(format!("this node's cluster has the id {id}, which cannot become {wanted}: {how}")))
+}
+
 /// What shard 0 found out for all.
 #[derive(Debug)]
 pub(super) struct Boot {
@@ -149,6 +156,7 @@ pub(super) async fn open<D: Disk>(
         // Files are removed only if the metadata log has the deletion, since this might be the wrong metadata log.
         tracing::warn!(%partition, path = %path(partition).display(), "kept the files of a partition that is not in the metadata; if its topic was deleted, remove the directory");
     }
+    check_founding_id(config, &image)?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
     Ok((
         Boot { config: Arc::clone(config), image, inventory, removed, directory_id, damaged: Mutex::default() },

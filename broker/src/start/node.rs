@@ -74,6 +74,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     if !removed.is_empty() {
         tracing::info!(partitions = removed.len(), "removing partitions that were deleted or moved away");
     }
+    super::metadata::check_founding_id(&config, &image)?;
     Ok((Boot { config, image, inventory, removed, directory_id: own.directory, damaged: Default::default() }, joining))
 }
 

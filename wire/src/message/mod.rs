@@ -10,6 +10,7 @@ pub mod import;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
+pub mod share;
 mod topic;
 pub mod txn_offset_commit;
 pub mod write_txn_markers;
