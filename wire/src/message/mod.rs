@@ -3,10 +3,14 @@
 
 pub mod chunk;
 pub mod current_leader;
+pub mod describe_share_group_offsets;
 pub mod fetch;
+pub mod flexible;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
+pub mod streams_group_describe;
+pub mod streams_group_heartbeat;
 mod topic;
 pub mod write_txn_markers;
 
