@@ -120,6 +120,13 @@ handlers! {
     ListConfigResources => handle list_config_resources,
     ConsumerGroupHeartbeat => handle consumer_group_heartbeat,
     ConsumerGroupDescribe => handle consumer_group_describe,
+    ShareGroupHeartbeat => handle share_group_heartbeat,
+    ShareGroupDescribe => handle share_group_describe,
+    StreamsGroupHeartbeat => handle streams_group_heartbeat,
+    StreamsGroupDescribe => handle streams_group_describe,
+    DescribeShareGroupOffsets => handle describe_share_group_offsets,
+    AlterShareGroupOffsets => handle alter_share_group_offsets,
+    DeleteShareGroupOffsets => handle delete_share_group_offsets,
     DescribeTopicPartitions => handle describe_topic_partitions,
 }
 

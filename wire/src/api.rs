@@ -98,6 +98,13 @@ api_keys! {
     (PushTelemetry, 72),
     (ListConfigResources, 74),
     (DescribeTopicPartitions, 75),
+    (ShareGroupHeartbeat, 76),
+    (ShareGroupDescribe, 77),
+    (StreamsGroupHeartbeat, 88),
+    (StreamsGroupDescribe, 89),
+    (DescribeShareGroupOffsets, 90),
+    (AlterShareGroupOffsets, 91),
+    (DeleteShareGroupOffsets, 92),
 }
 
 impl ApiKey {
@@ -230,6 +237,13 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::PushTelemetry, 0, 0, 0),
     row(ApiKey::ListConfigResources, 0, 1, 0),
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
+    row(ApiKey::ShareGroupHeartbeat, 1, 1, 0),
+    row(ApiKey::ShareGroupDescribe, 1, 1, 0),
+    row(ApiKey::StreamsGroupHeartbeat, 0, 1, 0),
+    row(ApiKey::StreamsGroupDescribe, 0, 1, 0),
+    row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0),
+    row(ApiKey::AlterShareGroupOffsets, 0, 0, 0),
+    row(ApiKey::DeleteShareGroupOffsets, 0, 0, 0),
 ];
 
 /// Versions that are served and newer than `kafka-protocol`: for each API the highest version which that crate reads and writes. Whose next
@@ -240,6 +254,7 @@ pub const LATER: &[(ApiKey, i16)] = &[
     (ApiKey::OffsetFetch, 9),
     (ApiKey::WriteTxnMarkers, 1),
     (ApiKey::DescribeLogDirs, 4),
+    (ApiKey::DescribeShareGroupOffsets, 0),
 ];
 
 /// The highest version that `kafka-protocol` reads and writes, at most this one. Versions that it does not know are none here.
@@ -290,14 +305,18 @@ mod tests {
             ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest, ConsumerGroupDescribe => ConsumerGroupDescribeRequest,
             GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
             PushTelemetry => PushTelemetryRequest, ListConfigResources => ListConfigResourcesRequest, DescribeTopicPartitions => DescribeTopicPartitionsRequest,
+            ShareGroupHeartbeat => ShareGroupHeartbeatRequest, ShareGroupDescribe => ShareGroupDescribeRequest,
+            DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest, AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
+            DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
         }
     }
 
     #[test]
     fn agrees_with_kafka_protocol_on_versions_and_headers() {
         let theirs = ranges_of_requests();
-        assert_eq!(theirs.len(), ALL.len(), "every row is compared");
-        for (spec, (key, range)) in ALL.iter().zip(theirs) {
+        let known = ALL.iter().filter(|spec| kp::ApiKey::try_from(spec.key.code()).is_ok());
+        assert_eq!(theirs.len(), known.clone().count(), "every row that the crate knows is compared");
+        for (spec, (key, range)) in known.zip(theirs) {
             assert_eq!(spec.key.code(), key);
             assert_eq!((spec.min, known_version(key, spec.max)), (range.min, range.max), "{}", spec.name);
             let api = kp::ApiKey::try_from(key).expect("known to kafka-protocol");

@@ -9,6 +9,7 @@
 //! Produce and Fetch have decoders of their own and are not in the tables. Callers: the broker's `handler/codec`.
 
 mod admin_requests;
+mod group_requests;
 mod requests;
 mod schema;
 mod security_requests;

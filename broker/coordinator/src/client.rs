@@ -7,11 +7,12 @@
 use std::rc::Rc;
 
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::message::streams_group_describe::DescribedStreamsGroup;
 
 use crate::messages::{
     CommitAnswer, ConsumerDescribeAnswer, ConsumerHeartbeat, ConsumerHeartbeatAnswer, DescribeAnswer, FetchAnswer, GroupRequest,
     GroupResponse, Heartbeat, JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, ListAnswer, ListGroups, OffsetCommit, OffsetDelete,
-    OffsetDeleteAnswer, OffsetFetch, SyncAnswer, SyncGroup,
+    OffsetDeleteAnswer, OffsetFetch, ShareHeartbeat, ShareStep, ShareTopics, StreamsAnswer, StreamsHeartbeat, SyncAnswer, SyncGroup,
 };
 use crate::{CoordinatorLog, GroupDriver, LocalFuture, Runtime};
 
@@ -162,6 +163,46 @@ impl GroupClient {
         match self.call(GroupRequest::ConsumerDescribe { group_id }).await {
             GroupResponse::ConsumerDescribe(answer) => *answer,
             other => ConsumerDescribeAnswer::error(mismatch(&other), None),
+        }
+    }
+
+    /// ShareGroupHeartbeat.
+    pub async fn share_heartbeat(&self, request: ShareHeartbeat) -> ConsumerHeartbeatAnswer {
+        match self.call(GroupRequest::ShareHeartbeat(Box::new(request))).await {
+            GroupResponse::ConsumerHeartbeat(answer) => answer,
+            other => ConsumerHeartbeatAnswer::error(mismatch(&other), None),
+        }
+    }
+
+    /// ShareGroupDescribe of one group.
+    pub async fn share_describe(&self, group_id: String) -> ConsumerDescribeAnswer {
+        match self.call(GroupRequest::ShareDescribe(group_id)).await {
+            GroupResponse::ConsumerDescribe(answer) => *answer,
+            other => ConsumerDescribeAnswer::error(mismatch(&other), None),
+        }
+    }
+
+    /// A step of an administrator on a share group.
+    pub async fn share_admin(&self, group_id: &str, step: ShareStep) -> Result<ShareTopics, ErrorCode> {
+        match self.call(GroupRequest::ShareAdmin(group_id.to_owned(), step)).await {
+            GroupResponse::ShareAdmin(answer) => answer,
+            other => Err(mismatch(&other)),
+        }
+    }
+
+    /// StreamsGroupHeartbeat.
+    pub async fn streams_heartbeat(&self, request: StreamsHeartbeat) -> StreamsAnswer {
+        match self.call(GroupRequest::StreamsHeartbeat(Box::new(request))).await {
+            GroupResponse::StreamsHeartbeat(answer) => *answer,
+            other => StreamsAnswer::error(mismatch(&other)),
+        }
+    }
+
+    /// StreamsGroupDescribe of one group.
+    pub async fn streams_describe(&self, group_id: String) -> DescribedStreamsGroup {
+        match self.call(GroupRequest::StreamsDescribe(group_id)).await {
+            GroupResponse::StreamsDescribe(answer) => *answer,
+            other => DescribedStreamsGroup { error: mismatch(&other), ..Default::default() },
         }
     }
 }

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use coreline_wire::TopicId;
 
 use coreline_metadata::access::authorizer::Sight;
+use coreline_metadata::config::GroupSettings;
+use coreline_metadata::config::group::GroupDefaults;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, Publication};
 
 /// The cluster at one position of the metadata log.
@@ -95,6 +97,11 @@ impl Cluster {
     /// Position in the metadata log.
     pub fn version(&self) -> i64 {
         i64::try_from(self.0.position.index).unwrap_or(i64::MAX)
+    }
+
+    /// All settings of a group.
+    pub fn group_settings(&self, defaults: &GroupDefaults, group: &str) -> GroupSettings {
+        defaults.settings(&self.0, group)
     }
 
     /// A setting of an individual group, if it is set and a number.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use coreline_metadata::config::Config;
+use coreline_metadata::config::group::GroupDefaults;
 use coreline_wire::record::Compression;
 
 use super::group::Assignor;
@@ -89,6 +90,12 @@ pub struct GroupConfig {
     pub consumer_assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`. Default `bidirectional`.
     pub migration: MigrationPolicy,
+    /// `group.share.max.size`: most members per share group. Default 200.
+    pub share_max_size: usize,
+    /// `group.streams.max.size`: most members per streams group. Default 1,000 (Kafka: no limit).
+    pub streams_max_size: usize,
+    /// Defaults and bounds for the settings of share groups and streams groups.
+    pub defaults: GroupDefaults,
 }
 
 impl Default for GroupConfig {
@@ -114,6 +121,9 @@ impl Default for GroupConfig {
             consumer_max_size: 1_000,
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             migration: MigrationPolicy::Bidirectional,
+            share_max_size: 200,
+            streams_max_size: 1_000,
+            defaults: GroupDefaults::default(),
         }
     }
 }
@@ -185,6 +195,9 @@ impl From<&Config> for GroupConfig {
             consumer_max_size: usize::try_from(config.group_consumer_max_size).unwrap_or(1),
             consumer_assignors: config.group_consumer_assignors.iter().filter_map(|name| Assignor::from_name(name)).collect(),
             migration: MigrationPolicy::from_name(&config.group_consumer_migration_policy).unwrap_or(MigrationPolicy::Bidirectional),
+            share_max_size: usize::try_from(config.group_share_max_size).unwrap_or(1),
+            streams_max_size: usize::try_from(config.group_streams_max_size).unwrap_or(1),
+            defaults: GroupDefaults::of(config),
             ..GroupConfig::default()
         }
     }

@@ -21,6 +21,7 @@ pub mod leadership;
 pub mod machine;
 pub mod messages;
 mod messages_admin;
+mod messages_roster;
 pub mod partition;
 mod timer;
 pub mod transaction;

@@ -7,11 +7,13 @@ use bytes::Bytes;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::message::streams_group_describe::DescribedStreamsGroup;
 
 pub use crate::group::consumer::request::{
     ConsumerDescribeAnswer, ConsumerHeartbeat, ConsumerHeartbeatAnswer, DescribedConsumer, TopicShare,
 };
 pub use crate::messages_admin::{DescribeAnswer, DescribedMember, ListAnswer, ListGroups, ListedGroup, OffsetDelete, OffsetDeleteAnswer};
+pub use crate::messages_roster::{HOLD_MS, ShareHeartbeat, ShareStep, ShareTopics, StreamsAnswer, StreamsHeartbeat};
 use coreline_metadata::claim::{Marker, Permit, Producer};
 
 /// A request to the group coordinator.
@@ -55,6 +57,16 @@ pub enum GroupRequest {
         /// The marker.
         marker: Marker,
     },
+    /// ShareGroupHeartbeat (KIP-932). Parked until durable.
+    ShareHeartbeat(Box<ShareHeartbeat>),
+    /// ShareGroupDescribe, one group by its name.
+    ShareDescribe(String),
+    /// A step of an administrator on the share group of this name. Parked until durable.
+    ShareAdmin(String, ShareStep),
+    /// StreamsGroupHeartbeat (KIP-1071). Parked until durable.
+    StreamsHeartbeat(Box<StreamsHeartbeat>),
+    /// StreamsGroupDescribe, one group by its name.
+    StreamsDescribe(String),
 }
 
 /// The response to a [`GroupRequest`], variant by variant.
@@ -82,12 +94,18 @@ pub enum GroupResponse {
     Deleted(ErrorCode),
     /// To `DeleteOffsets`.
     DeletedOffsets(OffsetDeleteAnswer),
-    /// To `ConsumerHeartbeat`.
+    /// To `ConsumerHeartbeat` and `ShareHeartbeat`.
     ConsumerHeartbeat(ConsumerHeartbeatAnswer),
-    /// To `ConsumerDescribe`.
+    /// To `ConsumerDescribe` and `ShareDescribe`.
     ConsumerDescribe(Box<ConsumerDescribeAnswer>),
     /// To `EndTransaction`.
     TransactionEnded(ErrorCode),
+    /// To `ShareAdmin`.
+    ShareAdmin(Result<ShareTopics, ErrorCode>),
+    /// To `StreamsHeartbeat`.
+    StreamsHeartbeat(Box<StreamsAnswer>),
+    /// To `StreamsDescribe`.
+    StreamsDescribe(Box<DescribedStreamsGroup>),
 }
 
 /// JoinGroup: a member wants to join the next generation.
@@ -362,6 +380,9 @@ impl GroupRequest {
             GroupRequest::DeleteOffsets(request) => Some(&request.group_id),
             GroupRequest::ConsumerHeartbeat(request) => Some(&request.group_id),
             GroupRequest::ConsumerDescribe { group_id } => Some(group_id),
+            GroupRequest::ShareHeartbeat(request) => Some(&request.group_id),
+            GroupRequest::StreamsHeartbeat(asked) => Some(&asked.request.group_id),
+            GroupRequest::ShareDescribe(id) | GroupRequest::ShareAdmin(id, _) | GroupRequest::StreamsDescribe(id) => Some(id),
         }
     }
 
@@ -385,8 +406,17 @@ impl GroupRequest {
             GroupRequest::Describe(_) => GroupResponse::Described(DescribeAnswer { error, ..DescribeAnswer::default() }),
             GroupRequest::Delete(_) => GroupResponse::Deleted(error),
             GroupRequest::DeleteOffsets(_) => GroupResponse::DeletedOffsets(OffsetDeleteAnswer { error, topics: Vec::new() }),
-            GroupRequest::ConsumerHeartbeat(_) => GroupResponse::ConsumerHeartbeat(ConsumerHeartbeatAnswer::error(error, None)),
-            GroupRequest::ConsumerDescribe { .. } => GroupResponse::ConsumerDescribe(Box::new(ConsumerDescribeAnswer::error(error, None))),
+            GroupRequest::ConsumerHeartbeat(_) | GroupRequest::ShareHeartbeat(_) => {
+                GroupResponse::ConsumerHeartbeat(ConsumerHeartbeatAnswer::error(error, None))
+            }
+            GroupRequest::ShareAdmin(..) => GroupResponse::ShareAdmin(Err(error)),
+            GroupRequest::StreamsHeartbeat(_) => GroupResponse::StreamsHeartbeat(Box::new(StreamsAnswer::error(error))),
+            GroupRequest::StreamsDescribe(_) => {
+                GroupResponse::StreamsDescribe(Box::new(DescribedStreamsGroup { error, ..Default::default() }))
+            }
+            GroupRequest::ConsumerDescribe { .. } | GroupRequest::ShareDescribe(_) => {
+                GroupResponse::ConsumerDescribe(Box::new(ConsumerDescribeAnswer::error(error, None)))
+            }
         }
     }
 }

@@ -31,7 +31,7 @@ pub struct ListedGroup {
     pub protocol_type: String,
     /// The name of its state.
     pub state: &'static str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
 }
 

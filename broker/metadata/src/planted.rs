@@ -76,6 +76,8 @@ pub mod bugs {
         CoordinatorHalfLoaded,
         /// A coordinator outlasts its leader epoch, and its appends are accepted when its node leads again.
         OldCoordinatorAppends,
+        /// A task of a streams group is assigned before its owner has given it up.
+        TaskAssignedEarly,
         /// Health does not ask the leaders whether their writes stand still.
         StallUnreported,
         /// Health overlooks replicas that are out of sync.

@@ -73,6 +73,14 @@ pub fn check(gate: &Gate<'_>, resource: ResourceType, name: &str) -> Result<(), 
     gate.refusal(resource, name).map_or(Ok(()), |code| Err(ApiError::new(code, "Not authorized: the ACLs do not allow this.")))
 }
 
+/// Checks that the feature of a kind of groups is on, and that the client may work on this group.
+pub fn check_group(shard: &Shard, gate: &Gate<'_>, feature: &str, group: &str) -> Result<(), ErrorCode> {
+    if !shard.image().has_level(feature, 1) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    gate.refusal(ResourceType::Group, group).map_or(Ok(()), Err)
+}
+
 /// Tells the audit log of a change that the controller does not make, before it is made. Waits while that log has no room.
 pub async fn announce(ctx: &RequestContext, action: &'static str, name: &str, detail: impl FnOnce() -> String) {
     const LOOK_AGAIN: Duration = Duration::from_millis(100);

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::primitive::put_array;
 use coreline_wire::{DecodeError, api, fence};
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -36,6 +37,11 @@ pub fn encode<T: Encodable>(ctx: &RequestContext, response: &T) -> Result<Respon
     Ok(Response::Frame(body))
 }
 
+/// The same with a codec of the wire crate.
+pub fn encode_flexible(ctx: &RequestContext, response: &impl Flexible) -> Response {
+    Response::Frame(Bytes::from(response.encoded(ctx.api_version)).into())
+}
+
 /// A response that consists of a throttle time and one array of large elements. Each element is encoded and dropped before the next one is
 /// created, into blocks that are never copied.
 pub struct ArrayAnswer {
@@ -64,17 +70,31 @@ impl ArrayAnswer {
 
     /// Adds the next element. `steps` is the cost of creating it, and also that of encoding it.
     pub async fn push<T: Encodable>(&mut self, element: T, steps: usize) -> Result<(), HandlerError> {
+        self.make_room()?;
+        element
+            .encode(&mut self.block, self.version)
+            .map_err(|error| HandlerError::close(format!("cannot encode the response: {error}")))?;
+        drop(element);
+        self.pace.steps(steps).await;
+        Ok(())
+    }
+
+    /// The same with a codec of the wire crate.
+    pub async fn push_flexible(&mut self, ctx: &RequestContext, element: impl Flexible) -> Result<(), HandlerError> {
+        self.make_room()?;
+        let bytes = element.encoded(ctx.api_version);
+        self.block.put_slice(&bytes);
+        self.pace.steps(1 + bytes.len() / 64).await;
+        Ok(())
+    }
+
+    fn make_room(&mut self) -> Result<(), HandlerError> {
         if self.block.len() >= BLOCK_BYTES {
             self.cut();
             if self.chunks.len() > BLOCKS_MAX {
                 return Err(HandlerError::close("the response would exceed 512 MiB: request less at a time"));
             }
         }
-        element
-            .encode(&mut self.block, self.version)
-            .map_err(|error| HandlerError::close(format!("cannot encode the response: {error}")))?;
-        drop(element);
-        self.pace.steps(steps).await;
         Ok(())
     }
 

@@ -48,7 +48,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 }
 
 /// A description names the assigned topics, so the client must be allowed to describe all of them.
-fn if_topics_are_visible(gate: &Gate<'_>, answer: ConsumerDescribeAnswer) -> ConsumerDescribeAnswer {
+pub(super) fn if_topics_are_visible(gate: &Gate<'_>, answer: ConsumerDescribeAnswer) -> ConsumerDescribeAnswer {
     if answer.members.iter().flat_map(|member| member.assignment.iter().chain(&member.target)).all(|share| gate.topic(&share.name)) {
         return answer;
     }

@@ -29,7 +29,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let delete = |group_id: GroupId| async move {
         let error = if gate.group(&group_id) {
             announce(ctx, "delete-group", &group_id, String::new).await;
-            shard.groups.delete(group_id.to_string()).await
+            super::share_offsets::delete_group(shard, &group_id).await
         } else {
             ErrorCode::GroupAuthorizationFailed
         };

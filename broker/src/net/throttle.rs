@@ -76,6 +76,7 @@ fn position(api_key: i16, version: i16, body: &[u8]) -> Option<usize> {
             Some(6 + usize::try_from(count).ok()? * 6)
         }
         21 | 22 | 24..=26 | 28..=35 | 37 | 42..=46 | 48..=51 | 57 | 60 | 61 | 64..=66 | 68 | 69 | 71 | 72 | 74..=81 => Some(0),
+        88..=92 => Some(0),
         // Delegation tokens: at the end, before the tag section.
         38..=41 => body.len().checked_sub(if version >= 2 { 5 } else { 4 }),
         // OffsetDelete: after the error code.
@@ -147,6 +148,9 @@ mod tests {
             60 => DescribeClusterResponse, 61 => DescribeProducersResponse, 64 => UnregisterBrokerResponse,
             65 => DescribeTransactionsResponse, 66 => ListTransactionsResponse, 68 => ConsumerGroupHeartbeatResponse,
             69 => ConsumerGroupDescribeResponse, 71 => GetTelemetrySubscriptionsResponse, 72 => PushTelemetryResponse,
+            76 => ShareGroupHeartbeatResponse, 77 => ShareGroupDescribeResponse,
+            90 => DescribeShareGroupOffsetsResponse, 91 => AlterShareGroupOffsetsResponse,
+            92 => DeleteShareGroupOffsetsResponse,
             74 => ListConfigResourcesResponse, 75 => DescribeTopicPartitionsResponse,
         }
     }
@@ -164,6 +168,8 @@ mod tests {
                 };
                 match check(spec.key.code(), version) {
                     Some(found) => assert_eq!(found, if has_none { 0 } else { 1234 }, "{} v{version}", spec.name),
+                    // `kafka-protocol` lacks the responses of streams groups, which begin with the field.
+                    None if matches!(spec.key.code(), 88 | 89) => assert_eq!(position(spec.key.code(), version, &[0; 64]), Some(0)),
                     None => assert_eq!(position(spec.key.code(), version, &[0; 64]), None, "{}: add it to this test", spec.name),
                 }
             }

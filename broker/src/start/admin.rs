@@ -5,6 +5,7 @@
 //! path and the Authorization header are parsed. With TLS the same port still speaks plain HTTP, so that probes need no certificate.
 
 mod guard;
+mod share_lags;
 mod topics;
 
 use std::cell::{Cell, OnceCell};

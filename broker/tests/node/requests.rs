@@ -11,6 +11,9 @@ use bytes::{Bytes, BytesMut};
 use coreline_testkit::frames::{ask, receive, send};
 use coreline_testkit::{self as testkit, Broker, dir, read_frame};
 use coreline_wire::api::{self, ApiKey};
+use coreline_wire::message::flexible::Flexible;
+use coreline_wire::message::streams_group_describe::StreamsGroupDescribeRequest;
+use coreline_wire::message::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::record::attributes::Compression;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -159,6 +162,8 @@ fn empty(api: ApiKey, version: i16) -> Vec<u8> {
         ($($api:ident => $request:ident,)*) => {
             match api {
                 ApiKey::Produce => unreachable!("it is above"),
+                ApiKey::StreamsGroupHeartbeat => StreamsGroupHeartbeatRequest::default().encoded(version),
+                ApiKey::StreamsGroupDescribe => StreamsGroupDescribeRequest::default().encoded(version),
                 $(ApiKey::$api => encoded(&kafka_protocol::messages::$request::default(), version),)*
             }
         };
@@ -189,6 +194,9 @@ fn empty(api: ApiKey, version: i16) -> Vec<u8> {
         AddPartitionsToTxn => AddPartitionsToTxnRequest, AddOffsetsToTxn => AddOffsetsToTxnRequest, EndTxn => EndTxnRequest,
         WriteTxnMarkers => WriteTxnMarkersRequest, TxnOffsetCommit => TxnOffsetCommitRequest,
         DescribeTransactions => DescribeTransactionsRequest, ListTransactions => ListTransactionsRequest,
+        ShareGroupHeartbeat => ShareGroupHeartbeatRequest, ShareGroupDescribe => ShareGroupDescribeRequest,
+        DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest, AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
+        DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
         DescribeTopicPartitions => DescribeTopicPartitionsRequest,
     }
 }

@@ -3,6 +3,7 @@
 //! Versions below an API's minimum are not described. Callers: `fence`.
 
 use super::admin_requests as admin;
+use super::group_requests as group;
 use super::schema::{BOOL, BYTES, F64, Field, I8, I16, I32, I64, Kind, STRING, Struct, UUID, field, structs};
 use super::security_requests as security;
 use super::transaction_requests as transaction;
@@ -70,6 +71,13 @@ pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
         ApiKey::ListConfigResources => &admin::LIST_CONFIG_RESOURCES,
         ApiKey::ConsumerGroupHeartbeat => &CONSUMER_GROUP_HEARTBEAT,
         ApiKey::ConsumerGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
+        ApiKey::ShareGroupHeartbeat => &group::SHARE_GROUP_HEARTBEAT,
+        ApiKey::ShareGroupDescribe => &group::SHARE_GROUP_DESCRIBE,
+        ApiKey::StreamsGroupHeartbeat => &group::STREAMS_GROUP_HEARTBEAT,
+        ApiKey::StreamsGroupDescribe => &group::STREAMS_GROUP_DESCRIBE,
+        ApiKey::DescribeShareGroupOffsets => &group::DESCRIBE_SHARE_GROUP_OFFSETS,
+        ApiKey::AlterShareGroupOffsets => &group::ALTER_SHARE_GROUP_OFFSETS,
+        ApiKey::DeleteShareGroupOffsets => &group::DELETE_SHARE_GROUP_OFFSETS,
         ApiKey::DescribeTopicPartitions => &DESCRIBE_TOPIC_PARTITIONS,
     })
 }

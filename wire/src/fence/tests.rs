@@ -12,6 +12,9 @@ use super::{admit, requests};
 use crate::api::{self, ApiKey};
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
+use crate::message::flexible::Flexible;
+use crate::message::streams_group_describe::StreamsGroupDescribeRequest;
+use crate::message::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use crate::message::{OffsetCommitRequest, OffsetFetchRequest, WriteTxnMarkersRequest, offset_commit, offset_fetch, write_txn_markers};
 use crate::primitive::{put_array, put_null_array, put_nullable_bytes, put_nullable_string};
 use crate::tagged_field;
@@ -141,6 +144,8 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
         ($($api:ident => $request:ident),* $(,)?) => {
             match api {
                 $(ApiKey::$api => both::<kp::$request>(version, body),)*
+                ApiKey::StreamsGroupHeartbeat => through(body, |b| StreamsGroupHeartbeatRequest::decode(b, version), |r, w| r.write(w, version)),
+                ApiKey::StreamsGroupDescribe => through(body, |b| StreamsGroupDescribeRequest::decode(b, version), |r, w| r.write(w, version)),
                 ApiKey::Produce | ApiKey::Fetch => unreachable!("not fenced"),
             }
         };
@@ -167,6 +172,9 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
         ListPartitionReassignments => ListPartitionReassignmentsRequest, DescribeQuorum => DescribeQuorumRequest,
         UpdateFeatures => UpdateFeaturesRequest, DescribeProducers => DescribeProducersRequest,
         ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest, ConsumerGroupDescribe => ConsumerGroupDescribeRequest,
+        ShareGroupHeartbeat => ShareGroupHeartbeatRequest, ShareGroupDescribe => ShareGroupDescribeRequest,
+        DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest, AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
+        DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
         DescribeUserScramCredentials => DescribeUserScramCredentialsRequest,
         SaslHandshake => SaslHandshakeRequest, SaslAuthenticate => SaslAuthenticateRequest,
         CreateDelegationToken => CreateDelegationTokenRequest, RenewDelegationToken => RenewDelegationTokenRequest,
@@ -216,6 +224,7 @@ fn what_the_tables_generate_comes_back_from_kafka_protocol_byte_by_byte() {
         let back = through_kafka_protocol(api, version, body).unwrap_or_else(|e| panic!("{what}: {e}"));
         // Our own codecs skip unknown tags instead of keeping them.
         let keeps_tags = api::known_version(api.code(), version) == version || matches!(api, ApiKey::ListOffsets | ApiKey::DescribeLogDirs);
+        let keeps_tags = keeps_tags && kp::ApiKey::try_from(api.code()).is_ok();
         assert!(back == body || !keeps_tags, "{what}: {back:?} instead of {body:?}");
     });
     for_random_requests(false, 20, |api, version, body, _, what| {

@@ -10,7 +10,7 @@ use super::embedded::CONSUMER;
 use super::member::Member;
 use super::state::ClassicState;
 use super::write::{PendingWrite, Removal};
-use super::{ClassicGroup, Context, Group, GroupCoordinator, Slot, SlotState, Token};
+use super::{ClassicGroup, Context, Group, GroupCoordinator, Slot, SlotState, Token, share, streams};
 use crate::group::record::Record;
 use crate::messages::{
     DescribeAnswer, DescribedMember, GroupResponse, ListAnswer, ListGroups, ListedGroup, OffsetDelete, OffsetDeleteAnswer,
@@ -29,7 +29,7 @@ impl GroupCoordinator {
         }
         let passes =
             |filter: &[String], value: &str| filter.is_empty() || filter.iter().any(|text| text.trim().eq_ignore_ascii_case(value));
-        let groups = self.slots.iter().flat_map(|slot| slot.groups.values().map(|group| slot.listed(group)));
+        let groups = self.slots.iter().flat_map(|slot| slot.groups.iter().map(|(id, group)| slot.listed(id, group)));
         let groups = groups.filter(|group| passes(&request.states, group.state) && passes(&request.types, group.kind));
         ListAnswer { error: ErrorCode::None, groups: groups.collect() }
     }
@@ -46,6 +46,8 @@ impl Slot {
         let answer = match self.groups.get(group_id) {
             Some(Group::Classic(group)) => group.described(),
             Some(Group::Consumer(_)) => missing(format!("Group {group_id} uses the consumer protocol; ask with ConsumerGroupDescribe.")),
+            Some(Group::Share(_)) => missing(format!("Group {group_id} is a share group; ask with ShareGroupDescribe.")),
+            Some(Group::Streams(_)) => missing(format!("Group {group_id} is a streams group; ask with StreamsGroupDescribe.")),
             None => missing(protocol_text::unknown_group(group_id)),
         };
         ctx.answer(token, GroupResponse::Described(answer));
@@ -71,7 +73,7 @@ impl Slot {
         let error = match self.groups.get(request.group_id.as_str()) {
             None => ErrorCode::GroupIdNotFound,
             Some(Group::Classic(group)) => group.validate_offset_delete(),
-            Some(Group::Consumer(_)) => ErrorCode::None,
+            Some(_) => ErrorCode::None,
         };
         if !error.is_ok() {
             return ctx.answer(token, GroupResponse::DeletedOffsets(OffsetDeleteAnswer { error, topics: Vec::new() }));
@@ -143,16 +145,14 @@ pub(super) fn append_parts(ctx: &mut Context<'_>, records: &[Record], removal: R
 }
 
 impl Slot {
-    fn listed(&self, group: &Group) -> ListedGroup {
-        match group {
-            Group::Classic(group) => group.listed(),
-            Group::Consumer(group) => ListedGroup {
-                group_id: group.id.to_string(),
-                protocol_type: CONSUMER.to_owned(),
-                state: self.image.consumer.get(&*group.id).map_or(ClassicState::Empty.name(), |state| state.state().name()),
-                kind: CONSUMER,
-            },
-        }
+    fn listed(&self, id: &str, group: &Group) -> ListedGroup {
+        let (kind, state) = match group {
+            Group::Classic(group) => return group.listed(),
+            Group::Consumer(_) => (CONSUMER, self.image.consumer.get(id).map(|state| state.state().name())),
+            Group::Share(_) => (share::NAME, self.image.share.get(id).map(|roster| roster.state())),
+            Group::Streams(_) => (streams::NAME, self.image.streams.get(id).map(|roster| roster.state())),
+        };
+        ListedGroup { group_id: id.to_owned(), protocol_type: kind.to_owned(), state: state.unwrap_or(ClassicState::Empty.name()), kind }
     }
 
     /// Whether offsets of this topic are in use.
@@ -160,7 +160,7 @@ impl Slot {
         match self.groups.get(group_id) {
             None => false,
             Some(Group::Classic(group)) => group.is_subscribed(topic),
-            Some(Group::Consumer(_)) => self.image.consumer.get(group_id).is_some_and(|state| state.subscribes(topic)),
+            Some(_) => self.image.subscribes(group_id, topic),
         }
     }
 }

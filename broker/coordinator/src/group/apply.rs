@@ -110,6 +110,7 @@ impl GroupCoordinator {
         for id in slot.image.consumer.keys().cloned().collect::<Vec<_>>() {
             slot.resume_consumer(&mut ctx, &id);
         }
+        slot.resume_rosters(&mut ctx);
         let ids = slot.image.groups.keys().chain(slot.image.offsets.keys()).chain(slot.image.pending.groups());
         for id in ids {
             if slot.groups.contains_key(id.as_str()) {

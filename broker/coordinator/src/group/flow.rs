@@ -29,6 +29,11 @@ impl GroupCoordinator {
         }
         for slot in &mut self.slots {
             for (id, group) in &mut slot.groups {
+                match group {
+                    Group::Share(group) => group.topics_checked = false,
+                    Group::Streams(group) => group.topics_changed(),
+                    _ => {}
+                }
                 let Group::Consumer(group) = group else { continue };
                 let Some(state) = slot.image.consumer.get(&**id) else {
                     // Its first write is in flight.
@@ -71,9 +76,10 @@ impl GroupCoordinator {
 impl Slot {
     pub(super) fn dispatch(&mut self, ctx: &mut Context<'_>, token: Token, request: GroupRequest, nonce: [u8; 16], is_full: bool) {
         let is_new = || request.group_id().is_some_and(|id| !self.groups.contains_key(id));
-        if is_full && matches!(request, GroupRequest::ConsumerHeartbeat(_)) && is_new() {
+        if is_full && (matches!(request, GroupRequest::ConsumerHeartbeat(_)) || request.creates_roster()) && is_new() {
             return ctx.answer(token, request.refuse(ErrorCode::CoordinatorNotAvailable));
         }
+        let Some(request) = self.roster_request(ctx, token, request, nonce) else { return };
         let Some(request) = self.consumer_request(ctx, token, request, nonce) else { return };
         match request {
             GroupRequest::Join(request) => self.join(ctx, token, request, nonce, is_full),
@@ -89,11 +95,17 @@ impl Slot {
             | GroupRequest::List(_)
             | GroupRequest::EndTransaction { .. }
             | GroupRequest::ConsumerHeartbeat(_)
-            | GroupRequest::ConsumerDescribe { .. } => {}
+            | GroupRequest::ConsumerDescribe { .. }
+            | GroupRequest::ShareHeartbeat(_)
+            | GroupRequest::ShareDescribe(_)
+            | GroupRequest::ShareAdmin(..)
+            | GroupRequest::StreamsHeartbeat(_)
+            | GroupRequest::StreamsDescribe(_) => {}
         }
     }
 
     pub(super) fn expired(&mut self, ctx: &mut Context<'_>, timer: Timer) {
+        let Some(timer) = self.roster_expired(ctx, timer) else { return };
         let Some(timer) = self.consumer_expired(ctx, timer) else { return };
         match timer {
             Timer::Session { group, member } => {

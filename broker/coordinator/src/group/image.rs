@@ -7,6 +7,9 @@ use coreline_wire::ids::ProducerId;
 use super::consumer::ConsumerState;
 use super::pending::Pending;
 use crate::group::record::{GroupValue, OffsetValue, Record};
+use crate::group::roster::Roster;
+use crate::group::share::Share;
+use crate::group::streams::Streams;
 
 /// The groups and committed offsets in the log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -15,6 +18,10 @@ pub struct Image {
     pub groups: BTreeMap<String, GroupValue>,
     /// Consumer groups by id, without empty entries.
     pub consumer: BTreeMap<String, ConsumerState>,
+    /// Share groups by id, without empty entries.
+    pub share: BTreeMap<String, Roster<Share>>,
+    /// Streams groups by id, without empty entries.
+    pub streams: BTreeMap<String, Roster<Streams>>,
     /// Committed offsets by group, topic and partition, without empty maps.
     pub offsets: BTreeMap<String, BTreeMap<String, BTreeMap<i32, OffsetValue>>>,
     /// Offsets of open transactions.
@@ -38,6 +45,8 @@ impl Image {
                 let topics = self.offsets.entry(group.clone()).or_default();
                 topics.entry(topic.clone()).or_default().insert(*partition, value.clone());
             }
+            Record::Share(record) => Roster::replay(&mut self.share, record),
+            Record::Streams(record) => Roster::replay(&mut self.streams, record),
             Record::Consumer(record) => {
                 let state = self.consumer.entry(record.group().to_owned()).or_default();
                 state.replay(record);
@@ -66,7 +75,15 @@ impl Image {
         self.groups.contains_key(group)
             || self.offsets.contains_key(group)
             || self.consumer.contains_key(group)
+            || self.share.contains_key(group)
+            || self.streams.contains_key(group)
             || self.pending.has_group(group)
+    }
+
+    /// Whether the members of a consumer group or a streams group read this topic.
+    pub(super) fn subscribes(&self, group: &str, topic: &str) -> bool {
+        self.consumer.get(group).is_some_and(|state| state.subscribes(topic))
+            || self.streams.get(group).is_some_and(|roster| roster.subscribes(topic))
     }
 
     fn forget_offset(&mut self, group: &str, topic: &str, partition: i32) {

@@ -39,7 +39,7 @@ impl Slot {
         let new = || Group::Classic(ClassicGroup::new(group_id.clone(), ctx.now.wall_ms));
         match self.groups.entry(group_id.clone()).or_insert_with(new) {
             Group::Classic(group) => group.join(ctx, token, request, nonce),
-            Group::Consumer(_) => return refuse(ctx, ErrorCode::InconsistentGroupProtocol),
+            _ => return refuse(ctx, ErrorCode::InconsistentGroupProtocol),
         }
         self.settle(ctx, &group_id);
     }

@@ -1,7 +1,9 @@
-//! A live group has one kind at a time: classic, or consumer protocol (KIP-848). Both kinds share the group ids.
+//! A live group has one kind at a time: classic, consumer protocol (KIP-848), share or streams. All kinds share the group ids.
 
 use super::{ClassicGroup, Slot};
 use crate::group::consumer::ConsumerGroup;
+use crate::group::share::ShareGroup;
+use crate::group::streams::StreamsGroup;
 
 /// A live group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -11,6 +13,10 @@ pub enum Group {
     Classic(ClassicGroup),
     /// The coordinator computes the assignment, and members follow it by heartbeats.
     Consumer(Box<ConsumerGroup>),
+    /// Members read the same partitions and acknowledge single records (KIP-932).
+    Share(ShareGroup),
+    /// The coordinator assigns the tasks of a Kafka Streams application (KIP-1071).
+    Streams(Box<StreamsGroup>),
 }
 
 impl Group {
@@ -18,15 +24,15 @@ impl Group {
     pub fn classic(&self) -> Option<&ClassicGroup> {
         match self {
             Group::Classic(group) => Some(group),
-            Group::Consumer(_) => None,
+            _ => None,
         }
     }
 
     /// The consumer group, if it is one.
     pub fn consumer(&self) -> Option<&ConsumerGroup> {
         match self {
-            Group::Classic(_) => None,
             Group::Consumer(group) => Some(group),
+            _ => None,
         }
     }
 }

@@ -22,7 +22,10 @@ mod pending;
 mod rebalance;
 pub mod record;
 mod retention;
+pub mod roster;
+pub mod share;
 mod state;
+pub mod streams;
 mod subscription;
 mod sync;
 mod write;
@@ -31,6 +34,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::rc::Rc;
 
+use coreline_metadata::config::GroupSettings;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::LeaderEpoch;
 
@@ -174,6 +178,10 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
+    fn settings(&self, group_id: &str) -> GroupSettings {
+        self.cluster.group_settings(&self.config.defaults, group_id)
+    }
+
     fn answer(&mut self, token: Token, response: GroupResponse) {
         self.actions.push(Action::Answer(token, response));
     }
@@ -250,7 +258,8 @@ impl GroupCoordinator {
                 let is_live = matches!(slot.groups.get(id.as_str()), Some(Group::Consumer(_)));
                 assert!(is_live || slot.converting.contains(id.as_str()), "consumer group {id:?} is in the log and not alive");
             }
-            let known = slot.image.groups.keys().chain(slot.image.offsets.keys());
+            let known =
+                slot.image.groups.keys().chain(slot.image.offsets.keys()).chain(slot.image.share.keys()).chain(slot.image.streams.keys());
             known.for_each(|id| assert!(slot.groups.contains_key(id.as_str()), "group {id:?} is in the log and not alive"));
         }
     }
@@ -272,6 +281,8 @@ impl GroupCoordinator {
                 | GroupRequest::Describe(_)
                 | GroupRequest::Delete(_)
                 | GroupRequest::ConsumerHeartbeat(_)
+                | GroupRequest::ShareHeartbeat(_)
+                | GroupRequest::StreamsHeartbeat(_)
         );
         if needs_name && group_id.is_empty() || group_id.len() > TEXT_BYTES_MAX {
             return refuse(ErrorCode::InvalidGroupId);
@@ -298,7 +309,10 @@ impl GroupCoordinator {
                 | GroupRequest::Join(_)
                 | GroupRequest::Delete(_)
                 | GroupRequest::DeleteOffsets(_)
+                | GroupRequest::ShareAdmin(..)
                 | GroupRequest::ConsumerHeartbeat(_)
+                | GroupRequest::ShareHeartbeat(_)
+                | GroupRequest::StreamsHeartbeat(_)
         );
         if writes_full && writes {
             return refuse(ErrorCode::CoordinatorNotAvailable);

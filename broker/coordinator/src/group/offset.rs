@@ -32,7 +32,7 @@ impl Slot {
         match self.groups.get(request.group_id.as_str()) {
             Some(Group::Classic(group)) => group.validate_commit(request),
             // Already checked.
-            Some(Group::Consumer(_)) => ErrorCode::None,
+            Some(_) => ErrorCode::None,
             None if request.generation_id < 0 && is_full => ErrorCode::CoordinatorNotAvailable,
             // A simple consumer or an administrator: the commit creates the group.
             None if request.generation_id < 0 => ErrorCode::None,

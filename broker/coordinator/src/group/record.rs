@@ -7,8 +7,8 @@
 //!
 //! Everything is big-endian. Strings have an i16 length and blobs an i32 length; v4 has compact lengths and tagged fields, of which only
 //! the topic id is known. A record without a value is a tombstone. Like Kafka 4.3, this writes offset key v1 with value v4 (v3 without a
-//! topic id, v1 with an individual expiry), and group key v2 with value v3. Records of consumer groups are in `consumer_record`. Other key
-//! versions belong to other kinds of groups and are skipped, not refused.
+//! topic id, v1 with an individual expiry), and group key v2 with value v3. Records of consumer groups are in `consumer_record`, those of
+//! share groups and streams groups in `roster`. Other key versions are skipped, not refused.
 //!
 //! Used by the driver for both directions and by `group::image` for replay.
 
@@ -17,6 +17,9 @@ use coreline_wire::TopicId;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use crate::group::consumer::record::ConsumerRecord;
+use crate::group::roster::RosterRecord;
+use crate::group::share::Share;
+use crate::group::streams::Streams;
 use crate::machine::{Encoded, LogRecord};
 
 /// A record of `__consumer_offsets` of a supported kind.
@@ -42,6 +45,10 @@ pub enum Record {
     },
     /// A part of a consumer group (KIP-848).
     Consumer(ConsumerRecord),
+    /// A part of a share group (KIP-932).
+    Share(RosterRecord<Share>),
+    /// A part of a streams group (KIP-1071).
+    Streams(RosterRecord<Streams>),
 }
 
 /// A committed offset.
@@ -142,6 +149,7 @@ impl Record {
         match self {
             Record::Offset { group, .. } | Record::Group { group, .. } => group,
             Record::Consumer(record) => record.group(),
+            Record::Share(RosterRecord { group, .. }) | Record::Streams(RosterRecord { group, .. }) => group,
         }
     }
 }
@@ -165,6 +173,8 @@ impl LogRecord for Record {
                 value.as_ref().map(encode_group).transpose()?
             }
             Record::Consumer(record) => return record.encode(),
+            Record::Share(record) => return record.encode(),
+            Record::Streams(record) => return record.encode(),
         };
         Ok((key.into(), value.map(Bytes::from)))
     }
@@ -179,6 +189,8 @@ impl LogRecord for Record {
                 Record::Offset { group, topic, partition, value: value.map(decode_offset).transpose()? }
             }
             GROUP_KEY_VERSION => Record::Group { group: Form::Classic.text(&mut key)?, value: value.map(decode_group).transpose()? },
+            number @ 10..=15 => return Ok(RosterRecord::decode(number, key, value)?.map(Record::Share)),
+            number @ 17..=23 => return Ok(RosterRecord::decode(number, key, value)?.map(Record::Streams)),
             other => return Ok(ConsumerRecord::decode(other, key, value)?.map(Record::Consumer)),
         };
         Ok(Some(record))

@@ -13,7 +13,7 @@ use coreline_wire::error_code::ErrorCode;
 use super::admin::{append_in_parts, tombstone};
 use super::state::ClassicState;
 use super::write::{PendingWrite, Removal};
-use super::{Action, ClassicGroup, ConsumerState, Context, DeletedTopic, Group, GroupCoordinator, Slot, SlotState, Timer};
+use super::{Action, ClassicGroup, Context, DeletedTopic, Group, GroupCoordinator, Slot, SlotState, Timer};
 use crate::Now;
 use crate::group::record::{OffsetValue, Record};
 
@@ -34,6 +34,7 @@ impl GroupCoordinator {
             slot.forget_topics(&mut ctx, deleted.into_iter().collect());
             slot.retention(&mut ctx);
             slot.consumer_retention(&mut ctx);
+            slot.streams_retention(&mut ctx);
             actions.append(&mut ctx.actions);
         }
         actions
@@ -67,7 +68,9 @@ impl Slot {
                 continue;
             }
             let expiry = match offsets {
-                Some(offsets) => group.expire(offsets, self.image.consumer.get(&**id), ctx.now.wall_ms, ctx.config.offsets_retention_ms),
+                Some(offsets) => {
+                    group.expire(offsets, |topic| self.image.subscribes(id, topic), ctx.now.wall_ms, ctx.config.offsets_retention_ms)
+                }
                 None => Some(Expiry::NOTHING_LEFT),
             };
             let Some(Expiry { expired, all }) = expiry else { continue };
@@ -174,14 +177,14 @@ type Offsets = BTreeMap<String, BTreeMap<i32, OffsetValue>>;
 
 impl Group {
     /// The expired offsets of the group; `None` if none can expire in its current state. Offsets of subscribed topics never expire.
-    fn expire<'a>(&self, offsets: &'a Offsets, state: Option<&ConsumerState>, now_ms: i64, retention_ms: i64) -> Option<Expiry<'a>> {
+    fn expire<'a>(&self, offsets: &'a Offsets, is_read: impl Fn(&str) -> bool, now_ms: i64, retention_ms: i64) -> Option<Expiry<'a>> {
         let is_subscribed = |topic: &str| match self {
             Group::Classic(group) => group.is_subscribed(topic),
-            Group::Consumer(_) => state.is_some_and(|state| state.subscribes(topic)),
+            _ => is_read(topic),
         };
         let since_ms = match self {
             Group::Classic(group) => group.expires_since_ms()?,
-            Group::Consumer(_) => None,
+            _ => None,
         };
         let mut expiry = Expiry { expired: Vec::new(), all: true };
         for (topic, partitions) in offsets {

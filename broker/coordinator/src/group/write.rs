@@ -9,6 +9,7 @@ use coreline_wire::error_code::ErrorCode;
 
 use super::consumer::ConsumerWrite;
 use super::member::Member;
+use super::roster::RosterWrite;
 use super::state::ClassicState;
 use super::{Action, ClassicGroup, Context, DeletedTopic, Group, GroupCoordinator, Slot, Token, WriteId, append_error, marker};
 use crate::Now;
@@ -38,6 +39,8 @@ pub(super) enum PendingWrite {
     Deleted { token: Token, error: ErrorCode },
     /// Records of a consumer group.
     Consumer(Box<ConsumerWrite>),
+    /// Records of a share group or a streams group.
+    Roster(Box<RosterWrite>),
 }
 
 impl PendingWrite {
@@ -47,6 +50,7 @@ impl PendingWrite {
             PendingWrite::DeletedOffsets { answer, .. } => *answer = OffsetDeleteAnswer { error: refusal, topics: Vec::new() },
             PendingWrite::Deleted { error, .. } => *error = refusal,
             PendingWrite::Consumer(write) => write.refuse(refusal),
+            PendingWrite::Roster(write) => write.refuse(refusal),
             _ => {}
         }
     }
@@ -62,6 +66,7 @@ impl PendingWrite {
             PendingWrite::Deleted { token, .. } => vec![(*token, GroupResponse::Deleted(refusal))],
             PendingWrite::StaticRejoin(rejoin) => vec![(rejoin.token, GroupResponse::Join(JoinAnswer::error(refusal, "")))],
             PendingWrite::Consumer(write) => write.refuse_waiting_requests(refusal),
+            PendingWrite::Roster(write) => write.refuse_caller(refusal).into_iter().collect(),
             PendingWrite::Assignment(_) | PendingWrite::State | PendingWrite::Tombstone | PendingWrite::Offsets(_) => Vec::new(),
         }
     }
@@ -302,6 +307,7 @@ impl Slot {
                 }
             }
             PendingWrite::Consumer(write) => self.consumer_written(ctx, group_id, *write, outcome),
+            PendingWrite::Roster(write) => self.roster_written(ctx, group_id, *write, outcome),
             PendingWrite::Commit { token, answer, .. } => self.commit_written(ctx, group_id, token, answer, outcome),
             PendingWrite::Marker { .. } => {}
             PendingWrite::Offsets(Removal { topics, parts }) => {

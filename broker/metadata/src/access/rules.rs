@@ -74,6 +74,13 @@ pub const fn row(api: ApiKey) -> Row {
         Api::JoinGroup | Api::SyncGroup | Api::Heartbeat | Api::LeaveGroup => each(&[(Group, Read)]),
         Api::ConsumerGroupHeartbeat => each(&[(Group, Read), (Topic, Describe)]),
         Api::DescribeGroups => each(&[(Group, Describe)]),
+        // Internal topics that a heartbeat creates need the row of CreateTopics.
+        Api::ShareGroupHeartbeat | Api::StreamsGroupHeartbeat => each(&[(Group, Read), (Topic, Describe)]),
+        Api::ShareGroupDescribe | Api::StreamsGroupDescribe | Api::DescribeShareGroupOffsets => {
+            each(&[(Group, Describe), (Topic, Describe)])
+        }
+        Api::AlterShareGroupOffsets => each(&[(Group, Read), (Topic, Read)]),
+        Api::DeleteShareGroupOffsets => each(&[(Group, Delete), (Topic, Read)]),
         Api::ConsumerGroupDescribe | Api::OffsetFetch => each(&[(Group, Describe), (Topic, Describe)]),
         Api::ListGroups => each(&[(Group, Describe)]).or_cluster(Describe),
         Api::DeleteGroups => each(&[(Group, Delete)]),

@@ -9,6 +9,7 @@ use coreline_text::visible;
 use coreline_wire::TopicId;
 use coreline_wire::ids::BrokerId;
 
+use super::share_lags::{self, ShareLag};
 use crate::coordinator::record::OffsetValue;
 use crate::metadata::MetadataImage;
 use crate::metrics::registry::{TOPIC_PARTITIONS, TOPICS_LEFT_OUT};
@@ -53,10 +54,11 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>) {
             }
         }
         let id_of = |name: &str| image.topic_by_name(name).map(|topic| (topic.id, topic.partitions.len() as i32));
-        let (by_topic, left_out) = lags(shard, &topics, &id_of, lags_max, false).await;
+        let shared = share_lags::collect(shard).await;
+        let (by_topic, left_out) = lags(shard, &topics, &shared, &id_of, lags_max, false).await;
         append_lags(text, &by_topic, left_out);
         if partition_lags_max > 0 {
-            let (by_partition, left_out) = lags(shard, &topics, &id_of, partition_lags_max, true).await;
+            let (by_partition, left_out) = lags(shard, &topics, &shared, &id_of, partition_lags_max, true).await;
             append_partition_lags(text, &by_partition, left_out);
         }
     }
@@ -71,7 +73,7 @@ fn reporter(image: &MetadataImage, topic: &str) -> Option<BrokerId> {
 const OFFSETS_PER_TURN: usize = 256;
 
 /// The `most` largest lags, sorted, and how many were left out.
-async fn lags(shard: &Shard, topics: &Topics, id_of: IdOf<'_>, most: usize, by_partition: bool) -> (Vec<Lag>, usize) {
+async fn lags(shard: &Shard, topics: &Topics, shared: &[ShareLag], id_of: IdOf<'_>, most: usize, by_partition: bool) -> (Vec<Lag>, usize) {
     let mut behind = Behind { topics, id_of, most, by_partition, found: Vec::new(), left_out: 0 };
     let mut pace = Pace::new();
     let groups = shard.coordinator.as_ref();
@@ -89,6 +91,10 @@ async fn lags(shard: &Shard, topics: &Topics, id_of: IdOf<'_>, most: usize, by_p
             }
             last = more;
         }
+    }
+    for ShareLag { group, topic, lags } in shared {
+        behind.note_all(group, &topic.name, lags.iter().copied());
+        pace.steps(1 + lags.len()).await;
     }
     behind.end()
 }
@@ -133,6 +139,10 @@ impl Behind<'_> {
         // Offsets of a deleted topic with the same name do not apply.
         let known = partitions.range(0..count).filter(|(_, value)| value.topic_id == id || value.topic_id == TopicId::ZERO);
         let lags = known.map(|(partition, value)| (*partition, figures.and_then(|figures| figures.lag(*partition, value.offset))));
+        self.note_all(group, topic, lags);
+    }
+
+    fn note_all(&mut self, group: &str, topic: &str, lags: impl Iterator<Item = (i32, Option<u64>)>) {
         if self.by_partition {
             lags.for_each(|(partition, lag)| self.note(group, topic, Some(partition), lag));
         } else if let Some(sum) = lags.map(|(_, lag)| lag).reduce(|sum, lag| Some(sum? + lag?)) {

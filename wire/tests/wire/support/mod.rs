@@ -2,6 +2,7 @@
 //! them.
 
 mod admin_samples;
+mod group_samples;
 mod later;
 pub(crate) mod samples;
 pub(crate) mod theirs;

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use uuid::Uuid;
 
-use super::{admin_samples, later, transaction_samples};
+use super::{admin_samples, group_samples, later, transaction_samples};
 
 pub(super) const fn s(text: &'static str) -> StrBytes {
     StrBytes::from_static_str(text)
@@ -200,6 +200,13 @@ pub(crate) fn body(api: ApiKey, v: i16) -> Option<Bytes> {
                 .with_topic_partitions(Some(vec![owned]));
             encode(if v >= 1 { request.with_subscribed_topic_regex(Some(s("t.*"))) } else { request }, v)
         }
+        ApiKey::ShareGroupHeartbeat => encode(group_samples::share_group_heartbeat(), v),
+        ApiKey::ShareGroupDescribe => encode(group_samples::share_group_describe(), v),
+        ApiKey::StreamsGroupHeartbeat => group_samples::streams_group_heartbeat(v),
+        ApiKey::StreamsGroupDescribe => group_samples::streams_group_describe(v),
+        ApiKey::DescribeShareGroupOffsets => encode(group_samples::describe_share_group_offsets(), v),
+        ApiKey::AlterShareGroupOffsets => encode(group_samples::alter_share_group_offsets(), v),
+        ApiKey::DeleteShareGroupOffsets => encode(group_samples::delete_share_group_offsets(), v),
         ApiKey::ConsumerGroupDescribe => {
             let groups = vec![GroupId(s("group"))];
             encode(kp::ConsumerGroupDescribeRequest::default().with_group_ids(groups).with_include_authorized_operations(true), v)
@@ -369,6 +376,7 @@ pub(crate) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Result<String, S
         ($($api:ident => $request:ident),* $(,)?) => {
             match api {
                 $(ApiKey::$api => read::<kp::$request>(version, body),)*
+                ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => group_samples::debug(api, version, body),
             }
         };
     }
@@ -395,6 +403,9 @@ pub(crate) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Result<String, S
         ListPartitionReassignments => ListPartitionReassignmentsRequest, DescribeQuorum => DescribeQuorumRequest,
         UpdateFeatures => UpdateFeaturesRequest, DescribeProducers => DescribeProducersRequest,
         ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest, ConsumerGroupDescribe => ConsumerGroupDescribeRequest,
+        ShareGroupHeartbeat => ShareGroupHeartbeatRequest, ShareGroupDescribe => ShareGroupDescribeRequest,
+        DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest, AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
+        DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
         DescribeUserScramCredentials => DescribeUserScramCredentialsRequest,
         SaslHandshake => SaslHandshakeRequest, SaslAuthenticate => SaslAuthenticateRequest,
         CreateDelegationToken => CreateDelegationTokenRequest, RenewDelegationToken => RenewDelegationTokenRequest,

@@ -500,7 +500,7 @@ impl Slot {
         self.searching.entry(pattern).or_default().push(waiting);
     }
 
-    pub(super) fn wait(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, waiting: Waiting) {
+    pub(in crate::group) fn wait(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, waiting: Waiting) {
         let full = self.waiting.get(group_id).is_some_and(|queue| queue.len() >= ctx.config.max_pending_writes);
         match waiting {
             Waiting::Request { token, request, .. } if full || ctx.writes.is_state_overdue(group_id) => {

@@ -16,6 +16,7 @@ fn blob(bytes: &[u8]) -> String {
 /// Describes a response in one line.
 pub(super) fn describe_response(response: &GroupResponse) -> String {
     match response {
+        GroupResponse::ShareAdmin(_) | GroupResponse::StreamsHeartbeat(_) | GroupResponse::StreamsDescribe(_) => format!("{response:?}"),
         GroupResponse::Located(error) => format!("located {}", error.name()),
         GroupResponse::Join(answer) if !answer.error.is_ok() => {
             format!("join {} {:?}", answer.error.name(), answer.member_id).replace(" \"\"", "").replace('"', "")
@@ -101,5 +102,6 @@ pub(super) fn describe_record(record: &Record) -> String {
         }
         Record::Group { group, value: None } => format!("no group {group}"),
         Record::Consumer(record) => format!("{record:?}"),
+        Record::Share(_) | Record::Streams(_) => format!("{record:?}"),
     }
 }

@@ -1,0 +1,205 @@
+//! The roster: the durable state that share groups and streams groups have in common, and drafts of changes to it.
+//!
+//! Both kinds have an epoch, members, a target assignment with its epoch, each member's current assignment, and one record about their
+//! topics. They differ in the values, which a [`Kind`] names. Each record replaces one entry, so replay does not depend on what compaction
+//! has left. A decision works on a [`Draft`]; `slot` appends its records and answers when they are durable.
+
+mod quota;
+mod record;
+mod slot;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::message::flexible::Flexible;
+
+pub(super) use quota::Quota;
+pub use record::{Entry, Keys, RosterRecord, TargetEpoch};
+pub(super) use slot::RosterWrite;
+
+use super::Timer;
+use super::record::Record;
+use crate::cluster::Cluster;
+
+/// The value of a record.
+pub trait Value: Flexible + Clone + Eq + Debug + Default {}
+
+impl<T: Flexible + Clone + Eq + Debug + Default> Value for T {}
+
+/// The records of one kind of group.
+pub trait Kind: Clone + Eq + Debug + Default {
+    /// Their numbers.
+    const KEYS: Keys;
+    /// The group's epoch, and what it was raised for.
+    type Epoch: Value;
+    /// What the group knows about its topics.
+    type Topics: Value;
+    /// A member's description of itself.
+    type Member: Value;
+    /// What a member should have.
+    type Target: Value;
+    /// What a member has, and its epoch.
+    type Current: Value;
+
+    /// The record as one of `__consumer_offsets`.
+    fn record(record: RosterRecord<Self>) -> Record;
+}
+
+/// A group as the log has it. Values are shared, so that a copy costs little however large the assignment is.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Roster<K: Kind> {
+    pub(super) epoch: Option<Arc<K::Epoch>>,
+    pub(super) topics: Option<Arc<K::Topics>>,
+    pub(super) target_epoch: Option<Arc<TargetEpoch>>,
+    pub(super) members: BTreeMap<String, Arc<K::Member>>,
+    pub(super) targets: BTreeMap<String, Arc<K::Target>>,
+    pub(super) current: BTreeMap<String, Arc<K::Current>>,
+}
+
+impl<K: Kind> Roster<K> {
+    /// Applies a record to the groups of its kind, and drops a group of which nothing is left.
+    pub(super) fn replay(groups: &mut BTreeMap<String, Self>, record: &RosterRecord<K>) {
+        let roster = groups.entry(record.group.clone()).or_default();
+        roster.set(&record.entry);
+        if *roster == Roster::default() {
+            groups.remove(&record.group);
+        }
+    }
+
+    fn set(&mut self, entry: &Entry<K>) {
+        fn of_member<T>(all: &mut BTreeMap<String, Arc<T>>, member: &str, value: Option<Arc<T>>) {
+            match value {
+                Some(value) => all.insert(member.to_owned(), value),
+                None => all.remove(member),
+            };
+        }
+        match entry {
+            Entry::Epoch(value) => self.epoch = value.clone(),
+            Entry::Topics(value) => self.topics = value.clone(),
+            Entry::TargetEpoch(value) => self.target_epoch = value.clone(),
+            Entry::Member(member, value) => of_member(&mut self.members, member, value.clone()),
+            Entry::Target(member, value) => of_member(&mut self.targets, member, value.clone()),
+            Entry::Current(member, value) => of_member(&mut self.current, member, value.clone()),
+        }
+    }
+
+    pub(super) fn assignment_epoch(&self) -> i32 {
+        self.target_epoch.as_ref().map_or(FIRST_EPOCH, |target| target.epoch)
+    }
+
+    pub(super) fn target_of(&self, member: &str) -> Arc<K::Target> {
+        self.targets.get(member).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn current_of(&self, member: &str) -> Arc<K::Current> {
+        self.current.get(member).cloned().unwrap_or_default()
+    }
+}
+
+/// What a decision does.
+#[derive(Debug, Default)]
+#[must_use]
+pub(super) struct Change {
+    pub(super) records: Vec<Record>,
+    /// Deadlines to set, in milliseconds, or to clear, once the records are durable.
+    timers: Vec<(Timer, Option<i32>)>,
+}
+
+/// A decision in progress: the roster as it will be, and the change that leads there.
+pub(super) struct Draft<'a, K: Kind> {
+    pub(super) group: Rc<str>,
+    pub(super) roster: Cow<'a, Roster<K>>,
+    pub(super) change: Change,
+}
+
+impl<'a, K: Kind> Draft<'a, K> {
+    pub(super) fn new(groups: &'a BTreeMap<String, Roster<K>>, group: &Rc<str>) -> Self {
+        Draft { group: group.clone(), roster: groups.get(&**group).map(Cow::Borrowed).unwrap_or_default(), change: Change::default() }
+    }
+
+    pub(super) fn push(&mut self, entry: Entry<K>) {
+        self.roster.to_mut().set(&entry);
+        self.change.records.push(K::record(RosterRecord { group: self.group.to_string(), entry }));
+    }
+
+    /// Stores a target assignment, given in the order of the members.
+    pub(super) fn set_targets(&mut self, targets: Vec<K::Target>, epoch: TargetEpoch) {
+        let members: Vec<String> = self.roster.members.keys().cloned().collect();
+        assert_eq!(members.len(), targets.len(), "one target for each member");
+        tracing::info!(group = %self.group, epoch = epoch.epoch, members = members.len(), "a target assignment is computed");
+        for (member, target) in members.into_iter().zip(targets) {
+            if *self.roster.target_of(&member) != target {
+                self.push(Entry::Target(member, Some(target.into())));
+            }
+        }
+        self.push(Entry::TargetEpoch(Some(epoch.into())));
+    }
+
+    /// Sets or clears the time in which a member must send a heartbeat.
+    pub(super) fn session(&mut self, member: &str, after_ms: Option<i32>) {
+        self.change.timers.push((Timer::Session { group: self.group.clone(), member: member.into() }, after_ms));
+    }
+
+    /// Sets or clears the time in which a member must give up tasks.
+    pub(super) fn revocation(&mut self, member: &str, after_ms: Option<i32>) {
+        self.change.timers.push((Timer::Reconcile { group: self.group.clone(), member: member.into() }, after_ms));
+    }
+
+    pub(super) fn remove(&mut self, member: &str) {
+        self.push(Entry::Current(member.to_owned(), None));
+        self.push(Entry::Target(member.to_owned(), None));
+        self.push(Entry::Member(member.to_owned(), None));
+        self.session(member, None);
+        self.revocation(member, None);
+    }
+
+    /// Removes the group, which must have no members.
+    pub(super) fn delete(&mut self) {
+        assert!(self.roster.members.is_empty(), "group {} is deleted with members", self.group);
+        // Entries without a member remain if a record of the log could not be decoded.
+        while let Some(member) = self.roster.targets.keys().chain(self.roster.current.keys()).next().cloned() {
+            self.remove(&member);
+        }
+        [Entry::TargetEpoch(None), Entry::Topics(None), Entry::Epoch(None)].into_iter().for_each(|entry| self.push(entry));
+    }
+}
+
+/// Why a request changes nothing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Refusal(pub(super) ErrorCode, pub(super) String);
+
+pub(super) fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal(error, message.into()))
+}
+
+pub(super) fn unknown_member<T>(member: &str) -> Result<T, Refusal> {
+    refuse(ErrorCode::UnknownMemberId, format!("member {member} is not known"))
+}
+
+pub(super) fn fenced<T>(epoch: i32, asked: i32) -> Result<T, Refusal> {
+    refuse(ErrorCode::FencedMemberEpoch, format!("the member is at epoch {epoch}, not {asked}; it must rejoin"))
+}
+
+/// Refuses blank names, and those that no record could hold.
+pub(super) fn check_names(names: &[(&str, Option<&String>)]) -> Result<(), Refusal> {
+    match names.iter().find(|(_, name)| name.is_some_and(|name| name.trim().is_empty() || name.len() > super::TEXT_BYTES_MAX)) {
+        Some((what, _)) => refuse(ErrorCode::InvalidRequest, format!("the {what} is blank or too long")),
+        None => Ok(()),
+    }
+}
+
+/// Hash of the ids and partition counts of those topics that exist. It is stored, so it is FNV-1a in every release.
+pub(super) fn metadata_hash<'a>(cluster: &Cluster, names: impl IntoIterator<Item = &'a String>) -> i64 {
+    let bytes =
+        names.into_iter().filter_map(|name| cluster.topic(name)).flat_map(|(id, count)| id.0.into_iter().chain(count.to_be_bytes()));
+    bytes.fold(0xcbf2_9ce4_8422_2325u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)) as i64
+}
+
+/// The epoch of a group and of its empty assignment before the first member joins, as in Kafka.
+pub(super) const FIRST_EPOCH: i32 = 1;

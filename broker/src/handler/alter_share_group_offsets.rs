@@ -1,0 +1,61 @@
+//! AlterShareGroupOffsets (key 91, v0): sets where a share group without members goes on, and forgets what it has delivered.
+//!
+//! A missing group is created. The response is sent when the new state is durable.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use coreline_metadata::feature;
+use coreline_wire::ids::Offset;
+use coreline_wire::{ErrorCode, TopicId, TopicPartition};
+use kafka_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition as PartitionResult, AlterShareGroupOffsetsResponseTopic as TopicResult,
+};
+use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+
+use super::admin::{announce, check_group, uuid};
+use super::{codec, share_offsets};
+use crate::coordinator::group::share::StateTopic;
+use crate::request::{HandlerResult, RequestContext};
+use crate::shard::Shard;
+
+/// Sets start offsets.
+pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
+    let response = match alter(shard, ctx, codec::decode(ctx, body)?).await {
+        Ok(topics) => AlterShareGroupOffsetsResponse::default().with_responses(topics),
+        Err(error) => AlterShareGroupOffsetsResponse::default().with_error_code(error.code()),
+    };
+    codec::encode(ctx, &response)
+}
+
+async fn alter(shard: &Rc<Shard>, ctx: &RequestContext, request: AlterShareGroupOffsetsRequest) -> Result<Vec<TopicResult>, ErrorCode> {
+    let (gate, image) = (shard.gate(ctx), shard.image());
+    check_group(shard, &gate, feature::SHARE, &request.group_id)?;
+    let (mut results, mut topics, mut offsets) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for asked in request.topics {
+        let is_allowed = gate.topic(&asked.topic_name);
+        let found = image.topic_by_name(&asked.topic_name).filter(|_| is_allowed);
+        let mut topic =
+            StateTopic { id: found.map_or(TopicId::ZERO, |topic| topic.id), name: asked.topic_name.to_string(), partitions: Vec::new() };
+        let mut result = TopicResult::default().with_topic_id(uuid(topic.id)).with_topic_name(asked.topic_name);
+        for (partition, offset) in asked.partitions.iter().map(|asked| (asked.partition_index, asked.start_offset)) {
+            let error = match found.and_then(|topic| topic.partition(partition)) {
+                None if !is_allowed => ErrorCode::TopicAuthorizationFailed,
+                None => ErrorCode::UnknownTopicOrPartition,
+                // With -1, `share.auto.offset.reset` applies again.
+                Some(_) if offset < -1 => ErrorCode::InvalidRequest,
+                Some(_) => {
+                    topic.partitions.push(partition);
+                    offsets.insert(TopicPartition { topic: topic.id, partition }, Offset::new(offset));
+                    ErrorCode::None
+                }
+            };
+            result.partitions.push(PartitionResult::default().with_partition_index(partition).with_error_code(error.code()));
+        }
+        results.push(result);
+        topics.extend(Some(topic).filter(|topic| !topic.partitions.is_empty()));
+    }
+    announce(ctx, "reset-share-offsets", &request.group_id, || format!("{} partitions", offsets.len())).await;
+    share_offsets::reset(shard, &request.group_id, topics, &Vec::from_iter(offsets)).await.map(|()| results)
+}

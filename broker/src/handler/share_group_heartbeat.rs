@@ -1,0 +1,54 @@
+//! ShareGroupHeartbeat (key 76, v1): joins, maintains and leaves a share group (KIP-932).
+//!
+//! The response is sent when changes are durable. While `share.version` is 0, the request fails with UNSUPPORTED_VERSION.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use coreline_metadata::feature;
+use coreline_wire::error_code::ErrorCode;
+use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
+use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+
+use super::admin::{check_group, text, uuid};
+use super::codec;
+use crate::coordinator::messages::{ConsumerHeartbeatAnswer, ShareHeartbeat};
+use crate::request::{HandlerResult, RequestContext};
+use crate::shard::Shard;
+
+/// Processes a heartbeat.
+pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
+    let request: ShareGroupHeartbeatRequest = codec::decode(ctx, body)?;
+    let gate = shard.gate(ctx);
+    let answer = if let Err(error) = check_group(shard, &gate, feature::SHARE, &request.group_id) {
+        ConsumerHeartbeatAnswer::error(error, None)
+    } else if !request.subscribed_topic_names.iter().flatten().all(|topic| gate.topic(topic)) {
+        ConsumerHeartbeatAnswer::error(ErrorCode::TopicAuthorizationFailed, None)
+    } else {
+        shard.groups.share_heartbeat(to_coordinator(ctx, request)).await
+    };
+    codec::encode(ctx, &respond(answer))
+}
+
+fn to_coordinator(ctx: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareHeartbeat {
+    ShareHeartbeat {
+        group_id: request.group_id.to_string(),
+        member_id: request.member_id.to_string(),
+        member_epoch: request.member_epoch,
+        rack_id: request.rack_id.map(|rack| rack.to_string()),
+        topics: request.subscribed_topic_names.map(|topics| topics.iter().map(|topic| topic.to_string()).collect()),
+        client_id: ctx.client_id.as_deref().unwrap_or_default().to_owned(),
+        client_host: format!("/{}", ctx.peer.ip()),
+    }
+}
+
+fn respond(answer: ConsumerHeartbeatAnswer) -> ShareGroupHeartbeatResponse {
+    let topic = |(id, partitions)| TopicPartitions::default().with_topic_id(uuid(id)).with_partitions(Vec::from_iter(partitions));
+    ShareGroupHeartbeatResponse::default()
+        .with_error_code(answer.error.code())
+        .with_error_message(text(answer.message))
+        .with_member_id(text(answer.member_id))
+        .with_member_epoch(answer.member_epoch)
+        .with_heartbeat_interval_ms(answer.heartbeat_interval_ms)
+        .with_assignment(answer.assignment.map(|all| Assignment::default().with_topic_partitions(all.into_iter().map(topic).collect())))
+}
