@@ -97,7 +97,9 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::GroupIdNotFound => "list groups with `coreline group list`",
         ErrorCode::GroupSubscribedToTopic => "stop its members first, or reset the offsets instead",
         ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => "the group has active members; stop them first",
-        ErrorCode::InconsistentGroupProtocol => "its members do not support the `range` assignor; use another group",
+        ErrorCode::InconsistentGroupProtocol => {
+            "its members do not support the `range` assignor; use another group, or --share for a share group"
+        }
         ErrorCode::MessageTooLarge => {
             "raise max.message.bytes with `coreline config set topic NAME max.message.bytes=BYTES`, or send smaller batches"
         }

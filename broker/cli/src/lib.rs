@@ -72,6 +72,7 @@ use clap::Subcommand;
 
 use crate::client::Partition;
 use crate::client::metadata::Topic;
+pub use client::flexible::Own;
 pub use config::command::{ConfigCommand, StoredSettings};
 pub use config::{command as config_command, rows as config_rows};
 use failure::Failure;

@@ -16,12 +16,12 @@ use super::records::{Aborted, Fetched, WalkError, Want, walk};
 use super::{BATCH_BYTES_MAX, ClientError, Cluster, Partition, topic_name};
 
 /// Most bytes of one response, and of one partition in it. A larger batch is returned alone (KIP-74).
-const ANSWER_BYTES_MAX: i32 = 32 << 20;
+pub(super) const ANSWER_BYTES_MAX: i32 = 32 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 /// Added to the broker's maximum wait to get the timeout of a fetch.
-const ANSWER_GRACE: Duration = Duration::from_secs(30);
+pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(30);
 /// Longest wait at each of several leaders. A poll ends with the last response, so an idle leader delays the records of the others.
-const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
+pub(super) const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// What to do if a position is not in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +65,22 @@ pub(crate) enum PollError<E> {
     Client(ClientError),
     /// The receiver of the records failed.
     Each(E),
+}
+
+impl<E> PollError<E> {
+    pub(super) fn of_walk(error: WalkError<E>, partition: &Partition) -> Self {
+        match error {
+            WalkError::Each(error) => PollError::Each(error),
+            WalkError::TooLarge { offsets } => PollError::Client(ClientError::Protocol {
+                at: format!("topic '{}' partition {} at offset {}", partition.0, partition.1, offsets.start),
+                why: format!("the decompressed batch has more than {BATCH_BYTES_MAX} bytes"),
+            }),
+            WalkError::Batch { topic, partition, offset, why } => PollError::Client(ClientError::Protocol {
+                at: format!("topic '{topic}' partition {partition} at offset {offset}"),
+                why: format!("the batch is damaged: {why}"),
+            }),
+        }
+    }
 }
 
 impl<E> From<ClientError> for PollError<E> {
@@ -205,17 +221,7 @@ impl Fetcher {
                     _ => Vec::new(),
                 };
                 let walked = walk(bytes, &partition.0, partition.1, position, aborted, (&mut self.scratch, BATCH_BYTES_MAX), &mut *each);
-                let (next, want) = walked.map_err(|error| match error {
-                    WalkError::Each(error) => PollError::Each(error),
-                    WalkError::TooLarge { offsets } => PollError::Client(ClientError::Protocol {
-                        at: format!("topic '{}' partition {} at offset {}", partition.0, partition.1, offsets.start),
-                        why: format!("the decompressed batch has more than {BATCH_BYTES_MAX} bytes"),
-                    }),
-                    WalkError::Batch { topic, partition, offset, why } => PollError::Client(ClientError::Protocol {
-                        at: format!("topic '{topic}' partition {partition} at offset {offset}"),
-                        why: format!("the batch is damaged: {why}"),
-                    }),
-                })?;
+                let (next, want) = walked.map_err(|error| PollError::of_walk(error, &partition))?;
                 self.is_flowing |= next > position;
                 self.positions.insert(partition, next);
                 if want == Want::Enough {

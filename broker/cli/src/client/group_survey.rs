@@ -15,7 +15,7 @@ use super::{ClientError, Cluster, Partition, To, text};
 /// Groups in one request.
 const AT_ONCE: usize = 200;
 
-/// A group and its committed offsets.
+/// A group and its committed offsets. A share group has none: see `Cluster::share_offsets`.
 pub(crate) type Surveyed = (Described, BTreeMap<Partition, Committed>);
 
 impl Cluster {
@@ -77,9 +77,13 @@ impl Cluster {
                 }
             }
         }
-        // For other types (share, streams), only the information from the list is available.
+        let named = |kind: &str| groups.iter().filter(|g| g.kind == kind).map(|g| g.group.as_str()).collect::<Vec<_>>();
+        let others =
+            self.describe_share_groups(node, &named("share"))?.into_iter().chain(self.describe_streams_groups(node, &named("streams"))?);
+        described.extend(others.map(|found| (found.group.clone(), found)));
+        // For other types, only the information from the list is available.
         for group in groups.iter().filter(|g| !["", "consumer", "classic"].contains(&g.kind.as_str())) {
-            described.insert(group.group.clone(), of_list(group));
+            described.entry(group.group.clone()).or_insert_with(|| of_list(group));
         }
         let mut committed = self.committed_of(&to, described.keys().map(String::as_str).collect())?;
         Ok(described.into_iter().map(|(group, described)| (described, committed.remove(&group).unwrap_or_default())).collect())

@@ -1,4 +1,4 @@
-//! Lists the groups of all brokers and describes single groups, for both group protocols.
+//! Lists the groups of all brokers and describes single groups, of every type.
 
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::{
@@ -29,7 +29,7 @@ pub struct Listed {
 pub struct Described {
     pub group: String,
     pub state: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
     /// Empty until one is chosen.
     pub assignor: String,
@@ -38,6 +38,11 @@ pub struct Described {
 }
 
 impl Described {
+    /// True for a share group, whose offsets have requests of their own.
+    pub fn is_share(&self) -> bool {
+        self.kind == "share"
+    }
+
     /// True if the group has no members.
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
@@ -54,6 +59,17 @@ pub struct DescribedMember {
     pub host: String,
     /// Sorted.
     pub partitions: Vec<Partition>,
+    /// Only in a streams group.
+    pub tasks: Option<Tasks>,
+}
+
+/// What a thread of a Streams application runs. Tasks have the names that it logs, such as `0_3`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
+#[allow(missing_docs)]
+pub struct Tasks {
+    pub process: String,
+    pub active: Vec<String>,
+    pub standby: Vec<String>,
 }
 
 impl Cluster {
@@ -102,7 +118,10 @@ impl Cluster {
         let Some(found) = self.call(&to, |_| DescribeGroupsRequest::default().with_groups(ids()))?.groups.pop() else { return Ok(None) };
         match ErrorCode::from_code(found.error_code) {
             // KIP-1043. Older brokers report missing groups as dead.
-            ErrorCode::GroupIdNotFound => Ok(None),
+            ErrorCode::GroupIdNotFound => match self.describe_share_groups(node, &[group])?.pop() {
+                None => Ok(self.describe_streams_groups(node, &[group])?.pop()),
+                found => Ok(found),
+            },
             ErrorCode::None if *found.group_state == *"Dead" => Ok(None),
             ErrorCode::None => Ok(Some(of_classic(group, node, found))),
             code => Err(ClientError::kafka(code.code(), found.error_message.as_deref(), format!("group '{group}'"))),
@@ -119,6 +138,14 @@ impl Cluster {
     }
 }
 
+/// False if the group is missing or of another type, or if its type is disabled.
+pub(super) fn is_found(group: &str, code: i16, message: Option<&str>) -> Result<bool, ClientError> {
+    match ErrorCode::from_code(code) {
+        ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion | ErrorCode::InvalidGroupId => Ok(false),
+        _ => ClientError::check(code, message, || format!("group '{group}'")).map(|()| true),
+    }
+}
+
 pub(super) fn of_consumer(group: &str, node: i32, found: consumer_group_describe_response::DescribedGroup) -> Described {
     let member = |m: &consumer_group_describe_response::Member| {
         let each = |t: &consumer_group_describe_response::TopicPartitions| {
@@ -132,6 +159,7 @@ pub(super) fn of_consumer(group: &str, node: i32, found: consumer_group_describe
             client_id: m.client_id.to_string(),
             host: m.client_host.to_string(),
             partitions,
+            tasks: None,
         }
     };
     Described {
@@ -152,6 +180,7 @@ pub(super) fn of_classic(group: &str, node: i32, found: describe_groups_response
         host: m.client_host.to_string(),
         // Groups of another protocol type have their own assignment format.
         partitions: read_assignment(&m.member_assignment).unwrap_or_default(),
+        tasks: None,
     };
     Described {
         group: group.to_string(),

@@ -18,6 +18,8 @@
 //! | `host`, `peek` | a client inside a broker: its bound on memory, and its small fetches |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |
+//! | `share_groups`, `share_member`, `streams_groups` | the same for the other types of groups; a share consumer |
+//! | `flexible` | messages that `kafka-protocol` lacks |
 //! | `transactions` | transactions at their coordinators and in partitions; aborting them |
 
 pub(crate) mod address;
@@ -28,6 +30,7 @@ mod connection;
 pub(crate) mod dialogue;
 mod error;
 pub(crate) mod fetch;
+pub(crate) mod flexible;
 pub(crate) mod group_survey;
 pub(crate) mod groups;
 pub(crate) mod host;
@@ -41,8 +44,11 @@ pub(crate) mod produce;
 pub(crate) mod records;
 pub(crate) mod sasl;
 pub(crate) mod security;
+pub(crate) mod share_groups;
+pub(crate) mod share_member;
 mod stop;
 mod stream;
+mod streams_groups;
 pub(crate) mod transactions;
 mod versions;
 

@@ -33,7 +33,8 @@ fn ours<R: Request>() -> (i16, i16) {
 
 /// The name of an API, or its number.
 pub(crate) fn api_name(key: i16) -> String {
-    ApiKey::try_from(key).map_or_else(|_| format!("API {key}"), |api| format!("{api:?}"))
+    let newer = || coreline_wire::api::find(key).map_or_else(|| format!("API {key}"), |spec| spec.name.to_owned());
+    ApiKey::try_from(key).map_or_else(|_| newer(), |api| format!("{api:?}"))
 }
 
 #[cfg(test)]

@@ -151,7 +151,7 @@ fn read(
     }
 }
 
-fn idle(session: &Session) {
+pub(super) fn idle(session: &Session) {
     if !session.stop.is_raised() {
         #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
         std::thread::sleep(IDLE);

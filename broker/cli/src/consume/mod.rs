@@ -1,7 +1,8 @@
-//! `coreline consume`: its arguments. Reads partitions directly (`consume::read`) or as a member of a group (`consume::group`).
+//! `coreline consume`: its arguments. Reads partitions directly (`read`) or as a member of a group (`group`, `share`).
 
 mod group;
 mod read;
+mod share;
 
 use std::time::Duration;
 
@@ -27,7 +28,8 @@ const EXAMPLES: &str = "\
   coreline consume orders -o end                     what comes from now on
   coreline consume orders -e -f '%p %o %k=%v\\n'      all there is, with partition and offset
   coreline consume orders -o @-1h -n 10              ten records of the last hour
-  coreline consume orders -g shop                    as a member of the group shop";
+  coreline consume orders -g shop                    as a member of the group shop
+  coreline consume jobs -g workers --share           as a worker of a queue";
 
 /// Read records from topics.
 ///
@@ -66,6 +68,9 @@ pub struct ConsumeArgs {
     /// Read as a member of this consumer group.
     #[arg(short = 'g', long, value_name = "GROUP")]
     group: Option<String>,
+    /// The group is a share group: its members take records from the same partitions, and accept each when it is printed.
+    #[arg(long, conflicts_with_all = ["partitions", "instance", "no_commit"])]
+    share: bool,
     /// Group instance id of a static member, which can restart without a rebalance.
     #[arg(long, value_name = "NAME")]
     instance: Option<String>,
@@ -131,6 +136,10 @@ pub(crate) enum End {
 /// Runs the command.
 pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     let config = args.remote.client_config()?;
+    if args.share && (args.offset.is_some() || args.from_beginning || args.isolation.is_some()) {
+        let how = "`coreline group reset GROUP --share` or `coreline config set group GROUP share.isolation.level=...`";
+        return Err(Failure::Usage(format!("offsets and isolation belong to the whole share group; use {how}")));
+    }
     let start = |text: &str| match text {
         "earliest" | "smallest" | "beginning" => Some("earliest"),
         "latest" | "largest" | "end" => Some("latest"),
@@ -148,6 +157,9 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     let group = args.group.as_deref().or(config.text(Key::Group).filter(|_| group_range && args.partitions.is_none()));
     if group.is_none() && (args.instance.is_some() || args.no_commit) {
         return Err(Failure::Usage("--instance and --no-commit need --group".into()));
+    }
+    if group.is_none() && args.share {
+        return Err(Failure::Usage("--share needs --group".into()));
     }
     let given: Vec<String> = args.topics.iter().chain(&args.named_topics).cloned().collect();
     let patterns = Pattern::parse_all(&given, false)?;
@@ -171,8 +183,9 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
         _ => None,
     };
     let mut printer = Printer { writer, count: 0, limit: plan.limit, line: Vec::new() };
-    let result = match &membership {
-        Some(terms) => group::run(&mut session, terms, &plan, &mut printer),
+    let result = match group.zip(membership.as_ref()) {
+        Some((group, _)) if args.share => share::run(&mut session, group, &plan, &mut printer),
+        Some((_, terms)) => group::run(&mut session, terms, &plan, &mut printer),
         None => read::run(&mut session, &plan, &mut printer),
     };
     let flushed = session.out.flush();

@@ -245,7 +245,13 @@ impl Client {
         let mut readers = Vec::new();
         for some in self.groups()?.chunks(GROUPS_AT_ONCE) {
             for (group, committed) in self.0.survey(some)? {
-                if committed.keys().chain(group.members.iter().flat_map(|member| &member.partitions)).any(|p| p.0 == topic) {
+                let shared = if group.is_share() { self.0.known_share_offsets(&group.group)? } else { Default::default() };
+                if committed
+                    .keys()
+                    .chain(shared.keys())
+                    .chain(group.members.iter().flat_map(|member| &member.partitions))
+                    .any(|p| p.0 == topic)
+                {
                     readers.extend(some.binary_search_by(|listed| listed.group.cmp(&group.group)).map(|at| some[at].clone()));
                 }
             }

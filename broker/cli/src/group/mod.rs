@@ -23,7 +23,7 @@ use crate::topic::show::count;
 /// Largest offsets file: about a million partitions.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// Manage consumer groups.
+/// Manage consumer, share and streams groups.
 #[derive(Args, Debug)]
 pub struct GroupArgs {
     #[command(flatten)]
@@ -55,7 +55,7 @@ enum GroupCommand {
         #[command(flatten)]
         which: Which,
     },
-    /// Show the members of a group with their partitions.
+    /// Show the members of a group with their partitions, or their tasks in a streams group.
     Members {
         /// Name of the group.
         group: String,
@@ -123,6 +123,9 @@ pub(crate) struct ResetArgs {
     /// Only this topic, or some of its partitions: TOPIC or TOPIC:0,2; repeatable [default: all partitions with committed offsets].
     #[arg(short = 't', long = "topic", value_name = "TOPIC[:LIST]")]
     pub(crate) topics: Vec<String>,
+    /// If the group does not exist, create it as a share group.
+    #[arg(long)]
+    pub(crate) share: bool,
     /// Apply the changes.
     #[arg(long)]
     pub(crate) execute: bool,

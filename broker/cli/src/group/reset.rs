@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::client::metadata::Topics;
-use crate::client::offsets::{Committed, OUTSIDE};
+use crate::client::offsets::Committed;
 use crate::client::{ClientError, Cluster, Partition};
 use crate::failure::Failure;
 use crate::group::ResetArgs;
@@ -64,7 +64,12 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
             quoted(&args.group)
         )));
     }
-    let committed: BTreeMap<Partition, i64> = session.cluster.committed(&args.group)?.into_iter().map(|(p, c)| (p, c.offset)).collect();
+    let is_share = described.as_ref().map_or(args.share, |d| d.is_share());
+    if args.share && !is_share {
+        return Err(Failure::Failed(format!("group '{}' exists and is not a share group", args.group)));
+    }
+    let committed: BTreeMap<Partition, i64> =
+        session.cluster.positions(&args.group, is_share)?.into_iter().map(|(p, c)| (p, c.offset)).collect();
     let partitions = chosen(session, args, target, &committed)?;
     if partitions.is_empty() {
         return Err(Failure::Failed(format!("group '{}' has no committed offsets; name topics with --topic", args.group)));
@@ -78,7 +83,7 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
     if args.execute {
         let offsets =
             rows.iter().map(|r| ((r.topic.clone(), r.partition), Committed { offset: r.after, metadata: String::new() })).collect();
-        session.cluster.commit(&args.group, &OUTSIDE, &offsets)?;
+        session.cluster.set_positions(&args.group, is_share, &offsets)?;
     }
     if args.export {
         for row in &rows {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::reset::present;
-use crate::client::groups::{Described, DescribedMember, Listed};
+use crate::client::groups::{Described, DescribedMember, Listed, Tasks};
+use crate::client::share_groups::ShareProgress;
 use crate::client::{Cluster, Partition};
 use crate::failure::Failure;
 use crate::group::no_group;
@@ -23,7 +24,7 @@ const STATES: [&str; 9] =
 struct GroupRow {
     group: String,
     state: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     #[serde(rename = "type")]
     kind: String,
     protocol: String,
@@ -78,11 +79,11 @@ fn chosen(session: &mut Session, patterns: &[Pattern]) -> Result<Vec<Listed>, Fa
 pub struct LagRow {
     pub topic: String,
     pub partition: i32,
-    /// Null if the group has committed no offset.
+    /// Null if the group has committed no offset. For a share group its start offset.
     pub committed: Option<i64>,
     pub start: Option<i64>,
     pub end: Option<i64>,
-    /// Records from the committed offset, or the first offset if there is none, to the end.
+    /// Records from the committed offset, or the first offset if there is none, to the end. For a share group the unfinished ones.
     pub lag: Option<i64>,
     pub member: Option<String>,
     pub client_id: Option<String>,
@@ -123,7 +124,13 @@ pub struct GroupDetail {
 pub(crate) fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<GroupDetail>, Failure> {
     let surveyed = cluster.survey(groups)?;
     let mut all: BTreeSet<Partition> = BTreeSet::new();
+    let mut shared = BTreeMap::new();
     for (described, committed) in &surveyed {
+        if described.is_share() {
+            let progress = cluster.known_share_offsets(&described.group)?;
+            all.extend(progress.keys().cloned());
+            shared.insert(described.group.clone(), progress);
+        }
         all.extend(committed.keys().cloned());
         all.extend(described.members.iter().flat_map(|m| m.partitions.iter().cloned()));
     }
@@ -132,7 +139,10 @@ pub(crate) fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<Gr
     let bounds = bounds(cluster, &present, false)?;
     let detail = |(described, committed): (Described, BTreeMap<Partition, _>)| {
         let committed = committed.into_iter().map(|(p, c): (_, crate::client::offsets::Committed)| (p, c.offset)).collect();
-        let rows = lag(&described, &committed, &bounds);
+        let rows = match shared.get(&described.group) {
+            Some(progress) => share_lag(&described, progress, &bounds),
+            None => lag(&described, &committed, &bounds),
+        };
         GroupDetail {
             group: described.group,
             state: described.state,
@@ -165,6 +175,20 @@ fn lag(described: &Described, committed: &BTreeMap<Partition, i64>, bounds: &BTr
         }
     };
     owners.into_iter().map(row).collect()
+}
+
+/// A share group finishes records out of order, so the broker counts its lag. A row names one of the members that read the partition.
+fn share_lag(
+    described: &Described,
+    progress: &BTreeMap<Partition, Option<ShareProgress>>,
+    bounds: &BTreeMap<Partition, Bounds>,
+) -> Vec<LagRow> {
+    let starts = progress.iter().map(|(p, at)| (p.clone(), at.map_or(0, |at| at.start_offset))).collect();
+    let counted = |row: LagRow| {
+        let at = progress.get(&(row.topic.clone(), row.partition)).copied().flatten();
+        LagRow { committed: at.and(row.committed), lag: at.and_then(|at| at.lag.or(row.lag)), ..row }
+    };
+    lag(described, &starts, bounds).into_iter().map(counted).collect()
 }
 
 /// Prints groups with their partitions.
@@ -254,6 +278,8 @@ struct MemberRow {
     client_id: String,
     host: String,
     partitions: Vec<OwnedRow>,
+    #[serde(flatten)]
+    tasks: Option<Tasks>,
 }
 
 #[derive(Serialize)]
@@ -267,6 +293,19 @@ impl Row for MemberRow {
     fn cells(&self) -> Vec<String> {
         let owned: Vec<Partition> = self.partitions.iter().map(|o| (o.topic.clone(), o.partition)).collect();
         vec![self.member.clone(), or_dash(self.instance.as_ref()), self.client_id.clone(), self.host.clone(), short(&owned)]
+    }
+}
+
+/// A member of a streams group.
+#[derive(Serialize)]
+struct ThreadRow(MemberRow);
+
+impl Row for ThreadRow {
+    const HEAD: &'static [&'static str] = &["MEMBER", "INSTANCE", "CLIENT-ID", "HOST", "PROCESS", "ACTIVE", "STANDBY"];
+    fn cells(&self) -> Vec<String> {
+        let Tasks { process, active, standby } = self.0.tasks.clone().unwrap_or_default();
+        let tasks = [active, standby].map(|tasks| or_dash((!tasks.is_empty()).then(|| tasks.join(","))));
+        self.0.cells().into_iter().take(4).chain([process]).chain(tasks).collect()
     }
 }
 
@@ -288,10 +327,14 @@ pub(crate) fn members(session: &mut Session, group: &str) -> Result<(), Failure>
         instance: m.instance,
         client_id: m.client_id,
         host: m.host,
+        tasks: m.tasks,
         partitions: m.partitions.into_iter().map(|(topic, partition)| OwnedRow { topic, partition }).collect(),
     };
     let rows: Vec<MemberRow> = described.members.into_iter().map(row).collect();
-    session.out.rows(&rows)?;
+    match described.kind {
+        "streams" => session.out.rows(&rows.into_iter().map(ThreadRow).collect::<Vec<_>>())?,
+        _ => session.out.rows(&rows)?,
+    }
     session.out.flush()
 }
 
@@ -302,7 +345,14 @@ mod tests {
     #[test]
     fn lag_counts_from_where_the_group_would_go_on() {
         let p = |index| ("t".to_string(), index);
-        let member = DescribedMember { id: "m".into(), instance: None, client_id: "c".into(), host: "/h".into(), partitions: vec![p(1)] };
+        let member = DescribedMember {
+            id: "m".into(),
+            instance: None,
+            client_id: "c".into(),
+            host: "/h".into(),
+            partitions: vec![p(1)],
+            tasks: None,
+        };
         let described = Described {
             group: "g".into(),
             state: "Stable".into(),

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::client::Partition;
-use crate::client::offsets::{Committed, OUTSIDE};
+use crate::client::offsets::Committed;
 use crate::failure::Failure;
 use crate::group::no_group;
 use crate::moment::show_time;
@@ -104,7 +104,8 @@ pub(crate) fn run(args: &OffsetsArgs) -> Result<(), Failure> {
                 let wanted: Vec<i32> = offsets.keys().filter(|(name, _)| *name == topic.name).map(|(_, p)| *p).collect();
                 choose_partitions(std::slice::from_ref(&topic), Some(&wanted))?;
             }
-            session.cluster.commit(group, &OUTSIDE, &offsets)?;
+            let is_share = session.cluster.is_share_group(group)?;
+            session.cluster.set_positions(group, is_share, &offsets)?;
             let name = |p: &Partition| format!("{}:{}", p.0, p.1);
             let outcomes: Vec<Outcome> = offsets.iter().map(|(p, c)| Outcome::done(&name(p), &format!("committed {}", c.offset))).collect();
             report(&mut session.out, "offset", &outcomes)
@@ -153,7 +154,8 @@ fn of_topics(session: &mut Session, topics: &[String], point: Point, only: Optio
 }
 
 fn of_group(session: &mut Session, group: &str, topics: &[String], only: Option<&[i32]>) -> Result<(), Failure> {
-    let committed = session.cluster.committed(group)?;
+    let is_share = session.cluster.is_share_group(group)?;
+    let committed = session.cluster.positions(group, is_share)?;
     if committed.is_empty() && session.cluster.describe_group(group)?.is_none() {
         return Err(no_group(group));
     }
@@ -171,7 +173,8 @@ fn of_group(session: &mut Session, group: &str, topics: &[String], only: Option<
 }
 
 fn delete(session: &mut Session, group: &str, asked: &[(String, Option<Vec<i32>>)]) -> Result<(), Failure> {
-    let committed = session.cluster.committed(group)?;
+    let is_share = session.cluster.is_share_group(group)?;
+    let committed = session.cluster.positions(group, is_share)?;
     let wanted = |p: &Partition| asked.iter().any(|(topic, only)| *topic == p.0 && only.as_ref().is_none_or(|only| only.contains(&p.1)));
     let partitions: Vec<Partition> = committed.into_keys().filter(wanted).collect();
     if partitions.is_empty() {
@@ -180,7 +183,11 @@ fn delete(session: &mut Session, group: &str, asked: &[(String, Option<Vec<i32>>
             quoted(group)
         )));
     }
-    let codes = session.cluster.delete_committed(group, &partitions)?;
+    let codes = match is_share {
+        false => session.cluster.delete_committed(group, &partitions)?,
+        true if asked.iter().all(|(_, only)| only.is_none()) => session.cluster.delete_share_offsets(group, &partitions)?,
+        true => return Err(Failure::Usage("a share group forgets whole topics; name them without partitions".into())),
+    };
     let outcome = |(p, code): (Partition, coreline_wire::ErrorCode)| {
         let name = format!("{}:{}", p.0, p.1);
         if code.is_ok() { Outcome::done(&name, "deleted") } else { Outcome::failed(&name, code.code(), None) }

@@ -1,4 +1,4 @@
-//! Consumer groups: the list, and one group with its partitions and members. Lag is shown in records and as the age of the next record.
+//! Groups: the list, and one group with its partitions and members. Lag is shown in records and as the age of the next record.
 
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
@@ -21,6 +21,8 @@ use crate::site::Visit;
 const AGES_MAX: (Duration, usize) = (Duration::from_millis(300), 4 << 20);
 /// The age of a group's lag is that of so many partitions with the most lag.
 const PARTITIONS_AGED: usize = REMEMBERED_MAX / ROWS - 1;
+/// Tasks that are named for each member of a streams group.
+const TASKS_SHOWN: usize = 12;
 
 pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let mut all = visit.kafka()?.groups()?;
@@ -66,7 +68,7 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: &[Listed], topic: Option<&str>
                     @if topics > 1 { " and " (count(topics - 1, "other")) }
                 }
             } @else { td.muted colspan="4" { "You may not describe it, or it is gone." } }
-            td { (group.kind) @if !["", "consumer"].contains(&group.protocol.as_str()) { ", " (name(&group.protocol)) } }
+            td { (group.kind) @if !["", "consumer", &group.kind].contains(&group.protocol.as_str()) { ", " (name(&group.protocol)) } }
         } }
     };
     Ok(html! { (table(&["Group", "State", "#Lag", "#Behind by", "#Members", "Topics", "Type"], rows)) (pager) })
@@ -85,6 +87,7 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let id = visit.params.need("group")?;
     let missing = || Trouble::new(404, format!("Group '{id}' does not exist."));
     let group = visit.kafka()?.group(id)?.ok_or_else(missing)?;
+    let offset = if group.is_share() { "#Start offset" } else { "#Committed" };
     let listed =
         Listed { group: id.into(), state: group.state, kind: group.kind.into(), protocol: String::new(), coordinator: group.coordinator };
     let (detail, mut ages) = (visit.kafka()?.lag(&[listed])?.pop().ok_or_else(missing)?, Ages::new());
@@ -97,7 +100,7 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             ("Assignor", known(Some(detail.assignor).filter(|name| !name.is_empty()))),
             ("Coordinator", format!("node {}", detail.coordinator)),
         ]))
-        (card("Partitions", partitions(visit, &detail.partitions, &mut ages)?))
+        (card("Partitions", partitions(visit, &detail.partitions, offset, &mut ages)?))
         (card("Members", members(visit, &group.members)?))
     };
     let own = [("group", id)];
@@ -106,7 +109,7 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     Ok(Page { actions, ..Page::new(Section::Groups, id, body).live(detail.partitions.len()) })
 }
 
-fn partitions(visit: &mut Visit<'_>, all: &[LagRow], ages: &mut Ages) -> Result<Markup, Trouble> {
+fn partitions(visit: &mut Visit<'_>, all: &[LagRow], offset: &str, ages: &mut Ages) -> Result<Markup, Trouble> {
     if all.is_empty() {
         return Ok(empty("No offsets yet", "They appear when a member commits, or when you reset the offsets for a topic."));
     }
@@ -130,7 +133,7 @@ fn partitions(visit: &mut Visit<'_>, all: &[LagRow], ages: &mut Ages) -> Result<
             td.name { (name(row.client_id.as_deref().unwrap_or(NONE))) }
         } }
     };
-    Ok(html! { (table(&["Topic", "#Partition", "#Committed", "#End", "#Lag", "", "#Behind by", "Client"], rows)) (pager) })
+    Ok(html! { (table(&["Topic", "#Partition", offset, "#End", "#Lag", "", "#Behind by", "Client"], rows)) (pager) })
 }
 
 fn members(visit: &Visit<'_>, all: &[DescribedMember]) -> Result<Markup, Trouble> {
@@ -145,9 +148,16 @@ fn members(visit: &Visit<'_>, all: &[DescribedMember]) -> Result<Markup, Trouble
             td.name.mono { (name(&member.id)) }
             td.name { (name(member.instance.as_deref().unwrap_or(NONE))) }
             td.n { (member.partitions.len()) }
+            @if let Some(tasks) = &member.tasks {
+                td.name.mono { (name(&tasks.process)) }
+                @for tasks in [&tasks.active, &tasks.standby] {
+                    td.name { (name(&known(tasks.chunks(TASKS_SHOWN).next().map(|first| first.join(" "))))) @if tasks.len() > TASKS_SHOWN { " …" } }
+                }
+            }
         } }
     };
-    Ok(html! { (table(&["Client", "Host", "Member", "Instance", "#Partitions"], rows)) (pager) })
+    let head = ["Client", "Host", "Member", "Instance", "#Partitions", "Process", "Active tasks", "Standby tasks"];
+    Ok(html! { (table(if all[0].tasks.is_some() { &head } else { &head[..5] }, rows)) (pager) })
 }
 
 /// Reads how old the next record of a group is. That needs Read on the topic.
@@ -173,7 +183,7 @@ impl Ages {
 
     fn of(&mut self, visit: &mut Visit<'_>, row: &LagRow) -> Option<i64> {
         let (end, lag, seen) = (row.end?, row.lag?, &visit.session.seen);
-        let key = (row.topic.clone(), row.partition, end - lag);
+        let key = (row.topic.clone(), row.partition, row.committed.max(row.start)?);
         // Not for long, because the topic may be created anew.
         let remembered = locked(seen).times.get(&key).filter(|(at, _)| at.elapsed().as_secs() < 60).map(|(_, time)| *time);
         let time = match remembered {
