@@ -100,6 +100,8 @@ api_keys! {
     (DescribeTopicPartitions, 75),
     (ShareGroupHeartbeat, 76),
     (ShareGroupDescribe, 77),
+    (ShareFetch, 78),
+    (ShareAcknowledge, 79),
     (StreamsGroupHeartbeat, 88),
     (StreamsGroupDescribe, 89),
     (DescribeShareGroupOffsets, 90),
@@ -239,6 +241,8 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
     row(ApiKey::ShareGroupHeartbeat, 1, 1, 0),
     row(ApiKey::ShareGroupDescribe, 1, 1, 0),
+    row(ApiKey::ShareFetch, 1, 2, 0),
+    row(ApiKey::ShareAcknowledge, 1, 2, 0),
     row(ApiKey::StreamsGroupHeartbeat, 0, 1, 0),
     row(ApiKey::StreamsGroupDescribe, 0, 1, 0),
     row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0),
@@ -254,6 +258,8 @@ pub const LATER: &[(ApiKey, i16)] = &[
     (ApiKey::OffsetFetch, 9),
     (ApiKey::WriteTxnMarkers, 1),
     (ApiKey::DescribeLogDirs, 4),
+    (ApiKey::ShareFetch, 1),
+    (ApiKey::ShareAcknowledge, 1),
     (ApiKey::DescribeShareGroupOffsets, 0),
 ];
 
@@ -306,6 +312,7 @@ mod tests {
             GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
             PushTelemetry => PushTelemetryRequest, ListConfigResources => ListConfigResourcesRequest, DescribeTopicPartitions => DescribeTopicPartitionsRequest,
             ShareGroupHeartbeat => ShareGroupHeartbeatRequest, ShareGroupDescribe => ShareGroupDescribeRequest,
+            ShareFetch => ShareFetchRequest, ShareAcknowledge => ShareAcknowledgeRequest,
             DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest, AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
             DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
         }

@@ -13,6 +13,7 @@ mod group_requests;
 mod requests;
 mod schema;
 mod security_requests;
+mod share_requests;
 mod transaction_requests;
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ pub mod messages;
 mod messages_admin;
 mod messages_roster;
 pub mod partition;
+pub mod share;
 mod timer;
 pub mod transaction;
 

@@ -152,6 +152,7 @@ mod tests {
             90 => DescribeShareGroupOffsetsResponse, 91 => AlterShareGroupOffsetsResponse,
             92 => DeleteShareGroupOffsetsResponse,
             74 => ListConfigResourcesResponse, 75 => DescribeTopicPartitionsResponse,
+            78 => ShareFetchResponse, 79 => ShareAcknowledgeResponse,
         }
     }
 

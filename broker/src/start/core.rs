@@ -27,7 +27,7 @@ use crate::quorum::QuorumHandle;
 use crate::quota::{QuotaRegistry, ShardQuotas};
 use crate::random;
 use crate::replication::Replication;
-use crate::runtime::placement::owner_shard;
+use crate::runtime::placement::Layout;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, simulation};
@@ -38,6 +38,7 @@ use crate::shard::group::{self, ShardGroupDriver};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{self, Mesh};
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
+use crate::shard::share::ShareGroups;
 use crate::shard::transaction::{self, hanging, markers, relay};
 use crate::shard::{Connections, Shard};
 use crate::spare::BoxedFuture;
@@ -154,10 +155,15 @@ impl<D: Disk> Core<D> {
             None => ControllerClient::new(Rc::new(MeshController(mesh.clone()))),
         };
         let groups = metadata.as_ref().map(|_| group::driver(&config, Rc::clone(&known)));
-        let partitions = Rc::new(PartitionManager::new(id, mesh.count(), config.broker_id(), store, resolve, Rc::clone(&metrics)));
+        let layout = peers.as_ref().and_then(|_| opened.image.layout(config.broker_id())).unwrap_or(Layout::alone(mesh.count()));
+        if layout.shards() != mesh.count() {
+            return Err(failed("start", &"another process has registered as this node meanwhile"));
+        }
+        let partitions = Rc::new(PartitionManager::new(id, layout, config.broker_id(), store, resolve, Rc::clone(&metrics)));
         let shard = Rc::new(Shard {
             id,
             count: mesh.count(),
+            layout,
             groups: match &groups {
                 Some(groups) if peers.is_some() => GroupClient::new(Rc::new(CheckedGroups(groups.clone(), Rc::clone(&known)))),
                 Some(groups) => GroupClient::local(groups),
@@ -171,6 +177,7 @@ impl<D: Disk> Core<D> {
             quotas,
             telemetry,
             logins: Logins::new(Arc::clone(&process.providers)),
+            share: ShareGroups::new(Rc::clone(&known)),
             telemetry_version: Cell::new(0),
             sampling: Default::default(),
             inspector: OnceCell::new(),
@@ -194,7 +201,7 @@ impl<D: Disk> Core<D> {
         let storing = run_store(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.
-            for &gone in opened.removed.iter().filter(|gone| owner_shard(**gone, shard.count) == id) {
+            for &gone in opened.removed.iter().filter(|gone| shard.layout.owner(**gone) == id) {
                 partitions.store().give_up_log(gone).await.map_err(|error| failed("cannot remove a partition", &error))?;
             }
         }
@@ -237,7 +244,8 @@ impl<D: Disk> Core<D> {
             node.attach(&self.shard);
         }
         let replication = self.follow().await?;
-        let coordinating = self.coordinate();
+        let mut coordinating = self.coordinate();
+        coordinating.push(self.coordinate_shares());
         let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
@@ -268,6 +276,15 @@ impl<D: Disk> Core<D> {
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { timers.run().await }));
         tasks.push(task_queue::spawn(Queue::Net, "markers", async move { markers::run(&shard, &driver).await }));
         tasks
+    }
+
+    /// Starts this shard's share coordinator.
+    fn coordinate_shares(&self) -> Task<()> {
+        if let Some((peers, _)) = &self.peers {
+            transaction_lines::start_for_shares(&self.shard, peers);
+        }
+        let driver = self.shard.share.driver.clone();
+        task_queue::spawn(Queue::Background, "coordinator", async move { driver.run().await })
     }
 
     /// In a cluster: reports damaged partitions, then starts to copy. Returns when all cores do.

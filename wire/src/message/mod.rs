@@ -9,6 +9,7 @@ pub mod flexible;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
+pub mod share;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 mod topic;
