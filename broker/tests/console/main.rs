@@ -7,6 +7,7 @@ mod browser;
 #[path = "../node/security/certificates.rs"]
 mod certificates;
 mod cluster;
+mod groups;
 mod logins;
 #[allow(dead_code)]
 #[path = "../node/security/provider.rs"]

@@ -15,10 +15,10 @@ use coreline_wire::{ApiKey, DecodeError, Decoder, ErrorCode, TopicId, TopicParti
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest};
 
 use super::cluster::Lane;
-use super::fetch::{ANSWER_BYTES_MAX, ANSWER_GRACE, BATCH_BYTES_MAX, PollError, SHARED_WAIT_MAX};
+use super::fetch::{ANSWER_BYTES_MAX, ANSWER_GRACE, PollError, SHARED_WAIT_MAX};
 use super::flexible::Own;
 use super::records::{Fetched, Want, walk};
-use super::{ClientError, Cluster, Partition, To, text, topic_name};
+use super::{BATCH_BYTES_MAX, ClientError, Cluster, Partition, To, text, topic_name};
 
 /// The member.
 #[derive(Debug, Default)]

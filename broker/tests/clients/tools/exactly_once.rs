@@ -24,21 +24,21 @@ fn with_broker(work: impl FnOnce(&mut Broker, &Path, &Path) -> Result<String, St
 }
 
 /// The input and output of the word count.
-struct Words {
-    bootstrap: String,
+pub(super) struct Words {
+    pub(super) bootstrap: String,
     /// How often each word was written.
-    written: u64,
+    pub(super) written: u64,
 }
 
 impl Words {
-    fn write(&mut self) -> Result<(), String> {
+    pub(super) fn write(&mut self) -> Result<(), String> {
         self.written += 4;
         let lines: String = (0..4).map(|key| format!("{key}:{}\n", WORDS.join(" "))).collect();
         coreline(&self.bootstrap, &["produce", "streams-plaintext-input", "-K", ":"], &lines).map(drop)
     }
 
     /// The demo tells every new count, so those of a word must be 1, 2, 3 and so on. Returns the lowest last one.
-    fn counted(&self) -> Result<u64, String> {
+    pub(super) fn counted(&self) -> Result<u64, String> {
         let read = coreline(&self.bootstrap, &["consume", "streams-wordcount-output", "-e", "-f", r"%k %v{hex}\n"], "")?;
         let mut counts: BTreeMap<&str, u64> = WORDS.map(|word| (word, 0)).into();
         for (word, count) in read.lines().filter_map(|line| line.split_once(' ')) {
@@ -52,7 +52,7 @@ impl Words {
     }
 
     /// Keeps writing until the words that were written before are counted and a transaction is open.
-    fn until_in_mid_work(&mut self) -> Result<(), String> {
+    pub(super) fn until_in_mid_work(&mut self) -> Result<(), String> {
         let before = self.written + 1;
         let is_open =
             |bootstrap: &str| coreline(bootstrap, &["transaction", "list", "--state", "ongoing"], "").map(|list| !list.is_empty());

@@ -14,10 +14,13 @@ const COMMAND_SECONDS: u64 = 60;
 const GRACE: Duration = Duration::from_secs(15);
 
 /// Tool, class, and the option that takes the broker's address.
-const TOOLS: [(&str, &str, &str); 22] = [
+const TOOLS: [(&str, &str, &str); 25] = [
     ("topics", "org.apache.kafka.tools.TopicCommand", "--bootstrap-server"),
     ("configs", "kafka.admin.ConfigCommand", "--bootstrap-server"),
     ("consumer-groups", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "--bootstrap-server"),
+    ("share-groups", "org.apache.kafka.tools.consumer.group.ShareGroupCommand", "--bootstrap-server"),
+    ("streams-groups", "org.apache.kafka.tools.streams.StreamsGroupCommand", "--bootstrap-server"),
+    ("console-share-consumer", "org.apache.kafka.tools.consumer.ConsoleShareConsumer", "--bootstrap-server"),
     ("groups", "org.apache.kafka.tools.GroupsCommand", "--bootstrap-server"),
     ("get-offsets", "org.apache.kafka.tools.GetOffsetShell", "--bootstrap-server"),
     ("delete-records", "org.apache.kafka.tools.DeleteRecordsCommand", "--bootstrap-server"),

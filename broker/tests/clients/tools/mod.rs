@@ -10,6 +10,7 @@ mod exactly_once;
 mod machine;
 mod platform;
 mod script;
+mod streams_group;
 mod transactions;
 
 use coreline_testkit::harness::{Broker, Target};
@@ -94,6 +95,17 @@ fn streams_counts_words_exactly_once() {
 #[ignore = "long: takes half a minute of CPU time"]
 fn connect_reads_lines_exactly_once() {
     platform("connect_reads_lines_exactly_once", exactly_once::connect_source);
+}
+
+#[test]
+fn a_streams_group_counts_words_and_its_tool_works() {
+    platform("a_streams_group_counts_words_and_its_tool_works", streams_group::with_tool);
+}
+
+#[test]
+#[ignore = "long: three nodes and three Java processes"]
+fn a_streams_group_counts_exactly_once_under_kills() {
+    platform("a_streams_group_counts_exactly_once_under_kills", streams_group::under_kills);
 }
 
 #[test]

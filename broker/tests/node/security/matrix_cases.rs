@@ -41,7 +41,7 @@ pub(crate) struct Case {
     pub(crate) ask: Box<dyn Fn(&mut Client, Names, i16) -> String>,
 }
 
-fn case<R: Request>(name: &str, needs: &'static [(ResourceType, Operation)], request: impl Fn(Names, i16) -> R + 'static) -> Case
+pub(super) fn case<R: Request>(name: &str, needs: &'static [(ResourceType, Operation)], request: impl Fn(Names, i16) -> R + 'static) -> Case
 where
     R::Response: Debug,
 {
@@ -65,7 +65,11 @@ impl Case {
 }
 
 pub(crate) fn all() -> Vec<Case> {
-    [records(), topics(), settings(), members(), offsets(), transactions(), cluster()].into_iter().flatten().collect()
+    [records(), topics(), settings(), members(), offsets(), transactions(), cluster()]
+        .into_iter()
+        .flatten()
+        .chain(super::group_cases::all())
+        .collect()
 }
 
 fn records() -> Vec<Case> {

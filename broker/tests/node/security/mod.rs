@@ -8,6 +8,7 @@ mod by_user;
 mod certificates;
 mod chains;
 mod clients;
+mod group_cases;
 mod kernel_tls;
 mod listeners;
 mod logins;

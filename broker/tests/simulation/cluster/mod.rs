@@ -21,6 +21,7 @@ mod replication;
 mod returns;
 mod scene;
 mod shape;
+mod streams;
 mod transaction_requests;
 mod transactional;
 mod transactions;
@@ -57,6 +58,7 @@ const WEAK: &str = "weak";
 pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
     let checks = [
         ("healthy proved", 4),
+        ("tasks started", 10),
         ("healthy proved amid faults", 100),
         ("healthy taken back", 100),
         ("not healthy", 4),
@@ -85,7 +87,7 @@ pub(crate) fn run_with_transactions(seed: u64, _: Plan) -> Ran {
 
 fn run_seed(seed: u64, has_transactions: bool) -> Ran {
     let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
-    let shape = Shape::new(&mut rng);
+    let shape = Shape { has_streams: seed % 5 == 1, ..Shape::new(&mut rng) };
     let shape = if has_transactions { shape.with_transactions(&mut rng) } else { shape };
     tracing::info!(?shape);
     let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
@@ -163,6 +165,9 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
         |(number, group): (u32, &usize)| spawn(member::consume(Arc::clone(&durable), nodes.clone(), GROUPS[*group], number, pause));
     let members: Vec<_> = (0..).zip(&shape.members).map(member).collect();
     producers.extend(shape.operator.map(|pause| spawn(operator::operate(nodes.clone(), Arc::clone(&durable), pause, rng.next_u64()))));
+    let application = shape.has_streams.then(streams::Application::default);
+    let thread = |at| application.clone().map(|application| spawn(application.run(at, nodes.clone(), Arc::clone(&durable))));
+    let threads: Vec<_> = (0..streams::THREADS).filter_map(thread).collect();
     let ledger = Ledger::default();
     producers.extend(shape.transactions.iter().flat_map(|transactions| transactions.start(&nodes, &shape, &ledger, &durable, &mut rng)));
     if rng.percent(10) {
@@ -190,8 +195,10 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     assert!(written.is_some(), "a producer has no acknowledgement {REST_WITHIN:?} after the cluster is whole");
     let behind = || shape.members.iter().map(|group| GROUPS[*group]).find(|group| !durable.is_consumed(group));
     wait_for("the groups", async || behind().map_or(Ok(()), |group| Err(format!("group {group} is behind")))).await;
+    wait_for("the streams group", async || application.iter().try_for_each(|application| application.is_settled(&durable))).await;
     durable.is_over.store(true, Ordering::Relaxed);
     futures_util::future::join_all(members).await;
+    futures_util::future::join_all(threads).await;
     let fates = futures_util::future::OptionFuture::from(keyed).await.flatten().unwrap_or_default();
     for load in &loads {
         load.check(&nodes).await.unwrap_or_else(|promise| panic!("topic {}: {promise}", load.topic));

@@ -9,7 +9,7 @@ use crate::world::Plan;
 /// Seeds within which each bug must show. The rarest needs a reset of a log beside an unfinished append.
 const SEEDS: u64 = 5000;
 
-const OF_BROKER: [Bug; 23] = [
+const OF_BROKER: [Bug; 24] = [
     Bug::AcknowledgedBeforeFollowers,
     Bug::WatermarkByArrivedEnd,
     Bug::MinIsrIgnored,
@@ -25,6 +25,7 @@ const OF_BROKER: [Bug; 23] = [
     Bug::AppliedBeforeCommitted,
     Bug::CoordinatorHalfLoaded,
     Bug::OldCoordinatorAppends,
+    Bug::TaskAssignedEarly,
     Bug::AppendAfterLostLead,
     Bug::LeaderFromOutside,
     Bug::RestartedLogTrusted,

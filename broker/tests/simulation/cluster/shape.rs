@@ -35,6 +35,8 @@ pub(super) struct Shape {
     pub(super) pause: Duration,
     /// The group of each consumer, as an index.
     pub(super) members: Vec<usize>,
+    /// Whether a streams group runs too.
+    pub(super) has_streams: bool,
     /// Longest pause of the operator, if there is one.
     pub(super) operator: Option<Duration>,
     pub(super) kinds: Vec<Kind>,
@@ -75,6 +77,7 @@ impl Shape {
             keyed,
             transactions: None,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),
+            has_streams: false,
             members: pick::<&[usize]>(rng, &[&[], &[], &[], &[0], &[1], &[0], &[1], &[0, 1]]).to_vec(),
             operator: rng.percent(40).then(|| Duration::from_millis(pick(rng, &[200, 800]))),
             kinds,
@@ -117,6 +120,8 @@ fn settings(rng: &mut Rng, is_long: bool, keyed: Option<Cleanup>, kinds: &[Kind]
     let mut settings = vec![
         "cluster.join=n1,n2,n3".to_owned(),
         "group.initial.rebalance.delay.ms=0".to_owned(),
+        "group.streams.initial.rebalance.delay.ms=0".to_owned(),
+        "group.streams.num.standby.replicas=1".to_owned(),
         format!("log.dir.free.min.bytes={}", pick(rng, &[0, 32_768])),
         format!("journal.sync.mode={}", pick(rng, &["fua", "flush"])),
         format!("journal.memory.bytes={}", pick(rng, &[0, 131_072])),

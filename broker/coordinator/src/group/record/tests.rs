@@ -98,6 +98,26 @@ fn what_kafka_wrote_is_read_and_written_again_byte_by_byte() {
     assert_eq!(count, 13);
 }
 
+/// Apache Kafka 4.4.0 wrote this for its console share consumer and its word count, from their joins to the deletion of both groups.
+#[test]
+fn kafkas_share_groups_and_streams_groups_are_read_and_written_again_byte_by_byte() {
+    let log = Bytes::from_static(include_bytes!("../../../testdata/consumer_offsets/kafka-4.4.0-share-and-streams.log"));
+    let (mut numbers, mut image, mut was_stable) = (std::collections::BTreeSet::new(), crate::group::Image::default(), false);
+    for batch in Batches::new(log) {
+        let batch = batch.expect("a batch").1.validate(Origin::Log).expect("a sound batch");
+        for bytes in Records::new(batch.payload(), batch.header().record_count).expect("records").map(|bytes| bytes.expect("a record")) {
+            let Some(key) = bytes.key.filter(|key| key[1] >= 10) else { continue };
+            let record = known(key, bytes.value);
+            let (our_key, our_value) = record.encode().expect("encodes");
+            assert_eq!((&our_key[..], our_value.as_deref()), (key, bytes.value), "{record:?}");
+            numbers.insert(key[1]);
+            image.replay(&record);
+            was_stable |= image.streams.values().any(|roster| roster.state() == "Stable");
+        }
+    }
+    assert_eq!((numbers.len(), was_stable, image), (12, true, Default::default()));
+}
+
 #[test]
 fn a_log_that_kafka_wrote_is_loaded() {
     let mut machine = GroupCoordinator::new(GroupConfig::default());
@@ -213,7 +233,7 @@ fn every_version_of_a_group_value_is_read() {
 
 #[test]
 fn keys_of_other_kinds_of_groups_are_told_apart() {
-    assert_eq!(Record::decode(&hex("000b 0001 67"), Some(&hex("0000"))), Ok(None));
+    assert_eq!(Record::decode(&hex("0063 0001 67"), Some(&hex("0000"))), Ok(None));
 }
 
 #[test]

@@ -63,7 +63,7 @@ impl Thread {
         self.asking = None;
         match answer.response.error {
             ErrorCode::None => (self.epoch, self.lease_ms) = (answer.response.member_epoch, sent_ms + SESSION_MS),
-            ErrorCode::CoordinatorNotAvailable | ErrorCode::UnreleasedInstanceId => self.reported = None,
+            ErrorCode::CoordinatorNotAvailable | ErrorCode::UnreleasedInstanceId | ErrorCode::GroupMaxSizeReached => self.reported = None,
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.forget(),
             _ => panic!("{answer:?}"),
         }
