@@ -4,8 +4,8 @@ use bytes::{Bytes, BytesMut};
 use coreline_wire::message::api_versions::{self, ApiVersionsRequest};
 use coreline_wire::message::offset_commit::{self, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
 use coreline_wire::message::offset_fetch::{self, OffsetFetchGroup, OffsetFetchRequest};
-use coreline_wire::message::txn_offset_commit::{self, TxnOffsetCommitRequest};
 use coreline_wire::message::share::{Acknowledgement, FetchLimits, ShareRequest};
+use coreline_wire::message::txn_offset_commit::{self, TxnOffsetCommitRequest};
 use coreline_wire::message::write_txn_markers::{WritableMarker, WriteTxnMarkersRequest};
 use coreline_wire::{ApiKey, TopicId};
 
