@@ -62,7 +62,7 @@ pub async fn import<D: Disk>(
             all[place] = Err(Refusal::new(failed.error, "cannot move the log start"));
         }
     }
-    if partitions.store().is_pressed() {
+    if partitions.stores().is_pressed() {
         clock::sleep(PRESSED_PAUSE).await;
     }
     all.into_iter().map(|outcome| outcome?.state()).collect()
@@ -161,7 +161,7 @@ impl<'a, D: Disk> Filling<'a, D> {
                     return Ok(());
                 }
                 Err(AppendError::Backpressure) => {
-                    self.within(partitions.store().wait_space(bytes)).await?.map_err(|error| storage_error_code(&error))?;
+                    self.within(self.partition.log.wait_space(bytes)).await?.map_err(|error| storage_error_code(&error))?;
                 }
                 Err(AppendError::NotLoaded) => self.partition.wait_for_load(self.left()).await.ok_or(ErrorCode::RequestTimedOut)??,
                 Err(error @ (AppendError::OffsetMismatch { .. } | AppendError::EpochBackwards { .. })) => return Err(self.invalid(&error)),
