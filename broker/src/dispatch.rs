@@ -79,6 +79,8 @@ handlers! {
     CreateTopics => handle create_topics,
     DeleteTopics => handle delete_topics,
     DeleteRecords => handle delete_records,
+    ImportControl => handle import_control,
+    ImportAppend => handle import_append,
     InitProducerId => handle init_producer_id,
     OffsetForLeaderEpoch => handle offset_for_leader_epoch,
     AddOffsetsToTxn => handle add_offsets_to_txn,
@@ -122,6 +124,13 @@ handlers! {
     ListConfigResources => handle list_config_resources,
     ConsumerGroupHeartbeat => handle consumer_group_heartbeat,
     ConsumerGroupDescribe => handle consumer_group_describe,
+    ShareGroupHeartbeat => handle share_group_heartbeat,
+    ShareGroupDescribe => handle share_group_describe,
+    StreamsGroupHeartbeat => handle streams_group_heartbeat,
+    StreamsGroupDescribe => handle streams_group_describe,
+    DescribeShareGroupOffsets => handle describe_share_group_offsets,
+    AlterShareGroupOffsets => handle alter_share_group_offsets,
+    DeleteShareGroupOffsets => handle delete_share_group_offsets,
     DescribeTopicPartitions => handle describe_topic_partitions,
 }
 
@@ -221,7 +230,7 @@ mod tests {
 
     #[test]
     fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
-        for version in [-1, 5, 99, i16::MAX] {
+        for version in [-1, 6, 99, i16::MAX] {
             let Route::Answer(outgoing) = route(&RequestContext::for_test(18, version)) else { panic!("version {version}") };
             let mut frame = bytes(&outgoing);
             assert_eq!(frame.get_i32() as usize, frame.remaining());
@@ -231,7 +240,7 @@ mod tests {
             assert_eq!(body.error_code, 35);
             assert_eq!(body.api_keys.len(), 1);
             let entry = &body.api_keys[0];
-            assert_eq!((entry.api_key, entry.min_version, entry.max_version), (18, 0, 4));
+            assert_eq!((entry.api_key, entry.min_version, entry.max_version), (18, 0, 5));
         }
     }
 
@@ -239,7 +248,7 @@ mod tests {
     fn every_advertised_api_has_a_handler_and_no_other() {
         let mut served = SERVED.to_vec();
         served.sort_unstable();
-        assert_eq!(served, api::ALL.iter().map(|spec| spec.key).collect::<Vec<_>>());
+        assert_eq!(served, api::ALL.iter().chain(api::OWN).map(|spec| spec.key).collect::<Vec<_>>());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The one table of served APIs: key, name, versions advertised and served, first flexible version. ApiVersions is derived from it.
 //!
-//! Minimums are those of Kafka 4.0.1 and later (KIP-896), maximums those of 4.3. A test holds the table against `kafka-protocol`, which is
+//! Minimums are those of Kafka 4.0.1 and later (KIP-896), maximums those of 4.4. A test holds the table against `kafka-protocol`, which is
 //! generated from Kafka 4.1's schemas; [`LATER`] has what came since. Callers: `header`, `fence`, the broker's dispatch.
 
 use std::fmt;
@@ -37,6 +37,8 @@ macro_rules! api_keys {
 }
 
 api_keys! {
+    (ImportControl, 30_077),
+    (ImportAppend, 30_078),
     (Produce, 0),
     (Fetch, 1),
     (ListOffsets, 2),
@@ -98,8 +100,15 @@ api_keys! {
     (PushTelemetry, 72),
     (ListConfigResources, 74),
     (DescribeTopicPartitions, 75),
+    (ShareGroupHeartbeat, 76),
+    (ShareGroupDescribe, 77),
     (ShareFetch, 78),
     (ShareAcknowledge, 79),
+    (StreamsGroupHeartbeat, 88),
+    (StreamsGroupDescribe, 89),
+    (DescribeShareGroupOffsets, 90),
+    (AlterShareGroupOffsets, 91),
+    (DeleteShareGroupOffsets, 92),
 }
 
 impl ApiKey {
@@ -169,7 +178,10 @@ const fn row(key: ApiKey, min: i16, max: i16, first_flexible: i16) -> ApiSpec {
 /// The first flexible version of an API that has none.
 const NEVER_FLEXIBLE: i16 = i16::MAX;
 
-/// Every served API, by ascending key.
+/// Coreline's own APIs, which ApiVersions does not list; see [`crate::message::import`].
+pub const OWN: &[ApiSpec] = &[row(ApiKey::ImportControl, 0, 0, NEVER_FLEXIBLE), row(ApiKey::ImportAppend, 0, 0, NEVER_FLEXIBLE)];
+
+/// Every served API of Kafka, by ascending key.
 pub const ALL: &[ApiSpec] = &[
     row(ApiKey::Produce, 3, 13, 9),
     row(ApiKey::Fetch, 4, 18, 12),
@@ -185,7 +197,7 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::DescribeGroups, 0, 6, 5),
     row(ApiKey::ListGroups, 0, 5, 3),
     row(ApiKey::SaslHandshake, 0, 1, NEVER_FLEXIBLE),
-    row(ApiKey::ApiVersions, 0, 4, 3),
+    row(ApiKey::ApiVersions, 0, 5, 3),
     row(ApiKey::CreateTopics, 2, 7, 5),
     row(ApiKey::DeleteTopics, 1, 6, 4),
     row(ApiKey::DeleteRecords, 0, 2, 2),
@@ -195,7 +207,7 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::AddOffsetsToTxn, 0, 4, 3),
     row(ApiKey::EndTxn, 0, 5, 3),
     row(ApiKey::WriteTxnMarkers, 1, 2, 1),
-    row(ApiKey::TxnOffsetCommit, 0, 5, 3),
+    row(ApiKey::TxnOffsetCommit, 0, 6, 3),
     row(ApiKey::DescribeAcls, 1, 3, 2),
     row(ApiKey::CreateAcls, 1, 3, 2),
     row(ApiKey::DeleteAcls, 1, 3, 2),
@@ -209,7 +221,7 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::RenewDelegationToken, 1, 2, 2),
     row(ApiKey::ExpireDelegationToken, 1, 2, 2),
     row(ApiKey::DescribeDelegationToken, 1, 3, 2),
-    row(ApiKey::DeleteGroups, 0, 2, 2),
+    row(ApiKey::DeleteGroups, 0, 3, 2),
     row(ApiKey::ElectLeaders, 0, 2, 2),
     row(ApiKey::IncrementalAlterConfigs, 0, 1, 1),
     row(ApiKey::AlterPartitionReassignments, 0, 1, 0),
@@ -232,8 +244,15 @@ pub const ALL: &[ApiSpec] = &[
     row(ApiKey::PushTelemetry, 0, 0, 0),
     row(ApiKey::ListConfigResources, 0, 1, 0),
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
+    row(ApiKey::ShareGroupHeartbeat, 1, 1, 0),
+    row(ApiKey::ShareGroupDescribe, 1, 1, 0),
     row(ApiKey::ShareFetch, 1, 2, 0),
     row(ApiKey::ShareAcknowledge, 1, 2, 0),
+    row(ApiKey::StreamsGroupHeartbeat, 0, 1, 0),
+    row(ApiKey::StreamsGroupDescribe, 0, 1, 0),
+    row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0),
+    row(ApiKey::AlterShareGroupOffsets, 0, 0, 0),
+    row(ApiKey::DeleteShareGroupOffsets, 0, 0, 0),
 ];
 
 /// Versions that are served and newer than `kafka-protocol`: for each API the highest version which that crate reads and writes. Whose next
@@ -242,10 +261,14 @@ pub const LATER: &[(ApiKey, i16)] = &[
     (ApiKey::ListOffsets, 10),
     (ApiKey::OffsetCommit, 9),
     (ApiKey::OffsetFetch, 9),
+    (ApiKey::ApiVersions, 4),
+    (ApiKey::TxnOffsetCommit, 5),
+    (ApiKey::DeleteGroups, 2),
     (ApiKey::WriteTxnMarkers, 1),
     (ApiKey::DescribeLogDirs, 4),
     (ApiKey::ShareFetch, 1),
     (ApiKey::ShareAcknowledge, 1),
+    (ApiKey::DescribeShareGroupOffsets, 0),
 ];
 
 /// The highest version that `kafka-protocol` reads and writes, at most this one. Versions that it does not know are none here.
@@ -255,7 +278,7 @@ pub fn known_version(api_key: i16, version: i16) -> i16 {
 
 /// The row of the API with this key, if it is served.
 pub fn find(key: i16) -> Option<&'static ApiSpec> {
-    ALL.iter().find(|spec| spec.key.code() == key)
+    ALL.iter().chain(OWN).find(|spec| spec.key.code() == key)
 }
 
 #[cfg(test)]
@@ -296,15 +319,19 @@ mod tests {
             ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest, ConsumerGroupDescribe => ConsumerGroupDescribeRequest,
             GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
             PushTelemetry => PushTelemetryRequest, ListConfigResources => ListConfigResourcesRequest, DescribeTopicPartitions => DescribeTopicPartitionsRequest,
+            ShareGroupHeartbeat => ShareGroupHeartbeatRequest, ShareGroupDescribe => ShareGroupDescribeRequest,
             ShareFetch => ShareFetchRequest, ShareAcknowledge => ShareAcknowledgeRequest,
+            DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest, AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
+            DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
         }
     }
 
     #[test]
     fn agrees_with_kafka_protocol_on_versions_and_headers() {
         let theirs = ranges_of_requests();
-        assert_eq!(theirs.len(), ALL.len(), "every row is compared");
-        for (spec, (key, range)) in ALL.iter().zip(theirs) {
+        let known = ALL.iter().filter(|spec| kp::ApiKey::try_from(spec.key.code()).is_ok());
+        assert_eq!(theirs.len(), known.clone().count(), "every row that the crate knows is compared");
+        for (spec, (key, range)) in known.zip(theirs) {
             assert_eq!(spec.key.code(), key);
             assert_eq!((spec.min, known_version(key, spec.max)), (range.min, range.max), "{}", spec.name);
             let api = kp::ApiKey::try_from(key).expect("known to kafka-protocol");

@@ -137,6 +137,9 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         (std::cmp::Ordering::Greater, _) if needs_all_nodes(feature.name) && image.feature(CORELINE).is_none() => {
             refuse("it comes on by itself once every node is upgraded and running".to_owned())
         }
+        (std::cmp::Ordering::Less, _) if feature.name == CORELINE && image.imports.last_run > 0 => {
+            refuse("older nodes cannot read the metadata once a topic was imported or shrunk".to_owned())
+        }
         (std::cmp::Ordering::Less, UpgradeType::SafeDowngrade) if feature.name == CORELINE => {
             refuse("older nodes cannot read what newer features have stored, so the downgrade must be marked as unsafe".to_owned())
         }
@@ -186,6 +189,24 @@ mod tests {
         let world = World::new();
         assert_eq!(ask(&world, &[update(METADATA_VERSION_FEATURE, METADATA_VERSION, UpgradeType::Upgrade)]), Ok(0));
         assert_eq!(ask(&world, &[]), Ok(0));
+    }
+
+    #[test]
+    fn new_features_wait_for_the_present_run_of_every_node() {
+        let mut world = World::cluster(3);
+        world.apply(&OF_ALL_NODES.map(|feature| MetadataRecord::FeatureLevel { name: feature.name.to_owned(), level: 0 }));
+        let runs: Vec<_> = world.image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
+        assert!(ask(&world, &[update(SHARE, 1, UpgradeType::Upgrade)]).is_err());
+        assert_eq!(after_upgrade(&world.image, &[runs[0], runs[1], (runs[2].0, runs[2].1 - 1)]), []);
+        world.apply(&after_upgrade(&world.image, &runs));
+        assert!(world.image.has_level(SHARE, 2) && world.image.has_level(STREAMS, 1));
+        assert!(ask(&world, &[update(CORELINE, 0, UpgradeType::SafeDowngrade)]).is_err());
+        for (level, direction) in [(0, UpgradeType::UnsafeDowngrade), (1, UpgradeType::Upgrade)] {
+            world.apply(&update_features(&world.image, &[update(CORELINE, level, direction)], false, BrokerId::new(1)).records);
+            assert!(!world.image.has_level(SHARE, 1));
+            world.apply(&after_upgrade(&world.image, &runs));
+            assert_eq!(world.image.has_level(SHARE, 1), level == 1);
+        }
     }
 
     #[test]

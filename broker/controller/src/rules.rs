@@ -45,6 +45,7 @@ impl ControllerLimits {
                 config.share_state_replication_factor.into(),
             ),
             leaders_return: config.auto_leader_rebalance_enable,
+            cluster_id: config.cluster_founding_id.clone(),
             cluster_wide: promise::given(config),
             policy: Arc::new(Policy::of(config)),
             ..ControllerLimits::default()

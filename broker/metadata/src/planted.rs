@@ -76,6 +76,8 @@ pub mod bugs {
         CoordinatorHalfLoaded,
         /// A coordinator outlasts its leader epoch, and its appends are accepted when its node leads again.
         OldCoordinatorAppends,
+        /// A task of a streams group is assigned before its owner has given it up.
+        TaskAssignedEarly,
         /// Health does not ask the leaders whether their writes stand still.
         StallUnreported,
         /// Health overlooks replicas that are out of sync.
@@ -86,6 +88,20 @@ pub mod bugs {
         UnreachableLeaderKept,
         /// Each request for a vote dials anew, and gives up after the election timeout.
         VoteDialsAnew,
+        /// An imported partition keeps a leader epoch below that of its source.
+        EpochNotRaised,
+        /// The cluster hands out producer ids that imported batches have.
+        ProducerIdsNotMoved,
+        /// An open transaction of an importing topic is aborted, because no coordinator here knows it.
+        ImportedTransactionAborted,
+        /// An import leaves out transaction markers.
+        ImportedMarkerSkipped,
+        /// An import is acknowledged in the topic's own durability class.
+        ImportNotFlushed,
+        /// A topic that is imported again under its id finds the logs of the first time.
+        OldLogsKept,
+        /// A closed topic takes records from producers.
+        ClosedTopicTakesRecords,
         /// Records that were acquired for a share consumer but never sent count as delivered.
         UnsentDeliveryCounted,
         /// An offset after the batches that were read is acquired.

@@ -68,6 +68,10 @@ metrics! {
     pub enum Counter: Counter {
         /// Client connections accepted.
         ConnectionsAccepted = "coreline_connections_accepted_total",
+        /// Client connections that moved to this shard.
+        ConnectionsMoved = "coreline_connections_moved_total",
+        /// Produce and fetch requests that needed another shard.
+        CrossShardRequests = "coreline_cross_shard_requests_total",
         /// Client connections refused because a connection limit was reached.
         ConnectionsRefused = "coreline_connections_refused_total",
         /// Client connections closed by the broker because of malformed input, an incomplete request, idleness or an error.
@@ -246,6 +250,8 @@ metrics! {
         Partitions = "coreline_partitions",
         /// Partitions with unusable files; requests for them fail with KAFKA_STORAGE_ERROR.
         FencedPartitions = "coreline_fenced_partitions",
+        /// Data directories that have failed, are missing or hang, on a node with several; on shard 0.
+        OfflineLogDirs = "coreline_offline_log_dirs",
         /// Partitions that this shard leads and that have a replica outside the ISR.
         UnderReplicated = "coreline_under_replicated_partitions",
         /// Partitions that this shard leads and whose ISR is too small for acks=all.

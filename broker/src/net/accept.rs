@@ -3,32 +3,34 @@
 //! Each shard listens on the same addresses (`SO_REUSEPORT`); the kernel spreads connections over them. One accept task per listener waits
 //! for readiness and accepts without blocking. At `max.connections` a new connection waits until another one ends, as in Kafka.
 
+use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_reactor::PollableFd;
-use coreline_storage::io::descriptors;
+use coreline_storage::io::{aligned, descriptors};
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::connection::{self, Connection};
 use super::handshake::{self, HandshakeError, Other};
 use super::quota::{AcceptRate, ConnectionLimits, ConnectionPlace, ConnectionQuota};
+pub use super::request_memory::{HeldMemory, RequestMemory};
 use super::strangers::{NoPlace, Stranger};
 use super::transport::Transport;
 use crate::config::{Config, Protocol, Settings};
 use crate::error::Fatal;
 use crate::limits;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
-use crate::request::{ConnectionState, Principal};
+use crate::request::{ConnectionState, Principal, affinity};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::{ShardId, clock};
+use crate::runtime::{ShardId, busy, clock, simulation};
 use crate::security::audit;
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::{Connections, Shard};
@@ -53,6 +55,9 @@ pub struct Net {
     pub(crate) lifecycle: OnceCell<Arc<Lifecycle>>,
     /// Woken when a connection has ended.
     pub(crate) ended: WakerCell,
+    /// So many of the connections that have moved here are to go back before the next sweep.
+    pub(super) surplus: Cell<usize>,
+    shard: OnceCell<Weak<Shard>>,
     quota: Arc<ConnectionQuota>,
 }
 
@@ -63,11 +68,13 @@ impl Net {
             request_bytes_max: usize::try_from(config.socket_request_max_bytes).unwrap_or(0),
             idle_ms: config.idle_ms(),
             connections: RefCell::default(),
-            memory: RequestMemory::default(),
+            memory: RequestMemory::new(usize::try_from(config.request_memory_bytes).unwrap_or(usize::MAX)),
             metrics,
             certificates: OnceCell::new(),
             lifecycle: OnceCell::new(),
             ended: WakerCell::default(),
+            surplus: Cell::new(0),
+            shard: OnceCell::new(),
             quota,
         })
     }
@@ -93,14 +100,26 @@ impl Net {
 
     /// Closes connections that have been idle or stuck for too long, once a second.
     pub async fn sweep(self: Rc<Self>, shard: ShardId) {
+        let mut waits = aligned::waits_for_readers();
         loop {
+            let (began, (worked, without_cpu)) = (time::now(), busy::totals());
             clock::sleep(Duration::from_secs(1)).await;
+            if let Some(shard) = self.shard.get().and_then(Weak::upgrade) {
+                // Here, because a timer of their own would wake an idle shard once more.
+                shard.partitions.sweep_watches();
+                let worked = (busy::totals().0 - worked).saturating_sub(busy::totals().1 - without_cpu);
+                let average = self.quota.connections() / usize::from(shard.count);
+                self.surplus.set(affinity::surplus(self.connections.borrow().len(), average, worked, time::now() - began));
+            }
             if self.lifecycle.get().is_some_and(|lifecycle| lifecycle.are_clients_shut_out()) {
                 self.connections.borrow().range(..super::operator::FIRST_ID).for_each(|(_, connection)| connection.shut_out());
             }
             let now = time::now();
             let all: Vec<_> = self.connections.borrow().values().cloned().collect();
+            // The nodes of all simulations share that count.
+            let producers_wait = std::mem::replace(&mut waits, aligned::waits_for_readers()) != waits && !simulation::is_running();
             for some in all.chunks(SWEPT_PER_TURN) {
+                some.iter().filter(|_| producers_wait).for_each(|connection| connection.take_back_responses(now));
                 some.iter().for_each(|connection| connection.sweep(now, self.idle_ms));
                 some.iter().for_each(|connection| connection.sweep_reader(&self.metrics));
                 task_queue::reactor_turn().await;
@@ -139,6 +158,14 @@ impl Net {
 }
 
 impl Connections for Net {
+    fn attach(&self, shard: Weak<Shard>) {
+        let _ = self.shard.set(shard);
+    }
+
+    fn adopt(self: Rc<Self>, shard: Rc<Shard>, connection: Box<dyn Any + Send>) {
+        connection::moving::arrive(shard, self, connection);
+    }
+
     fn set_limits(&self, settings: &Settings) {
         self.quota.set_limits(ConnectionLimits::from_settings(settings));
     }
@@ -158,60 +185,6 @@ impl Connections for Net {
 
 /// Connections that the sweep checks before it yields to other tasks.
 const SWEPT_PER_TURN: usize = 512;
-
-/// Memory of the requests that a shard has in flight. Above the bound no connection is read, until requests in flight have ended.
-#[derive(Default)]
-pub struct RequestMemory {
-    used: Rc<Cell<usize>>,
-    waiting: Rc<RefCell<Vec<std::task::Waker>>>,
-}
-
-impl RequestMemory {
-    /// Bytes in use.
-    pub fn used(&self) -> usize {
-        self.used.get()
-    }
-
-    /// Counts a request's bytes until the guard is dropped.
-    pub fn hold(&self, bytes: usize) -> HeldMemory {
-        self.used.set(self.used.get() + bytes);
-        HeldMemory { used: Rc::clone(&self.used), waiting: Rc::clone(&self.waiting), bytes }
-    }
-
-    /// Whether the shard is below its bound.
-    pub fn has_room(&self) -> bool {
-        self.used.get() <= limits::SHARD_REQUEST_BYTES_MAX
-    }
-
-    /// Waits until the shard is below its bound.
-    pub async fn wait_for_room(&self) {
-        std::future::poll_fn(|cx| {
-            if self.has_room() {
-                return std::task::Poll::Ready(());
-            }
-            self.waiting.borrow_mut().push(cx.waker().clone());
-            std::task::Poll::Pending
-        })
-        .await;
-    }
-}
-
-/// See [`RequestMemory::hold`].
-pub struct HeldMemory {
-    used: Rc<Cell<usize>>,
-    waiting: Rc<RefCell<Vec<std::task::Waker>>>,
-    bytes: usize,
-}
-
-impl Drop for HeldMemory {
-    fn drop(&mut self) {
-        self.used.set(self.used.get() - self.bytes);
-        if self.used.get() <= limits::SHARD_REQUEST_BYTES_MAX && !self.waiting.borrow().is_empty() {
-            let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
-            waiting.into_iter().for_each(std::task::Waker::wake);
-        }
-    }
-}
 
 /// Binds one socket per shard to the same address, without listening yet. Port 0 selects a free port, the same for all shards.
 pub fn bind(address: SocketAddr, shards: u16, setting: &str) -> Result<(Vec<Socket>, SocketAddr), Fatal> {

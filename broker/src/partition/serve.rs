@@ -13,7 +13,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
 use super::led::LedPartition;
-use super::{PartitionManager, append, delete_records, fetch, lookup};
+use super::{PartitionManager, append, delete_records, fetch, import, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
@@ -29,6 +29,8 @@ pub trait Partitions<R> {
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats);
     /// Counts the partitions that this node leads and that acknowledge nothing within `limit`, although they have enough replicas in sync.
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
+    /// Has the watches of consumers look at their partitions again. Called once a second.
+    fn sweep_watches(&self);
     /// One partition, for share groups.
     fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
     /// Id, bytes of the log and high watermark of each.
@@ -56,25 +58,20 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::FetchRead { parts, max_bytes } => {
                 reply!(PartitionReply::Fetched(fetch::read(&self, parts.iter(), max_bytes).await))
             }
-            PartitionRequest::FetchWait { parts, then_read } => reply!({
-                fetch::wait(&self, parts.iter().copied()).await;
-                match then_read {
-                    Some(max_bytes) => PartitionReply::Fetched(fetch::read(&self, parts.iter().map(|(part, _)| part), max_bytes).await),
-                    None => PartitionReply::Moved,
-                }
+            PartitionRequest::FetchGranted { parts, max_bytes } => reply!({
+                PartitionReply::Fetched(fetch::read_granted(&self, parts.iter().map(|(part, grant)| (part, *grant)), max_bytes).await)
             }),
-            PartitionRequest::FetchAtEnd { parts, max_bytes } => reply!({
-                if fetch::has_news(&self, &parts).await {
-                    PartitionReply::Moved
-                } else {
-                    fetch::wait(&self, parts.iter().map(|(part, told)| (*part, told.high_watermark.next()))).await;
-                    PartitionReply::Fetched(fetch::read(&self, parts.iter().map(|(part, _)| part), max_bytes).await)
-                }
-            }),
+            PartitionRequest::FetchWatch { parts, signal, max_bytes } => {
+                reply!(PartitionReply::Fetched(watch::watch(&self, &parts, &signal, max_bytes).await))
+            }
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
             PartitionRequest::EpochEnd(queries) => reply!(PartitionReply::Epochs(lookup::epoch_ends(&self, &queries).await)),
             PartitionRequest::DeleteRecords { parts, timeout_ms } => {
                 reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts, timeout_ms).await))
+            }
+            PartitionRequest::MoveLogs(parts) => reply!(PartitionReply::LogsMoving(self.move_logs(&parts).await)),
+            PartitionRequest::Import { run, parts, timeout_ms } => {
+                reply!(PartitionReply::Imported(import::import(&self, run, &parts, timeout_ms).await))
             }
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
@@ -86,11 +83,15 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats) {
-        (self.fenced.borrow().iter().copied().chain(self.store().damaged_logs()).collect(), self.store().stats())
+        (self.fenced.borrow().iter().copied().chain(self.stores().damaged_logs()).collect(), self.stores().stats())
     }
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {
         Box::pin(self.count_stalled(limit))
+    }
+
+    fn sweep_watches(&self) {
+        self.watches.sweep();
     }
 
     fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode> {
@@ -110,7 +111,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn observe(&self) {
-        self.metrics().observe_store(&self.store().stats());
+        self.metrics().observe_store(&self.stores().stats());
         self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
         if let Some(replicator) = self.replicator() {
             replicator.observe();

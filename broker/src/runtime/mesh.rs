@@ -84,9 +84,10 @@ pub fn ends<Q: MeshRequest, R: Send + 'static>(pulses: &[Arc<Pulse>]) -> Vec<Mes
     let count = pulses.len();
     let mut ends: Vec<MeshEnd<Q, R>> =
         pulses.iter().enumerate().map(|(i, pulse)| MeshEnd::new(ShardId(i as u16), Arc::clone(pulse), count)).collect();
+    let messages = (limits::MESH_SHARD_MESSAGES / count.next_power_of_two()).clamp(16, limits::MESH_LANE_MESSAGES);
     for from in 0..count {
         for to in (0..count).filter(|to| *to != from) {
-            let (sender, receiver) = link::new(limits::MESH_LANE_MESSAGES);
+            let (sender, receiver) = link::new(messages);
             let lane = pulses[to].inbound_lane();
             ends[from].senders[to] = Some((sender, Arc::clone(&lane)));
             ends[to].receivers[from] = Some((receiver, lane));
@@ -210,6 +211,17 @@ enum CallKind<Q: MeshRequest, R: Send + 'static> {
     Done(Option<R>),
     Local(BoxedFuture<R>),
     Remote { lane: Rc<Lane<Q, R>>, id: u64 },
+}
+
+impl<Q: MeshRequest, R: Send + 'static> Call<Q, R> {
+    /// Lets go of the account of the request that has made this call, which outlasts it.
+    pub fn stop_charging(&self) {
+        if let CallKind::Remote { lane, id } = &self.0
+            && let Some(lane::CallState::Waiting { account, .. }) = lane.calls.borrow_mut().get_mut(id)
+        {
+            *account = None;
+        }
+    }
 }
 
 impl<Q: MeshRequest, R: Send + 'static> Unpin for Call<Q, R> {}

@@ -12,6 +12,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{Config, ConfigError, Environment, print};
 use crate::start::bundle::Bundle;
+use crate::start::clone::CloneCommand;
 use crate::start::log_tool::LogCommand;
 use crate::start::preflight::trial;
 use crate::start::recover::RecoverCommand;
@@ -32,6 +33,8 @@ pub enum Command {
     Bundle(Box<Bundle>),
     /// Make a stopped node the only voter of its cluster.
     Recover(RecoverCommand),
+    /// Make the copy of a data directory part of a new cluster.
+    Clone(CloneCommand),
     /// Run a command against a cluster.
     Tool(Box<ToolCommand>),
     /// Show or change settings of a running cluster or a stopped broker.
@@ -70,6 +73,7 @@ pub fn definition() -> clap::Command {
     // It is not among the commands of `coreline_cli`, which know nothing of a broker's files.
     Arguments::command()
         .mut_subcommand("cluster", |cluster| cluster.subcommand(RecoverCommand::augment_args(clap::Command::new("recover"))))
+        .mut_subcommand("cluster", |cluster| cluster.subcommand(CloneCommand::augment_args(clap::Command::new("clone"))))
 }
 
 /// Parses arguments; the first one is the program's name.
@@ -82,6 +86,9 @@ where
     let matches = command().try_get_matches_from(args).map_err(CliError::Usage)?;
     if let Some(recover) = matches.subcommand_matches("cluster").and_then(|cluster| cluster.subcommand_matches("recover")) {
         return RecoverCommand::from_arg_matches(recover).map(Command::Recover).map_err(CliError::Usage);
+    }
+    if let Some(clone) = matches.subcommand_matches("cluster").and_then(|cluster| cluster.subcommand_matches("clone")) {
+        return CloneCommand::from_arg_matches(clone).map(Command::Clone).map_err(CliError::Usage);
     }
     let arguments = Arguments::from_arg_matches(&matches).map_err(|error| CliError::Usage(error.format(&mut command())))?;
     match arguments.action {
@@ -169,7 +176,7 @@ struct Arguments {
 enum Action {
     /// Run the broker.
     Serve(Box<Options>),
-    /// Inspect the data directory of a stopped broker.
+    /// Inspect or repair the data directory of a stopped broker.
     Log {
         #[command(subcommand)]
         command: LogCommand,
@@ -240,9 +247,9 @@ struct Options {
     /// Configuration file with Kafka's setting names: TOML, or a Kafka server.properties.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Data directory, created if it does not exist [default: ./coreline-data].
+    /// Data directory, created if it does not exist; repeat it for several disks [default: ./coreline-data].
     #[arg(long, value_name = "DIR")]
-    data_dir: Option<String>,
+    data_dir: Vec<String>,
     /// Kafka listener [default: 127.0.0.1:9092].
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
@@ -258,12 +265,18 @@ struct Options {
     /// Number of shards, one core each [default: all CPUs the process may use].
     #[arg(long, value_name = "N")]
     shards: Option<String>,
+    /// CPUs to run on, by number, such as 0-7,16 [default: all; shards avoid those of other brokers].
+    #[arg(long, value_name = "LIST")]
+    cpus: Option<String>,
     /// Run as part of a cluster with these nodes; the same list on all of them.
     #[arg(long, value_name = "HOST[:PORT],...")]
     join: Option<String>,
     /// Port between the nodes of a cluster [default: port 9093 on the listener's host].
     #[arg(long, value_name = "HOST:PORT")]
     cluster_listen: Option<String>,
+    /// Id that a new cluster gets, such as that of the Kafka cluster it replaces [default: a random one].
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    cluster_id: Option<String>,
     /// Id of this node [default: 1, or given by the cluster].
     #[arg(long, value_name = "N")]
     node_id: Option<String>,
@@ -278,24 +291,26 @@ struct Options {
 impl Options {
     /// An invalid configuration is a reason for a bundle, not against it.
     fn bundle(mut self, output: Option<PathBuf>, log: Option<PathBuf>) -> Bundle {
-        if self.config.is_none() && self.data_dir.is_none() && !self.clone().load().is_ok_and(|config| config.data_dir().exists()) {
+        if self.config.is_none() && self.data_dir.is_empty() && !self.clone().load().is_ok_and(|config| config.data_dir().exists()) {
             self.config = Some(PathBuf::from(SERVICE_CONFIG)).filter(|path| path.exists());
         }
-        let named = self.data_dir.clone().map(PathBuf::from);
+        let named = self.data_dir.first().map(PathBuf::from);
         let config = self.load().map_err(|error| CliError::Config(error).to_string());
         Bundle { data_dir: config.as_ref().ok().map(Config::data_dir).or(named), config, log, output }
     }
 
     fn load(self) -> Result<Config, ConfigError> {
         let given = [
-            ("--data-dir", "log.dirs", self.data_dir),
+            ("--data-dir", "log.dirs", (!self.data_dir.is_empty()).then(|| self.data_dir.join(","))),
             ("--listen", "listeners", self.listen),
             ("--admin-listen", "admin.listen", self.admin_listen),
             ("--console-listen", "console.listen", self.console_listen),
             ("--advertise", "advertised.listeners", self.advertise),
             ("--shards", "shards", self.shards),
+            ("--cpus", "cpus", self.cpus),
             ("--join", "cluster.join", self.join),
             ("--cluster-listen", "cluster.listen", self.cluster_listen),
+            ("--cluster-id", "cluster.founding.id", self.cluster_id),
             ("--node-id", "node.id", self.node_id),
         ];
         let flags: Vec<_> = given.into_iter().filter_map(|(flag, key, value)| Some((flag, key, value?))).collect();

@@ -12,6 +12,7 @@ use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
 use super::bulk::loose::Run;
+use super::moving::Stage;
 use super::state::LogState;
 use super::tail::{NoRoom, TailBatch};
 use super::{AppendContext, AppendError, Appended, LogInner};
@@ -29,9 +30,10 @@ pub(super) fn append<D: Disk>(
     batch: &ValidBatch,
     ctx: &AppendContext,
 ) -> Result<Appended, AppendError> {
-    store.poison.check()?;
-    if ctx.origin.is_replica() {
-        widen_for_copy(log, store, batch.size_bytes());
+    store.volume.check()?;
+    let may_widen = |bytes| bytes <= store.config.widening_bytes_max && bytes <= log.config.borrow().max_message_bytes as usize;
+    if ctx.origin.is_replica() || may_widen(batch.size_bytes()) {
+        widen_for(log, store, batch.size_bytes());
     }
     match try_append(log, store, batch, ctx) {
         Err(Refusal::NoMemory(NoRoom { bytes })) => {
@@ -53,9 +55,10 @@ pub(super) fn append<D: Disk>(
     }
 }
 
-/// A follower has to take what its leader has taken, so a bound of this node that the batch could never pass is raised.
-fn widen_for_copy<D: Disk>(log: &LogInner<D>, store: &ShardLogs<D>, bytes: usize) {
-    let warn = |setting| tracing::warn!(partition = %log.tp, bytes, "a leader's batch needs more than {setting}: this node exceeds the setting until it restarts");
+/// A follower has to take what its leader has taken, so a bound of this node that the batch could never pass is raised. So is one
+/// that the operator has not chosen.
+fn widen_for<D: Disk>(log: &LogInner<D>, store: &ShardLogs<D>, bytes: usize) {
+    let warn = |setting| tracing::warn!(partition = %log.tp, bytes, "a batch needs more than {setting}: this node exceeds the setting until it restarts");
     if bytes > store.memory.pool().budget_bytes() {
         store.memory.pool().raise_budget(bytes + store.config.tail_budget_bytes);
         warn("tail.memory.bytes");
@@ -85,7 +88,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     let mut state = log.state.borrow_mut();
     let state = &mut *state;
     if state.closed {
-        return Err(StorageError::Closed.into());
+        return Err(if log.moving.stage() >= Stage::Held { AppendError::NotLoaded.into() } else { StorageError::Closed.into() });
     }
     if state.head_missing || state.producers_missing || state.cuts.is_running() {
         return Err(AppendError::NotLoaded.into());

@@ -16,6 +16,7 @@ use coreline_wire::record::BatchHeader;
 use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, SavedProducers, table_names};
 use crate::cleaner::compaction::swap::{self, Exchange, SwapContent};
 use crate::data_dir::{DataDir, JournalId};
+use crate::disks::staging;
 use crate::error::StorageError;
 use crate::io::{DirEntry, Disk, OfflineDisk};
 use crate::journal::EntryHeader;
@@ -258,7 +259,12 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), Storag
         }
     }
     let mut partitions: Vec<TopicPartition> = dir.list_partitions(&disk).await?;
-    partitions.extend(table.keys().chain(all_held.keys()).copied());
+    let staged = staging::list(&disk, dir).await?;
+    for (tp, state) in &staged {
+        let why = "the partition was moving between data directories; the next start goes on with that".to_string();
+        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: state.path(dir, *tp), position: None, why }));
+    }
+    partitions.extend(table.keys().chain(all_held.keys()).filter(|tp| staged.iter().all(|(moving, _)| moving != *tp)));
     partitions.sort();
     partitions.dedup();
     for tp in partitions {
@@ -393,7 +399,7 @@ async fn segments(
     let (held_or_none, point) = (held.unwrap_or(&none), entry.map(|entry| entry.point));
     for log in logs.iter().filter(|log| log.waits.is_none() && cut.is_none()) {
         let path = dir.join(name::log_file(log.base));
-        if held_or_none.lacks(disk, point, (&path, log.base, log.size)).await {
+        if held_or_none.lacks(disk, point, (&path, log.base, log.size)).await || held_or_none.lacks_summed(disk, dir, tp, log.base).await {
             let why = "the segment has records that neither the checkpoint nor the journal contains: the end of the journal is lost, with acknowledged records";
             visitor.item(Item::Finding(Finding { severity: Severity::Damage, path, position: None, why: why.to_string() }));
         }
@@ -467,7 +473,7 @@ async fn exchange(
 }
 
 async fn producers(disk: &OfflineDisk, dir: &Path, tp: TopicPartition, entry: Option<&CheckpointEntry>, visitor: &mut dyn Visitor) {
-    let Some(saved) = entry.map(|entry| &entry.producers) else { return };
+    let Some(saved) = entry.map(|entry| &entry.producers).filter(|saved| **saved != SavedProducers::lost()) else { return };
     match crate::log::producers_file::load_producers(disk, dir, saved).await {
         Ok(Some((table, offset))) if *saved != SavedProducers::None => {
             let table: ProducerTable = table;

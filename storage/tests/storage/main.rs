@@ -4,9 +4,11 @@ mod bulk;
 mod crash_explorer;
 mod damage;
 mod device_rules;
+mod disks;
 mod durability;
 mod explorer;
 mod follower;
+mod idle_state;
 mod log_model;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
 mod planted_bugs;

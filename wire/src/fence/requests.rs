@@ -3,6 +3,7 @@
 //! Versions below an API's minimum are not described. Callers: `fence`.
 
 use super::admin_requests as admin;
+use super::group_requests as group;
 use super::schema::{BOOL, BYTES, F64, Field, I8, I16, I32, I64, Kind, STRING, Struct, UUID, field, structs};
 use super::security_requests as security;
 use super::transaction_requests as transaction;
@@ -11,7 +12,7 @@ use crate::api::ApiKey;
 /// The structure of an API's request.
 pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
     Some(match api {
-        ApiKey::Produce | ApiKey::Fetch => return None,
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend => return None,
         ApiKey::ShareFetch => &super::share_requests::SHARE_FETCH,
         ApiKey::ShareAcknowledge => &super::share_requests::SHARE_ACKNOWLEDGE,
         ApiKey::ListOffsets => &LIST_OFFSETS,
@@ -72,6 +73,13 @@ pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
         ApiKey::ListConfigResources => &admin::LIST_CONFIG_RESOURCES,
         ApiKey::ConsumerGroupHeartbeat => &CONSUMER_GROUP_HEARTBEAT,
         ApiKey::ConsumerGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
+        ApiKey::ShareGroupHeartbeat => &group::SHARE_GROUP_HEARTBEAT,
+        ApiKey::ShareGroupDescribe => &group::SHARE_GROUP_DESCRIBE,
+        ApiKey::StreamsGroupHeartbeat => &group::STREAMS_GROUP_HEARTBEAT,
+        ApiKey::StreamsGroupDescribe => &group::STREAMS_GROUP_DESCRIBE,
+        ApiKey::DescribeShareGroupOffsets => &group::DESCRIBE_SHARE_GROUP_OFFSETS,
+        ApiKey::AlterShareGroupOffsets => &group::ALTER_SHARE_GROUP_OFFSETS,
+        ApiKey::DeleteShareGroupOffsets => &group::DELETE_SHARE_GROUP_OFFSETS,
         ApiKey::DescribeTopicPartitions => &DESCRIBE_TOPIC_PARTITIONS,
     })
 }
@@ -232,8 +240,14 @@ static DESCRIBE_GROUPS: Struct = Struct { fields: &[field("groups", STRINGS), fi
 
 static LIST_GROUPS: Struct = Struct { fields: &[field("states_filter", STRINGS).since(4), field("types_filter", STRINGS).since(5)] };
 
-static API_VERSIONS: Struct =
-    Struct { fields: &[field("client_software_name", STRING).since(3), field("client_software_version", STRING).since(3)] };
+static API_VERSIONS: Struct = Struct {
+    fields: &[
+        field("client_software_name", STRING).since(3),
+        field("client_software_version", STRING).since(3),
+        field("cluster_id", STRING).since(5).nullable(5),
+        field("node_id", I32).since(5),
+    ],
+};
 
 static CREATE_TOPICS: Struct = Struct {
     fields: &[

@@ -1,14 +1,22 @@
 //! Messages with our own codecs, both directions, requests and responses: the two hot APIs without copies, and the versions of others that
 //! `kafka-protocol` does not know yet. All other messages come from that crate.
 
+pub mod api_versions;
 pub mod chunk;
 pub mod current_leader;
+pub mod delete_groups;
+pub mod describe_share_group_offsets;
 pub mod fetch;
+pub mod flexible;
+pub mod import;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
 pub mod share;
+pub mod streams_group_describe;
+pub mod streams_group_heartbeat;
 mod topic;
+pub mod txn_offset_commit;
 pub mod write_txn_markers;
 
 pub use chunk::{Chunk, SpanLen};

@@ -1,5 +1,5 @@
 //! Kafka's own command-line tools, Streams and Connect against the real process. Every command of `tools/script.txt` has to end and print
-//! what it did with Apache Kafka 4.3.1 (`tools/recorded.txt`), apart from ids, times and addresses. All run in one virtual machine
+//! what it did with Apache Kafka 4.4.0 (`tools/recorded.txt`), apart from ids, times and addresses. All run in one virtual machine
 //! (`tests/clients/java-tools`).
 //!
 //! Prints a matrix of tools and verbs. To record again after the script changed (the suite's own build has the jars of a whole broker):
@@ -10,6 +10,7 @@ mod exactly_once;
 mod machine;
 mod platform;
 mod script;
+mod streams_group;
 mod transactions;
 
 use coreline_testkit::harness::{Broker, Target};
@@ -94,6 +95,17 @@ fn streams_counts_words_exactly_once() {
 #[ignore = "long: takes half a minute of CPU time"]
 fn connect_reads_lines_exactly_once() {
     platform("connect_reads_lines_exactly_once", exactly_once::connect_source);
+}
+
+#[test]
+fn a_streams_group_counts_words_and_its_tool_works() {
+    platform("a_streams_group_counts_words_and_its_tool_works", streams_group::with_tool);
+}
+
+#[test]
+#[ignore = "long: three nodes and three Java processes"]
+fn a_streams_group_counts_exactly_once_under_kills() {
+    platform("a_streams_group_counts_exactly_once_under_kills", streams_group::under_kills);
 }
 
 #[test]

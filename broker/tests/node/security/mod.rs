@@ -2,17 +2,20 @@
 
 mod acl_command;
 mod admin;
-mod asking;
+pub(crate) mod asking;
 mod audit;
 mod by_user;
 mod certificates;
 mod chains;
 mod clients;
+mod group_cases;
+mod imports;
 mod kernel_tls;
 mod listeners;
 mod logins;
 mod matrix;
 mod matrix_cases;
+mod moving;
 mod nodes;
 mod oauth;
 mod pieces;
