@@ -24,7 +24,7 @@ pub struct Bounds {
 
 /// A partition on its owner shard.
 pub trait LedPartition {
-    /// Fails unless this node leads.
+    /// Fails unless this node leads, and the topic is open to clients.
     fn bounds(&self, committed_only: bool) -> Result<Bounds, ErrorCode>;
     /// The mark that follows [`Bounds::end`]. Waits for it end when the lead is lost.
     fn end_mark(&self, committed_only: bool) -> &Watermark;
@@ -35,6 +35,9 @@ pub trait LedPartition {
 impl<D: Disk> LedPartition for Partition<D> {
     fn bounds(&self, committed_only: bool) -> Result<Bounds, ErrorCode> {
         self.check_epoch(LeaderEpoch::NONE)?;
+        if self.closed().is_some() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let end = if committed_only { self.last_stable_offset() } else { self.high_watermark.get() };
         Ok(Bounds {
             epoch: self.leader_epoch(),
