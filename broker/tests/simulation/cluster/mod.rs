@@ -204,10 +204,10 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     assert!(written.is_some(), "a producer has no acknowledgement {REST_WITHIN:?} after the cluster is whole");
     let behind = || shape.members.iter().map(|group| GROUPS[*group]).find(|group| !durable.is_consumed(group));
     wait_for("the groups", async || behind().map_or(Ok(()), |group| Err(format!("group {group} is behind")))).await;
+    wait_for("the streams group", async || application.iter().try_for_each(|application| application.is_settled(&durable))).await;
     if let Some(share_load) = share_load {
         share_load.check(&durable).await;
     }
-    wait_for("the streams group", async || application.iter().try_for_each(|application| application.is_settled(&durable))).await;
     durable.is_over.store(true, Ordering::Relaxed);
     futures_util::future::join_all(members).await;
     futures_util::future::join_all(threads).await;

@@ -39,7 +39,7 @@ pub(crate) fn body(api: ApiKey, v: i16) -> Option<Bytes> {
     }
     let v = known_version(api.code(), v);
     Some(match api {
-        ApiKey::Produce | ApiKey::Fetch => return None,
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend => return None,
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => unreachable!("it has a later sample"),
         ApiKey::ListOffsets => encode(list_offsets(v), v),
         ApiKey::Metadata => encode(metadata_request(v), v),
