@@ -54,7 +54,6 @@ pub(crate) struct Chunk {
     pub(crate) next_offset: i64,
     pub(crate) log_start: i64,
     pub(crate) high_watermark: i64,
-    pub(crate) last_stable: i64,
     /// UNSUPPORTED_FOR_MESSAGE_FORMAT stands for the formats 0 and 1, INVALID_RECORD for bytes that are no batch.
     pub(crate) error: ErrorCode,
 }
@@ -197,8 +196,8 @@ fn chunk(partition: Partition, offset: i64, data: PartitionData) -> Chunk {
             _ => error = ErrorCode::InvalidRecord,
         }
     }
-    let (log_start, high_watermark, last_stable) = (data.log_start_offset, data.high_watermark, data.last_stable_offset);
-    Chunk { partition, offset, batches: records.slice(start..end), next_offset, log_start, high_watermark, last_stable, error }
+    let (log_start, high_watermark) = (data.log_start_offset, data.high_watermark);
+    Chunk { partition, offset, batches: records.slice(start..end), next_offset, log_start, high_watermark, error }
 }
 
 #[cfg(test)]

@@ -158,7 +158,7 @@ pub(super) fn id_of(topic: &Topic) -> TopicId {
 }
 
 pub(super) fn address(topic: TopicId, index: i32) -> TopicPartition {
-    TopicPartition { topic, partition: index.into() }
+    TopicPartition { topic, partition: index }
 }
 
 pub(super) fn partitions(topics: &[Topic]) -> Vec<Partition> {

@@ -158,7 +158,7 @@ mod tests {
         };
         let (batches, next_offset) = (base.map(batch).unwrap_or_default(), base.map_or(offset, |base| base + 2));
         let partition = ("t".into(), 0);
-        Chunk { partition, offset, batches, next_offset, log_start: 0, high_watermark: 20, last_stable: 20, error: ErrorCode::None }
+        Chunk { partition, offset, batches, next_offset, log_start: 0, high_watermark: 20, error: ErrorCode::None }
     }
 
     #[test]

@@ -376,6 +376,7 @@ pub(crate) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Result<String, S
     macro_rules! dispatch {
         ($($api:ident => $request:ident),* $(,)?) => {
             match api {
+                ApiKey::ImportControl | ApiKey::ImportAppend => Err("not an API of Kafka".to_owned()),
                 $(ApiKey::$api => read::<kp::$request>(version, body),)*
                 ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => group_samples::debug(api, version, body),
             }

@@ -11,7 +11,7 @@ use crate::messages::{OffsetCommit, OffsetFetch};
 /// A member may commit with an older epoch for the tasks that it has had since then (KIP-1251).
 pub(in crate::group) fn check_commit(roster: &Roster<Streams>, request: &OffsetCommit) -> ErrorCode {
     let (epoch, in_transaction) = (request.generation_id, request.transaction.is_some());
-    if epoch < 0 && roster.members.is_empty() || in_transaction && request.names_no_member() {
+    if request.is_import || epoch < 0 && roster.members.is_empty() || in_transaction && request.names_no_member() {
         return ErrorCode::None;
     }
     if !roster.members.contains_key(&request.member_id) {
