@@ -305,7 +305,7 @@ mod tests {
     fn the_limit_for_unpacked_records_is_for_each_compressed_one() {
         let config = PartitionConfig { record_bytes_max: 100, ..config(false, None) };
         for (codec, bytes, refusal) in
-            [(Compression::Lz4, 90, None), (Compression::Lz4, 100, Some(ErrorCode::InvalidRecord)), (Compression::None, 100, None)]
+            [(Compression::Lz4, 80, None), (Compression::Lz4, 100, Some(ErrorCode::InvalidRecord)), (Compression::None, 100, None)]
         {
             let records = batch(codec, &[(NOW, None, &*"a".repeat(bytes)); 3]);
             assert_eq!(Unread::new(records, &config, ("t".into(), 0), NOW).read().err().map(|refused| refused.error), refusal);

@@ -16,7 +16,7 @@ const GRACE: Duration = Duration::from_secs(15);
 /// Tool, class, and the option that takes the broker's address.
 const TOOLS: [(&str, &str, &str); 25] = [
     ("topics", "org.apache.kafka.tools.TopicCommand", "--bootstrap-server"),
-    ("configs", "org.apache.kafka.tools.ConfigCommand", "--bootstrap-server"),
+    ("configs", "kafka.admin.ConfigCommand", "--bootstrap-server"),
     ("consumer-groups", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "--bootstrap-server"),
     ("share-groups", "org.apache.kafka.tools.consumer.group.ShareGroupCommand", "--bootstrap-server"),
     ("streams-groups", "org.apache.kafka.tools.streams.StreamsGroupCommand", "--bootstrap-server"),

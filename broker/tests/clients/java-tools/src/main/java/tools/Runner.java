@@ -15,7 +15,7 @@ import java.lang.reflect.InvocationTargetException;
 import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.Map;
-import org.apache.kafka.common.utils.internals.Exit;
+import org.apache.kafka.common.utils.Exit;
 
 /**
  * A command: {"id","class","args":[..],"stdin","seconds","background"}; its answer: {"id","exit","out","err","ms"}. A background command's answer
