@@ -28,7 +28,7 @@ fn is_alive(broker: &Broker) {
     stream.write_all(&frame(API_VERSIONS, 99, 7, &[0])).unwrap();
     let answer = read_frame(&mut stream).expect("an answer");
     assert_eq!(correlation_id(&answer), 7);
-    assert_eq!(answer[4..], [0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
+    assert_eq!(answer[4..], [0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
 }
 
 #[test]

@@ -35,8 +35,6 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
     ("Metadata by id", "0,29", "0,100"),
     ("OffsetFetch", "0,29", "0,100"),
     ("Produce", "29", "100"),
-    ("ShareAcknowledge", "0,29", "0,100"),
-    ("ShareFetch", "0,29", "0,100"),
     // A topic that Metadata creates is in its answer already.
     ("Metadata creating", "0,3,ops:120,topic", "0,ops:120,topic"),
     ("Metadata creating", "0,3,ops:dd8,topic", "0,ops:dd8,topic"),
