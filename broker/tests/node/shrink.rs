@@ -30,6 +30,7 @@ fn keys_keep_their_partition_and_order_and_groups_skip_nothing() {
     ok("topic create t -p 6");
     produce(1);
     ok("group reset behind --topic t --to latest --execute");
+    ok("group reset queue --share --topic t --to latest --execute");
     produce(2);
     ok("group reset level --topic t --to latest --execute");
     ok("topic trim t -o 2 -p 1,4");
@@ -41,6 +42,8 @@ fn keys_keep_their_partition_and_order_and_groups_skip_nothing() {
     assert_eq!(groups[1], json!({"group": "level", "new_lag": 0, "read_twice": 0}));
     let read = ok("consume t -g behind -e");
     assert_eq!((read.matches('2').count(), &json!(read.matches('1').count())), (60, &groups[0]["read_twice"]));
+    let queue: Value = serde_json::from_str(&ok("group lag queue --json")).unwrap();
+    assert_eq!(queue[0]["lag"], groups[0]["new_lag"], "a share group moves like any other");
     produce(3);
     let mut places = by_key("%p");
     places.dedup();
