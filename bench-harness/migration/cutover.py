@@ -40,6 +40,9 @@ offsets.topic.num.partitions=2
 transaction.state.log.replication.factor=2
 transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=2
+share.coordinator.state.topic.replication.factor=2
+share.coordinator.state.topic.min.isr=1
+share.coordinator.state.topic.num.partitions=1
 broker.session.timeout.ms=4000
 broker.heartbeat.interval.ms=500
 leader.imbalance.check.interval.seconds=2
@@ -139,6 +142,7 @@ class Trial:
         self.on_source("produce old-emptied -p 0", "a\nb\n")
         self.on_source("topic trim old-emptied -p 0 -o 2")
         self.on_source("topic trim old-codecs -o 333")
+        self.on_source("group reset queue --share --topic old-codecs --to 700 --execute")
         self.on_source("acl add alice --consume old-codecs --group readers")
         self.on_source("quota set --client-id slow producer_byte_rate=123456")
         self.on_source("config set group readers consumer.session.timeout.ms=50000")
@@ -215,6 +219,7 @@ class Trial:
             "last values": {key: value for key, value in table.items() if value},
             "log offsets": lines("offsets get old-codecs old-emptied old-gaps old-transactions"),
             "group offset": (at.offset, at.metadata, at.leader_epoch),
+            "share group": [line.split()[:3] for line in lines("offsets get -g queue")],
             "retention": setting("topic old-codecs retention.ms"),
             "group setting": setting("group readers consumer.session.timeout.ms"),
             "quotas": lines("quota list"),

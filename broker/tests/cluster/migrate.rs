@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::CORELINE;
 
-const CUTOVER: &str = "--cutover --quiet-time 200ms --max-lag 5s --watch 0";
+const CUTOVER: &str = "--cutover --quiet-time 200ms --watch 0";
 const SMALL: &str = "--shards 1 --set journal.file.bytes=1048576 --set offsets.topic.num.partitions=1 \
     --set transaction.state.log.num.partitions=1 --set group.initial.rebalance.delay.ms=0";
 
@@ -97,6 +97,7 @@ fn offsets_settings_groups_and_quotas_arrive_and_late_writes_are_named() {
         source.ok(&format!("topic trim {topic} -o {first}"));
     }
     source.ok("offsets commit g t:0=500 emptied:0=1000");
+    source.ok("group reset queue --share --topic t --to 600 --execute");
     source.ok("offsets commit gone t:0=400");
     source.ok("quota set --client-id gone producer_byte_rate=5000000");
     target.ok("quota set --client-id own producer_byte_rate=5000000");
@@ -112,8 +113,8 @@ fn offsets_settings_groups_and_quotas_arrive_and_late_writes_are_named() {
     source.ok("quota unset --client-id gone producer_byte_rate");
     source.ok("config unset topic t segment.ms");
     source.ok("topic trim t -o 350");
-    example(3, " --verify --quiet-time 0 --max-lag 5s --watch 0").ok();
-    for line in ["consume t -e -f json", "offsets get t emptied unused", "offsets get -g g"] {
+    example(3, " --verify --quiet-time 0 --watch 0").ok();
+    for line in ["consume t -e -f json", "offsets get t emptied unused", "offsets get -g g", "group lag queue", "group list queue"] {
         assert_eq!(target.ok(line), source.ok(line), "{line}");
     }
     assert_eq!(target.ok("consume t -g g -n 1 -e"), "500\n");

@@ -23,8 +23,7 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
     let source = Cluster::connect(from.clone()).and_then(|mut source| Ok((source.briefly(|s| s.metadata(Topics::All))?, source)));
     let source = match source.on_source() {
         Ok(source) => Some(source),
-        // A missing or refused login is no lost source.
-        Err(Trouble::Passing(why)) if args.source_lost && why.contains("SASL") => return Err(Trouble::failed(why)),
+        // A refused login is no lost source.
         Err(trouble @ Trouble::Final(_)) => return Err(trouble),
         Err(trouble) => {
             note!("{}", Failure::from(trouble).sentence().unwrap_or_default());
@@ -56,6 +55,11 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
         cancel(target, &chosen, &others)?;
         source.map_or(Ok(()), |(_, mut source)| fence::lift_acls(&mut source, &names))?;
         return conclude(out, "deleted", &names, &format!("deleted the copy of {topics}"));
+    }
+    if source.is_none() && chosen.iter().all(|topic| Memo::of(topic).protection != memo::protection(from)) {
+        return Err(Trouble::failed(
+            "nothing was changed, because the source may be running: give it the TLS and login options of the copy",
+        ));
     }
     let brokers = target.retry(|target| target.metadata(Topics::None)).on_target()?.brokers;
     let answering = source.map(|(metadata, _)| metadata).filter(|metadata| metadata.brokers != brokers && by_id == label);

@@ -33,7 +33,7 @@ const HELD_BYTES_MAX: usize = 256 << 20;
 /// A response is held once as it came, and in an append whose buffer may have grown to twice its size.
 const COPIES_OF_A_RESPONSE: usize = 3;
 /// How long the source waits for new records, and a thread after an error.
-pub(super) const POLL: Duration = Duration::from_millis(200);
+const POLL: Duration = Duration::from_millis(200);
 /// Lets records gather when the copy has caught up, since the target flushes each append.
 const LINGER: Duration = Duration::from_millis(20);
 

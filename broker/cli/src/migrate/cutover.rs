@@ -18,7 +18,6 @@ use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
 use crate::client::{ClientError, Cluster, To, text};
 use crate::failure::Failure;
-use crate::now_ms;
 use crate::out::{Out, harmless};
 use crate::transfer::groups::Groups;
 use crate::transfer::import::Importer;
@@ -90,12 +89,21 @@ impl Cutover<'_> {
         loop {
             migration.tick()?;
             migration.check_whole()?;
-            if now_ms() - migration.caught_up_ms() < migration.args.max_lag.as_millis() as i64 {
-                migration.meter.end();
-                let Some(why) = migration.survey.out_of_sync() else { return Ok(()) };
-                migration.say_once(format!("the cutover waits: {why}"));
+            if migration.caught_up_ms() == 0 {
+                continue;
             }
+            let why = match migration.survey.out_of_sync() {
+                Some(why) => why,
+                None => match migration.attempt(is_close_behind)? {
+                    Some(true) => break,
+                    Some(false) => format!("the copy is more than {:?} behind, the limit of --max-lag", migration.args.max_lag),
+                    None => continue,
+                },
+            };
+            migration.say_once(format!("the cutover waits: {why}"));
         }
+        migration.meter.end();
+        Ok(())
     }
 
     /// Returns when the target has all that the fenced source has.
@@ -206,6 +214,21 @@ impl Standing {
             (None, Some((name, _))) => format!("group '{name}' has just committed offsets"),
             _ => "the source must stay at rest for a moment".to_owned(),
         }
+    }
+}
+
+/// Whether the copy reaches the source's present log ends within `--max-lag`.
+fn is_close_behind(migration: &mut Migration<'_>) -> Outcome<bool> {
+    let mut ends = offsets(&mut migration.clusters.source, &partitions(&migration.survey.copied), LATEST, false).on_source()?;
+    let began = Instant::now();
+    loop {
+        migration.check_whole()?;
+        migration.heed_copier()?;
+        ends.retain(|partition, end| migration.copier.board().tracks.get(partition).and_then(|track| track.position()) < Some(*end));
+        if ends.is_empty() || began.elapsed() >= migration.args.max_lag {
+            return Ok(ends.is_empty());
+        }
+        pause(TICK);
     }
 }
 

@@ -6,6 +6,7 @@ use coreline_wire::message::import::{ClosedTopic, TEXT_BYTES_MAX};
 use coreline_wire::record::crc32c::crc32c;
 use serde::{Deserialize, Serialize};
 
+use crate::client::Settings;
 use crate::transfer::rules::Rules;
 
 /// Most marks in one note; each takes up to 21 bytes. Further ones go into the notes of further topics.
@@ -21,6 +22,8 @@ pub(super) type Mark = u64;
 pub(super) struct Memo {
     /// The source's bootstrap addresses, which name it once it is gone.
     pub(super) from: Vec<String>,
+    /// Whether it was reached with TLS, and with a login.
+    pub(super) protection: (bool, bool),
     /// Whether the source enforces ACLs.
     pub(super) has_rights: bool,
     /// For a compacted topic, the earliest `Track::complete_ms` of its partitions.
@@ -37,6 +40,11 @@ impl Memo {
     pub(super) fn note(&self) -> String {
         serde_json::to_string(self).expect("a memo is plain data")
     }
+}
+
+/// See [`Memo::protection`].
+pub(super) fn protection(from: &Settings) -> (bool, bool) {
+    (from.security.tls.is_some(), from.security.sasl.is_some())
 }
 
 /// Keeps the rules for whose marks `keep` holds.

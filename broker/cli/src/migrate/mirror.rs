@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
-use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, GroupId};
 
 use super::follow::Migration;
 use super::memo::{self, MARKS_MAX, Mark, Memo};
 use super::survey::{Clusters, Survey};
 use super::trouble::{Outcome, Place, Trouble};
 use super::{MigrateArgs, fence, plan};
-use crate::client::{ClientError, Cluster, To, text, topic_name};
+use crate::client::{ClientError, Cluster};
 use crate::transfer::Mode;
 use crate::transfer::groups::{self, Group, Groups};
 use crate::transfer::rules::{self, Rules};
@@ -99,6 +97,7 @@ impl Migration<'_> {
             let later = earliest.filter(|(complete_ms, grace_ms)| complete_ms - old.complete_ms > (grace_ms / 10).max(NOTE_INTERVAL_MS));
             let new = Memo {
                 from: self.clusters.from.brokers.clone(),
+                protection: memo::protection(&self.clusters.from),
                 has_rights: self.mirror.has_rights,
                 complete_ms: later.map_or(old.complete_ms, |(complete_ms, _)| complete_ms),
                 rules: marks.by_ref().take(MARKS_MAX).collect(),
@@ -176,15 +175,9 @@ pub(super) fn rules_of(args: &MigrateArgs, source: &mut Cluster) -> Outcome<Rule
 /// Removes these offsets of a group; a share group loses all that it has in their topics.
 fn remove(target: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientError> {
     let check = |code| ClientError::check(code, None, || format!("cannot delete offsets of group '{name}'"));
-    if group.is_share {
-        let topics = group.topics.keys().map(|topic| DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(topic)));
-        let make = |_| DeleteShareGroupOffsetsRequest::default().with_group_id(GroupId(text(name))).with_topics(topics.clone().collect());
-        return target.ask(&To::Coordinator(name.to_owned()), make, |answer| {
-            answer.responses.iter().map(|topic| topic.error_code).chain([answer.error_code]).try_for_each(check)
-        });
-    }
-    let partitions = group.topics.iter().flat_map(|(topic, offsets)| offsets.keys().map(|index| (topic.clone(), *index)));
-    target.delete_committed(name, &Vec::from_iter(partitions))?.values().try_for_each(|code| check(code.code()))?;
+    let partitions = Vec::from_iter(group.topics.iter().flat_map(|(topic, offsets)| offsets.keys().map(|index| (topic.clone(), *index))));
+    let codes = if group.is_share { target.delete_share_offsets(name, &partitions) } else { target.delete_committed(name, &partitions) };
+    codes?.values().try_for_each(|code| check(code.code()))?;
     // An empty group that stays, because it has members or the user lacks the right, does no harm.
-    if target.committed(name)?.is_empty() { target.delete_group(name).map(drop) } else { Ok(()) }
+    if target.positions(name, group.is_share)?.is_empty() { target.delete_group(name).map(drop) } else { Ok(()) }
 }

@@ -118,9 +118,6 @@ enum FenceKind {
 
 /// Runs the command.
 pub(crate) fn run(args: &MigrateArgs) -> Result<(), Failure> {
-    if args.max_lag < 2 * copier::POLL {
-        return Err(Failure::Usage(format!("--max-lag must be at least {:?}", 2 * copier::POLL)));
-    }
     let selection = Selection::new(&args.topic, &args.exclude)?;
     let to = Settings { client_id: CLIENT_ID.to_owned(), ..args.remote.settings_with(&args.remote.client_config()?)? };
     let from = args.source.settings(&args.remote).map_err(trouble::of_source)?;
