@@ -157,3 +157,22 @@ fn a_repaired_replica_gets_its_lost_records_back() {
     run(&cluster, &format!("cluster move t:0 --to {id} --execute --wait"));
     assert_eq!(records(&cluster, "t"), all);
 }
+
+#[test]
+fn an_interrupted_repair_stops_the_start_and_is_finished() {
+    let mut cluster = single();
+    run(&cluster, "topic create t");
+    produce(&cluster, "t", 0..100);
+    let (all, dir) = (records(&cluster, "t"), cluster.data_dir(0));
+    cluster.stop(0);
+    fs::remove_dir_all(dir.join("checkpoint")).unwrap();
+    repair(&cluster, 0);
+    // As before its last step.
+    fs::create_dir(dir.join("repair.ready")).unwrap();
+    fs::rename(dir.join("checkpoint"), dir.join("repair.ready/checkpoint")).unwrap();
+    let refusal = attempt(&cluster, &format!("config --data-dir {}", dir.display())).unwrap_err();
+    assert!(refusal.contains("run `coreline log repair` again"), "{refusal}");
+    assert!(run(&cluster, &format!("log repair {}", dir.display())).contains("Finished an interrupted repair"));
+    start(&mut cluster);
+    assert_eq!(records(&cluster, "t"), all);
+}
