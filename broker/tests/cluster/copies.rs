@@ -154,7 +154,7 @@ fn a_repaired_replica_gets_its_lost_records_back() {
     cluster.spawn(node);
     cluster.wait_until_whole();
     let id = cluster.id(node);
-    run(&cluster, &format!("cluster move t:0 --to {id} --execute --wait"));
+    run(&cluster, &format!("cluster move t:0 --to {id} --wait"));
     assert_eq!(records(&cluster, "t"), all);
 }
 
