@@ -18,6 +18,8 @@ use crate::reads::{create, delete_records, drop_from_cache, of_process};
 
 pub(crate) const MOVED: &str = "coreline_connections_moved_total";
 const CROSSED: &str = "coreline_cross_shard_requests_total";
+/// Too few for a consumer's connection to move, so each record crosses shards.
+const ROUNDS: i64 = 30;
 
 fn start(data: &Path, shards: &str) -> Broker {
     let settings = ["journal.file.bytes=1048576", "journal.max.bytes=16777216", "log.durability.class=replicated"];
@@ -117,22 +119,25 @@ impl Consumer {
     }
 }
 
-/// How often the shards go to sleep in a round. The lower quartile leaves out their timers, of which a slow round meets more.
-fn wake_ups(broker: &Broker, mut round: impl FnMut(i32)) -> i64 {
+/// How often the shards go to sleep in a round. Of each shard the third lowest count is taken, which leaves out its timers.
+fn wake_ups(broker: &Broker, mut round: impl FnMut()) -> i64 {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let is_shard = |task: &Path| read(&task.join("comm")).trim().strip_prefix("shard-").is_some_and(|number| number.parse::<u16>().is_ok());
     let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap().map(|task| task.unwrap().path());
     let shards: Vec<_> = tasks.filter(|task| is_shard(task)).map(|task| task.join("status")).collect();
     assert_eq!(shards.len(), 64);
     let sleeps = |status: String| status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:")?.trim().parse::<i64>().ok());
-    let after = |number| {
-        round(number);
-        shards.iter().map(|status| sleeps(read(status)).unwrap()).sum()
+    let after = |_| {
+        round();
+        shards.iter().map(|status| sleeps(read(status)).unwrap()).collect()
     };
-    let totals: Vec<i64> = (0..64).map(after).collect();
-    let mut counts: Vec<i64> = totals.windows(2).map(|pair| pair[1] - pair[0]).collect();
-    counts.sort_unstable();
-    counts[counts.len() / 4]
+    let totals: Vec<Vec<i64>> = (0..ROUNDS).map(after).collect();
+    let of_shard = |shard: usize| {
+        let mut counts: Vec<i64> = totals.windows(2).map(|pair| pair[1][shard] - pair[0][shard]).collect();
+        counts.sort_unstable();
+        counts[2]
+    };
+    (0..shards.len()).map(of_shard).sum()
 }
 
 #[test]
@@ -141,19 +146,19 @@ fn a_record_wakes_only_its_own_shard_and_that_of_its_consumer() {
     let broker = start(data.path(), "64");
     let mut producer = broker.connect();
     create(&mut producer, "t", 64);
-    produce(&mut producer, 0..64, 10);
-    let alone = wake_ups(&broker, |partition| produce(&mut producer, [partition], 10));
-    for (end, (has_session, isolation_level)) in (2..).zip([(false, 0), (true, 0), (false, 1)]) {
-        let mut consumer = Consumer::new(&broker, &[end; 64], has_session);
+    (0..2 * ROUNDS).for_each(|_| produce(&mut producer, [0], 10));
+    let alone = wake_ups(&broker, || produce(&mut producer, [0], 10));
+    for (series, (has_session, isolation_level)) in (3..).zip([(false, 0), (true, 0), (false, 1)]) {
+        let mut consumer = Consumer::new(&broker, &[&[series * ROUNDS][..], &[0; 63]].concat(), has_session);
         consumer.request.isolation_level = isolation_level;
-        let both = wake_ups(&broker, |partition| {
+        let both = wake_ups(&broker, || {
             consumer.ask();
             std::thread::sleep(Duration::from_millis(1));
-            produce(&mut producer, [partition], 10);
+            produce(&mut producer, [0], 10);
             assert_eq!(consumer.take().0, 1);
         });
         consumer.request.max_wait_ms = 1;
-        let idle = wake_ups(&broker, |_| assert_eq!(consumer.fetch().0, 0));
+        let idle = wake_ups(&broker, || assert_eq!(consumer.fetch().0, 0));
         eprintln!("session {has_session}: {both} wake-ups per record, {alone} without the consumer, {idle} for a fetch without records");
         assert!(both - alone <= 6 && idle <= 6);
     }
