@@ -62,6 +62,8 @@ macro_rules! handlers {
 handlers! {
     Produce => begin produce,
     Fetch => handle fetch,
+    ShareFetch => handle share_fetch,
+    ShareAcknowledge => handle share_acknowledge,
     ListOffsets => handle list_offsets,
     Metadata => handle metadata,
     OffsetCommit => handle offset_commit,
@@ -77,6 +79,8 @@ handlers! {
     CreateTopics => handle create_topics,
     DeleteTopics => handle delete_topics,
     DeleteRecords => handle delete_records,
+    ImportControl => handle import_control,
+    ImportAppend => handle import_append,
     InitProducerId => handle init_producer_id,
     OffsetForLeaderEpoch => handle offset_for_leader_epoch,
     AddOffsetsToTxn => handle add_offsets_to_txn,
@@ -120,6 +124,13 @@ handlers! {
     ListConfigResources => handle list_config_resources,
     ConsumerGroupHeartbeat => handle consumer_group_heartbeat,
     ConsumerGroupDescribe => handle consumer_group_describe,
+    ShareGroupHeartbeat => handle share_group_heartbeat,
+    ShareGroupDescribe => handle share_group_describe,
+    StreamsGroupHeartbeat => handle streams_group_heartbeat,
+    StreamsGroupDescribe => handle streams_group_describe,
+    DescribeShareGroupOffsets => handle describe_share_group_offsets,
+    AlterShareGroupOffsets => handle alter_share_group_offsets,
+    DeleteShareGroupOffsets => handle delete_share_group_offsets,
     DescribeTopicPartitions => handle describe_topic_partitions,
 }
 
@@ -127,7 +138,7 @@ handlers! {
 pub fn queue(api: ApiKey) -> Queue {
     match api {
         ApiKey::Produce => Queue::Produce,
-        ApiKey::Fetch => Queue::Fetch,
+        ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => Queue::Fetch,
         _ => Queue::Net,
     }
 }
@@ -137,7 +148,7 @@ pub fn request_kind(api: Option<ApiKey>) -> RequestKind {
     match api {
         Some(ApiKey::Produce) => RequestKind::Append,
         // A long poll, a rebalance.
-        Some(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup) => RequestKind::LongPoll,
+        Some(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch) => RequestKind::LongPoll,
         _ => RequestKind::Other,
     }
 }
@@ -237,7 +248,7 @@ mod tests {
     fn every_advertised_api_has_a_handler_and_no_other() {
         let mut served = SERVED.to_vec();
         served.sort_unstable();
-        assert_eq!(served, api::ALL.iter().map(|spec| spec.key).collect::<Vec<_>>());
+        assert_eq!(served, api::ALL.iter().chain(api::OWN).map(|spec| spec.key).collect::<Vec<_>>());
     }
 
     #[test]
@@ -246,7 +257,7 @@ mod tests {
             api::ALL.iter().map(|spec| spec.key).filter(|key| super::request_kind(Some(*key)) == kind).collect::<Vec<_>>()
         };
         assert_eq!(by_kind(RequestKind::Append), [ApiKey::Produce]);
-        assert_eq!(by_kind(RequestKind::LongPoll), [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup]);
+        assert_eq!(by_kind(RequestKind::LongPoll), [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::ShareFetch]);
         assert_eq!(request_kind(None), RequestKind::Other);
     }
 

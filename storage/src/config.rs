@@ -219,6 +219,8 @@ pub struct StoreConfig {
     pub uncached_budget_bytes: usize,
     /// Memory beyond the tail budget in which a busy store keeps flushed records, bytes; `None` = as the host has some to spare. Default 0.
     pub tail_spare_bytes: Option<usize>,
+    /// A client's batch up to this size raises the bounds of tail and journal if it could never pass them, bytes. Default 0.
+    pub widening_bytes_max: usize,
 }
 
 impl Default for StoreConfig {
@@ -244,11 +246,27 @@ impl Default for StoreConfig {
             copied_read_bytes_max: 1 << 20,
             uncached_budget_bytes: 32 << 20,
             tail_spare_bytes: Some(0),
+            widening_bytes_max: 0,
         }
     }
 }
 
 impl StoreConfig {
+    /// A store's part of its shard's memory and descriptors, on a node with so many disks.
+    pub fn for_one_of(&self, disks: usize) -> StoreConfig {
+        let part = |whole: usize, least: usize| (whole / disks).max(least.min(whole));
+        StoreConfig {
+            shared_memory_bytes: part(self.shared_memory_bytes, SHARED_MEMORY_BYTES_MIN).next_multiple_of(ALIGNMENT_MAX),
+            arena_bytes: part(self.arena_bytes, 0).next_multiple_of(ALIGNMENT_MAX),
+            tail_budget_bytes: part(self.tail_budget_bytes, 4 << 20),
+            open_files_max: part(self.open_files_max, 8),
+            index_cache_bytes: part(self.index_cache_bytes, 64 << 10),
+            uncached_budget_bytes: part(self.uncached_budget_bytes, 0),
+            tail_spare_bytes: self.tail_spare_bytes.map(|bytes| part(bytes, 0)),
+            ..self.clone()
+        }
+    }
+
     /// Refuses values out of their range; the text names the field.
     pub fn validate(&self) -> Result<(), &'static str> {
         check(self.journal_file_bytes >= 64 << 10 && self.journal_file_bytes <= 1 << 30, "journal_file_bytes outside 64 KiB..1 GiB")?;

@@ -1,6 +1,6 @@
 //! The log of a shard: journal, segments, indexes, recovery.
 //!
-//! Knows batches and disks; never sockets, groups or replicas. Only `io/` touches the kernel.
+//! Knows batches and disks; never sockets, groups or replicas. Only `io/` and the offline `repair/` touch the kernel.
 
 /// True where a bug is planted; false, at no cost, in a release build.
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
@@ -20,6 +20,7 @@ pub mod checkpoint;
 pub mod cleaner;
 pub mod config;
 pub mod data_dir;
+pub mod disks;
 pub mod error;
 pub mod io;
 pub mod journal;
@@ -29,6 +30,7 @@ mod notify;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
 pub mod planted;
 pub mod recovery;
+pub mod repair;
 pub mod segment;
 pub mod snapshot_file;
 pub mod space;

@@ -78,6 +78,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
         "topic add-partitions",
         &["coreline topic add-partitions orders -n 1", "coreline topic add-partitions orders payments --to 6 --dry-run"],
     ),
+    ("topic shrink", &["coreline topic shrink orders --to 2 --dry-run", "coreline topic shrink orders --to 2 --execute"]),
     ("topic trim", &["coreline topic trim payments -o @-7d --dry-run", "coreline topic trim payments -o end"]),
     (
         "config list",
@@ -142,6 +143,19 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
         &["coreline cluster elect", "coreline cluster elect --unclean", "coreline cluster elect orders:0 --unclean --execute"],
     ),
     ("cluster metadata", &["coreline cluster metadata --json"]),
+    (
+        "migrate",
+        &[
+            "coreline migrate --from kafka:9092 --dry-run",
+            "coreline migrate --from kafka:9092 --once --rate 100M",
+            "coreline migrate --from kafka:9092 --verify",
+            "coreline migrate --from kafka:9092 --cutover",
+        ],
+    ),
+    ("backup create", &["coreline backup create backups --dry-run", "coreline backup create backups --keep 7"]),
+    ("backup list", &["coreline backup list backups"]),
+    ("backup verify", &["coreline backup verify backups"]),
+    ("backup restore", &["coreline backup restore backups --topic payments --as old-payments"]),
     ("group delete", &["coreline group delete shop", "coreline group delete 'test-*' --if-exists"]),
     ("topic delete", &["coreline topic delete orders", "coreline topic delete 'pri*'", "coreline topic delete 'pri*' --execute"]),
     ("config", &["coreline config", "coreline config --set num.partitions=3 | grep num.partitions", "coreline config --docs"]),
@@ -153,6 +167,8 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("debug bundle", &["coreline debug bundle --data-dir coreline-data -o bundle.tar.gz"]),
     ("log verify", &["coreline log verify coreline-data"]),
     ("log dump", &["coreline log dump coreline-data --topic payments --records"]),
+    ("log repair", &["coreline log repair coreline-data --dry-run", "coreline log repair coreline-data"]),
+    ("cluster clone", &["cp -aL coreline-data copy && coreline cluster clone --data-dir copy --name drill"]),
 ];
 
 /// Commands for several nodes with their examples: a session with nodes 1 to 4 and the topic `orders`, which has one replica.

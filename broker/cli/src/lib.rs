@@ -15,6 +15,9 @@
 //! | `input` | the input of `produce` |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
+//! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
+//! | `backup/`, `https` | backups; HTTP clients for their buckets and for the broker |
+//! | `shrink/` | fewer partitions, also for the simulation |
 //! | `health/` | the rules of health, also for the broker |
 //! | `latency/` | why requests are slow, also for the console |
 //! | `inspect` | what a running broker adds to a debug bundle |
@@ -28,6 +31,7 @@ macro_rules! note {
 
 pub mod access;
 mod acl;
+mod backup;
 mod client;
 mod client_config;
 mod cluster;
@@ -42,11 +46,13 @@ pub mod failure;
 mod group;
 pub mod health;
 pub mod help;
+pub mod https;
 mod input;
 pub mod inspect;
 pub mod kafka_words;
 pub mod latency;
 pub mod local;
+mod migrate;
 mod moment;
 mod offsets;
 pub mod out;
@@ -59,10 +65,12 @@ mod quota;
 mod range;
 mod record_json;
 mod remote;
+pub mod shrink;
 mod template;
 mod token;
 mod topic;
 mod transaction;
+mod transfer;
 mod user;
 
 pub use coreline_auth::{self as tls, scram};
@@ -72,16 +80,18 @@ use clap::Subcommand;
 
 use crate::client::Partition;
 use crate::client::metadata::Topic;
+pub use client::flexible::Own;
 pub use config::command::{ConfigCommand, StoredSettings};
 pub use config::{command as config_command, rows as config_rows};
 use failure::Failure;
 pub use remote::Remote;
+pub use transfer::meter::Meter;
 
 /// A command that connects to a cluster.
 #[derive(Subcommand, Debug)]
 pub enum ToolCommand {
     #[command(alias = "topics")]
-    /// Manage topics: create, list, describe, alter, delete, add partitions, replicas, trim.
+    /// Manage topics: create, list, describe, alter, delete, add partitions, shrink, replicas, trim.
     Topic(topic::TopicArgs),
     /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
     Cluster(cluster::ClusterArgs),
@@ -97,6 +107,10 @@ pub enum ToolCommand {
     #[command(aliases = ["transactions", "txn"])]
     /// Inspect and end transactions: list, describe, abort.
     Transaction(transaction::TransactionArgs),
+    /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
+    Migrate(Box<migrate::MigrateArgs>),
+    /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
+    Backup(Box<backup::BackupArgs>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -126,6 +140,8 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Group(args) => group::run(args),
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Transaction(args) => transaction::run(args),
+        ToolCommand::Migrate(args) => migrate::run(args),
+        ToolCommand::Backup(args) => backup::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

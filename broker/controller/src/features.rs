@@ -137,6 +137,9 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         (std::cmp::Ordering::Greater, _) if needs_all_nodes(feature.name) && image.feature(CORELINE).is_none() => {
             refuse("it comes on by itself once every node is upgraded and running".to_owned())
         }
+        (std::cmp::Ordering::Less, _) if feature.name == CORELINE && image.imports.last_run > 0 => {
+            refuse("older nodes cannot read the metadata once a topic was imported or shrunk".to_owned())
+        }
         (std::cmp::Ordering::Less, UpgradeType::SafeDowngrade) if feature.name == CORELINE => {
             refuse("older nodes cannot read what newer features have stored, so the downgrade must be marked as unsafe".to_owned())
         }

@@ -76,6 +76,8 @@ pub mod bugs {
         CoordinatorHalfLoaded,
         /// A coordinator outlasts its leader epoch, and its appends are accepted when its node leads again.
         OldCoordinatorAppends,
+        /// A task of a streams group is assigned before its owner has given it up.
+        TaskAssignedEarly,
         /// Health does not ask the leaders whether their writes stand still.
         StallUnreported,
         /// Health overlooks replicas that are out of sync.
@@ -86,6 +88,46 @@ pub mod bugs {
         UnreachableLeaderKept,
         /// Each request for a vote dials anew, and gives up after the election timeout.
         VoteDialsAnew,
+        /// An imported partition keeps a leader epoch below that of its source.
+        EpochNotRaised,
+        /// The cluster hands out producer ids that imported batches have.
+        ProducerIdsNotMoved,
+        /// An open transaction of an importing topic is aborted, because no coordinator here knows it.
+        ImportedTransactionAborted,
+        /// An import leaves out transaction markers.
+        ImportedMarkerSkipped,
+        /// An import is acknowledged in the topic's own durability class.
+        ImportNotFlushed,
+        /// A topic that is imported again under its id finds the logs of the first time.
+        OldLogsKept,
+        /// A closed topic takes records from producers.
+        ClosedTopicTakesRecords,
+        /// Records that were acquired for a share consumer but never sent count as delivered.
+        UnsentDeliveryCounted,
+        /// An offset after the batches that were read is acquired.
+        AcquiredBeyondRead,
+        /// Offsets that a stored share state does not mention count as finished.
+        LoadedHoleArchived,
+        /// Offsets that compaction has removed stay available.
+        CompactedHoleKept,
+        /// The deliveries of a share session that closes do not count.
+        ClosedSessionUncounted,
+        /// Records stay together up to their last delivery.
+        BadRecordTakesBatch,
+        /// A share state is not cut where the log was.
+        ShareStateOutlivesLog,
+        /// The share coordinator takes any write.
+        ShareStateUnfenced,
+        /// An acknowledgement is answered before its state is committed.
+        AcceptedBeforeStored,
+        /// A leader delivers to share consumers without a recent word from the share coordinator.
+        DeposedLeaderDelivers,
+        /// Each shard may fill the limits of a ShareFetch.
+        ShareLimitsPerShard,
+        /// Each ShareFetch of a session starts with the same partition.
+        FirstSharePartitionFixed,
+        /// A share session outlives its replacement, and its end releases that one's records.
+        OldSessionReleases,
         /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
         PermitOutlivesMarker,
         /// A first batch stays in the append queue of its shard while it asks the coordinator.

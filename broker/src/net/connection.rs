@@ -42,7 +42,7 @@ use crate::runtime::credits::WakerCell;
 use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{busy, clock, stall};
-use crate::shard::Shard;
+use crate::shard::{Shard, share};
 use crate::spare::BoxedFuture;
 use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
 use crate::time::{self, monotonic_us};
@@ -247,6 +247,8 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
     }
     match ended {
         Ok(why) => {
+            // Already here, so that a waiting ShareFetch acquires nothing for a client that is gone.
+            share::session::disconnected(&reader.shard, state.id);
             connection.last_answers(&why).await;
             connection.close(why);
         }
@@ -259,6 +261,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
     // Nobody reads the responses any more: cancel the requests that still run, including long polls.
     let running = connection.pipeline.borrow_mut().abandon();
     drop(running);
+    share::session::disconnected(&reader.shard, state.id);
     writer.cancel().await;
     net.connections.borrow_mut().remove(&state.id);
     let client_id = reader.client_id.as_deref().unwrap_or("");
@@ -300,6 +303,7 @@ struct Reader {
 impl Reader {
     async fn run(&mut self, mut buffer: ReceiveBuffer) -> Closing {
         let mut started = 0;
+        let mut arriving = self.net.memory.arriving();
         loop {
             loop {
                 buffer.is_of_stranger = !self.connection.stranger.is_known();
@@ -322,6 +326,7 @@ impl Reader {
                 if self.connection.is_closing() || self.connection.draining.get() {
                     return self.drained().await;
                 }
+                arriving.end();
                 let outcome = match self.sasl_turn(&frame) {
                     None => self.start(kind, frame).await,
                     // Boxed, so that connections without SASL do not carry its size.
@@ -336,11 +341,11 @@ impl Reader {
                     task_queue::reactor_turn().await;
                 }
             }
-            if !self.net.memory.has_room() {
+            if !arriving.may_read(&mut buffer) {
                 // Let some requests of this shard end first. The client is not responsible for this wait.
                 self.connection.progress.frame_at.set(None);
                 let closing = self.connection.room.wait_until(|| self.connection.is_closing());
-                futures_lite::future::or(self.net.memory.wait_for_room(), closing).await;
+                futures_lite::future::or(Box::pin(arriving.wait(&buffer)), closing).await;
             }
             self.muted().await;
             self.expect_progress(&buffer);

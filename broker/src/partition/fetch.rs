@@ -47,7 +47,7 @@ pub async fn read_granted<D: Disk>(
     max_bytes: i32,
 ) -> List<Fetched> {
     // Copied records use memory until the client has received them.
-    let copied_max = if partitions.store().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
+    let copied_max = if partitions.stores().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
     let max_bytes = max_bytes.clamp(0, copied_max);
     let mut left = i64::from(max_bytes);
     let mut nothing_yet = true;
@@ -122,6 +122,13 @@ fn has_intact_replica<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartit
 
 /// Checks that this replica may answer.
 fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
+    if let Some(closed) = partition.closed() {
+        let (want, log) = (&part.want, &partition.log);
+        let is_ahead = want.fetch_offset > log.log_end_offset() || want.last_fetched_epoch > log.latest_epoch();
+        if closed.is_hidden || closed.is_filling() && is_ahead {
+            return Err(super::closed::NOT_YET);
+        }
+    }
     let epoch = part.want.current_leader_epoch;
     if part.source == Source::Leader || partition.leader_to_follow().is_none() {
         return partition.check_epoch(epoch);

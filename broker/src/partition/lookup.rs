@@ -92,6 +92,10 @@ fn epoch_end<D: Disk>(partitions: &PartitionManager<D>, query: &EpochQuery) -> E
     let checked = partitions.get(query.partition).and_then(|p| p.check_epoch(query.current_leader_epoch).map(|()| p));
     match checked {
         Err(error) => EpochFound { error, leader_epoch: LeaderEpoch::NONE, end_offset: Offset::NONE },
+        // The end of that epoch may not be copied yet, and a consumer would take the log end for a truncation.
+        Ok(partition) if partition.is_filling() && query.leader_epoch >= partition.log.latest_epoch() => {
+            EpochFound { error: super::closed::NOT_YET, leader_epoch: LeaderEpoch::NONE, end_offset: Offset::NONE }
+        }
         Ok(partition) => {
             let (leader_epoch, end_offset) = partition.epoch_end_offset(query.leader_epoch);
             EpochFound { error: ErrorCode::None, leader_epoch, end_offset }
@@ -104,9 +108,12 @@ pub async fn log_sizes<D: Disk>(partitions: &PartitionManager<D>, asked: &[Topic
     let (mut pace, mut all) = (Pace::new(), Vec::with_capacity(asked.len()));
     for id in asked {
         pace.step().await;
-        all.push(
-            partitions.get(*id).ok().map(|partition| LogSize { bytes: partition.log.size_bytes(), offset_lag: partition.offset_lag() }),
-        );
+        all.push(partitions.get(*id).ok().zip(partitions.stores().home(*id)).map(|(partition, disk)| {
+            let (bytes, records) = (partition.log.size_bytes(), partition.log.log_end_offset() - partition.log.log_start_offset());
+            let lag = |copied: u64| (records as f64 * bytes.saturating_sub(copied) as f64 / bytes.max(1) as f64).ceil() as i64;
+            let future = partitions.stores().arrival(*id).map(|arrival| (arrival, lag(arrival.bytes)));
+            LogSize { bytes, offset_lag: partition.offset_lag(), disk, future }
+        }));
     }
     all
 }

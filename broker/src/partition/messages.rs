@@ -11,6 +11,7 @@ use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+use coreline_wire::message::import;
 
 use super::claim::Claim;
 use super::watch::Signal;
@@ -303,6 +304,10 @@ pub struct LogSize {
     pub bytes: u64,
     /// Offsets from its end to the partition's high watermark.
     pub offset_lag: i64,
+    /// Index of its disk.
+    pub disk: usize,
+    /// Its copy on another disk while it moves, and about how many records that lacks.
+    pub future: Option<(coreline_storage::disks::Arrival, i64)>,
 }
 
 /// A request to the owner of partitions.
@@ -359,8 +364,19 @@ pub enum PartitionRequest {
     },
     /// Bytes of logs.
     LogSizes(List<TopicPartition>),
+    /// Move logs to the disks with these indexes.
+    MoveLogs(List<(TopicPartition, usize)>),
     /// The producers that logs remember.
     Producers(List<TopicPartition>),
+    /// Append batches of an import.
+    Import {
+        /// The run that sends them.
+        run: import::Run,
+        /// What each partition gets.
+        parts: List<import::Part>,
+        /// Longest wait for disks and followers.
+        timeout_ms: i32,
+    },
 }
 
 /// The answer to a [`PartitionRequest`], variant by variant.
@@ -378,6 +394,10 @@ pub enum PartitionReply {
     Deleted(Vec<RecordsDeleted>),
     /// To `LogSizes`: `None` for a partition that is not here or cannot be used.
     LogSizes(Vec<Option<LogSize>>),
+    /// To `MoveLogs`.
+    LogsMoving(Vec<ErrorCode>),
     /// To `Producers`.
     Producers(Vec<Result<Vec<ActiveProducer>, ErrorCode>>),
+    /// To `Import`.
+    Imported(Vec<Result<import::LogState, import::Refusal>>),
 }

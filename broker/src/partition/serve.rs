@@ -8,10 +8,12 @@ use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_storage::{StorageError, StoreStats};
 use coreline_wire::TopicPartition;
+use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
-use super::{PartitionManager, append, delete_records, fetch, lookup, watch};
+use super::led::LedPartition;
+use super::{PartitionManager, append, delete_records, fetch, import, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
@@ -29,6 +31,8 @@ pub trait Partitions<R> {
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
     /// Has the watches of consumers look at their partitions again. Called once a second.
     fn sweep_watches(&self);
+    /// One partition, for share groups.
+    fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
     /// Id, bytes of the log and high watermark of each.
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
@@ -65,6 +69,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::DeleteRecords { parts, timeout_ms } => {
                 reply!(PartitionReply::Deleted(delete_records::delete_records(&self, &parts, timeout_ms).await))
             }
+            PartitionRequest::MoveLogs(parts) => reply!(PartitionReply::LogsMoving(self.move_logs(&parts).await)),
+            PartitionRequest::Import { run, parts, timeout_ms } => {
+                reply!(PartitionReply::Imported(import::import(&self, run, &parts, timeout_ms).await))
+            }
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
         }
@@ -75,7 +83,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats) {
-        (self.fenced.borrow().iter().copied().chain(self.store().damaged_logs()).collect(), self.store().stats())
+        (self.fenced.borrow().iter().copied().chain(self.stores().damaged_logs()).collect(), self.stores().stats())
     }
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {
@@ -84,6 +92,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn sweep_watches(&self) {
         self.watches.sweep();
+    }
+
+    fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode> {
+        Ok(self.get(id)?)
     }
 
     fn ends(&self) -> Vec<(TopicPartition, u64, Offset)> {
@@ -99,7 +111,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn observe(&self) {
-        self.metrics().observe_store(&self.store().stats());
+        self.metrics().observe_store(&self.stores().stats());
         self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
         if let Some(replicator) = self.replicator() {
             replicator.observe();

@@ -154,7 +154,7 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
         }
         follower.shard.metrics.add(Counter::ReplicaBytesReceived, bytes as u64);
         state.borrow_mut().took_answer(bytes);
-        if gives_way && bytes > 0 && follower.partitions.store().is_pressed() {
+        if gives_way && bytes > 0 && follower.partitions.stores().is_pressed() {
             clock::sleep(PRESSED_PAUSE).await;
         }
         pace.steps(STEPS_OF_AN_APPEND).await;
@@ -225,7 +225,7 @@ async fn append_all<D: Disk>(
             follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::StartAt(log_start));
             return Err(Failure::NotNow);
         }
-        append(follower, partition, epoch, &batch).await?;
+        append(partition, epoch, &batch).await?;
         pace.steps(STEPS_OF_AN_APPEND + batch.size_bytes() / BYTES_PER_STEP).await;
     }
     if bytes > 0 && epoch().is_ok() {
@@ -235,7 +235,6 @@ async fn append_all<D: Disk>(
 }
 
 async fn append<D: Disk>(
-    follower: &Replicas<D>,
     partition: &Partition<D>,
     epoch: &impl Fn() -> Result<LeaderEpoch, Failure>,
     batch: &ValidBatch,
@@ -243,7 +242,7 @@ async fn append<D: Disk>(
     loop {
         match partition.append_from_leader(epoch()?, batch).ok_or(Failure::NotNow)? {
             Err(AppendError::Backpressure) => {
-                follower.partitions.store().wait_space(batch.size_bytes()).await.map_err(AppendError::Storage)?;
+                partition.log.wait_space(batch.size_bytes()).await.map_err(AppendError::Storage)?;
                 // Producers that wait for the same space go first.
                 task_queue::reactor_turn().await;
             }

@@ -210,6 +210,8 @@ pub struct ConnectionState {
     pub client_software: RefCell<Option<(String, String)>>,
     /// The quotas that bind its client.
     pub quotas: ResolvedCell,
+    /// The import whose appends the audit log was told of last.
+    pub audited_run: Cell<u64>,
 }
 
 impl ConnectionState {
@@ -226,6 +228,7 @@ impl ConnectionState {
             copies_files: false,
             affinity: RefCell::default(),
             fetched: RefCell::new(None),
+            audited_run: Cell::new(0),
             client_software: RefCell::new(None),
             quotas: ResolvedCell::default(),
         }

@@ -3,7 +3,9 @@
 //! Always held as `Rc<Shard>` on the shard's own thread. Other shards are reached by messages, never by pointer.
 
 pub mod ask;
+pub mod commit_pause;
 pub mod deposed;
+pub mod disks;
 pub mod group;
 pub mod health;
 pub mod latency;
@@ -13,6 +15,7 @@ pub mod producer_ids;
 pub mod quorum;
 pub mod remote;
 pub mod route;
+pub mod share;
 pub mod topic_log;
 pub mod topics;
 pub mod transaction;
@@ -24,6 +27,7 @@ use std::sync::Arc;
 
 use coreline_cli::inspect::Files;
 use coreline_storage::StorageError;
+use coreline_storage::disks::{NodeDisks, Trouble};
 use coreline_wire::ids::BrokerId;
 use futures_util::future::LocalBoxFuture;
 
@@ -104,6 +108,8 @@ pub struct Shard {
     pub other_nodes: OnceCell<Box<dyn transaction::relay::OtherNodes>>,
     /// Client quotas.
     pub quotas: Rc<ShardQuotas>,
+    /// Sessions, deliveries and state of share groups.
+    pub share: share::ShareGroups,
     /// Checks passwords and tokens.
     pub logins: Logins,
     /// Metrics that clients push.
@@ -128,6 +134,8 @@ pub struct Shard {
     pub net: Rc<dyn Connections>,
     /// Random id of the data directory.
     pub directory_id: [u8; 16],
+    /// The data directories.
+    pub disks: Arc<NodeDisks>,
     /// 0, and 1 once the broker drains; long polls wait for this value too.
     pub stopping: Watermark<i64>,
 }
@@ -171,6 +179,7 @@ impl Shard {
         latency::name_topics(self);
         *self.image.borrow_mut() = publication.image.clone();
         self.renew_authorizer();
+        share::follow(self, publication);
         if let Some(groups) = &self.coordinator {
             groups.follow(publication, self.node_id());
             if let Some(change) = ClusterChange::of(publication) {
@@ -203,6 +212,7 @@ impl Shard {
     /// Ends the long polls of this shard when the broker is stopping.
     pub fn stop_parked(&self) {
         self.stopping.advance(1);
+        self.share.stop();
     }
 
     /// Increases with each change of the client metrics subscriptions.
@@ -230,9 +240,14 @@ impl Shard {
         metrics.total(Counter::Allocations, sys::allocations());
         self.partitions.observe();
         transaction::observe(self);
+        share::observe(self);
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);
         if self.id == ShardId::METADATA {
             self.quotas.observe();
+            metrics.set(
+                Gauge::OfflineLogDirs,
+                self.disks.volumes().iter().filter(|volume| volume.trouble() > Some(Trouble::Full)).count() as i64,
+            );
             match &self.quorum {
                 Some(quorum) => quorum.observe(metrics),
                 None => metrics.set(Gauge::QuorumHasLeader, 1),

@@ -22,9 +22,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use coreline_reactor::Executor;
-use coreline_storage::data_dir::DataDir;
-use coreline_storage::io::HostDisk;
+use coreline_reactor::{Crew, Executor, run_on_cpus};
 use socket2::Socket;
 
 use crate::config::live::Reloads;
@@ -53,6 +51,8 @@ use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::addresses::{resolve, resolve_port};
 use crate::start::admin;
 use crate::start::core::{Core, Place, Process};
+use crate::start::cpu_plan::Seat;
+use crate::start::data_dirs::DataDirs;
 use crate::start::metadata::no_randomness;
 use crate::start::preflight;
 use crate::start::{logging, memory_dir, private_files, shutdown};
@@ -70,22 +70,29 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     for port in config.open_ports() {
         tracing::warn!("{}", port.warning);
     }
+    let (budget, mut cpus) = super::resources::divide(&config)?;
+    budget.notes.iter().for_each(|note| tracing::info!("{note}"));
+    budget.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let (config, read_again) = (Arc::new(config.within(&budget)), || read_again().map(|fresh| fresh.within(&budget)));
+    let seats = cpus.take(budget.shards as usize);
     let certificates = Arc::new(Certificates::load(&config).map_err(Fatal::new)?);
     let guard = admin::Guard::new(&config, certificates.admin.clone()).map_err(Fatal::new)?;
-    let plan = preflight::check_beside(config.shards, &config.data_dir(), &preflight::named_files::in_data_dir(&config))?;
+    let dirs = DataDirs::find(&config)?;
+    let plan = preflight::check_beside(budget.shards as i32, dirs.first(), &preflight::named_files::in_data_dir(&config))?;
     // Held until the process ends.
     let _idle_bound = preflight::hold_cpu_latency(config.runtime_cpu_latency_us);
-    let _lock = DataDir::new(config.data_dir()).lock().map_err(|error| judge_storage(&error))?;
+    let dirs = dirs.take(&config, plan.cpus.len())?;
     let count = u16::try_from(plan.cpus.len()).map_err(|_| Fatal::new("too many shards: the limit is 65535"))?;
 
     let providers = Arc::new(Providers::start(&config).map_err(Fatal::new)?);
-    let (mut operator_socket, _socket_file) = operator::bind(&config)?.unzip();
+    let (mut operator_socket, _socket_file) = operator::bind_in(&config, dirs.first())?.unzip();
 
     let (events, received) = mpsc::channel();
     let lifecycle = Arc::new(Lifecycle::new(events));
     shutdown::signals::watch(Arc::clone(&lifecycle))?;
 
     let (listeners, endpoints) = bind_listeners(&config, &certificates, count)?;
+    listeners.iter().flatten().for_each(|listener| super::resources::size_buffers(&listener.socket, &budget));
     let (mut admin_listeners, admin_bound) = bind_admin(&config)?;
     tracing::info!("admin on http://{admin_bound}");
     let mut networks = if config.is_clustered() { bind_cluster(&config, &certificates, count)? } else { Vec::new() }.into_iter();
@@ -131,10 +138,11 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     for (i, ((mesh, listeners), pulse)) in ends.into_iter().zip(listeners).zip(&pulses).enumerate() {
         let setup = Setup {
             id: ShardId(i as u16),
-            cpu: plan.cpus[i],
+            seat: seats[i].0.clone(),
+            crew: seats[i].1.clone(),
             io_memory: plan.io_memory,
             segment_files: effective::segment_files_max(&config, plan.descriptors, u64::from(count)),
-            sendfile: plan.reports_residency,
+            sendfile: plan.reports_residency && dirs.reports_residency,
             process: process.clone(),
             pulse: Arc::clone(pulse),
             mesh,
@@ -146,18 +154,19 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
             certificates: Arc::clone(&certificates),
             reloads: Arc::clone(&reloads),
             memory_dir: memory_dir.clone(),
+            dirs: Arc::clone(&dirs),
         };
         let thread = std::thread::Builder::new().name(shard_name(ShardId(i as u16))).spawn(move || thread_main(setup));
         threads.push(thread.map_err(|error| Fatal::new(format!("cannot start the thread of shard {i}: {error}")))?);
     }
 
     // In parallel with the start, because these checks take longer than it. Preflight has already handled fatal findings.
-    let data_dir = config.data_dir();
+    let data_dir = dirs.first().to_owned();
     let _ = std::thread::Builder::new().name("host-check".into()).spawn(move || preflight::advise(&data_dir));
     // Lock memory only after the start has released its temporary memory, because locked memory cannot be released.
     let duties = shutdown::Duties {
         before_serving: || {
-            private_files::narrow(&DataDir::new(config.data_dir()));
+            private_files::narrow(&dirs.node.volumes()[0].dir);
             preflight::lock_memory(config.runtime_memory_lock)
         },
         reload: || {
@@ -296,7 +305,8 @@ fn boot_id() -> [u8; 16] {
 /// The arguments of a shard's thread.
 struct Setup {
     id: ShardId,
-    cpu: usize,
+    seat: Seat,
+    crew: Option<Arc<Crew>>,
     io_memory: usize,
     /// Segment files it may keep open.
     segment_files: usize,
@@ -317,6 +327,7 @@ struct Setup {
     reloads: Arc<Reloads>,
     /// For memory that outlives the process.
     memory_dir: Option<PathBuf>,
+    dirs: Arc<DataDirs>,
 }
 
 /// Name of a shard's thread, as `ps -L` and `perf` show it.
@@ -335,11 +346,14 @@ fn name_this_thread(name: &str) {
 fn thread_main(setup: Setup) {
     let (id, lifecycle, pulse) = (setup.id, Arc::clone(&setup.process.lifecycle), Arc::clone(&setup.pulse));
     let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        // The executor's pool threads inherit this name. Unlike the shard, they are not pinned.
+        // The executor's pool threads inherit this name, and the CPUs of the shard's NUMA node if the kernel allows them.
+        let _ = run_on_cpus(0, &setup.seat.near);
         name_this_thread(&format!("pool-{}", id.0));
-        let (config, cpu) = (Arc::clone(&setup.process.config), setup.cpu);
+        let (config, cpu) = (Arc::clone(&setup.process.config), setup.seat.cpu);
+        crate::spare::keep_buffers_within(config.request_memory_bytes.unsigned_abs() as usize);
         let executor = Executor {
-            cpu: Some(cpu),
+            cpu,
+            crew: setup.crew.clone(),
             io_memory: setup.io_memory,
             ring_entries: limits::RING_ENTRIES as u32,
             pool_threads: limits::BLOCKING_THREADS,
@@ -386,6 +400,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
         certificates,
         reloads,
         memory_dir,
+        dirs,
         ..
     } = setup;
     let (config, lifecycle) = (Arc::clone(&process.config), Arc::clone(&process.lifecycle));
@@ -403,16 +418,13 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
         None => None,
     };
 
-    let disk = HostDisk::open(&config.data_dir()).await.map_err(|error| failed("data directory", &error))?;
-    if let Some(dir) = memory_dir {
-        disk.set_memory_dir(dir);
-    }
+    let disks = dirs.open(memory_dir).await.map_err(|error| failed("data directory", &error))?;
     let metrics = Rc::new(ShardMetrics::new(id.0));
     let net = Net::new(&config, Rc::clone(&metrics), quota);
     net.certificates.get_or_init(|| certificates);
     let peers = network.map(|(sockets, identity)| Peers::new(id, identity, Rc::new(sockets)));
     let place = Place { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), peers, known };
-    let core = Core::open(&process, place, disk).await?;
+    let core = Core::open(&process, place, disks).await?;
     let shard = core.shard();
 
     // Who connects at the sight of "ready" must not be refused: from here on the kernel queues connections.
@@ -435,6 +447,8 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
     let following = task_queue::spawn(Queue::Background, "reload", follow_reloads(Rc::clone(&shard), reloads));
 
+    let _tidying = Crew::current().map(|_| task_queue::spawn(Queue::Background, "maintenance", give_back_after_start()));
+
     core.until_stopped().await;
     for task in accepting {
         task.cancel().await;
@@ -451,6 +465,14 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     pokes.cancel().await;
     timekeeping.cancel().await;
     Ok(())
+}
+
+/// The journal prepares its first file after the start. The allocator of an idle shard would keep those buffers, which adds up over many.
+async fn give_back_after_start() {
+    for seconds in [1, 4, 25] {
+        clock::sleep(Duration::from_secs(seconds)).await;
+        sys::give_back_memory();
+    }
 }
 
 /// Tells the service manager what a node of a cluster waits for after its start, and ends when the node is ready.

@@ -11,8 +11,10 @@
 #![allow(clippy::unwrap_used)]
 
 mod actor;
+mod backup;
 mod commands;
 mod committed;
+mod copies;
 mod disks;
 mod distance;
 mod failover;
@@ -20,14 +22,17 @@ mod growth;
 mod identity;
 mod latency;
 mod links;
+mod migrate;
 mod one_cluster;
 mod operate;
 mod prometheus;
+mod several_disks;
 mod signs;
 mod stock;
 mod times;
 mod traffic;
 mod transactions;
+mod unequal;
 mod upgrade;
 
 /// The program under test.

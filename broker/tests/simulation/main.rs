@@ -10,6 +10,7 @@
 mod client;
 mod cluster;
 mod history;
+mod import;
 mod load;
 mod membership;
 mod seeds;
@@ -47,6 +48,11 @@ fn a_cluster_keeps_its_promises() {
 #[test]
 fn transactions_are_whole_or_not_at_all() {
     explore("transactions_are_whole", cluster::run_with_transactions, 3, &[]);
+}
+
+#[test]
+fn a_share_group_finishes_every_record_once() {
+    explore("a_share_group_finishes", cluster::run_with_share_group, 3, &[("share deliveries", 1), ("dead letters", 2)]);
 }
 
 #[test]

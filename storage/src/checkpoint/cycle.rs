@@ -52,7 +52,7 @@ pub(super) async fn cycle<D: Disk>(
     // When the disk is full nothing of it comes into a table.
     gather(checkpoints, &logs, last, &mut flushed).await?;
     if !planted!(CheckpointBeforeFlush) {
-        store.poison.guard(store.disk.sync_all().await)?;
+        super::sync::sync_all(checkpoints).await?;
     }
     let (mut stale_snapshots, mut swept) = (Vec::new(), Vec::new());
     checkpoints.table_behind.set(true);
@@ -463,6 +463,7 @@ pub(crate) async fn write_table<D: Disk>(
     let mut draft = file.basis.draft();
     checkpoints.departed.borrow().iter().map(departed).for_each(|(tp, entry)| draft.add(tp, &entry));
     checkpoints.has_departure.set(false);
+    checkpoints.expected.borrow().iter().for_each(|(tp, entry)| draft.add(*tp, entry));
     for (index, log) in store.open_logs().iter().enumerate() {
         store.give_way(index).await;
         let tp = log.inner().tp;

@@ -18,6 +18,11 @@ impl Poison {
         Poison::default()
     }
 
+    /// Of a directory that is known to be unusable.
+    pub fn with_cause(cause: &str) -> Poison {
+        Poison(Arc::new(OnceLock::from(Arc::from(cause))))
+    }
+
     /// Fails with `Poisoned` and the first failure, if there was one.
     pub fn check(&self) -> StorageResult<()> {
         match self.0.get() {

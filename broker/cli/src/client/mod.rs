@@ -15,22 +15,28 @@
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
 //! | `partitioner`, `produce` | assigning records to partitions, sending batches to leaders |
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
+//! | `batches` | fetching batches as they are stored, for copies |
 //! | `host`, `peek` | a client inside a broker: its bound on memory, and its small fetches |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |
+//! | `share_groups`, `share_member`, `streams_groups` | the same for the other types of groups; a share consumer |
+//! | `flexible` | messages that `kafka-protocol` lacks |
 //! | `transactions` | transactions at their coordinators and in partitions; aborting them |
 
 pub(crate) mod address;
 pub(crate) mod assign;
 mod backoff;
+pub(crate) mod batches;
 pub(crate) mod cluster;
 mod connection;
 pub(crate) mod dialogue;
 mod error;
 pub(crate) mod fetch;
+pub(crate) mod flexible;
 pub(crate) mod group_survey;
 pub(crate) mod groups;
 pub(crate) mod host;
+mod import_api;
 mod login;
 pub(crate) mod member;
 pub(crate) mod metadata;
@@ -41,8 +47,11 @@ pub(crate) mod produce;
 pub(crate) mod records;
 pub(crate) mod sasl;
 pub(crate) mod security;
+pub(crate) mod share_groups;
+pub(crate) mod share_member;
 mod stop;
 mod stream;
+mod streams_groups;
 pub(crate) mod transactions;
 mod versions;
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use coreline_wire::message::import::Purpose;
+
 use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, finding};
 use crate::cluster::state;
 use crate::moment::show_bytes;
@@ -45,7 +47,7 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
-        notes: notes(facts).into_iter().chain(of_open(facts)).collect(),
+        notes: notes(facts).into_iter().chain(of_closed(facts)).chain(of_open(facts)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }
@@ -101,6 +103,20 @@ fn is_below_min_isr(facts: &Facts, p: &Placed) -> bool {
     facts.min_isr.get(&p.name).is_some_and(|min| p.in_sync.len() < *min)
 }
 
+fn of_closed(facts: &Facts) -> impl Iterator<Item = Finding> {
+    const NAMED_MAX: usize = 5;
+    let kinds = [
+        (true, "an import", "`coreline migrate --cutover` or `coreline backup restore` opens them; run it again if it has stopped"),
+        (false, "a shrink", "if `coreline topic shrink` has stopped, run it again, or with --cancel"),
+    ];
+    kinds.into_iter().filter_map(|(imports, work, next)| {
+        let topics = facts.closed.iter().filter(|(_, purpose)| matches!(purpose, Purpose::Import { .. }) == imports);
+        let names: Vec<&str> = topics.map(|(name, _)| if facts.hidden.contains(name) { HIDDEN } else { name }).collect();
+        let (some, more) = (names[..names.len().min(NAMED_MAX)].join(", "), if names.len() > NAMED_MAX { ", ..." } else { "" });
+        (!names.is_empty()).then(|| finding(format!("{} closed to clients for {work}: {some}{more}", count(names.len(), "topic")), next))
+    })
+}
+
 fn of_open(facts: &Facts) -> Option<Finding> {
     let open = facts.reports.keys().filter_map(|id| Some((id, &condition(facts, *id)?.open))).filter(|(_, names)| !names.is_empty());
     let nodes: Vec<String> = open.map(|(id, names)| format!("{} of node {id}", names.join(","))).collect();
@@ -133,10 +149,12 @@ fn of_partitions(facts: &Facts) -> Vec<Finding> {
     let give_up = "`coreline cluster elect --unclean` shows how to go on with the loss of records";
     let leaderless = waiting.into_iter().map(|(nodes, partitions)| {
         let what = format!("no leader for {}: nobody can read or write there", some_of(facts, &partitions));
-        let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+        let are_live = nodes.iter().all(|id| condition(facts, *id).is_some_and(|own| !own.directories.is_empty()));
+let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         match nodes.is_empty() {
             true => finding(what, format!("no replica is known to have all records. If a node was started without its volume, mount that and restart it; otherwise {give_up}")),
-            false => finding(what, format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or "))),
+            false if are_live => finding(what, format!("bring back the disk of node {}; if it is lost, {give_up}", nodes.join(" or "))),
+false => finding(what, format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or "))),
         }
     });
     let below: Vec<&Placed> = facts.state.partitions.iter().filter(|p| p.leader.is_some() && is_below_min_isr(facts, p)).collect();
@@ -156,6 +174,8 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let damaged = facts.state.partitions.iter().filter(|p| is_damaged(facts, node, p));
         let (damaged, only_copies): (Vec<&Placed>, Vec<&Placed>) = damaged.partition(|p| p.replicas.len() > 1);
         let own = condition(facts, id);
+        let directories = own.map_or(&[][..], |own| &own.directories);
+        found.extend(directories.iter().map(|dir| finding(format!("node {id}: {}", dir.what), &dir.next)));
         found.push(match own {
             // Kafka keeps the registrations of brokers that were removed long ago.
             _ if node.fenced && !facts.state.is_coreline && behind.is_empty() => continue,
@@ -176,6 +196,7 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
                 format!("node {id} cannot work: {why}"),
                 "read its log and the kernel's; after a new disk it copies its partitions again",
             ),
+            _ if !directories.is_empty() => continue,
             _ if node.full || own.is_some_and(|own| own.full) => finding(
                 format!("the disk of node {id} is full: it takes no records, and replicas with room go on without it"),
                 "free or add space there, lower retention, or add a node and run `coreline cluster balance`; it then returns by itself",

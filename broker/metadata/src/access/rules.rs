@@ -50,6 +50,7 @@ pub const fn row(api: ApiKey) -> Row {
         // Topics that Metadata creates need the row of CreateTopics.
         Api::ListOffsets | Api::Metadata | Api::DescribeTopicPartitions => each(&[(Topic, Describe)]),
         Api::OffsetForLeaderEpoch => each(&[(Topic, Describe)]).or_cluster(ClusterAction),
+        Api::ShareFetch | Api::ShareAcknowledge => each(&[(Group, Read), (Topic, Read)]),
         Api::DescribeProducers => each(&[(Topic, Read)]),
         // Any one topic is enough.
         Api::InitProducerId => each(&[(Topic, Write), (TransactionalId, Write)]).or_cluster(IdempotentWrite),
@@ -74,6 +75,13 @@ pub const fn row(api: ApiKey) -> Row {
         Api::JoinGroup | Api::SyncGroup | Api::Heartbeat | Api::LeaveGroup => each(&[(Group, Read)]),
         Api::ConsumerGroupHeartbeat => each(&[(Group, Read), (Topic, Describe)]),
         Api::DescribeGroups => each(&[(Group, Describe)]),
+        // Internal topics that a heartbeat creates need the row of CreateTopics.
+        Api::ShareGroupHeartbeat | Api::StreamsGroupHeartbeat => each(&[(Group, Read), (Topic, Describe)]),
+        Api::ShareGroupDescribe | Api::StreamsGroupDescribe | Api::DescribeShareGroupOffsets => {
+            each(&[(Group, Describe), (Topic, Describe)])
+        }
+        Api::AlterShareGroupOffsets => each(&[(Group, Read), (Topic, Read)]),
+        Api::DeleteShareGroupOffsets => each(&[(Group, Delete), (Topic, Read)]),
         Api::ConsumerGroupDescribe | Api::OffsetFetch => each(&[(Group, Describe), (Topic, Describe)]),
         Api::ListGroups => each(&[(Group, Describe)]).or_cluster(Describe),
         Api::DeleteGroups => each(&[(Group, Delete)]),
@@ -87,7 +95,7 @@ pub const fn row(api: ApiKey) -> Row {
         Api::CreateAcls | Api::DeleteAcls | Api::UpdateFeatures | Api::UnregisterBroker => cluster(Alter),
         Api::AlterReplicaLogDirs | Api::ElectLeaders | Api::AlterPartitionReassignments => cluster(Alter),
 
-        Api::AlterUserScramCredentials => cluster(Alter),
+        Api::AlterUserScramCredentials | Api::ImportControl | Api::ImportAppend => cluster(Alter),
         // Only for the tokens of others.
         Api::CreateDelegationToken => each(&[(User, CreateTokens)]),
         Api::DescribeDelegationToken => each(&[(DelegationToken, Describe), (User, DescribeTokens)]),

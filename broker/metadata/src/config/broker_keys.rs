@@ -5,6 +5,7 @@
 
 use super::authorization::{check_authorizer, check_super_users};
 use super::cluster::{check_address, check_addresses};
+use super::group_keys::settings_with_group_keys;
 use super::key::{Spec, Unit, settings};
 use super::listener::{check_host_port, check_listeners, check_overrides};
 use super::sasl::{ALGORITHMS, check_jaas};
@@ -20,13 +21,13 @@ const MIGRATION_POLICIES: &[&str] = &["bidirectional", "downgrade", "upgrade", "
 /// Smallest `log.segment.bytes` and `segment.bytes`, as Kafka 4 has it (KIP-1030).
 pub const SEGMENT_BYTES_MIN: i64 = 1024 * 1024;
 
-settings! {
+settings_with_group_keys! {
     /// The broker's settings, one typed field per key of [`BROKER_KEYS`].
     pub struct Settings from BROKER_KEYS {
         /// ID of this node in its cluster. Belongs to the data directory. With `cluster.join` the cluster chooses it unless it is set.
         node_id: i32 = "node.id" => Spec::new("1").at_least(0);
-        /// The data directory. Exactly one; created if it does not exist.
-        log_dirs: String = "log.dirs" => Spec::new("./coreline-data").check(check_not_empty);
+        /// The data directories, one for each disk, separated by commas; created if they do not exist.
+        log_dirs: String = "log.dirs" => Spec::new("./coreline-data").check(check_directories);
         /// Addresses of the Kafka listeners: `HOST:PORT`, or `NAME://HOST:PORT,...` for several, each with its own name and port. Port 0
         /// takes a free port; without a host a listener binds all addresses.
         listeners: String = "listeners" => Spec::new("PLAINTEXT://127.0.0.1:9092").check(check_listeners);
@@ -55,9 +56,15 @@ settings! {
         console_read_only: bool = "console.read.only" => Spec::new("false");
         /// Further host names by which browsers reach the console, such as that of a proxy. Coreline's own.
         console_host_names: Option<Vec<String>> = "console.host.names" => Spec::unset();
-        /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process may run on. Can change at any
+        /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process's limits allow. Can change at any
         /// restart: data does not depend on it.
         shards: i32 = "shards" => Spec::new("0").range(0, 1024);
+        /// CPUs of the process, such as `0-7,16`. Shards take physical cores first. Coreline's own.
+        cpus: Option<String> = "cpus" => Spec::unset().check(super::budget::check_cpus);
+        /// Memory of the process; 0 takes that of the host or the cgroup. Defaults per shard are lowered to fit it. Coreline's own.
+        process_memory_bytes: i64 = "process.memory.bytes" => Spec::new("0").at_least(0).unit(Unit::Bytes);
+        /// Memory per shard for requests in flight, and as much for those that are arriving. At the limit clients wait. Coreline's own.
+        request_memory_bytes: i64 = "request.memory.bytes" => Spec::new("536870912").at_least(1024 * 1024).unit(Unit::Bytes);
         /// Rack of this broker, as clients see it in metadata.
         broker_rack: Option<String> = "broker.rack" => Spec::unset();
 
@@ -152,6 +159,9 @@ settings! {
         /// Makes this node part of a cluster: `HOST[:PORT],...` of nodes, port 9093 unless given. One that answers is enough to join. A new
         /// cluster is founded by the first one when all of them answer and are empty. Coreline's own.
         cluster_join: Option<Vec<String>> = "cluster.join" => Spec::unset().check(check_addresses);
+        /// The id that a new cluster gets, such as that of the Kafka cluster which it replaces; by default a random one. A node of a
+        /// cluster with another id does not start. Coreline's own.
+        cluster_founding_id: Option<String> = "cluster.founding.id" => Spec::unset().check(super::cluster::check_id);
         /// Address of the port between nodes, `HOST[:PORT]`; by default port 9093 on the host of the first listener. Without
         /// `cluster.ssl.keystore.location` it belongs in a private network. A node that runs alone does not open it. Coreline's own.
         cluster_listen: Option<String> = "cluster.listen" => Spec::unset().check(check_address);
@@ -359,8 +369,7 @@ settings! {
         /// Bytes per second that throttled followers fetch; listed only while it is set. Only replicas outside the ISR are throttled.
         follower_replication_throttled_rate: Option<i64> =
             "follower.replication.throttled.rate" => Spec::unset().at_least(0).unit(Unit::Bytes).dynamic().only_when_set();
-        /// Bytes per second that replicas move between log directories; listed only while it is set. Accepted, has no effect: there is one
-        /// directory.
+        /// Bytes per second that replicas move between log directories; listed only while it is set.
         replica_alter_log_dirs_io_max_bytes_per_second: Option<i64> = "replica.alter.log.dirs.io.max.bytes.per.second" =>
             Spec::unset().at_least(0).unit(Unit::Bytes).dynamic().only_when_set();
         /// What an acknowledgement promises. See the topic's `durability.class`. Coreline's own.
@@ -431,6 +440,15 @@ settings! {
         transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms" => Spec::new("900000").at_least(1).unit(Unit::Ms);
         /// How long a transactional id is kept after its last transaction.
         transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms" => Spec::new("604800000").at_least(1).unit(Unit::Ms);
+        /// Partitions of `__share_group_state` at its creation.
+        share_state_num_partitions: i32 = "share.coordinator.state.topic.num.partitions" => Spec::new("50").range(1, 10_000);
+        /// Replicas of `__share_group_state`. Diverges: if it is not set, the topic grows with the cluster up to 3 replicas.
+        share_state_replication_factor: i16 = "share.coordinator.state.topic.replication.factor" => Spec::new("1").at_least(1);
+        /// `min.insync.replicas` of `__share_group_state` at its creation. Diverges: if it is not set, the rule for other topics applies.
+        share_state_min_isr: i32 = "share.coordinator.state.topic.min.isr" => Spec::new("1").at_least(1);
+        /// `segment.bytes` of `__share_group_state` at its creation. Diverges: smaller than Kafka's, so that a failover reads less.
+        share_state_segment_bytes: i32 =
+            "share.coordinator.state.topic.segment.bytes" => Spec::new("16777216").at_least(SEGMENT_BYTES_MIN).unit(Unit::Bytes);
         /// Partitions of `__transaction_state`. Used when that topic is created.
         transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions" => Spec::new("50").range(1, 10_000);
         /// Replicas of `__transaction_state`. Diverges: if it is not set, the topic grows with the cluster up to 3 replicas; Kafka's
@@ -540,12 +558,12 @@ settings! {
     }
 }
 
-fn check_not_empty(text: &str) -> Result<(), String> {
-    match text {
-        "" => Err("must not be empty".into()),
-        text if text.contains(',') => {
-            Err(format!("names {} directories, only one is supported", text.split(',').filter(|dir| !dir.trim().is_empty()).count()))
-        }
-        _ => Ok(()),
+fn check_directories(text: &str) -> Result<(), String> {
+    let dirs = super::directories(text);
+    match dirs.iter().enumerate().find(|(at, dir)| dirs[..*at].contains(dir)) {
+        _ if dirs.is_empty() => Err("must not be empty".into()),
+        _ if dirs.len() > 64 => Err(format!("names {} directories, at most 64 are supported", dirs.len())),
+        Some((_, dir)) => Err(format!("names {} twice", dir.display())),
+        None => Ok(()),
     }
 }

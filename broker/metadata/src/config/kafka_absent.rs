@@ -135,7 +135,8 @@ pub static ABSENT: &[Absent] = &[
     passed_over(&["transaction.state.log.load.buffer.size"], "coordinators read 1 MiB at a time"),
     passed_over(&["transaction.two.phase.commit.enable"], "there is no two-phase commit"),
     passed_over(&["add.partitions.to.txn.*"], "a request waits in the coordinator instead of backing off"),
-    passed_over(&["share.*", "group.share.*", "group.streams.*"], "there are no share groups and no streams groups"),
+    passed_over(&["share.*"], "share state is a compacted topic of snapshots, written on its shard without a delay"),
+    passed_over(&["group.share.*", "group.streams.*"], "one built-in assignor runs at each change, and there are no Java plug-ins"),
     passed_over(
         &[
             "group.consumer.assignment.interval.ms",
@@ -146,7 +147,7 @@ pub static ABSENT: &[Absent] = &[
     ),
     passed_over(
         &["group.coordinator.rebalance.protocols"],
-        "both protocols are always enabled; see `group.version` and `group.consumer.migration.policy`",
+        "all protocols are always enabled; see `group.version` and `group.consumer.migration.policy`",
     ),
     passed_over(
         &[
@@ -170,7 +171,10 @@ pub static ABSENT: &[Absent] = &[
         "each shard does this work for itself; see `shards`",
     ),
     passed_over(&["socket.receive.buffer.bytes", "socket.send.buffer.bytes"], "the kernel sizes these buffers"),
-    passed_over(&["log.dir.failure.timeout.ms", "cordoned.log.dirs"], "there is one data directory, and the broker stops without it"),
+    passed_over(
+        &["log.dir.failure.timeout.ms", "cordoned.log.dirs"],
+        "a failed directory is reported at once, and all others get new partitions",
+    ),
     passed_over(
         &["log.flush.scheduler.interval.ms", "log.flush.offset.checkpoint.interval.ms", "log.flush.start.offset.checkpoint.interval.ms"],
         "the journal makes records durable",
@@ -207,10 +211,8 @@ pub static GONE: &[Absent] = &[
 ];
 
 /// Unsupported group settings.
-pub static ABSENT_OF_GROUPS: &[Absent] = &[
-    passed_over(&["consumer.assignment.interval.ms"], "the target assignment is computed at each change"),
-    passed_over(&["share.*", "streams.*"], "there are no share groups and no streams groups"),
-];
+pub static ABSENT_OF_GROUPS: &[Absent] =
+    &[passed_over(&["consumer.assignment.interval.ms"], "the target assignment is computed at each change")];
 
 /// Dynamic broker settings of Kafka without effect here: validated as in Kafka, stored, and listed where they are set.
 pub static NO_EFFECT_KEYS: &[Key] = &[

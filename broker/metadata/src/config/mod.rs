@@ -10,6 +10,7 @@
 pub mod alter;
 pub mod authorization;
 pub mod broker_keys;
+pub mod budget;
 pub mod certificate_reload;
 mod cluster;
 mod console;
@@ -19,6 +20,8 @@ pub mod effective;
 mod environment;
 pub mod exposure;
 pub mod file;
+pub mod group;
+mod group_keys;
 pub mod kafka_absent;
 mod kafka_file;
 mod kafka_quorum;
@@ -168,6 +171,11 @@ impl Default for Config {
     }
 }
 
+/// The paths in a value of `log.dirs`. Spaces count only in a single one.
+fn directories(text: &str) -> Vec<PathBuf> {
+    text.split(',').map(|dir| if dir == text { dir } else { dir.trim() }).filter(|dir| !dir.is_empty()).map(PathBuf::from).collect()
+}
+
 impl Config {
     /// Reads the file, if one is given, then applies `--set` pairs and flags (`(flag, key, value)`).
     pub fn load(file: Option<&Path>, sets: &[String], flags: &[(&'static str, &'static str, String)]) -> Result<Config, ConfigError> {
@@ -242,7 +250,12 @@ impl Config {
 
     /// The data directory.
     pub fn data_dir(&self) -> PathBuf {
-        PathBuf::from(&self.settings.log_dirs)
+        self.data_dirs().into_iter().next().unwrap_or_default()
+    }
+
+    /// All data directories, of which [`Config::data_dir`] is the first.
+    pub fn data_dirs(&self) -> Vec<PathBuf> {
+        directories(&self.settings.log_dirs)
     }
 
     /// `node.id`.
@@ -547,23 +560,7 @@ fn relations(config: &Config) -> Vec<Problem> {
         "group.min.session.timeout.ms",
         format!("must not exceed group.max.session.timeout.ms, which is {}", config.group_max_session_timeout_ms),
     );
-    check(
-        (config.group_consumer_min_session_timeout_ms..=config.group_consumer_max_session_timeout_ms)
-            .contains(&config.group_consumer_session_timeout_ms),
-        "group.consumer.session.timeout.ms",
-        "must be between group.consumer.min.session.timeout.ms and group.consumer.max.session.timeout.ms".into(),
-    );
-    check(
-        (config.group_consumer_min_heartbeat_interval_ms..=config.group_consumer_max_heartbeat_interval_ms)
-            .contains(&config.group_consumer_heartbeat_interval_ms),
-        "group.consumer.heartbeat.interval.ms",
-        "must be between group.consumer.min.heartbeat.interval.ms and group.consumer.max.heartbeat.interval.ms".into(),
-    );
-    check(
-        config.group_consumer_heartbeat_interval_ms < config.group_consumer_session_timeout_ms,
-        "group.consumer.heartbeat.interval.ms",
-        "must be shorter than group.consumer.session.timeout.ms".into(),
-    );
+    group::contradictions(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
     check(
         config.max_connections_per_ip > 0 || !config.max_connections_per_ip_overrides.is_empty(),
         "max.connections.per.ip",

@@ -2,12 +2,14 @@
 
 mod acl_command;
 mod admin;
-mod asking;
+pub(crate) mod asking;
 mod audit;
 mod by_user;
 mod certificates;
 mod chains;
 mod clients;
+mod group_cases;
+mod imports;
 mod kernel_tls;
 mod listeners;
 mod logins;

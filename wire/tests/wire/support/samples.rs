@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use uuid::Uuid;
 
-use super::{admin_samples, later, transaction_samples};
+use super::{admin_samples, group_samples, later, transaction_samples};
 
 pub(super) const fn s(text: &'static str) -> StrBytes {
     StrBytes::from_static_str(text)
@@ -39,7 +39,8 @@ pub(crate) fn body(api: ApiKey, v: i16) -> Option<Bytes> {
     }
     let v = known_version(api.code(), v);
     Some(match api {
-        ApiKey::Produce | ApiKey::Fetch => return None,
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend => return None,
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => unreachable!("it has a later sample"),
         ApiKey::ListOffsets => encode(list_offsets(v), v),
         ApiKey::Metadata => encode(metadata_request(v), v),
         ApiKey::OffsetCommit => encode(offset_commit(v), v),
@@ -200,6 +201,13 @@ pub(crate) fn body(api: ApiKey, v: i16) -> Option<Bytes> {
                 .with_topic_partitions(Some(vec![owned]));
             encode(if v >= 1 { request.with_subscribed_topic_regex(Some(s("t.*"))) } else { request }, v)
         }
+        ApiKey::ShareGroupHeartbeat => encode(group_samples::share_group_heartbeat(), v),
+        ApiKey::ShareGroupDescribe => encode(group_samples::share_group_describe(), v),
+        ApiKey::StreamsGroupHeartbeat => group_samples::streams_group_heartbeat(v),
+        ApiKey::StreamsGroupDescribe => group_samples::streams_group_describe(v),
+        ApiKey::DescribeShareGroupOffsets => encode(group_samples::describe_share_group_offsets(), v),
+        ApiKey::AlterShareGroupOffsets => encode(group_samples::alter_share_group_offsets(), v),
+        ApiKey::DeleteShareGroupOffsets => encode(group_samples::delete_share_group_offsets(), v),
         ApiKey::ConsumerGroupDescribe => {
             let groups = vec![GroupId(s("group"))];
             encode(kp::ConsumerGroupDescribeRequest::default().with_group_ids(groups).with_include_authorized_operations(true), v)
@@ -368,12 +376,15 @@ pub(crate) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Result<String, S
     macro_rules! dispatch {
         ($($api:ident => $request:ident),* $(,)?) => {
             match api {
+                ApiKey::ImportControl | ApiKey::ImportAppend => Err("not an API of Kafka".to_owned()),
                 $(ApiKey::$api => read::<kp::$request>(version, body),)*
+                ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => group_samples::debug(api, version, body),
             }
         };
     }
     dispatch! {
         Produce => ProduceRequest, Fetch => FetchRequest,
+        ShareFetch => ShareFetchRequest, ShareAcknowledge => ShareAcknowledgeRequest,
         ListOffsets => ListOffsetsRequest, Metadata => MetadataRequest, OffsetCommit => OffsetCommitRequest,
         OffsetFetch => OffsetFetchRequest, FindCoordinator => FindCoordinatorRequest, JoinGroup => JoinGroupRequest,
         Heartbeat => HeartbeatRequest, LeaveGroup => LeaveGroupRequest, SyncGroup => SyncGroupRequest,
@@ -395,6 +406,9 @@ pub(crate) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Result<String, S
         ListPartitionReassignments => ListPartitionReassignmentsRequest, DescribeQuorum => DescribeQuorumRequest,
         UpdateFeatures => UpdateFeaturesRequest, DescribeProducers => DescribeProducersRequest,
         ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest, ConsumerGroupDescribe => ConsumerGroupDescribeRequest,
+        ShareGroupHeartbeat => ShareGroupHeartbeatRequest, ShareGroupDescribe => ShareGroupDescribeRequest,
+        DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest, AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
+        DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
         DescribeUserScramCredentials => DescribeUserScramCredentialsRequest,
         SaslHandshake => SaslHandshakeRequest, SaslAuthenticate => SaslAuthenticateRequest,
         CreateDelegationToken => CreateDelegationTokenRequest, RenewDelegationToken => RenewDelegationTokenRequest,

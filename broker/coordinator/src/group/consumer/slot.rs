@@ -456,7 +456,7 @@ impl Slot {
         let Some(state) = self.image.consumer.get(&request.group_id) else { return ErrorCode::UnknownMemberId };
         let epoch = request.generation_id;
         let in_transaction = request.transaction.is_some();
-        if epoch < 0 && state.members.is_empty() || in_transaction && request.names_no_member() {
+        if request.is_import || epoch < 0 && state.members.is_empty() || in_transaction && request.names_no_member() {
             return ErrorCode::None;
         }
         let Some(member) = state.members.get(&request.member_id) else { return ErrorCode::UnknownMemberId };
@@ -504,7 +504,7 @@ impl Slot {
         self.searching.entry(pattern).or_default().push(waiting);
     }
 
-    pub(super) fn wait(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, waiting: Waiting) {
+    pub(in crate::group) fn wait(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, waiting: Waiting) {
         let full = self.waiting.get(group_id).is_some_and(|queue| queue.len() >= ctx.config.max_pending_writes);
         match waiting {
             Waiting::Request { token, request, .. } if full || ctx.writes.is_state_overdue(group_id) => {
