@@ -7,7 +7,7 @@ use coreline_storage::io::Disk;
 
 use super::joining::OLD_LOG;
 use super::node_file::NodeFile;
-use super::ran_alone;
+use super::{place_file, ran_alone};
 use crate::quorum::member;
 
 /// Runs after the last registration of a start, before the node serves.
@@ -20,6 +20,7 @@ pub async fn prepare_heirs<D: Disk>(disks: &OpenDisks<D>) -> StorageResult<()> {
                 member::set_aside(disk, &dir.quorum(), &dir.root().join(OLD_LOG)).await?;
             }
             dir.take_clean_shutdown(disk).await?;
+            place_file::settle(disk, dir).await?;
             file.write(disk, dir).await
         };
         disks.judge(index, prepared.await)?;

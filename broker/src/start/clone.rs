@@ -15,7 +15,7 @@ use coreline_storage::verify::Severity;
 use coreline_wire::ids::BrokerId;
 use futures_lite::future::block_on;
 
-use super::config_stored::{check_owner, node_of};
+use super::config_stored::{check_owner, node_of, owner_of};
 use super::log_tool::metadata::{self, Found};
 use super::log_tool::repair::home;
 use super::recover::exchange_log;
@@ -53,7 +53,7 @@ fn clone(CloneCommand { data_dir: paths, name, dry_run }: &CloneCommand) -> Resu
     let (path, shown) = (dir.root(), dir.root().display());
     let node = BrokerId::new(node_of(&dir)?);
     check_owner(path)?;
-    dirs.iter().try_for_each(|dir| node_of(dir).map(drop))?;
+    dirs.iter().try_for_each(|dir| owner_of(dir).map(drop))?;
     let lock: Result<Vec<_>, _> = dirs.iter().map(|dir| if *dry_run { dir.lock_existing() } else { dir.lock().map(Some) }).collect();
     let _lock = lock.map_err(|error| Failure::Usage(format!("{error}: stop the node first")))?;
     let file = block_on(NodeFile::read(&OfflineDisk, &dir)).map_err(|error| Failure::Failed(judge_storage(&error).sentence))?;

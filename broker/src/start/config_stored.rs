@@ -129,14 +129,17 @@ fn stored(image: &MetadataImage, resource: &Resource) -> Result<Vec<ConfigRow>, 
     Ok(set.into_iter().flat_map(|set| set.iter()).map(|(name, value)| row(name, value)).collect())
 }
 
-/// The id of the node that a directory belongs to.
+/// The same as [`owner_of`] for a directory that must have the metadata log.
 pub(super) fn node_of(dir: &DataDir) -> Result<i32, Failure> {
+    let Some(first) = super::data_dirs::metadata_elsewhere(dir.root()) else { return owner_of(dir) };
+    Err(Failure::Usage(format!("the metadata of this node are not in {}: pass its data directory {first}", dir.root().display())))
+}
+
+/// The id of the node that a directory belongs to.
+pub(super) fn owner_of(dir: &DataDir) -> Result<i32, Failure> {
     let path = dir.root().display();
     match block_on(dir.read_meta(&OfflineDisk)) {
-        Ok(Some(meta)) => match super::data_dirs::metadata_elsewhere(dir.root()) {
-            Some(first) => Err(Failure::Usage(format!("the metadata of this node are not in {path}: pass its data directory {first}"))),
-            None => Ok(meta.node_id),
-        },
+        Ok(Some(meta)) => Ok(meta.node_id),
         Ok(None) => Err(Failure::Usage(format!("{path} is not a Coreline data directory"))),
         Err(StorageError::Io(error)) if error.source.kind() == std::io::ErrorKind::PermissionDenied => {
             Err(Failure::Usage(format!("{path}: permission denied; run this command as the broker's user")))

@@ -22,6 +22,7 @@ impl<D: Disk> Log<D> {
 
     /// Whether the index shows a batch of more than `bytes` at this offset, or within `index.interval.bytes` after it.
     pub async fn meets_larger_batch(&self, offset: Offset, bytes: u32) -> bool {
+        let _reading = self.begin_read().await;
         let base = self.0.state.borrow().segments.floor(offset).map(|segment| segment.base_offset);
         let (Ok(store), Some(base)) = (self.0.store(), base) else { return false };
         // The read that follows reports an error.

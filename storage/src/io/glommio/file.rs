@@ -1,0 +1,227 @@
+//! The reads and writes of a `GlommioFile`.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::Path;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use coreline_reactor::DmaBuffer;
+use futures_util::StreamExt;
+
+use super::{FileInner, GlommioFile, READ_BYTES_MAX, READS_AT_ONCE};
+use crate::io::in_flight::Work;
+use crate::io::write_threads::Written;
+use crate::io::{Chunk, DiskFile, Gathered, IoError, IoOp, IoResult, Piece, block_sums, descriptors};
+
+impl FileInner {
+    fn error(&self, op: IoOp, position: Option<u64>, source: io::Error) -> IoError {
+        IoError::new(op, &self.path, position, source)
+    }
+
+    fn check_aligned(&self, op: IoOp, position: u64, len: usize) -> IoResult<()> {
+        let alignment = self.disk.probe.alignment;
+        if position.is_multiple_of(alignment as u64) && len.is_multiple_of(alignment) {
+            return Ok(());
+        }
+        let why = format!("{len} bytes at {position} are not aligned to {alignment}");
+        Err(self.error(op, Some(position), io::Error::new(io::ErrorKind::InvalidInput, why)))
+    }
+
+    async fn write_whole(&self, buffer: Rc<DmaBuffer>, position: u64) -> IoResult<u64> {
+        self.check_aligned(IoOp::Write, position, buffer.as_bytes().len())?;
+        let written = self.file.write_at(buffer.clone(), position).await;
+        let written = written.map_err(|e| self.error(IoOp::Write, Some(position), e))?;
+        self.write_rest(buffer.as_bytes(), position, written).await
+    }
+
+    /// What is left of a write that ended after `done` bytes.
+    async fn write_rest(&self, all: &[u8], position: u64, mut done: usize) -> IoResult<u64> {
+        let len = all.len();
+        let wrap = |at: usize, e: io::Error| self.error(IoOp::Write, Some(position + at as u64), e);
+        // Short writes are rare (a nearly full device, a signal), so the rest may be copied.
+        while done < len {
+            let alignment = self.disk.probe.alignment;
+            let from = done - done % alignment;
+            let mut rest = coreline_reactor::allocate_dma_buffer(len - from);
+            rest.as_bytes_mut().copy_from_slice(&all[from..]);
+            let written = self.file.write_at(Rc::new(rest), position + from as u64).await.map_err(|e| wrap(from, e))?;
+            if from + written <= done {
+                return Err(wrap(done, io::Error::from(io::ErrorKind::WriteZero)));
+            }
+            done = from + written;
+        }
+        Ok(len as u64)
+    }
+
+    async fn read_some(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
+        let alignment = self.disk.probe.alignment as u64;
+        let (start, end) = (position - position % alignment, (position + len as u64).next_multiple_of(alignment));
+        // Allocate for the bytes that exist, not for the requested length.
+        let mut bytes = Vec::with_capacity(len.min(READS_AT_ONCE * READ_BYTES_MAX));
+        let pieces = (start..end).step_by(READ_BYTES_MAX).map(async |at| {
+            let want = READ_BYTES_MAX.min((end - at) as usize);
+            (at, want, self.file.read_at(at, want).await)
+        });
+        let mut reads = std::pin::pin!(futures_util::stream::iter(pieces).buffered(READS_AT_ONCE));
+        while let Some((at, want, read)) = reads.next().await {
+            let read = read.map_err(|e| self.error(IoOp::Read, Some(at), e))?;
+            let skip = position.saturating_sub(at) as usize;
+            if read.len() <= skip {
+                break;
+            }
+            let take = (read.len() - skip).min(len - bytes.len());
+            bytes.extend_from_slice(&read.as_bytes()[skip..skip + take]);
+            if read.len() < want {
+                break;
+            }
+        }
+        Ok(bytes)
+    }
+}
+
+impl AsFd for GlommioFile {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.file.as_fd()
+    }
+}
+
+impl GlommioFile {
+    fn count_write(&self, written: IoResult<u64>) -> IoResult<()> {
+        let counted = self.0.disk.count(written, |stats, bytes| {
+            stats.writes += 1;
+            stats.bytes_written += bytes;
+        });
+        counted.map(drop)
+    }
+
+    /// Does what a thread has left of a write and its flush; how long the flush took.
+    async fn finish_write(&self, written: io::Result<Written>, all: &[u8], position: u64, sync: bool) -> IoResult<Duration> {
+        let written = written.map_err(|e| self.0.error(IoOp::Write, Some(position), e));
+        let Written { bytes, flush } = self.0.disk.count(written, |stats, written| stats.syncs += u64::from(written.flush.is_some()))?;
+        self.count_write(self.0.write_rest(all, position, bytes).await)?;
+        match flush {
+            None if sync => self.timed_sync().await,
+            flush => Ok(flush.unwrap_or_default()),
+        }
+    }
+
+    async fn timed_sync(&self) -> IoResult<Duration> {
+        let began = Instant::now();
+        self.sync().await?;
+        Ok(began.elapsed())
+    }
+}
+
+impl DiskFile for GlommioFile {
+    type Buffer = DmaBuffer;
+
+    async fn write_at(&self, buffer: Rc<DmaBuffer>, position: u64) -> IoResult<()> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        self.count_write(self.0.write_whole(buffer, position).await)
+    }
+
+    async fn write_gathered(&self, bytes: Rc<Gathered<DmaBuffer>>, position: u64) -> IoResult<()> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        self.0.check_aligned(IoOp::Write, position, bytes.buffer.len())?;
+        let written = self.0.file.write_parts_at(bytes.clone(), position).await;
+        self.count_write(match written.map_err(|e| self.0.error(IoOp::Write, Some(position), e)) {
+            Ok(done) if done < bytes.buffer.len() => self.0.write_rest(&bytes.to_vec(), position, done).await,
+            whole => whole.map(|len| len as u64),
+        })
+    }
+
+    async fn write_now(&self, buffer: Rc<DmaBuffer>, position: u64, sync: bool) -> IoResult<Duration> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        self.0.check_aligned(IoOp::Write, position, buffer.as_bytes().len())?;
+        let Some(written) = self.0.disk.write_threads.write(self, &buffer, position, sync).await else {
+            self.write_at(buffer, position).await?;
+            return if sync { self.timed_sync().await } else { Ok(Duration::ZERO) };
+        };
+        self.finish_write(written, buffer.as_bytes(), position, sync).await
+    }
+
+    async fn write_piece_now(&self, piece: Rc<Piece>, position: u64, sync: bool) -> IoResult<Duration> {
+        let _watched = self.0.disk.calls.begin_if_apart(Work::Write);
+        self.0.check_aligned(IoOp::Write, position, piece.len())?;
+        if let Some(written) = self.0.disk.write_threads.write(self, &piece, position, sync).await {
+            return self.finish_write(written, piece.bytes(), position, sync).await;
+        }
+        let mut buffer = coreline_reactor::allocate_dma_buffer(piece.len());
+        buffer.as_bytes_mut().copy_from_slice(piece.bytes());
+        self.write_at(Rc::new(buffer), position).await?;
+        if sync { self.timed_sync().await } else { Ok(Duration::ZERO) }
+    }
+
+    async fn read_at(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
+        let read = self.0.disk.calls.begin(Work::Read).during(self.0.read_some(position, len)).await;
+        self.0.disk.count(read, |stats, bytes| {
+            stats.reads += 1;
+            stats.bytes_read += bytes.len() as u64;
+        })
+    }
+
+    async fn read_summed(&self, range: Range<u64>, block: u32, memory: Chunk) -> IoResult<(Chunk, Vec<u32>)> {
+        let (disk, Range { start, end }) = (&self.0.disk, range.clone());
+        let failed = |e| self.0.error(IoOp::Read, Some(start), e);
+        // The thread needs a descriptor of its own, because it goes on if nobody waits for it any more.
+        let (file, alignment) = (self.as_fd().try_clone_to_owned().map_err(failed)?, disk.probe.alignment);
+        if descriptors::is_reserved(&file) {
+            return Err(failed(io::Error::from_raw_os_error(libc::EMFILE)));
+        }
+        let _watched = disk.calls.begin_if_apart(Work::Read);
+        let read = disk.check_threads.run(move |throttle| block_sums::read_direct(&file, range, (block, alignment), memory, throttle));
+        disk.count(read.await.map_err(failed), |stats, _| {
+            stats.reads += 1;
+            stats.bytes_read += end - start;
+        })
+    }
+
+    async fn sync(&self) -> IoResult<()> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        let result = self.0.file.sync_data().await;
+        let result = result.map_err(|e| self.0.error(IoOp::Sync, None, e));
+        self.0.disk.count(result, |stats, _| stats.syncs += 1)
+    }
+
+    async fn size(&self) -> IoResult<u64> {
+        let result = self.0.file.size();
+        result.map_err(|e| self.0.error(IoOp::List, None, e))
+    }
+
+    async fn allocate(&self, position: u64, len: u64) -> IoResult<()> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        let result = self.0.file.reserve(position + len).await;
+        let result = match result {
+            // Some file systems, for example NFS, cannot reserve space; then there is no reservation.
+            Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
+            other => other,
+        };
+        let result = result.map_err(|e| self.0.error(IoOp::Allocate, Some(position), e));
+        self.0.disk.count(result, |_, _| ())
+    }
+
+    async fn truncate(&self, size: u64) -> IoResult<()> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        if self.0.disk.calls.0.get().is_some()
+            && let Ok(copy) = self.as_fd().try_clone_to_owned()
+        {
+            // The executor's pool serves the other disks too.
+            let result = self.0.disk.calls.blocking(IoOp::Truncate, self.path(), move || File::from(copy).set_len(size)).await;
+            return self.0.disk.count(result, |_, _| ());
+        }
+        let result = self.0.file.truncate(size).await;
+        let result = result.map_err(|e| self.0.error(IoOp::Truncate, Some(size), e));
+        self.0.disk.count(result, |_, _| ())
+    }
+
+    fn path(&self) -> &Path {
+        &self.0.path
+    }
+
+    fn will_be_removed(&self) {
+        self.0.removed.set(true);
+    }
+}
