@@ -10,6 +10,7 @@ mod fake;
 mod floor;
 mod interrupt;
 mod planted;
+mod queue;
 mod schema;
 mod schema_check;
 mod secured;

@@ -50,6 +50,8 @@ struct Choice<'a> {
     acquired: Vec<Acquired>,
     /// Offsets that have no record for consumers.
     void: Vec<(Range<Offset>, ())>,
+    /// It has records that have failed often, and the response takes no others.
+    is_rationed: bool,
 }
 
 impl Delivery {
@@ -61,7 +63,7 @@ impl Delivery {
 
     /// Locks records for a session. `batches` is everything that the log has from `from` to the end of the last one.
     pub fn acquire(&mut self, holder: Holder, from: Offset, batches: &[Extent], budget: &mut Budget, now_ms: i64) -> Vec<Acquired> {
-        let mut choice = Choice { budget, acquired: Vec::new(), void: Vec::new() };
+        let mut choice = Choice { budget, acquired: Vec::new(), void: Vec::new(), is_rationed: false };
         let mut at = from.max(self.start);
         for batch in &batches[batches.partition_point(|batch| batch.offsets.end <= at)..] {
             let first = if batch.is_void { batch.offsets.end } else { batch.offsets.start.max(at) };
@@ -73,7 +75,10 @@ impl Delivery {
             }
             at = batch.offsets.end;
         }
-        let Choice { mut acquired, void, budget } = choice;
+        let Choice { mut acquired, void, budget, is_rationed } = choice;
+        if is_rationed {
+            budget.records = 0;
+        }
         if planted!(AcquiredBeyondRead) && at >= self.end() && !budget.is_spent() {
             acquired.last_mut().filter(|last| last.last_offset + 1 == at.get()).into_iter().for_each(|last| last.last_offset += 1);
         }
@@ -94,7 +99,7 @@ impl Delivery {
     }
 
     /// Chooses records of one batch from `at` on. Returns whether the next batch may follow.
-    fn choose(&mut self, mut at: Offset, batch: &Extent, Choice { budget, acquired, .. }: &mut Choice<'_>) -> bool {
+    fn choose(&mut self, mut at: Offset, batch: &Extent, Choice { budget, acquired, is_rationed, .. }: &mut Choice<'_>) -> bool {
         let mut unpaid_bytes = batch.bytes.len() as i64;
         if budget.is_spent() || budget.is_used && unpaid_bytes > budget.bytes {
             budget.bytes = 0;
@@ -108,12 +113,13 @@ impl Delivery {
                 continue;
             }
             let delivery_count = run.deliveries.saturating_add(1);
-            let before = acquired.last_mut().filter(|last| (last.last_offset + 1, last.delivery_count) == (at.get(), delivery_count));
+            let alike = acquired.last_mut().filter(|last| last.delivery_count == delivery_count);
             match self.ration(&run) {
-                Some(most) if !budget.is_used => (budget.records, budget.is_exact) = (budget.records.min(most).min(run.end - at), true),
-                Some(_) if before.is_none() => return false,
+                Some(most) if !budget.is_used => (budget.records, budget.is_exact, *is_rationed) = (budget.records.min(most), true, true),
+                ration if (ration.is_some() || *is_rationed) && alike.is_none() => return false,
                 _ => {}
             }
+            let before = alike.filter(|last| last.last_offset + 1 == at.get());
             let end = run.end.min(batch.offsets.end).min(limit).min(if budget.is_exact { at + budget.records } else { Offset::MAX });
             if end <= at {
                 return false;

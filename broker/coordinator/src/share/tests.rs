@@ -231,6 +231,22 @@ fn the_model_finds_each_planted_bug() {
     PLANTED.set(None);
 }
 
+#[test]
+fn records_that_fail_again_and_again_come_in_ever_smaller_portions() {
+    let rules = Rules { lock_ms: 100, deliveries_max: 6, locks_max: 100, may_renew: true, has_dead_letters: false };
+    let mut delivery = Delivery::load(&Snapshot::at(Offset::ZERO), Offset::ZERO, rules);
+    let batch = [Extent { offsets: offset(0)..offset(24), bytes: 0..1, is_void: false }];
+    let portions = [(); 6].map(|()| {
+        let mut budget = Budget { records: 99, bytes: 99, range_records: 99, is_exact: false, is_used: false };
+        let acquired = delivery.acquire(Holder(0), Offset::ZERO, &batch, &mut budget, 0);
+        let offsets = acquired.iter().flat_map(|range| range.first_offset..=range.last_offset);
+        let list: Vec<_> = offsets.map(|at| Acknowledgement::all(at, at, if at % 4 == 3 { ACCEPT } else { RELEASE })).collect();
+        delivery.acknowledge(Holder(0), &Verdicts::parse(&list, false).unwrap(), 0).unwrap();
+        list.len()
+    });
+    assert_eq!(portions, [24, 18, 18, 12, 6, 1]);
+}
+
 fn stamp(state_epoch: i32, leader_epoch: i32, sequence: i64) -> Stamp {
     Stamp { state_epoch, leader_epoch: leader_epoch.into(), sequence }
 }
