@@ -42,7 +42,7 @@ impl ControllerLimits {
             ),
             share_replication_factor: if_set(
                 "share.coordinator.state.topic.replication.factor",
-                config.share_state_replication_factor.into(),
+                config.share_coordinator_state_topic_replication_factor.into(),
             ),
             leaders_return: config.auto_leader_rebalance_enable,
             cluster_id: config.cluster_founding_id.clone(),

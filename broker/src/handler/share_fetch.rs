@@ -3,8 +3,8 @@
 //! - v2: `record_limit` (KIP-1206), and renewal of locks, with which a request fetches nothing (KIP-1222)
 //!
 //! The acknowledgements are stored while the fetch runs, and the response waits for both. It lists the partitions that have records, errors
-//! or acknowledgements. As in Kafka, membership is not checked. Diverges: a group needs no heartbeat before its first fetch, and records that
-//! a quota withholds are available again at once.
+//! or acknowledgements. As in Kafka, membership is not checked. Diverges: a group needs no heartbeat before its first fetch, and records
+//! that a quota withholds are available again at once.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -3,7 +3,7 @@
 //! - v1: the first stable version (KIP-932)
 //! - v2: `record_limit` (KIP-1206) and renewal (KIP-1222)
 //!
-//! Always flexible; unknown tagged fields are skipped. Partitions are one flat list, in which neighbors with the same topic share its entry.
+//! Always flexible; unknown tagged fields are skipped. Partitions are one flat list, where neighbors with the same topic share its entry.
 
 use bytes::{Bytes, BytesMut};
 

@@ -441,13 +441,14 @@ settings_with_group_keys! {
         /// How long a transactional id is kept after its last transaction.
         transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms" => Spec::new("604800000").at_least(1).unit(Unit::Ms);
         /// Partitions of `__share_group_state` at its creation.
-        share_state_num_partitions: i32 = "share.coordinator.state.topic.num.partitions" => Spec::new("50").range(1, 10_000);
+        share_coordinator_state_topic_num_partitions: i32 = "share.coordinator.state.topic.num.partitions" => Spec::new("50").range(1, 10_000);
         /// Replicas of `__share_group_state`. Diverges: if it is not set, the topic grows with the cluster up to 3 replicas.
-        share_state_replication_factor: i16 = "share.coordinator.state.topic.replication.factor" => Spec::new("1").at_least(1);
+        share_coordinator_state_topic_replication_factor: i16 = "share.coordinator.state.topic.replication.factor" =>
+            Spec::new("1").at_least(1);
         /// `min.insync.replicas` of `__share_group_state` at its creation. Diverges: if it is not set, the rule for other topics applies.
-        share_state_min_isr: i32 = "share.coordinator.state.topic.min.isr" => Spec::new("1").at_least(1);
+        share_coordinator_state_topic_min_isr: i32 = "share.coordinator.state.topic.min.isr" => Spec::new("1").at_least(1);
         /// `segment.bytes` of `__share_group_state` at its creation. Diverges: smaller than Kafka's, so that a failover reads less.
-        share_state_segment_bytes: i32 =
+        share_coordinator_state_topic_segment_bytes: i32 =
             "share.coordinator.state.topic.segment.bytes" => Spec::new("16777216").at_least(SEGMENT_BYTES_MIN).unit(Unit::Bytes);
         /// Partitions of `__transaction_state`. Used when that topic is created.
         transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions" => Spec::new("50").range(1, 10_000);

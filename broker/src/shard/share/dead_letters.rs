@@ -17,10 +17,12 @@ use super::queue::{ShareQueue, now_ms};
 use crate::config::effective;
 use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
 use crate::coordinator::share::delivery::{DeadLetters, Delivery};
+use crate::limits;
 use crate::metrics::Counter;
+use crate::protocol_text;
 use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
-use crate::{limits, protocol_text, time};
+use crate::time;
 
 /// A batch takes no further letter from this size on.
 const BATCH_BYTES: usize = 256 << 10;

@@ -193,16 +193,17 @@ fn new_topic(config: &Config) -> NewTopic {
         ("compression.type", "producer".to_owned()),
         // The broker's own limit may be below the size of a snapshot.
         ("max.message.bytes", "1048576".to_owned()),
-        ("segment.bytes", config.share_state_segment_bytes.to_string()),
+        ("segment.bytes", config.share_coordinator_state_topic_segment_bytes.to_string()),
         ("unclean.leader.election.enable", "false".to_owned()),
     ];
-    let min_isr = is_set("share.coordinator.state.topic.min.isr").then(|| ("min.insync.replicas", config.share_state_min_isr.to_string()));
+    let min_isr = is_set("share.coordinator.state.topic.min.isr")
+        .then(|| ("min.insync.replicas", config.share_coordinator_state_topic_min_isr.to_string()));
     NewTopic {
         name: SHARE_STATE_TOPIC.to_owned(),
-        partitions: config.share_state_num_partitions,
+        partitions: config.share_coordinator_state_topic_num_partitions,
         // With -1 the controller chooses by the number of nodes.
         replication_factor: if is_set("share.coordinator.state.topic.replication.factor") {
-            config.share_state_replication_factor
+            config.share_coordinator_state_topic_replication_factor
         } else {
             -1
         },
