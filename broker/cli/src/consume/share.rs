@@ -21,7 +21,8 @@ const RECORDS_MAX: u64 = 500;
 pub(crate) fn run(session: &mut Session, group: &str, plan: &Plan, printer: &mut Printer) -> Result<End, Failure> {
     let partitions = crate::choose_partitions(&session.cluster.topics(&plan.topics, false)?, None)?;
     let ends = bounds(&mut session.cluster, &partitions, true)?;
-    let is_new = !session.cluster.is_share_group(group)?;
+    // A member need not be allowed to see the topics of the others, which a description names.
+    let is_new = matches!(session.cluster.is_share_group(group), Ok(false));
     // Kafka wants a member id in the form of a topic id.
     let letters = crate::scram::random_letters().map_err(Failure::Failed)?;
     let mut id = TopicId::ZERO;

@@ -1,6 +1,6 @@
 //! Share groups and streams groups within a slot: selects their requests and deadlines, and carries out one write per group at a time.
 //!
-//! What needs a write while another one is in flight waits, as in `consumer/slot.rs`. A group gets its kind when its first write is durable.
+//! What needs a write while another one is in flight waits, as in `consumer/slot.rs`. A durable first write gives a group its kind.
 
 use std::rc::Rc;
 
