@@ -68,7 +68,7 @@ fn a_refusal_names_its_cause_and_changes_nothing() {
 
     let sockets = Sockets::new();
     sockets.addresses.lock().unwrap().push(broker.addr.to_string());
-    let mut producer = Transactor::start(&sockets, "pay", true, 60_000).unwrap();
+    let mut producer = Transactor::start(&sockets, "pay", true, 600_000).unwrap();
     for (value, commits) in [("kept", true), ("aborted", false)] {
         [0, 3].into_iter().for_each(|partition| producer.write("t", partition, value).unwrap());
         refused("2", "transaction 'pay' is open");
