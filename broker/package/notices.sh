@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 
 # These crates name their license and are published without its text. They get the standard text that comes with Rust.
 declare -A standard=([buddy-alloc]=MIT [glommio-ng]=Apache-2.0 [openraft]=Apache-2.0 [openraft-macros]=Apache-2.0 [openraft-rt]=Apache-2.0)
-standard+=([maud]=Apache-2.0 [maud_macros]=Apache-2.0)
+standard+=([maud]=Apache-2.0 [maud_macros]=Apache-2.0 [instant-xml]=Apache-2.0 [instant-xml-macros]=Apache-2.0)
 standard_texts=$(rustc --print sysroot)/share/doc/rust/licenses
 
 fail() { echo "notices.sh: $*" >&2; exit 1; }
@@ -34,8 +34,8 @@ while read -r name version license; do
 	if ! grep -qiE '^((un)?licen[cs]e|copying)' <<<"$texts"; then
 		kind=${standard[$name]:-}
 		[[ -n $kind && $license == *"$kind"* ]] || fail "$name $version has no text of its license (${license#| })"
-		authors=$(tr -d '\n' <"$folder/Cargo.toml" | sed -E 's/.*authors = \[ *([^]]*)\].*/\1/; s/"//g; s/,$//; s/ +/ /g')
-		show "$name $version: $kind, by $authors" "$standard_texts/$kind.txt"
+		authors=$(tr -d '\n' <"$folder/Cargo.toml" | sed -E '/authors = /!d; s/.*authors = \[ *([^]]*)\].*/\1/; s/"//g; s/,$//; s/ +/ /g')
+		show "$name $version: $kind, by ${authors:-its authors}" "$standard_texts/$kind.txt"
 	fi
 	while read -r text; do
 		[ -z "$text" ] || show "$name $version: $text" "$folder/$text"

@@ -153,9 +153,10 @@ fn a_repaired_replica_gets_its_lost_records_back() {
     assert!(!repair(&cluster, node).is_empty());
     cluster.spawn(node);
     cluster.wait_until_whole();
-    let id = cluster.id(node);
-    run(&cluster, &format!("cluster move t:0 --to {id} --wait"));
     assert_eq!(records(&cluster, "t"), all);
+    cluster.stop(node);
+    let verified = run(&cluster, &format!("log verify {}", cluster.data_dir(node).display()));
+    assert!(verified.contains("batches, 500 records"), "{verified}");
 }
 
 #[test]
