@@ -7,6 +7,7 @@ use coreline_wire::ids::Offset;
 use super::flusher::segment_file;
 use super::producer_state::{PRODUCERS_MAX, ProducerTable};
 use super::producers_file::load_producers;
+use super::saved::SavedProducers;
 use super::shard_logs::ShardLogs;
 use super::state::BlockHead;
 use super::{LogInner, locate};
@@ -31,7 +32,10 @@ async fn load_missing_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>
             if !state.producers_missing {
                 return Ok(());
             }
-            (Some(state.saved.producers.clone()).filter(|_| !state.producers_spoiled), state.log_end())
+            (
+                Some(state.saved.producers.clone()).filter(|saved| !state.producers_spoiled && *saved != SavedProducers::lost()),
+                state.log_end(),
+            )
         };
         let loaded = match &saved {
             Some(saved) => load_producers(&store.disk, &log.dir, saved).await,
