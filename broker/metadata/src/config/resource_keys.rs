@@ -70,7 +70,7 @@ settings! {
         streams_rack_aware_assignment_tags: Vec<String> = "streams.rack.aware.assignment.tags" =>
             Spec::new("").dynamic().synonym("group.streams.rack.aware.assignment.tags");
         /// Accepted, has no effect: there is one assignor.
-        streams_assignor_name: Option<String> = "streams.assignor.name" => Spec::unset().one_of(&["sticky"]).dynamic();
+        streams_assignor_name: String = "streams.assignor.name" => Spec::new("sticky").one_of(&["sticky"]).dynamic();
     }
 }
 
