@@ -76,7 +76,8 @@ fn choose_layout(image: &MetadataImage, records: &[MetadataRecord], id: BrokerId
     if !image.has_level(CORELINE, 1) && !records.iter().any(finalizes) {
         return Layout::round_robin(shards);
     }
-    let others: Vec<Layout> = image.brokers().filter(|other| other.id != id).filter_map(|other| image.layout(other.id)).collect();
+    let by_age: BTreeSet<_> = image.brokers().filter(|other| other.id != id).map(|other| (other.epoch, other.id)).collect();
+    let others: Vec<Layout> = by_age.into_iter().filter_map(|(_, other)| image.layout(other)).collect();
     Layout::beside(shards, &others)
 }
 

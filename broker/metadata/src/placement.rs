@@ -61,15 +61,20 @@ impl Layout {
         Layout::new(shards, first, shards - first)
     }
 
-    /// The layout of a node beside `others`. Round robin spreads a topic best, so it may cost twice the connections of ranges.
+    /// The layout of a node beside `others`, which are in the order of their registrations. If it cannot suit all, the later ones count
+    /// first, so that a rolling restart ends with all in agreement.
     pub fn beside(shards: u16, others: &[Layout]) -> Layout {
         let own = Layout::alone(shards);
-        if others.iter().all(|other| own.pairs(*other) <= 2 * (u64::from(own.owners) + u64::from(other.owners))) {
+        if others.iter().all(|other| own.suits(*other)) {
             return own;
         }
         let common = others.iter().try_fold(1, |all, other| u16::try_from(least_multiple(all, other.cells)).ok());
         let adapted = others.iter().map(|other| other.cells).chain(common).map(|cells| Layout::new(shards, own.first, cells));
-        [own].into_iter().chain(adapted).min_by_key(|layout| others.iter().map(|other| layout.pairs(*other)).sum::<u64>()).unwrap_or(own)
+        let cost = |layout: &Layout| {
+            let misfits: Vec<bool> = others.iter().rev().map(|other| !layout.suits(*other)).collect();
+            (misfits, others.iter().map(|other| layout.pairs(*other)).sum::<u64>())
+        };
+        [own].into_iter().chain(adapted).min_by_key(cost).unwrap_or(own)
     }
 
     fn new(shards: u16, first: u16, cells: u16) -> Layout {
@@ -120,6 +125,11 @@ impl Layout {
 
     fn is_round_robin(self) -> bool {
         self.cells == self.owners
+    }
+
+    /// Round robin spreads a topic best, so it may cost twice the connections of ranges.
+    fn suits(self, other: Layout) -> bool {
+        self.pairs(other) <= 2 * (u64::from(self.owners) + u64::from(other.owners))
     }
 
     /// The most pairs of shards of two nodes that share partitions.
