@@ -313,9 +313,10 @@ impl Reader {
                     Err(error) => return Closing::Fault { request: None, reason: error.to_string() },
                 };
                 self.connection.progress.frame_at.set(None);
-                let kind = dispatch::request_kind(header::api_of(&frame));
+                let api = header::api_of(&frame);
+                let kind = dispatch::request_kind(api);
                 self.turn(kind, frame.len()).await;
-                if let Some(to) = self.better_shard(&frame)
+                if let Some(to) = self.better_shard(api)
                     && let Some(departure) = Box::pin(self.prepare_move(to)).await
                 {
                     buffer.put_back = Some(frame);

@@ -244,10 +244,11 @@ impl ConnectionState {
         let ConnectionState { id, peer, protocol, copies_files, .. } = *self;
         let (listener, principal, login) = (Arc::clone(&self.listener), self.principal.clone(), self.login.clone());
         let (login_ends_ms, affinity, software) = (self.login_ends_ms.clone(), self.affinity.take(), self.client_software.take());
+        let audited_run = self.audited_run.clone();
         MovingState(Box::new(move || {
             let mut state = ConnectionState::new(id, peer, listener, protocol, principal);
             (state.login, state.login_ends_ms, state.copies_files) = (login, login_ends_ms, copies_files);
-            (state.affinity, state.client_software) = (affinity.into(), software.into());
+            (state.affinity, state.client_software, state.audited_run) = (affinity.into(), software.into(), audited_run);
             state
         }))
     }

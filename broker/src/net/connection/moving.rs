@@ -31,15 +31,12 @@ use crate::security::sasl::SaslState;
 use crate::shard::lifecycle::Phase;
 use crate::shard::{Shard, ShardRequest};
 
-/// ShareFetch and ShareAcknowledge. Their sessions belong to the shard.
-const SHARE_KEYS: [i16; 2] = [78, 79];
-
 /// What a connection has been used for on this shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Traffic {
     NoRecords,
     Records,
-    /// It stays.
+    /// It stays, because share sessions belong to the shard.
     Shares,
 }
 
@@ -63,14 +60,14 @@ struct Moving {
 }
 
 impl Reader {
-    /// The shard that should serve this frame and the later ones, if it is another.
-    pub(super) fn better_shard(&mut self, frame: &[u8]) -> Option<ShardId> {
+    /// The shard that should serve this request and the later ones, if it is another.
+    pub(super) fn better_shard(&mut self, api: Option<ApiKey>) -> Option<ShardId> {
         let (shard, state) = (&self.shard, &self.connection.state);
-        let traffic = match i16::from_be_bytes(*frame.first_chunk().filter(|_| shard.count > 1)?) {
-            key if key == ApiKey::Fetch.code() => Traffic::Records,
+        let traffic = match api.filter(|_| shard.count > 1)? {
+            ApiKey::Fetch => Traffic::Records,
             // It would have to wait for the long poll; the next fetch does that anyway.
-            key if key == ApiKey::Produce.code() && !self.connection.pipeline.borrow().has_long_poll() => Traffic::Records,
-            key if SHARE_KEYS.contains(&key) => Traffic::Shares,
+            ApiKey::Produce if !self.connection.pipeline.borrow().has_long_poll() => Traffic::Records,
+            ApiKey::ShareFetch | ApiKey::ShareAcknowledge => Traffic::Shares,
             _ => return None,
         };
         let before = self.traffic;
