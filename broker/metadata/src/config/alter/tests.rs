@@ -143,13 +143,14 @@ fn a_stored_key_of_another_version_is_left_alone() {
 #[test]
 fn every_dynamic_broker_key_reaches_topics_or_is_read_anew() {
     // Otherwise, an alteration would be accepted without any effect. The cleaner and the scrubber read their settings before each round,
-    // and the listener applies its limits with each publication. Replication reads its throttles as it copies.
+    // and the listener applies its limits with each publication. Replication and moves read their throttles as they copy.
     // Each publication brings a new authorizer.
     let read_anew = |name: &str| {
         ["log.cleaner.", "log.scrub.", "max.connection"].iter().any(|prefix| name.starts_with(prefix))
             || name == "producer.id.expiration.ms"
             || name == "authorization.mode"
             || name.ends_with(".replication.throttled.rate")
+            || name == "replica.alter.log.dirs.io.max.bytes.per.second"
     };
     let kept = |key: &super::super::Key| key.is_listed_only_when_set() && key.doc.contains("has no effect:");
     for key in super::super::BROKER_KEYS.iter().filter(|key| key.applies() == Applies::Dynamic && !read_anew(key.name) && !kept(key)) {
