@@ -481,7 +481,7 @@ mod tests {
             let newer = crate::snapshot_file::seal_envelope(META_KIND, VERSION_OF_SEVERAL + 1, 1, b"from the future");
             disk.write_file(Path::new("/d/meta.b"), &newer).await.unwrap();
             let error = dir.open_or_format(&disk, &meta()).await.unwrap_err();
-            let expected = "/d/meta.b has format version 2, this version reads up to 1: start the newer version, or restore a backup";
+            let expected = "/d/meta.b has format version 3, this version reads up to 2: start the newer version, or restore a backup";
             assert_eq!(error.to_string(), expected);
         });
     }
