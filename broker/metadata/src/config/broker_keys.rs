@@ -446,7 +446,7 @@ settings_with_group_keys! {
         share_coordinator_state_topic_replication_factor: i16 = "share.coordinator.state.topic.replication.factor" =>
             Spec::new("1").at_least(1);
         /// `min.insync.replicas` of `__share_group_state` at its creation. Diverges: if it is not set, the rule for other topics applies.
-        share_coordinator_state_topic_min_isr: i32 = "share.coordinator.state.topic.min.isr" => Spec::new("1").at_least(1);
+        share_coordinator_state_topic_min_isr: i16 = "share.coordinator.state.topic.min.isr" => Spec::new("1").at_least(1);
         /// `segment.bytes` of `__share_group_state` at its creation. Diverges: smaller than Kafka's, so that a failover reads less.
         share_coordinator_state_topic_segment_bytes: i32 =
             "share.coordinator.state.topic.segment.bytes" => Spec::new("16777216").at_least(SEGMENT_BYTES_MIN).unit(Unit::Bytes);

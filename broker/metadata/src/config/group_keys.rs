@@ -54,9 +54,10 @@ macro_rules! settings_with_group_keys {
                 group_share_max_share_sessions: i32 = "group.share.max.share.sessions" => Spec::new("2000").at_least(1);
                 /// Create missing dead-letter topics.
                 errors_deadletterqueue_auto_create_topics_enable: bool = "errors.deadletterqueue.auto.create.topics.enable" =>
-                    Spec::new("false");
+                    Spec::new("false").dynamic();
                 /// Names of dead-letter topics must start with this.
-                errors_deadletterqueue_topic_name_prefix: String = "errors.deadletterqueue.topic.name.prefix" => Spec::new("dlq.");
+                errors_deadletterqueue_topic_name_prefix: String = "errors.deadletterqueue.topic.name.prefix" =>
+                    Spec::new("dlq.").dynamic();
                 /// Default of `streams.heartbeat.interval.ms`.
                 group_streams_heartbeat_interval_ms: i32 = "group.streams.heartbeat.interval.ms" =>
                     Spec::new("5000").at_least(1).unit(Unit::Ms);

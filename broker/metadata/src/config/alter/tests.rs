@@ -146,7 +146,7 @@ fn every_dynamic_broker_key_reaches_topics_or_is_read_anew() {
     // and the listener applies its limits with each publication. Replication reads its throttles as it copies.
     // Each publication brings a new authorizer.
     let read_anew = |name: &str| {
-        ["log.cleaner.", "log.scrub.", "max.connection"].iter().any(|prefix| name.starts_with(prefix))
+        ["log.cleaner.", "log.scrub.", "max.connection", "errors.deadletterqueue."].iter().any(|prefix| name.starts_with(prefix))
             || name == "producer.id.expiration.ms"
             || name == "authorization.mode"
             || name.ends_with(".replication.throttled.rate")
