@@ -119,7 +119,10 @@ class Trial:
 
     def hear(self, name: str, part: str) -> None:
         process = self.stage.processes[name]
-        until(part, lambda: process.poll() is not None or part in self.stage.log(name))
+        until(
+            f"'{part}' in {name}.log",
+            lambda: process.poll() is not None or part in self.stage.log(name),
+        )
         assert part in self.stage.log(name), self.stage.log(name)
 
     def finish(self, name: str) -> None:
@@ -239,6 +242,7 @@ class Trial:
         name = self.start(
             "--replicas 3 --cutover --watch 5s", *map(hook.format, ("fence", "switch"))
         )
+        self.hear(name, "running --fence-command")
         until("the fence", (stage.folder / "fence").exists)
         fenced = time.monotonic()
         for relay in self.relays:
