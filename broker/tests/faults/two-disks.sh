@@ -14,7 +14,7 @@ release() {
     wait "$broker" || true
   fi
   for device in "${devices[@]}"; do
-    umount "$device" || true
+    umount --lazy "$device" || true
     losetup -d "$device"
   done
   [ ! -d "$group" ] || rmdir "$group"
