@@ -18,6 +18,8 @@ pub const FINAL_EPOCH: i32 = -1;
 pub const EVICTION_IDLE_MS: i64 = 120_000;
 /// Most partitions of one session; a larger full fetch gets no session.
 pub const SESSION_PARTITIONS_MAX: usize = 100_000;
+/// Each so many requests of a session read all its partitions, so that a quick shard cannot keep the records of a slow one waiting.
+const READS_ALL_EVERY: i32 = 32;
 
 /// How a request identifies a topic: by name up to version 12, by id from version 13 (KIP-516).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,6 +59,15 @@ pub struct FetchOutcome {
     pub bytes: u64,
     /// True if the response has a diverging epoch or a preferred replica.
     pub must_send: bool,
+}
+
+/// What the responses of a session have said about a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Told {
+    /// `Offset::NONE` before the first response and after an error.
+    pub high_watermark: Offset,
+    /// Log start offset.
+    pub log_start_offset: Offset,
 }
 
 /// Why a session request is rejected.
@@ -103,6 +114,8 @@ struct Session {
     last_used_ms: i64,
     /// The connection that it moves with.
     connection: u64,
+    /// Its last request found no records at first.
+    is_at_end: bool,
     next_order: u64,
     entries: HashMap<FetchKey, Entry>,
     /// Sorted. A partition that moves or leaves makes a gap; gaps are removed when they are the majority.
@@ -245,6 +258,26 @@ impl SessionCache {
         rest.get(most).map(|place| place.0)
     }
 
+    /// True if the current request of a session will probably have to wait for records.
+    #[deprecated(note = "the owner shards watch the partitions of a consumer")]
+    pub fn is_at_end(&self, session_id: i32) -> bool {
+        self.sessions.get(&session_id).is_some_and(|session| session.is_at_end && session.epoch % READS_ALL_EVERY != 0)
+    }
+
+    /// Notes whether the current request of a session has found no records at first.
+    #[deprecated(note = "the owner shards watch the partitions of a consumer")]
+    pub fn set_at_end(&mut self, session_id: i32, is_at_end: bool) {
+        self.sessions.get_mut(&session_id).into_iter().for_each(|session| session.is_at_end = is_at_end);
+    }
+
+    /// What the client knows of a partition.
+    #[deprecated(note = "the owner shards watch the partitions of a consumer")]
+    pub fn told(&self, session_id: i32, key: &FetchKey) -> Told {
+        let entry = self.sessions.get(&session_id).and_then(|session| session.entries.get(key));
+        let (high_watermark, log_start_offset) = entry.map_or((Offset::NONE, Offset::NONE), |e| (e.high_watermark, e.log_start_offset));
+        Told { high_watermark, log_start_offset }
+    }
+
     /// Notes the connection that has used a session last.
     pub fn set_connection(&mut self, session_id: i32, connection: u64) {
         self.sessions.get_mut(&session_id).into_iter().for_each(|session| session.connection = connection);
@@ -294,6 +327,7 @@ impl SessionCache {
             user: None,
             last_used_ms: now_ms,
             connection: 0,
+            is_at_end: false,
             next_order: 0,
             entries: HashMap::new(),
             order: Vec::new(),

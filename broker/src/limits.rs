@@ -38,6 +38,9 @@ pub const HELD_UP_BYTES_MAX: usize = 1 << 20;
 pub const HELD_UP_SECONDS: u64 = 30;
 /// Most bytes of completed responses that wait for the socket of a connection; above it, no further request is started.
 pub const PENDING_RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Most bytes of requests in flight per shard on a large host.
+#[deprecated(note = "this is the setting `request.memory.bytes`")]
+pub const SHARD_REQUEST_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Seconds for which a client may read nothing of its responses while producers wait for their memory; then its connection is closed.
 pub const UNREAD_SECONDS: u64 = 3;
 /// Requests that a connection starts before it yields to others.

@@ -146,6 +146,12 @@ impl Layout {
     }
 }
 
+impl From<u16> for Layout {
+    fn from(shards: u16) -> Layout {
+        Layout::round_robin(shards)
+    }
+}
+
 impl MetadataImage {
     /// The layout of the last run of a node of a cluster.
     pub fn layout(&self, id: BrokerId) -> Option<Layout> {

@@ -17,6 +17,7 @@ use futures_util::future::{join, join_all};
 
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
+use crate::fetch_session::Told;
 use crate::metadata::disks::Disks;
 use crate::partition::messages::{Ends, FetchPart, Fetched, Grant, Source};
 use crate::purgatory::{WakeOnAny, Watermark};
@@ -111,6 +112,17 @@ async fn read_early<'a, D: Disk>(
         ((part, grant), Some(read_one(&partition, part, grant, i32::MAX, false).await))
     };
     join_all(fitting.take(READS_AT_ONCE).map(read)).await
+}
+
+/// True if a read would bring records, an error, another place to read from, or offsets that the client was not told. Reads nothing.
+#[deprecated(note = "the owner shards watch the partitions of a consumer")]
+pub async fn has_news<D: Disk>(partitions: &PartitionManager<D>, parts: &[(FetchPart, Told)]) -> bool {
+    parts.iter().any(|(part, told)| {
+        let Ok(f) = partitions.get(part.partition).map(|partition| inspect(&partition, part)) else { return true };
+        let end = if part.committed_only { f.last_stable_offset } else { f.high_watermark };
+        let is_quiet = f.error.is_ok() && part.want.fetch_offset >= end && f.diverging.is_none() && f.preferred_replica.is_none();
+        !is_quiet || *told != (Told { high_watermark: f.high_watermark, log_start_offset: f.log_start_offset })
+    })
 }
 
 /// True if another replica is in sync and not known to be damaged.
@@ -249,7 +261,7 @@ pub fn into_chunk(span: ReadSpan) -> Chunk {
 
 /// Waits until one of the partitions reaches the high watermark given for it, gets another leader or is deleted. A reader of
 /// committed records sleeps on while only records of open transactions come.
-pub(super) async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = (FetchPart, Offset)>) {
+pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = (FetchPart, Offset)>) {
     let mut pace = Pace::new();
     let moved = WakeOnAny::default();
     let mut watched = List::default();

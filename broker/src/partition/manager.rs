@@ -111,7 +111,7 @@ impl<D: Disk> PartitionManager<D> {
     /// An empty manager over a shard's store.
     pub fn new(
         shard: ShardId,
-        layout: Layout,
+        layout: impl Into<Layout>,
         broker: BrokerId,
         stores: impl Into<Stores<D>>,
         resolve: ResolveConfig,
@@ -119,7 +119,7 @@ impl<D: Disk> PartitionManager<D> {
     ) -> PartitionManager<D> {
         PartitionManager {
             shard,
-            layout,
+            layout: layout.into(),
             broker,
             stores: stores.into(),
             settling: RefCell::default(),

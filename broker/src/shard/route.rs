@@ -21,7 +21,8 @@ pub struct Share<T: 'static> {
 
 /// Splits `parts` by owner shard. The shares have the order in which their shards first appear. Usually a request concerns only one shard
 /// and results in one share.
-pub fn split<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, layout: Layout) -> List<Share<T>> {
+pub fn split<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, layout: impl Into<Layout>) -> List<Share<T>> {
+    let layout = layout.into();
     let mut shares: List<Share<T>> = List::default();
     for (place, partition, part) in parts {
         let shard = layout.owner(partition);

@@ -195,7 +195,7 @@ impl<D: Disk> Core<D> {
             net: connections,
             stopping: Watermark::new(0),
             coordinator: groups.clone(),
-            transactions: transaction::driver(&config, shards, Rc::clone(&known)),
+            transactions: transaction::driver_among(&config, shards, Rc::clone(&known)),
             other_nodes: OnceCell::new(),
             directory_id: opened.directory_id,
             disks: Arc::clone(&disks.node),

@@ -46,7 +46,12 @@ const LOADED_POLL: Duration = Duration::from_millis(5);
 pub type TransactionDriver = Driver<TransactionCoordinator, TopicLog, ShardRuntime>;
 
 /// Creates the driver. `shard` may be set later, because nothing is loaded before the driver runs.
-pub fn driver(config: &Config, shards: u16, shard: Rc<OnceCell<Weak<Shard>>>) -> TransactionDriver {
+pub fn driver(config: &Config, shard: Rc<OnceCell<Weak<Shard>>>) -> TransactionDriver {
+    driver_among(config, 1, shard)
+}
+
+/// The same for one of several shards, which share the limit on transactional ids.
+pub fn driver_among(config: &Config, shards: u16, shard: Rc<OnceCell<Weak<Shard>>>) -> TransactionDriver {
     // The partitions that a node leads are not spread evenly, so a shard may have four times its share of the ids.
     let sharing = usize::try_from(config.transaction_state_log_num_partitions).unwrap_or(1).min(shards.into()) / 4;
     let machine = TransactionCoordinator::new(TransactionConfig {
