@@ -2,14 +2,7 @@
 
 /// APIs, or versions of them, that the broker does not advertise, with the reason.
 pub const NOT_SERVED: &[(&str, &str)] = &[
-    ("ShareGroupHeartbeat", "there are no share groups"),
-    ("ShareGroupDescribe", "the same"),
-    ("ShareFetch", "the same"),
-    ("ShareAcknowledge", "the same"),
-    ("DescribeShareGroupOffsets", "the same"),
-    ("AlterShareGroupOffsets", "the same"),
-    ("DeleteShareGroupOffsets", "the same"),
-    ("InitializeShareGroupState", "the same"),
+    ("InitializeShareGroupState", "nodes have their own protocol"),
     ("ReadShareGroupState", "the same"),
     ("WriteShareGroupState", "the same"),
     ("DeleteShareGroupState", "the same"),
