@@ -51,6 +51,10 @@ pub(crate) async fn list<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Vec<(Topi
 /// Renames a partition's directory over whatever is there, durably.
 pub(super) async fn rename<D: Disk>(disk: &D, from: &Path, to: &Path) -> IoResult<()> {
     disk.remove_dir_all(to).await?;
+    // A creation that became durable after the rename would bring the old name back.
+    if let Some(folder) = from.parent() {
+        disk.sync_dir(folder).await?;
+    }
     disk.rename(from, to).await?;
     for folder in to.parent().into_iter().chain(from.parent().filter(|folder| to.parent() != Some(folder))) {
         disk.sync_dir(folder).await?;
