@@ -209,6 +209,10 @@ fn check_reads(shards: &str, (partitions, batches, len): (i32, usize, usize), re
     let mut producer = broker.connect();
     create(&mut producer, "t", partitions);
     (0..batches).for_each(|_| produce(&mut producer, 0..partitions, len));
+    // The logs come to rest before the stop.
+    for _ in (0..300).take_while(|_| broker.metric("coreline_unflushed_bytes") > 0.0) {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
     broker.stop();
     assert!((0..4).any(|_| {
         let broker = start(data.path(), shards);

@@ -77,8 +77,8 @@ fn every_example_of_the_help_works_as_typed() {
     // Recovery needs a cluster that has lost its voters: see `tests/cluster`. Tokens need a login: see `tests/security`.
     // Transactions need a producer: see `tests/tools`.
     let is_elsewhere = |command: &str| command == "cluster recover" || command.starts_with("token ") || command.starts_with("transaction ");
-    // A migration needs a second cluster: see `tests/cluster`.
-    for (command, lines) in EXAMPLES.iter().filter(|(command, _)| !is_elsewhere(command) && *command != "migrate") {
+    // A migration needs a second cluster, and giving up a disk a second disk: see `tests/cluster`.
+    for (command, lines) in EXAMPLES.iter().filter(|(command, _)| !is_elsewhere(command) && !["migrate", "log give-up"].contains(command)) {
         if command.starts_with("log ")
             && let Some(broker) = typist.broker.take()
         {

@@ -142,7 +142,9 @@ async fn gather<D: Disk>(
     last: bool,
     flushed: &mut Vec<Flushed<D>>,
 ) -> Result<(), StorageError> {
-    save_indexes(checkpoints, logs, last).await?;
+    // At the end also of logs that have come to rest, or their first readers would have to build them from the records.
+    let all = last.then(|| checkpoints.logs.open_logs());
+    save_indexes(checkpoints, all.as_deref().unwrap_or(logs), last).await?;
     let mut places = Vec::new();
     let gathered = gather_logs(&checkpoints.logs, logs, flushed, &mut places).await;
     if gathered.is_err() {
