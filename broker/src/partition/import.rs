@@ -98,13 +98,13 @@ impl<'a, D: Disk> Filling<'a, D> {
             let batch = filling.validate(batch.map_err(|error| filling.invalid(&error))?.1)?;
             pace.steps(STEPS_OF_AN_APPEND + batch.size_bytes() / BYTES_PER_STEP).await;
             if !(planted!(ImportedMarkerSkipped) && batch.header().attributes.is_control()) {
-                filling.append(batch).await?;
+                filling.append(batch, part.batches.len()).await?;
             }
         }
         if part.fill_to > filling.end.get() {
             let filler = retain::filler(part.fill_to - 1, filling.partition.log.latest_epoch().get().max(0));
             let filler = filling.validate(RawBatch::new(filler.into()))?;
-            filling.append(filler).await?;
+            filling.append(filler, 0).await?;
         }
         Ok(filling)
     }
@@ -139,7 +139,7 @@ impl<'a, D: Disk> Filling<'a, D> {
         Err(Refusal::new(ErrorCode::NotEnoughReplicas, format!("{in_sync} replica(s) are in sync, and min.insync.replicas is {min}")))
     }
 
-    async fn append(&mut self, mut batch: ValidBatch) -> Result<(), Refusal> {
+    async fn append(&mut self, mut batch: ValidBatch, run_bytes: usize) -> Result<(), Refusal> {
         let (partitions, bytes) = (self.partitions, batch.size_bytes());
         if bytes > COPIED_BYTES_MAX && self.partition.replica_count() > 1 {
             return Err(Refusal::new(ErrorCode::MessageTooLarge, format!("followers cannot copy a batch of {bytes} bytes")));
@@ -153,7 +153,7 @@ impl<'a, D: Disk> Filling<'a, D> {
         loop {
             self.check_replicas()?;
             let context = AppendContext { now_ms: time::now_ms(), leader_epoch: self.epoch, origin: AppendOrigin::Replica };
-            match self.partition.log.append(&batch, context) {
+            match self.partition.log.append_in_run(&batch, context, run_bytes) {
                 Ok(appended) => {
                     partitions.metrics().appended(self.partition.id.topic, batch.header().record_count as u64, bytes as u64);
                     self.partition.appended(std::mem::replace(&mut self.end, appended.last_offset.next()), bytes);

@@ -263,6 +263,12 @@ impl<D: Disk> Log<D> {
         Ok(appended)
     }
 
+    /// The same for one of several batches, `run_bytes` in all, that are acknowledged together. A long run is written only once.
+    pub fn append_in_run(&self, batch: &ValidBatch, ctx: AppendContext, run_bytes: usize) -> Result<Appended, AppendError> {
+        self.0.store()?.bulk.pace.borrow_mut().announced = run_bytes;
+        self.append(batch, ctx)
+    }
+
     /// Loads the end of the log, which `Store::open_log_unloaded` does not read and appends need. Cheap if it is loaded. Waits for a
     /// truncation that is running.
     pub async fn load(&self) -> Result<(), StorageError> {

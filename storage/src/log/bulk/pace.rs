@@ -28,6 +28,8 @@ pub(crate) struct Pace {
     fast: (u32, Duration),
     /// The node has further disks. Producers that wait for one of those leave this one idle, which says nothing about its limit.
     pub(crate) is_one_of_several: bool,
+    /// The next batch is one of a run of so many bytes, and is judged by that size.
+    pub(crate) announced: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,11 +58,13 @@ impl Pace {
             term: Default::default(),
             fast: Default::default(),
             is_one_of_several: false,
+            announced: 0,
         }
     }
 
     /// Whether a batch is to be loose, although its acknowledgement then waits for the segment's flush.
     pub(crate) fn is_large(&mut self, class: DurabilityClass, bytes: usize, now: impl FnOnce() -> Duration) -> bool {
+        let bytes = bytes.max(std::mem::take(&mut self.announced));
         if class == DurabilityClass::Memory || bytes < self.run_bytes_min(false) {
             return false;
         }
