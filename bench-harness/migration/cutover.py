@@ -36,6 +36,9 @@ authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
 default.replication.factor=2
 offsets.topic.replication.factor=2
+# Otherwise a killed Kafka brings trimmed records back, and --verify refuses the cutover.
+log.flush.start.offset.checkpoint.interval.ms=500
+log.initial.task.delay.ms=500
 offsets.topic.num.partitions=2
 transaction.state.log.replication.factor=2
 transaction.state.log.min.isr=1
