@@ -3,7 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `founding`, `admission`, `sessions`, `voters`, `lease`, `readiness` | the decisions, pure |
-//! | `joining`, `ran_alone`, `node_file`, `further_dirs` | the start: finding the cluster, registering, and what the directory remembers of it |
+//! | `joining`, `ran_alone`, `node_file`, `further_dirs` | the start: finding the cluster, registering, and what the disks remember |
 //! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
 //! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
 //! | `answering`, `leading`, `reach` | replies to other nodes; what the quorum's leader does by itself |
