@@ -315,3 +315,27 @@ fn calls_to_a_shard_that_goes_away_end() {
         assert_eq!(mesh.call(OTHER[id.index()], Ask::Note(1)).await, Ok(1), "the other one is still there");
     });
 }
+
+#[test]
+fn a_response_that_arrives_after_its_shard_was_found_gone_is_dropped() {
+    let has_left = Arc::new(std::sync::Barrier::new(2));
+    on_mesh(2, move |id, mesh, seen| {
+        let has_left = Arc::clone(&has_left);
+        async move {
+            if id == ShardId(1) {
+                while seen.noted.borrow().is_empty() {
+                    coreline_reactor::sleep(Duration::from_millis(1)).await;
+                }
+                mesh.close().await;
+                has_left.wait();
+                return;
+            }
+            let answered = mesh.send(ShardId(1), Ask::Note(1)).await.unwrap();
+            // Holds this shard, so that the response stays in the ring.
+            has_left.wait();
+            assert_eq!(mesh.call(ShardId(1), Ask::Note(2)).await, Err(MeshError::Gone));
+            coreline_reactor::sleep(Duration::from_millis(10)).await;
+            assert_eq!(answered.await, Err(MeshError::Gone));
+        }
+    });
+}

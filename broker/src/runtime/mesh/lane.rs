@@ -214,7 +214,8 @@ impl<Q: MeshRequest, R: Send + 'static> Lane<Q, R> {
                     over = *kind;
                     calls.remove(&id);
                 }
-                Some(CallState::Answered(_)) | None => debug_assert!(false, "two answers to call {id}"),
+                // A response can still be in the ring when the end of the lane has failed its call.
+                Some(CallState::Answered(_)) | None => debug_assert!(self.gone.get(), "two answers to call {id}"),
             }
         }
         if let Some(kind) = over {
