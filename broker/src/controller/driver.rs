@@ -202,7 +202,9 @@ impl Controller {
                 };
                 trail.add(&request, &image, &decision.records);
                 pace.steps(1 + decision.records.len()).await;
-                for some in decision.records.chunks(STEPS_PER_TURN) {
+                // The image serves the next decision, and the check in `commit`.
+                let is_read_again = !rest.is_empty() || cfg!(debug_assertions);
+                for some in decision.records.chunks(STEPS_PER_TURN).filter(|_| is_read_again) {
                     replay_batch(&mut image, &mut MetadataDelta::default(), some);
                     pace.steps(some.len()).await;
                 }

@@ -109,7 +109,7 @@ impl AclIndex {
 
     /// Whether this rule is there.
     pub fn contains(&self, acl: &Acl) -> bool {
-        self.sorted.range(|known| known.cmp(acl)).next().is_some()
+        self.sorted.contains(acl)
     }
 
     /// The number of rules.

@@ -15,12 +15,31 @@ pub(super) struct Tree(Arc<Vec<Entry>>);
 
 #[derive(Clone, Debug)]
 struct Entry {
+    /// Of `last`. It decides most comparisons without two cache misses.
+    head: u128,
     /// The rule, or the last one of `below`.
     last: Arc<Acl>,
     below: Option<Tree>,
 }
 
+/// The beginning of a rule's key. Unequal ones are in the order of their rules.
+fn head_of(acl: &Acl) -> u128 {
+    let key = [acl.resource as u8, acl.pattern as u8].into_iter().chain(acl.name.bytes());
+    let mut head = [0; 16];
+    head.iter_mut().zip(key).for_each(|(place, byte)| *place = byte);
+    u128::from_be_bytes(head)
+}
+
 impl Tree {
+    pub(super) fn contains(&self, acl: &Acl) -> bool {
+        let (head, mut node) = (head_of(acl), self);
+        while let Err(place) = node.search(head, acl) {
+            let Some(Entry { below: Some(below), .. }) = node.0.get(place) else { return false };
+            node = below;
+        }
+        true
+    }
+
     /// The rules for which `compare` says equal, sorted.
     pub(super) fn range(&self, compare: impl Fn(&Acl) -> Ordering) -> impl Iterator<Item = &Acl> {
         let mut before = None;
@@ -46,7 +65,7 @@ impl Tree {
 
     /// Adds a rule; false if it is there already.
     pub(super) fn insert(&mut self, acl: &Acl) -> bool {
-        let added = self.edit(acl, true);
+        let added = self.edit(head_of(acl), acl, true);
         if let Some(upper) = self.split() {
             self.0 = Arc::new(self.clone().into_entry().into_iter().chain([upper]).collect());
         }
@@ -55,7 +74,7 @@ impl Tree {
 
     /// Removes a rule; false if it is not there.
     pub(super) fn remove(&mut self, acl: &Acl) -> bool {
-        self.edit(acl, false)
+        self.edit(head_of(acl), acl, false)
     }
 
     fn first(&self, is_before: &impl Fn(&Acl) -> bool) -> Option<&Acl> {
@@ -63,22 +82,26 @@ impl Tree {
         entry.below.as_ref().map_or(Some(&entry.last), |below| below.first(is_before))
     }
 
-    fn edit(&mut self, acl: &Acl, wanted: bool) -> bool {
+    fn search(&self, head: u128, acl: &Acl) -> Result<usize, usize> {
+        self.0.binary_search_by(|entry| entry.head.cmp(&head).then_with(|| Acl::cmp(&entry.last, acl)))
+    }
+
+    fn edit(&mut self, head: u128, acl: &Acl, wanted: bool) -> bool {
+        let found = self.search(head, acl);
         let entries = Arc::make_mut(&mut self.0);
-        let found = entries.binary_search_by(|entry| Acl::cmp(&entry.last, acl));
         let place = found.unwrap_or_else(|place| place).min(entries.len().saturating_sub(1));
-        let Some(Entry { last, below: Some(below) }) = entries.get_mut(place) else {
+        let Some(Entry { head: last_head, last, below: Some(below) }) = entries.get_mut(place) else {
             match (found, wanted) {
-                (Err(place), true) => entries.insert(place, Entry { last: Arc::new(acl.clone()), below: None }),
+                (Err(place), true) => entries.insert(place, Entry { head, last: Arc::new(acl.clone()), below: None }),
                 (Ok(place), false) => drop(entries.remove(place)),
                 _ => return false,
             }
             return true;
         };
-        let (changed, upper) = (below.edit(acl, wanted), below.split());
+        let (changed, upper) = (below.edit(head, acl, wanted), below.split());
         match below.0.last() {
             Some(end) if Arc::ptr_eq(last, &end.last) => {}
-            Some(end) => *last = Arc::clone(&end.last),
+            Some(end) => (*last_head, *last) = (end.head, Arc::clone(&end.last)),
             None => drop(entries.remove(place)),
         }
         if let Some(upper) = upper {
@@ -93,7 +116,8 @@ impl Tree {
     }
 
     fn into_entry(self) -> Option<Entry> {
-        Some(Entry { last: Arc::clone(&self.0.last()?.last), below: Some(self) })
+        let end = self.0.last()?;
+        Some(Entry { head: end.head, last: Arc::clone(&end.last), below: Some(self) })
     }
 }
 
@@ -114,7 +138,9 @@ mod tests {
 
     fn scattered(n: u64, names: u64) -> Acl {
         let mixed = n.wrapping_mul(n).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20;
-        Acl::allow(&format!("User:{}", mixed % 37), Operation::Read, ResourceType::Topic, &(mixed % names).to_string())
+        let (resource, stem) =
+            ([ResourceType::Topic, ResourceType::Group][mixed as usize % 2], ["", "longer-than-a-head"][mixed as usize / 2 % 2]);
+        Acl::allow(&format!("User:{}", mixed % 37), Operation::Read, resource, &format!("{stem}{}", mixed % names))
     }
 
     /// The entries of the nodes that no clone shares.
@@ -128,12 +154,17 @@ mod tests {
         let (mut tree, mut model, mut clones) = (Tree::default(), BTreeSet::new(), Vec::new());
         for n in 0..16_000 {
             let acl = scattered(n, 16);
+            assert_eq!(tree.contains(&acl), model.contains(&acl), "step {n}");
             match n % 8_000 < 2_000 && n % 5 > 0 {
                 true => assert_eq!(tree.insert(&acl), model.insert(acl.clone()), "step {n}"),
                 false => assert_eq!(tree.remove(&acl), model.remove(&acl), "step {n}"),
             }
             if n % 100 == 0 {
-                assert!(tree.range(|known| known.name.cmp(&acl.name)).eq(model.iter().filter(|known| known.name == acl.name)), "step {n}");
+                assert!(
+                    tree.range(|known| (known.resource, &known.name).cmp(&(acl.resource, &acl.name)))
+                        .eq(model.iter().filter(|known| known.name == acl.name)),
+                    "step {n}"
+                );
                 clones.push((tree.clone(), model.clone()));
             }
         }
