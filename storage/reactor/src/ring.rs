@@ -63,6 +63,10 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    fn is_on_file(self) -> bool {
+        matches!(self, Kind::Open | Kind::File)
+    }
+
     /// Whether it may never end by itself. Only these are cancelled; the others run to their end.
     fn waits_for_peer(self) -> bool {
         matches!(self, Kind::Poll | Kind::Receive)
@@ -104,6 +108,8 @@ pub(crate) struct Ring {
     /// Entries for the next call. They keep their order, so a cancellation never meets a later operation with the same key.
     queued: VecDeque<squeue::Entry>,
     has_file_operations: bool,
+    /// Operations on files that the kernel has not completed.
+    on_files: usize,
     bell: Arc<Bell>,
     /// `None` before Linux 5.19.
     pub(crate) buffers: Option<SocketBuffers>,
@@ -134,6 +140,7 @@ impl Ring {
             operations: Slab::new(),
             queued: VecDeque::new(),
             has_file_operations: false,
+            on_files: 0,
             bell,
             buffers,
             #[cfg(test)]
@@ -154,7 +161,8 @@ impl Ring {
     pub(crate) unsafe fn start(&mut self, kind: Kind, entry: squeue::Entry, held: Held) -> usize {
         let key = self.operations.insert(InFlight { kind, held, state: State::Awaited(None) });
         self.queued.push_back(entry.user_data(key as u64));
-        self.has_file_operations |= matches!(kind, Kind::Open | Kind::File);
+        self.has_file_operations |= kind.is_on_file();
+        self.on_files += usize::from(kind.is_on_file());
         key
     }
 
@@ -225,13 +233,18 @@ impl Ring {
         {
             self.calls += 1;
         }
-        if let Wait::AtMost(limit) = wait {
-            return self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&Timespec::from(limit)));
-        }
-        let (entries, completions) = (self.uring.submission().len() as u32, u32::from(wait == Wait::ForEver));
+        let (entries, completions) = (self.uring.submission().len() as u32, u32::from(wait != Wait::No));
         // Deferred completions come only with GETEVENTS, also if the call does not wait.
+        let mut flags = EnterFlags::GETEVENTS;
+        // Otherwise the host shows every idle shard as a CPU that waits for its disk.
+        flags.set(EnterFlags::NO_IOWAIT, self.on_files == 0 && self.uring.params().is_feature_no_iowait());
+        if let Wait::AtMost(limit) = wait {
+            let (limit, flags) = (Timespec::from(limit), flags | EnterFlags::EXT_ARG);
+            // SAFETY: `SubmitArgs` is the argument that this flag announces, and `enter` has vouched for the entries.
+            return unsafe { self.uring.submitter().enter(entries, completions, flags.bits(), Some(&SubmitArgs::new().timespec(&limit))) };
+        }
         // SAFETY: the call has no argument in memory, and `enter` has vouched for the entries.
-        unsafe { self.uring.submitter().enter::<libc::sigset_t>(entries, completions, EnterFlags::GETEVENTS.bits(), None) }
+        unsafe { self.uring.submitter().enter::<libc::sigset_t>(entries, completions, flags.bits(), None) }
     }
 
     /// Records the next completion of an operation. Returns whom to wake and what to release.
@@ -252,6 +265,7 @@ impl Ring {
 
     fn complete(&mut self, key: usize, outcome: Outcome) -> (Option<Waker>, Held) {
         let operation = &mut self.operations[key];
+        self.on_files -= usize::from(operation.kind.is_on_file());
         match (operation.kind, &mut self.buffers) {
             (Kind::Receive, Some(buffers)) => buffers.receive_completed(),
             (Kind::Send, Some(buffers)) => buffers.send_completed(),
