@@ -122,7 +122,12 @@ pub fn comparable(run: &RunResult) -> Vec<Named> {
         add("acknowledged bytes".into(), "MB/s", run.acked_bytes_per_s() / 1e6, Better::Higher);
         add("received bytes".into(), "MB/s", run.received_bytes_per_s() / 1e6, Better::Higher);
     }
-    for (metric, name) in [(Metric::ProduceResponse, "produce"), (Metric::ProduceService, "service"), (Metric::E2eResponse, "e2e")] {
+    for (metric, name) in [
+        (Metric::ProduceResponse, "produce"),
+        (Metric::ProduceService, "service"),
+        (Metric::E2eResponse, "e2e"),
+        (Metric::E2eService, "e2e service"),
+    ] {
         for (q, label) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")] {
             if let Some(ns) = run.latency(metric).and_then(|h| h.quantile(q)) {
                 add(format!("{name} {label}"), "us", ns as f64 / 1e3, Better::Lower);
