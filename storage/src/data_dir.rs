@@ -143,6 +143,11 @@ impl DataDir {
         self.root.join("quorum")
     }
 
+    /// Holds a metadata log while it is copied or removed; never read.
+    pub fn moving_quorum(&self) -> PathBuf {
+        crate::disks::staging::folder(self).join("quorum")
+    }
+
     /// Directory of the checkpoint tables.
     pub fn checkpoints(&self) -> PathBuf {
         self.root.join("checkpoint")

@@ -84,6 +84,8 @@ pub mod bugs {
         ShortIsrUnreported,
         /// A node whose disk hangs sends ordinary heartbeats.
         HungDiskUnreported,
+        /// A write of the metadata log that waits while the log moves to another disk is not repeated there.
+        OvertakenWriteDropped,
         /// Followers do not take over from a leader that they cannot reach.
         UnreachableLeaderKept,
         /// Each request for a vote dials anew, and gives up after the election timeout.

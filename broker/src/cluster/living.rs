@@ -18,8 +18,8 @@ use crate::peer::{Link, Purpose};
 use crate::planted::planted;
 use crate::quorum::MetadataLog;
 use crate::runtime::clock;
-use crate::shard::health;
 use crate::shard::lifecycle::Event;
+use crate::shard::{Shard, health};
 use crate::time;
 
 /// A node that stops waits this long for another one to lead the quorum.
@@ -47,8 +47,7 @@ impl<D: Disk> Node<D> {
             let (id, epoch) = (own.node_id, own.broker_epoch);
             let refuses_records = self.refuses_records(id);
             // A node that cannot follow the metadata would not know that it leads.
-            let is_full =
-                self.watch_disk(&mut hung_looks) || refuses_records || self.member().is_some_and(|member| member.quorum.waits_for_room());
+            let is_full = self.watch_disk(&mut hung_looks) || refuses_records || self.metadata_lack_room();
             let call = if is_full { Call::HeartbeatOfFull { id, epoch } } else { Call::Heartbeat { id, epoch } };
             let sent_at = time::now();
             match self.heartbeat(&mut link, &call).await {
@@ -92,11 +91,25 @@ impl<D: Disk> Node<D> {
         troubled == shard.disks.volumes().len() || troubled > 0 && !self.image().has_level(CORELINE, 1)
     }
 
+    fn metadata_lack_room(&self) -> bool {
+        let can_move = |shard: Rc<Shard>| {
+            let mut disks = shard.disks.volumes().iter().enumerate();
+            disks.any(|(disk, volume)| disk != shard.disks.metadata_disk() && volume.trouble().is_none())
+        };
+        self.member().is_some_and(|member| member.quorum.waits_for_room()) && !self.shard().is_some_and(can_move)
+    }
+
+    /// True if a disk that hangs takes only its own replicas, because the metadata log leaves it.
+    fn has_other_disks(&self) -> bool {
+        self.shard().is_some_and(|shard| shard.disks.can_do_without_one())
+    }
+
     /// True while the disk hangs. `looks` counts how often in a row it has seemed to.
     fn watch_disk(self: &Rc<Self>, looks: &mut u32) -> bool {
+        let is_vital = !self.has_other_disks();
         let is_behind = self.lease.get().is_behind(self.published());
         let hung = health::hung_disk(&self.config).or_else(|| health::hung_files(&self.config).filter(|_| is_behind));
-        let (hung, did_hang) = (hung.filter(|_| !planted!(HungDiskUnreported)), *looks >= HUNG_LOOKS);
+        let (hung, did_hang) = (hung.filter(|_| is_vital && !planted!(HungDiskUnreported)), *looks >= HUNG_LOOKS);
         *looks = if hung.is_some() { looks.saturating_add(1) } else { 0 };
         match hung {
             Some(why) if *looks == HUNG_LOOKS => tracing::error!("{why}: other replicas take over until it does"),
@@ -105,7 +118,7 @@ impl<D: Disk> Node<D> {
         }
         let hangs = *looks >= HUNG_LOOKS;
         // A controller that waits for the file of its snapshot decides nothing, so its own node never falls behind.
-        if self.leads() && (hangs || health::hung_files(&self.config).is_some()) {
+        if self.leads() && (hangs || is_vital && health::hung_files(&self.config).is_some()) {
             self.spawn(async |node| node.pass_lead().await);
         }
         // Such a node cannot store the metadata that depose it. Its clients would wait for their timeouts, and then be sent here again.

@@ -23,7 +23,7 @@ use super::alone::Alone;
 use super::disk_full_retry::DiskFullRetry;
 use super::log_file::LogFileConfig;
 use super::mark::{Mark, shorter_than_mark};
-use super::state_machine::{MetadataState, StateMachine};
+use super::state_machine::{MetadataState, Snapshots, StateMachine};
 use super::store::{LogReader, LogStore};
 use super::types::{LogId, Membership, QuorumTypes, RecordBatch};
 use crate::metadata::record::MetadataRecord;
@@ -132,6 +132,7 @@ pub struct QuorumHandle<D: Disk> {
     pub(super) bytes_written: Rc<Cell<u64>>,
     pub(super) bytes_at_snapshot: Rc<Cell<u64>>,
     pub(super) snapshot_bytes: u64,
+    pub(super) snapshots: Rc<Snapshots<D>>,
     pub(super) mark: Mark<D>,
     pub(super) retry: DiskFullRetry,
     /// In a cluster: the quorum epoch in which the next submission is decided.
@@ -147,6 +148,7 @@ impl<D: Disk> Clone for QuorumHandle<D> {
             bytes_written: Rc::clone(&self.bytes_written),
             bytes_at_snapshot: Rc::clone(&self.bytes_at_snapshot),
             snapshot_bytes: self.snapshot_bytes,
+            snapshots: Rc::clone(&self.snapshots),
             mark: self.mark.clone(),
             retry: self.retry.clone(),
             deciding_in: Rc::clone(&self.deciding_in),
@@ -168,6 +170,8 @@ impl<D: Disk> QuorumHandle<D> {
         let machine = StateMachine::open(disk.clone(), dir).await?;
         let (log, state, retry) = (store.reader(), machine.state(), machine.disk_full_retry());
         store.set_disk_full_retry(retry.clone());
+        let snapshots = Rc::clone(&machine.snapshots);
+        store.home = Rc::clone(&snapshots.home);
         let members = newest_membership(&log, &machine);
         if members.as_ref().is_some_and(|members| members.nodes().count() > 1) {
             return Err(QuorumError::Failed(format!("{} is the metadata log of a cluster: start the node with --join", dir.display())));
@@ -179,7 +183,7 @@ impl<D: Disk> QuorumHandle<D> {
         if let Some(why) = config.founded.as_ref().filter(|_| fresh) {
             return Err(StorageError::corrupt(dir, None, why.clone()).into());
         }
-        let (mark, durable) = Mark::open(disk, dir).await?;
+        let (mark, durable) = Mark::open_in(Rc::clone(&snapshots.home), disk, dir).await?;
         if log.last().map_or(0, |last| last.index) < durable {
             return Err(StorageError::corrupt(dir, None, shorter_than_mark(log.last(), durable)).into());
         }
@@ -194,6 +198,7 @@ impl<D: Disk> QuorumHandle<D> {
             bytes_written,
             bytes_at_snapshot: Rc::new(Cell::new(0)),
             snapshot_bytes: config.snapshot_bytes,
+            snapshots,
             mark,
             retry,
             deciding_in: Rc::default(),

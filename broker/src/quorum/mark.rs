@@ -17,6 +17,7 @@ use coreline_storage::snapshot_file::{Snapshot, SnapshotFile, SnapshotKind};
 use futures_util::lock::Mutex;
 use openraft::AsyncRuntime;
 
+use super::home::{Home, Placed};
 use super::runtime::QuorumRuntime;
 use super::types::LogId;
 
@@ -32,7 +33,8 @@ pub struct Mark<D: Disk>(Rc<Inner<D>>);
 
 struct Inner<D: Disk> {
     disk: D,
-    file: Mutex<SnapshotFile>,
+    file: Mutex<Placed<D>>,
+    home: Rc<Home<D>>,
     reached: Cell<u64>,
     written: Cell<u64>,
     /// The last write has failed, and that was logged.
@@ -68,6 +70,11 @@ impl<D: Disk> Mark<D> {
     /// # Errors
     /// `NewerFormat` or a disk error. A corrupt mark is no error.
     pub async fn open(disk: D, dir: &Path) -> StorageResult<(Mark<D>, u64)> {
+        Mark::open_in(Rc::default(), disk, dir).await
+    }
+
+    /// The same for a log that may move.
+    pub(super) async fn open_in(home: Rc<Home<D>>, disk: D, dir: &Path) -> StorageResult<(Mark<D>, u64)> {
         let (file, index) = match read(&disk, dir).await {
             Err(error @ StorageError::Corrupt { .. }) => {
                 tracing::warn!(%error, "cannot read the mark of the metadata log; creating a new one");
@@ -79,8 +86,9 @@ impl<D: Disk> Mark<D> {
         };
         let index = index.unwrap_or(0);
         let inner = Inner {
+            file: Mutex::new((disk.clone(), file)),
             disk,
-            file: Mutex::new(file),
+            home,
             reached: Cell::new(index),
             written: Cell::new(index),
             fails: Cell::new(false),
@@ -128,7 +136,8 @@ impl<D: Disk> Mark<D> {
         if reached <= inner.written.get() {
             return;
         }
-        match file.write(&inner.disk, VERSION, &reached.to_le_bytes()).await {
+        let write = async |(disk, file): &mut Placed<D>| file.write(disk, VERSION, &reached.to_le_bytes()).await;
+        match inner.home.write(&mut *file, &inner.home.mark, write).await {
             Ok(()) => {
                 inner.written.set(reached);
                 inner.fails.set(false);

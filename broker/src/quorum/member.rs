@@ -94,11 +94,13 @@ impl<D: Disk> QuorumHandle<D> {
         let machine = StateMachine::open(disk.clone(), dir).await?;
         let (log, state, retry, bytes_written) = (store.reader(), machine.state(), machine.disk_full_retry(), store.bytes_written());
         store.set_disk_full_retry(retry.clone());
+        let snapshots = Rc::clone(&machine.snapshots);
+        store.home = Rc::clone(&snapshots.home);
         let members = super::driver::newest_membership(&log, &machine);
         let alone = members.as_ref().is_some_and(|members| members.nodes().map(|(id, _)| *id).eq([member]));
         check_together(dir, &log, &machine, alone)?;
         store.set_sole_voter(alone);
-        let (mark, durable) = Mark::open(disk, dir).await?;
+        let (mark, durable) = Mark::open_in(Rc::clone(&snapshots.home), disk, dir).await?;
         if log.last().max(machine.snapshot_last()).map_or(0, |last| last.index) < durable {
             return Err(StorageError::corrupt(dir, None, shorter_than_mark(log.last(), durable)).into());
         }
@@ -125,6 +127,7 @@ impl<D: Disk> QuorumHandle<D> {
             bytes_written,
             bytes_at_snapshot,
             snapshot_bytes: config.snapshot_bytes,
+            snapshots,
             mark,
             retry,
             deciding_in,

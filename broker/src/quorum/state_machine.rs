@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
-use coreline_storage::snapshot_file::SnapshotFile;
+use coreline_storage::snapshot_file::{self, SnapshotFile};
 use coreline_wire::ids::BrokerId;
 use futures_util::lock::Mutex;
 use futures_util::{Stream, TryStreamExt};
@@ -21,6 +21,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use openraft::{EntryPayload, OptionalSend};
 
 use super::disk_full_retry::DiskFullRetry;
+use super::home::{Home, Placed};
 use super::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent, version_of};
 use super::store::LogReader;
 use super::types::{Entry, LogId, MetadataSnapshot, Payload, QuorumTypes, SnapshotMeta, StoredMembership};
@@ -172,13 +173,14 @@ impl MetadataState {
 /// Applies committed entries and makes snapshots.
 pub struct StateMachine<D: Disk> {
     state: MetadataState,
-    snapshots: Rc<Snapshots<D>>,
+    pub(super) snapshots: Rc<Snapshots<D>>,
 }
 
 /// The newest snapshot, on disk and in memory.
-struct Snapshots<D: Disk> {
+pub(super) struct Snapshots<D: Disk> {
     disk: D,
-    file: Mutex<SnapshotFile>,
+    file: Mutex<Placed<D>>,
+    pub(super) home: Rc<Home<D>>,
     current: RefCell<Option<(SnapshotMeta, Bytes)>>,
     retry: DiskFullRetry,
 }
@@ -189,8 +191,9 @@ impl<D: Disk> StateMachine<D> {
     /// # Errors
     /// `Corrupt` when there is a snapshot but it cannot be used.
     pub async fn open(disk: D, dir: &Path) -> StorageResult<StateMachine<D>> {
-        let (file, found) = SnapshotFile::open(&disk, dir, "metadata", *b"CLQS", CONTENT_VERSION, CONTENT_BYTES_MAX).await?;
-        let snapshots = Rc::new(Snapshots { disk, file: Mutex::new(file), current: RefCell::new(None), retry: DiskFullRetry::default() });
+        let (file, found) = open_file(&disk, dir).await?;
+        let (home, current, retry) = Default::default();
+        let snapshots = Rc::new(Snapshots { file: Mutex::new((disk.clone(), file)), disk, home, current, retry });
         let machine = StateMachine { state: MetadataState::new(), snapshots };
         if let Some(found) = found {
             let (meta, image) = load(&found.bytes).map_err(|why| StorageError::corrupt(&found.path, None, why))?;
@@ -231,15 +234,26 @@ impl<D: Disk> StateMachine<D> {
     }
 }
 
+pub(super) async fn open_file<D: Disk>(disk: &D, dir: &Path) -> StorageResult<(SnapshotFile, Option<snapshot_file::Snapshot>)> {
+    SnapshotFile::open(disk, dir, "metadata", *b"CLQS", CONTENT_VERSION, CONTENT_BYTES_MAX).await
+}
+
 impl<D: Disk> Snapshots<D> {
+    /// Writes the newest one, if there is one, to another directory.
+    pub(super) async fn copy_to(&self, disk: &D, dir: &Path) -> StorageResult<()> {
+        let Some((_, bytes)) = self.current.borrow().clone() else { return Ok(()) };
+        open_file(disk, dir).await?.0.write(disk, version_of(&bytes), &bytes).await
+    }
+
     async fn write(&self, meta: SnapshotMeta, bytes: Bytes) -> io::Result<()> {
         let mut file = self.file.lock().await;
         // The leader's snapshot has arrived while this one was made.
         if self.current.borrow().as_ref().is_some_and(|(current, _)| current.last_log_id > meta.last_log_id) {
             return Ok(());
         }
-        let written = self.retry.write(&self.disk, async || file.write(&self.disk, version_of(&bytes), &bytes).await).await;
-        written.map_err(|error| io::Error::other(error.to_string()))?;
+        let write =
+            async |(disk, file): &mut Placed<D>| self.retry.write(disk, async || file.write(disk, version_of(&bytes), &bytes).await).await;
+        self.home.write(&mut *file, &self.home.snapshot, write).await.map_err(|error| io::Error::other(error.to_string()))?;
         *self.current.borrow_mut() = Some((meta, bytes));
         Ok(())
     }

@@ -5,7 +5,7 @@
 use std::cell::{Cell, RefCell};
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::path::Path;
 use std::rc::Rc;
 
@@ -15,6 +15,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 
 use super::disk_full_retry::DiskFullRetry;
+use super::home::Home;
 use super::log_content::LogContent;
 use super::log_file::{LogFileConfig, LogFiles};
 use super::stored::{FrameBody, StoredEntry};
@@ -28,6 +29,8 @@ const RECORDS_PER_MESSAGE: usize = 20_000;
 pub struct LogStore<D: Disk> {
     content: Rc<RefCell<LogContent>>,
     files: LogFiles<D>,
+    pub(super) home: Rc<Home<D>>,
+    retry: DiskFullRetry,
     sole_voter: bool,
     bytes_written: Rc<Cell<u64>>,
 }
@@ -45,7 +48,8 @@ impl<D: Disk> LogStore<D> {
     /// As [`LogFiles::open`].
     pub async fn open(disk: D, dir: &Path, node: u64, salt: u64, config: LogFileConfig) -> StorageResult<LogStore<D>> {
         let (files, content) = LogFiles::open(disk, dir, node, salt, config).await?;
-        Ok(LogStore { content: Rc::new(RefCell::new(content)), files, sole_voter: false, bytes_written: Rc::default() })
+        let (home, retry, bytes_written) = Default::default();
+        Ok(LogStore { content: Rc::new(RefCell::new(content)), files, home, retry, sole_voter: false, bytes_written })
     }
 
     /// Sets whether this node is the only voter. If it is, every flushed entry is committed, and start-up applies them all.
@@ -55,7 +59,7 @@ impl<D: Disk> LogStore<D> {
 
     /// Sets the object that repeats writes on a full disk.
     pub fn set_disk_full_retry(&mut self, retry: DiskFullRetry) {
-        self.files.retry = retry;
+        self.retry = retry;
     }
 
     /// A reader of the content.
@@ -76,9 +80,14 @@ impl<D: Disk> LogStore<D> {
     async fn write(&mut self, body: FrameBody) -> io::Result<()> {
         // Copy the small part, so that nothing is borrowed during the write.
         let before = { self.content.borrow().marks() };
-        let written = self.files.append(&[body], &before).await;
-        self.bytes_written.set(self.files.bytes_written());
-        written.map_err(io_error)
+        let append = async |files: &mut LogFiles<D>| {
+            files.retry = self.retry.clone();
+            let bytes_before = files.bytes_written();
+            files.append(std::slice::from_ref(&body), &before).await?;
+            self.bytes_written.update(|bytes| bytes + files.bytes_written() - bytes_before);
+            Ok(())
+        };
+        self.home.write(&mut self.files, &self.home.log, append).await.map_err(io_error)
     }
 }
 
@@ -106,14 +115,7 @@ impl RaftLogReader<QuorumTypes> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let content = self.content.borrow();
-        let mut records = 0;
-        let fits = |entry: &&Entry| {
-            let before = records;
-            records += if let EntryPayload::Normal(batch) = &entry.payload { batch.0.len() } else { 0 };
-            before < RECORDS_PER_MESSAGE
-        };
-        Ok(content.entries.range(start..end.max(start)).map(|(_, entry)| entry).take_while(fits).cloned().collect())
+        Ok(one_message(&self.content.borrow(), start..end.max(start)))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -184,8 +186,19 @@ impl<D: Disk> RaftLogStorage<QuorumTypes> for LogStore<D> {
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.write(FrameBody::Purge { upto: upto.into() }).await?;
         self.content.borrow_mut().purge(upto);
-        self.files.remove_through(upto.index).await.map_err(io_error)
+        self.home.write(&mut self.files, &self.home.log, async |files| files.remove_through(upto.index).await).await.map_err(io_error)
     }
+}
+
+/// The first entries of a range, as many as go into one message or frame.
+pub(super) fn one_message(content: &LogContent, range: Range<u64>) -> Vec<Entry> {
+    let mut records = 0;
+    let fits = |entry: &&Entry| {
+        let before = records;
+        records += if let EntryPayload::Normal(batch) = &entry.payload { batch.0.len() } else { 0 };
+        before < RECORDS_PER_MESSAGE
+    };
+    content.entries.range(range).map(|(_, entry)| entry).take_while(fits).cloned().collect()
 }
 
 fn io_error(error: StorageError) -> io::Error {

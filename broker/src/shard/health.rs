@@ -40,7 +40,12 @@ pub fn hung_disk(config: &Config) -> Option<String> {
     silent_work(limit).map(describe_silence).or_else(|| silent_for(2 * limit, [Work::Read, Work::Lookup]))
 }
 
-/// The same for a node whose metadata stand still. They may wait for a small file or a directory, so these get no more time than a write.
+/// The same, unless other disks of the node go on.
+pub fn hung_node(shard: &Shard) -> Option<String> {
+    hung_disk(&shard.config).filter(|_| !shard.disks.can_do_without_one())
+}
+
+/// [`hung_disk`] for a node whose metadata stand still. They may wait for a small file or a directory, so these get no more time than a write.
 pub fn hung_files(config: &Config) -> Option<String> {
     silent_for(hung_after(config), [Work::FileSystem, Work::Lookup])
 }
@@ -88,10 +93,11 @@ async fn gather(shard: &Shard) -> Condition {
 pub async fn condition(shard: &Shard) -> Condition {
     let ask = async |id| (id, clock::within(SHARD_WITHIN, shard.mesh.call(id, ShardRequest::Condition)).await);
     let (own, replies) = join(of_shard(shard), join_all(shard.mesh.shards().filter(|id| *id != shard.id).map(ask))).await;
+    let is_named = shard.disks.volumes().iter().any(|volume| volume.hangs());
     let mut all = Condition {
         is_not_serving: shard.lifecycle.phase() != Phase::Serving,
         // Writes that stand still show as stalled partitions; reads show only here.
-        failure: hung_disk(&shard.config).or_else(|| silent_for(STALLED_AFTER, [Work::Read, Work::Lookup])),
+        failure: hung_node(shard).or_else(|| silent_for(STALLED_AFTER, [Work::Read, Work::Lookup]).filter(|_| !is_named)),
         directories: shard
             .disks
             .volumes()

@@ -38,7 +38,7 @@ use crate::request::Chunk;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{blocking, clock};
 use crate::shard::Shard;
-use crate::shard::health::{facts, hung_disk, verdict};
+use crate::shard::health::{facts, hung_node, verdict};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
 use guard::Refusal;
@@ -164,7 +164,7 @@ async fn answer(source: &Source, mut transport: Transport, peer: IpAddr) {
 
 fn not_ready(source: &Source) -> Option<String> {
     let shard = source.shard.get()?.upgrade()?;
-    hung_disk(&shard.config).or_else(|| shard.quorum.as_ref()?.not_ready())
+    hung_node(&shard).or_else(|| shard.quorum.as_ref()?.not_ready())
 }
 
 /// The verdict on the cluster. A node that is starting or stopping does not know.
@@ -236,7 +236,7 @@ async fn health(source: &Source) -> Result<(), String> {
             _ => return Err(format!("shard {id} does not respond")),
         }
     }
-    hung_disk(&shard.config).map_or(Ok(()), Err)
+    hung_node(&shard).map_or(Ok(()), Err)
 }
 
 async fn within_seconds<T>(seconds: u64, future: impl Future<Output = T>) -> Option<T> {

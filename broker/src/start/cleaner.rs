@@ -36,10 +36,10 @@ pub fn start<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>, r
     ]
 }
 
-/// The loop of a further disk is dropped when that goes offline, or hangs while the shard stops.
+/// The loop of one of several disks is dropped when that goes offline, or hangs while the shard stops.
 async fn on_each_disk<D: Disk>(shard: Rc<Shard>, stores: Stores<D>, work: impl AsyncFn(Rc<Shard>, Store<D>)) {
     let lost = async |disk: usize| {
-        if disk == 0 {
+        if !shard.disks.are_several() {
             return std::future::pending().await;
         }
         let volume = &shard.disks.volumes()[disk];

@@ -252,6 +252,9 @@ impl<D: Disk> Core<D> {
             node.attach(&self.shard);
         }
         let replication = self.follow().await?;
+        if let Some(quorum) = self.metadata.as_ref().and_then(Metadata::log) {
+            self.storing.extend(stores::keep_metadata(&self.shard, quorum, &self.disks));
+        }
         let mut coordinating = self.coordinate();
         coordinating.push(self.coordinate_shares());
         let maintaining = maintenance::start(&self.partitions);

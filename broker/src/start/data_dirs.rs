@@ -42,7 +42,7 @@ impl DataDirs {
         Ok(DataDirs { node, reports_residency: true, devices: Vec::new(), locks: Vec::new() })
     }
 
-    /// The one with the metadata log and the operator socket.
+    /// The one with the metadata log.
     pub(super) fn first(&self) -> &Path {
         self.node.volumes()[0].dir.root()
     }
@@ -64,7 +64,6 @@ impl DataDirs {
             }
             self.locks.push(volume.dir.lock().map_err(|error| judge_storage(&error))?);
         }
-        self.devices.iter().take(1).for_each(|device| device.make_vital());
         Ok(Arc::new(self))
     }
 

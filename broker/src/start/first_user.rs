@@ -37,7 +37,7 @@ pub(super) async fn create(shard: &Shard) -> Result<(), Fatal> {
     }
     let has_passwords = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"].iter().any(|name| shard.config.listeners_with(name).next().is_some());
     if has_passwords && shard.image().security.users.is_empty() {
-        let place = shard.config.operator_socket.clone().unwrap_or_else(|| shard.disks.volumes()[0].dir.root().display().to_string());
+        let place = shard.config.operator_socket.clone().unwrap_or_else(|| shard.disks.original().dir.root().display().to_string());
         tracing::warn!("no user can log in yet: create the first one with `coreline user create NAME --admin --local {place}`");
     }
     Ok(())

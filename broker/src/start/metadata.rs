@@ -18,7 +18,7 @@ use crate::controller::{BrokerRegistration, ControllerClient, ControllerRequest}
 use crate::error::{Fatal, judge_metadata_log, judge_recovery, judge_storage};
 use crate::metadata::{Endpoint, MetadataImage};
 use crate::quorum::driver::unknown_partition;
-use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle};
+use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, relocation};
 use crate::random;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::time;
@@ -49,8 +49,8 @@ pub(super) struct Boot {
 
 /// The running quorum and controller.
 pub(super) enum Metadata<D: Disk> {
-    /// The controller of a node that runs alone, and the task that serves its requests.
-    Alone(Controller, Task<()>),
+    /// The controller of a node that runs alone, the task that serves its requests, and its log.
+    Alone(Controller, Task<()>, QuorumHandle<D>),
     Cluster(Box<Joining<D>>),
 }
 
@@ -58,8 +58,16 @@ impl<D: Disk> Metadata<D> {
     /// The controller over this node's metadata log.
     pub(super) fn controller(&self) -> Controller {
         match self {
-            Metadata::Alone(controller, _) => controller.clone(),
+            Metadata::Alone(controller, ..) => controller.clone(),
             Metadata::Cluster(joined) => joined.controller(),
+        }
+    }
+
+    /// The metadata log, if it is open.
+    pub(super) fn log(&self) -> Option<QuorumHandle<D>> {
+        match self {
+            Metadata::Alone(.., quorum) => Some(quorum.clone()),
+            Metadata::Cluster(joined) => joined.node().quorum(),
         }
     }
 
@@ -82,7 +90,7 @@ impl<D: Disk> Metadata<D> {
     /// Stops the controller and the quorum; everything they acknowledged is on disk.
     pub(super) async fn close(self) {
         match self {
-            Metadata::Alone(controller, running) => {
+            Metadata::Alone(controller, running, _) => {
                 controller.shutdown().await;
                 running.cancel().await;
             }
@@ -106,12 +114,13 @@ pub(super) async fn open<D: Disk>(
         QuorumError::Storage(error) => judge_metadata_log(&error),
         error => Fatal::new(format!("cannot start the metadata quorum: {error}")),
     };
+    relocation::discard_old_logs(disks).await.map_err(|error| Fatal::new(error.to_string()))?;
     let partitions = dir.list_partitions(disk).await.map_err(|error| not_started(error.into()))?;
     let unknown = |tp: &TopicPartition| unknown_partition(&dir.partition(*tp));
     let settings = QuorumConfig { founded: partitions.first().map(unknown), ..QuorumConfig::new(config.broker_id(), salt) };
     let quorum = QuorumHandle::start(disk.clone(), &dir.quorum(), settings).await.map_err(not_started)?;
     let whole_history = quorum.has_whole_history();
-    let controller = Controller::of_config(Rc::new(quorum), config);
+    let controller = Controller::of_config(Rc::new(quorum.clone()), config);
     if controller.image().is_cluster() {
         return Err(belongs_to_cluster(dir));
     }
@@ -160,7 +169,7 @@ pub(super) async fn open<D: Disk>(
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
     Ok((
         Boot { config: Arc::clone(config), image, inventory, removed, directory_id, damaged: Mutex::default() },
-        Metadata::Alone(controller, running),
+        Metadata::Alone(controller, running, quorum),
     ))
 }
 

@@ -85,7 +85,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let count = u16::try_from(plan.cpus.len()).map_err(|_| Fatal::new("too many shards: the limit is 65535"))?;
 
     let providers = Arc::new(Providers::start(&config).map_err(Fatal::new)?);
-    let (mut operator_socket, _socket_file) = operator::bind_in(&config, dirs.first())?.unzip();
+    let (mut operator_socket, _socket_file) = operator::bind_in(&config, dirs.node.original().dir.root())?.unzip();
 
     let (events, received) = mpsc::channel();
     let lifecycle = Arc::new(Lifecycle::new(events));

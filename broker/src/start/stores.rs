@@ -1,6 +1,6 @@
 //! Runs and closes the stores of a shard, and watches the disks of a node that has several.
 //!
-//! A failure of the disk with the metadata log ends the process. Any other disk goes offline with its partitions.
+//! A disk that fails goes offline with its partitions. The failure of the last one ends the process.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 
 use crate::error::{Fatal, judge_storage};
 use crate::partition::PartitionManager;
+use crate::quorum::QuorumHandle;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, clock};
 use crate::shard::{Shard, disks, health};
@@ -23,11 +24,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts the journal writers and flushers.
 pub(super) fn run<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>) -> Vec<Task<()>> {
-    let mut tasks = Vec::new();
+    let (mut tasks, is_only_disk) = (Vec::new(), !shard.disks.are_several());
     for (disk, store) in partitions.stores().each() {
         let (id, lifecycle, volume) = (shard.id, Arc::clone(&shard.lifecycle), Arc::clone(&shard.disks.volumes()[disk]));
         let fail = move |what: &str, outcome: Result<(), StorageError>| match outcome {
-            Err(error) if disk == 0 => lifecycle.fail(judge_storage(&error).of(format!("shard {id}: {what}"))),
+            Err(error) if is_only_disk => lifecycle.fail(judge_storage(&error).of(format!("shard {id}: {what}"))),
             Err(error) => volume.poison.set(error),
             Ok(()) => {}
         };
@@ -69,15 +70,25 @@ pub(super) fn watch<D: Disk>(shard: &Shard, partitions: &Rc<PartitionManager<D>>
     shard.disks.are_several().then(|| task_queue::spawn(Queue::Background, "maintenance", watching))
 }
 
+/// With several disks: keeps the metadata log on one that works.
+pub(super) fn keep_metadata<D: Disk>(shard: &Shard, quorum: QuorumHandle<D>, disks: &OpenDisks<D>) -> Option<Task<()>> {
+    let (lifecycle, disks, limit) = (Arc::clone(&shard.lifecycle), disks.clone(), health::hung_after(&shard.config));
+    let keeping = async move {
+        quorum.keep_on_working_disk(disks, limit).await;
+        lifecycle.fail(Fatal::new("all data directories are offline"));
+    };
+    shard.disks.are_several().then(|| task_queue::spawn(Queue::Net, "metadata", keeping))
+}
+
 async fn watch_one<D: Disk>(disk: &D, volume: &Volume, limit: Duration) {
     // Looks are counted in place of time, because the process may have been paused.
     let unanswered = std::cell::Cell::new(0u32);
     let asking = async {
         loop {
-            match ask(disk, volume).await {
-                Err(error) if !error.is_disk_full() && !error.is_out_of_descriptors() => volume.poison.set(error),
-                _ => unanswered.set(0),
+            if let Err(error) = ask(disk, volume).await {
+                volume.fail_unless_short(&error);
             }
+            unanswered.set(0);
             clock::sleep(LOOK_EVERY).await;
         }
     };
@@ -106,16 +117,18 @@ async fn ask<D: Disk>(disk: &D, volume: &Volume) -> Result<(), StorageError> {
     Ok(disk.create_dir(&volume.dir.journals()).await?)
 }
 
-/// Writes and flushes everything, in the phase `Stopping`. A further disk that cannot is left offline.
+/// Writes and flushes everything, in the phase `Stopping`. One of several disks that cannot is left offline.
 pub(super) async fn close<D: Disk>(id: ShardId, partitions: &PartitionManager<D>, running: Vec<Task<()>>) -> Result<(), Fatal> {
     partitions.close();
     let stores = partitions.stores();
-    let further = stores.each().skip(1).map(async |(disk, store)| {
-        if let Err(error) | Ok(Err(error)) = stores.unless_lost(disk, store.shutdown()).await {
-            stores.node().volumes()[disk].poison.set(error);
+    let closing = stores.each().map(async |(disk, store)| match stores.unless_lost(disk, store.shutdown()).await.flatten() {
+        Err(error) if stores.node().are_several() => {
+            stores.node().volumes()[disk].poison.set(&error);
+            Err(error)
         }
+        closed => closed,
     });
-    let (closed, _) = futures_lite::future::zip(stores.first().shutdown(), join_all(further)).await;
+    let closed = join_all(closing).await.into_iter().reduce(Result::or).unwrap_or(Ok(()));
     for task in running {
         task.cancel().await;
     }

@@ -85,44 +85,52 @@ fn a_node_gains_a_directory_and_outlives_the_loss_of_its_first() {
 #[test]
 #[ignore = "long: it waits until a disk counts as hung"]
 fn a_second_disk_that_hangs_or_fails_takes_only_its_own_replicas() {
+    on_own_thread(|| hang_and_fail(second, 1));
+}
+
+#[test]
+#[ignore = "long: it waits until a disk counts as hung"]
+fn so_does_the_disk_with_the_metadata_log() {
+    on_own_thread(|| hang_and_fail(|cluster| cluster.data_dir(NODE), 0));
+}
+
+/// The directory has the partitions of this parity.
+fn hang_and_fail(dir_of: fn(&Cluster) -> PathBuf, parity: i32) {
     needs!("mount", "umount", "mkfs.ext4", "fsfreeze");
-    on_own_thread(|| {
-        let mut cluster = Cluster::empty(CORELINE);
-        let (dir, image) = (second(&cluster), second(&cluster).with_extension("image"));
-        let mount = || run(Command::new("mount").args(["-o", "loop"]).args([&image, &dir]));
-        let unmount =
-            |cluster: &mut Cluster| cluster.wait_for("a file system that is not in use", |_| run(Command::new("umount").arg(&dir)));
-        fs::create_dir(&dir).unwrap();
-        File::create(&image).unwrap().set_len(512 << 20).unwrap();
-        run(Command::new("mkfs.ext4").arg("-q").arg(&image)).unwrap();
-        let apart = unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("unshare: {error}"));
-        if let Err(why) = apart.and_then(|()| run(Command::new("mount").args(["--make-rprivate", "/"]))).and_then(|()| mount()) {
-            return skipped(&format!("this machine allows no file systems on loop devices: {why}"));
-        }
-        cluster.arguments = ["--set", "journal.max.bytes=16777216"].map(String::from).into();
-        cluster.found(3);
-        cluster.expect_errors(&["does not answer", "Read-only file system", "Input/output error"]);
-        let mut traffic = Traffic::start(&mut cluster);
-        add_directory(&mut cluster);
+    let mut cluster = Cluster::empty(CORELINE);
+    let (dir, image) = (dir_of(&cluster), second(&cluster).with_extension("image"));
+    let mount = || run(Command::new("mount").args(["-o", "loop"]).args([&image, &dir]));
+    let unmount = |cluster: &mut Cluster| cluster.wait_for("a file system that is not in use", |_| run(Command::new("umount").arg(&dir)));
+    fs::create_dir(&dir).unwrap();
+    File::create(&image).unwrap().set_len(512 << 20).unwrap();
+    run(Command::new("mkfs.ext4").arg("-q").arg(&image)).unwrap();
+    let apart = unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("unshare: {error}"));
+    if let Err(why) = apart.and_then(|()| run(Command::new("mount").args(["--make-rprivate", "/"]))).and_then(|()| mount()) {
+        return skipped(&format!("this machine allows no file systems on loop devices: {why}"));
+    }
+    cluster.arguments = ["--set", "journal.max.bytes=16777216"].map(String::from).into();
+    cluster.found(3);
+    cluster.expect_errors(&["does not answer", "Read-only file system", "Input/output error"]);
+    let mut traffic = Traffic::start(&mut cluster);
+    add_directory(&mut cluster);
 
-        let frozen = Frozen(dir.clone());
-        run(Command::new("fsfreeze").arg("-f").arg(&dir)).unwrap();
-        wait_for_problem(&mut cluster, 0, &format!("{} does not answer", dir.display()));
-        wait_until_out(&mut cluster, 1, false);
-        traffic.wait_for_progress(&mut cluster);
-        drop(frozen);
-        cluster.wait_until_whole();
+    let frozen = Frozen(dir.clone());
+    run(Command::new("fsfreeze").arg("-f").arg(&dir)).unwrap();
+    wait_for_problem(&mut cluster, 0, &format!("{} does not answer", dir.display()));
+    wait_until_out(&mut cluster, parity, false);
+    traffic.wait_for_progress(&mut cluster);
+    drop(frozen);
+    cluster.wait_until_whole();
 
-        run(Command::new("mount").args(["-o", "remount,abort"]).arg(&dir)).unwrap();
-        wait_until_out(&mut cluster, 1, true);
-        traffic.wait_for_progress(&mut cluster);
-        cluster.stop(NODE);
-        unmount(&mut cluster);
-        mount().unwrap();
-        cluster.spawn(NODE);
-        cluster.wait_until_whole();
-        traffic.finish(&mut cluster);
-        cluster.kill(&[0, 1, 2]);
-        unmount(&mut cluster);
-    });
+    run(Command::new("mount").args(["-o", "remount,abort"]).arg(&dir)).unwrap();
+    wait_until_out(&mut cluster, parity, true);
+    traffic.wait_for_progress(&mut cluster);
+    cluster.stop(NODE);
+    unmount(&mut cluster);
+    mount().unwrap();
+    cluster.spawn(NODE);
+    cluster.wait_until_whole();
+    traffic.finish(&mut cluster);
+    cluster.kill(&[0, 1, 2]);
+    unmount(&mut cluster);
 }

@@ -1,9 +1,10 @@
 #!/bin/bash
 # Checks that two capped loop devices take at least 1.8 times the records of one. Needs root, and about 1 GB in /dev/shm.
 #
-# Usage: two-disks.sh CORELINE CORELINE_BENCH [MB/S OF EACH DEVICE]
+# Usage: two-disks.sh CORELINE CORELINE_BENCH [MB/S OF EACH DEVICE] [PRODUCERS]
+# With many producers on slow devices, the memory for unwritten records is still filling after the warm-up, and counts as rate.
 set -euo pipefail
-coreline=$1 bench=$2 cap=$((${3:-20} * 1000000))
+coreline=$1 bench=$2 cap=$((${3:-20} * 1000000)) producers=${4:-8}
 work=$(mktemp -d -p /dev/shm) broker='' devices=()
 group=/sys/fs/cgroup/coreline-two-disks-$$
 [ ! -d /sys/fs/cgroup/blkio ] || group=/sys/fs/cgroup/blkio/${group##*/}
@@ -54,7 +55,7 @@ measure() {
     kill -0 "$broker" || { cat "$work/log"; exit 2; }
     sleep 0.2
   done
-  "$bench" run produce-only --target "$(grep -oPm1 'listening on \K\S+' "$work/log")" --set producers.count=8 --warmup 6 --duration 12 --no-probe -q --json "$work/result" >/dev/null
+  "$bench" run produce-only --target "$(grep -oPm1 'listening on \K\S+' "$work/log")" --set "producers.count=$producers" --warmup 6 --duration 12 --no-probe -q --json "$work/result" >/dev/null
   rate=$(python3 -c 'import json, sys; m = json.load(sys.stdin)["measured"]; print(int(m["counts"]["acked"] / m["seconds"]))' <"$work/result")
   release
 }

@@ -24,6 +24,7 @@ mod retention;
 mod security;
 mod service;
 mod settings;
+mod several_disks;
 mod shrink;
 mod stored_settings;
 mod tool;

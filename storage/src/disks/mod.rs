@@ -17,6 +17,7 @@ mod stats;
 mod stores;
 pub mod survey;
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,14 +26,16 @@ use crate::io::Poison;
 use crate::space::budget::Claims;
 pub use crate::space::volume::{Trouble, Volume};
 pub use mover::Arrival;
+pub use staging::rename;
 pub use stores::Stores;
 use survey::{Standing, Survey};
 
-/// All directories, shared by the shards. A disk is named by its index here; the first has the metadata log.
+/// All directories, shared by the shards. A disk is named by its index here; at the start, the first has the metadata log.
 #[derive(Debug)]
 pub struct NodeDisks {
     volumes: Vec<Arc<Volume>>,
     survey: Survey,
+    metadata_disk: AtomicUsize,
     /// Partitions on each disk.
     counts: Mutex<Vec<u64>>,
     /// Bytes that moves are ahead of their rate, and when that was so.
@@ -46,7 +49,8 @@ impl NodeDisks {
             let poison = if let Standing::Missing(why) = standing { Poison::with_cause(why) } else { Poison::new() };
             Arc::new(Volume::new(DataDir::new(path), poison, Claims::default()))
         });
-        NodeDisks { volumes: volumes.collect(), counts: Mutex::new(vec![0; survey.dirs.len()]), debt: Mutex::default(), survey }
+        let (metadata_disk, debt) = Default::default();
+        NodeDisks { volumes: volumes.collect(), counts: Mutex::new(vec![0; survey.dirs.len()]), metadata_disk, debt, survey }
     }
 
     /// All of them, also those that are offline.
@@ -57,6 +61,31 @@ impl NodeDisks {
     /// Whether there is more than one.
     pub fn are_several(&self) -> bool {
         self.volumes.len() > 1
+    }
+
+    /// Whether there are several, and one of them answers.
+    pub fn can_do_without_one(&self) -> bool {
+        self.are_several() && self.volumes.iter().any(|volume| volume.trouble() <= Some(Trouble::Full))
+    }
+
+    /// The one that has the metadata log now.
+    pub fn metadata_disk(&self) -> usize {
+        self.metadata_disk.load(Relaxed)
+    }
+
+    /// Notes a move of the metadata log, once the roster on that disk says so.
+    pub fn set_metadata_disk(&self, disk: usize) {
+        self.metadata_disk.store(disk, Relaxed);
+    }
+
+    /// The one that the node began with. Without it, the first.
+    pub fn original(&self) -> &Volume {
+        &self.volumes[self.survey.dirs.iter().position(|(_, standing)| matches!(standing, Standing::Known { id: 0, .. })).unwrap_or(0)]
+    }
+
+    /// The newest list that the start has found.
+    pub fn roster_at_start(&self) -> Option<&roster::Roster> {
+        self.survey.roster.as_ref()
     }
 
     /// The first one that is offline.

@@ -25,6 +25,8 @@ pub struct Roster {
     pub sequence: u64,
     /// A member was given up, and no start has reported its partitions as lost yet.
     pub has_loss: bool,
+    /// The sequence at which the metadata log has last moved while the node ran.
+    pub metadata_since: u64,
     /// The first has the metadata log.
     pub members: Vec<Member>,
 }
@@ -44,7 +46,7 @@ impl Roster {
     /// What a directory without the file stands for.
     pub fn alone(dir: &DataDir, meta: &Meta) -> Roster {
         let members = vec![Member { id: 0, path: dir.absolute(), seen: 0 }];
-        Roster { node: meta.directory_id, own: 0, sequence: 0, has_loss: false, members }
+        Roster { node: meta.directory_id, own: 0, sequence: 0, has_loss: false, metadata_since: 0, members }
     }
 
     /// Reads the roster of a directory with this identity.
@@ -58,6 +60,12 @@ impl Roster {
             }
             None => Ok(Roster::alone(dir, meta)),
         }
+    }
+
+    /// The same for a directory that is known to be formatted.
+    pub async fn of<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<Roster> {
+        let meta = dir.read_meta(disk).await?.ok_or_else(|| StorageError::corrupt(dir.root(), None, "the identity has gone"))?;
+        Roster::read(disk, dir, &meta).await
     }
 
     /// Durable when it returns.
@@ -80,6 +88,13 @@ impl Roster {
         self.members.retain(|member| member.id != id);
         self.has_loss = true;
         self.advance(now_ms);
+    }
+
+    /// Names this directory as the one with the metadata log.
+    pub fn take_metadata(&mut self, now_ms: i64) {
+        self.members.sort_by_key(|member| member.id != self.own);
+        self.advance(now_ms);
+        self.metadata_since = self.sequence;
     }
 
     /// Whether this directory has the metadata log, as far as it knows.

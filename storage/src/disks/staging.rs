@@ -32,7 +32,7 @@ impl Staged {
     }
 }
 
-pub(super) fn folder(dir: &DataDir) -> PathBuf {
+pub(crate) fn folder(dir: &DataDir) -> PathBuf {
     dir.root().join("moving")
 }
 
@@ -48,8 +48,8 @@ pub(crate) async fn list<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Vec<(Topi
     }
 }
 
-/// Renames a partition's directory over whatever is there, durably.
-pub(super) async fn rename<D: Disk>(disk: &D, from: &Path, to: &Path) -> IoResult<()> {
+/// Renames a directory over whatever is there, durably.
+pub async fn rename<D: Disk>(disk: &D, from: &Path, to: &Path) -> IoResult<()> {
     disk.remove_dir_all(to).await?;
     // A creation that became durable after the rename would bring the old name back.
     if let Some(folder) = from.parent() {

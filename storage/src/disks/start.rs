@@ -48,7 +48,8 @@ pub struct Inventory {
 impl<D: Disk> OpenDisks<D> {
     /// The directory with the metadata log.
     pub fn first(&self) -> (&D, &DataDir) {
-        (self.disks[0].as_ref().expect("no node starts without its first directory"), &self.node.volumes[0].dir)
+        let index = self.node.metadata_disk();
+        (self.disks[index].as_ref().expect("the metadata log is on a disk that was opened"), &self.node.volumes[index].dir)
     }
 
     /// The directories that are not offline.
@@ -62,7 +63,8 @@ impl<D: Disk> OpenDisks<D> {
         if index == 0 { outcome.map(Some) } else { Ok(outcome.map_err(|error| self.node.volumes[index].poison.set(error)).ok()) }
     }
 
-    fn known(&self) -> impl Iterator<Item = (usize, &D, &DataDir)> {
+    /// Those of them that were formatted before this start, and the first.
+    pub fn known(&self) -> impl Iterator<Item = (usize, &D, &DataDir)> {
         self.online().filter(|(index, ..)| *index == 0 || self.node.survey.dirs[*index].1 != Standing::New)
     }
 
@@ -113,6 +115,9 @@ impl<D: Disk> OpenDisks<D> {
         let (mut staged, mut present) = (BTreeMap::new(), BTreeSet::new());
         for (index, disk, dir) in self.known() {
             let listed = async {
+                // The removal of an old metadata log may have been interrupted.
+                disk.create_dir(&dir.quorum()).await?;
+                disk.remove_dir_all(&dir.moving_quorum()).await?;
                 // A rename of the last run may not be durable yet.
                 disk.sync_all().await?;
                 present.extend(dir.list_partitions(disk).await?.into_iter().map(|tp| (tp, index)));

@@ -85,7 +85,7 @@ impl<D: Disk> Stores<D> {
         &self.0.node
     }
 
-    /// The store on the disk with the metadata log.
+    /// The store on the disk that had the metadata log at the start.
     pub fn first(&self) -> &Store<D> {
         self.0.stores[0].as_ref().expect("no shard starts without its first store")
     }

@@ -23,12 +23,7 @@ impl Device {
     /// Starts the threads of the disk with this number. They inherit the CPUs of the caller, which therefore should not be a shard.
     pub fn start(number: usize, threads: usize) -> io::Result<Arc<Device>> {
         let pool = Pool::start(threads, |_| std::thread::Builder::new().name(format!("disk-{number}")), || ())?;
-        Ok(Arc::new(Device { pool, lanes: Box::leak(Box::new(Lanes::new())) }))
-    }
-
-    /// Makes this the disk that the process cannot do without: [`in_flight::hung`] then speaks of it alone.
-    pub fn make_vital(&self) {
-        in_flight::watch_only(self.lanes);
+        Ok(Arc::new(Device { pool, lanes: in_flight::lanes_of_new_device() }))
     }
 }
 

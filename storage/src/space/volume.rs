@@ -83,6 +83,15 @@ impl Volume {
         has_failed
     }
 
+    /// Takes the volume offline for any error but a lack of space or descriptors. True if so.
+    pub fn fail_unless_short(&self, error: &StorageError) -> bool {
+        let has_failed = !error.is_disk_full() && !error.is_out_of_descriptors();
+        if has_failed {
+            self.poison.set(error);
+        }
+        has_failed
+    }
+
     /// Fails while it is offline or hangs.
     pub fn check(&self) -> StorageResult<()> {
         self.poison.check()?;

@@ -11,6 +11,7 @@ use coreline_cli::failure::Failure;
 use coreline_cli::out::{Colour, Out};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, JournalId};
+use coreline_storage::disks::roster::Roster;
 use coreline_storage::io::{OfflineDisk, shared_memory};
 use coreline_storage::repair::{self, Keep, Outcome, Plan};
 use coreline_storage::verify::{self, Fate, Finding, Item, Severity, Visitor};
@@ -166,7 +167,14 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
 pub(in crate::start) fn home(dirs: &[DataDir]) -> Result<&DataDir, Failure> {
     let has = |dir: &DataDir, name: &str| ["a", "b"].iter().any(|copy| dir.root().join(name).with_extension(copy).exists());
     let has_log = |dir: &&DataDir| std::fs::read_dir(dir.quorum()).is_ok_and(|mut files| files.next().is_some());
-    match dirs.iter().filter(has_log).collect::<Vec<_>>()[..] {
+    let rosters: Vec<_> = dirs.iter().filter_map(|dir| block_on(Roster::of(&OfflineDisk, dir)).ok()).collect();
+    // A disk that has failed keeps the log that moved away from it.
+    let is_left_behind = |dir: &DataDir| {
+        let Ok(own) = block_on(Roster::of(&OfflineDisk, dir)) else { return false };
+        let newest = rosters.iter().filter(|roster| roster.node == own.node).max_by_key(|roster| roster.sequence);
+        newest.is_some_and(|newest| newest.members[0].id != own.own)
+    };
+    match dirs.iter().filter(has_log).filter(|dir| !is_left_behind(dir)).collect::<Vec<_>>()[..] {
         [home] => Ok(home),
         [] if dirs.len() > 1 || !has(&dirs[0], "disks") => Ok(&dirs[0]),
         [] => Err(Failure::Usage("this node has several data directories: name all of them".into())),

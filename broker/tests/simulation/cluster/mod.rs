@@ -11,6 +11,7 @@ mod keys;
 mod ledger;
 mod liveness;
 mod moments;
+mod moving_log;
 mod nodes;
 mod operator;
 #[cfg(debug_assertions)]

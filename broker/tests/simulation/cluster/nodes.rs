@@ -413,7 +413,7 @@ impl Nodes {
         let vote = machine.broker.take().and_then(|broker| broker.cores().next()?.quorum.as_ref()?.with(|content| content.vote));
         simulation::kill(number(node));
         // Only while an election is open, to save time.
-        if let Some(vote) = vote.filter(|vote| !vote.committed && loss != Loss::Disk) {
+        if let Some(vote) = vote.filter(|vote| !vote.committed && loss != Loss::Disk && machine.further.borrow().is_empty()) {
             spawn_on(0, check_vote_on_disk(self.disk(node).fork(seed), vote)).detach();
         }
     }

@@ -18,6 +18,7 @@ use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsReques
 
 use super::client::{Client, Network, text};
 use super::load::Load;
+use super::moving_log::place_of_log;
 use super::nodes::{Loss, Nodes, State};
 use super::replicas::{self, newest_image};
 use super::scene::sleep_ms;
@@ -94,7 +95,7 @@ async fn give_up_other(disk: &SimDisk, dir: &DataDir) {
 
 async fn round(nodes: &Nodes, load: &Load, (kind, has_metadata): (Kind, bool), rng: &mut Rng) {
     let node = rng.below(3) as usize;
-    let first = usize::from(nodes.broker(node).unwrap().shards()[0].disks.volumes()[0].dir.absolute() == PATHS[1]);
+    let first = place_of_log(nodes, node, &PATHS);
     let at = if has_metadata { first } else { 1 - first };
     tracing::info!("FAULT: {kind:?} of {} on n{}", PATHS[at], node + 1);
     let (own, disk) = (arrange(nodes, (node, at), rng.below(2) as i32).await, nodes.all_disks(node).swap_remove(at));
@@ -153,7 +154,7 @@ async fn live(seed: u64) {
     let producers: Vec<_> = (0..PARTITIONS).map(producer).collect();
     let mut faults =
         Vec::from([Kind::Full, Kind::Hung, Kind::Failed, Kind::NotMounted, Kind::Replaced, Kind::PowerCut].map(|kind| (kind, false)));
-    faults.extend([Kind::Full, Kind::NotMounted, Kind::Replaced].map(|kind| (kind, true)));
+    faults.extend([Kind::Full, Kind::Hung, Kind::Failed, Kind::NotMounted, Kind::Replaced].map(|kind| (kind, true)));
     while !faults.is_empty() {
         round(&nodes, &load, faults.swap_remove(rng.below(faults.len() as u64) as usize), &mut rng).await;
         wait_until_whole(&nodes, &load).await;
