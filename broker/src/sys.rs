@@ -135,6 +135,16 @@ pub fn give_back_memory() {
     unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
+/// Lets go of this thread's empty pages. The allocator does that only after many allocations, so idle threads would hold megabytes.
+pub(crate) fn release_empty_pages() {
+    /// An empty page outlasts so many collections. A forced one would also unmap what the shards are about to use again.
+    const ROUNDS: usize = 16;
+    for _ in 0..ROUNDS {
+        // SAFETY: as in `give_back_memory`.
+        unsafe { libmimalloc_sys::mi_collect(false) };
+    }
+}
+
 /// Keeps the allocator from asking for huge pages for what it maps from now on. Many threads each touch a little of much address space.
 pub(crate) fn keep_heap_in_small_pages() {
     /// `mi_option_allow_thp`, which the bindings do not name.

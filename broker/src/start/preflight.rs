@@ -144,6 +144,7 @@ pub fn grow_descriptor_table() {
 pub fn before_threads() {
     coreline_storage::io::priority::fix_io_class();
     coreline_reactor::prepare_process();
+    coreline_reactor::tidy_pools_with(crate::sys::release_empty_pages);
     grow_descriptor_table();
 }
 

@@ -38,7 +38,7 @@ pub use file::{DirectFile, Parts};
 pub use glommio::allocate_dma_buffer;
 pub use glommio::io::DmaBuffer;
 pub use pollable::PollableFd;
-pub use pool::{Pool, spawn_blocking};
+pub use pool::{Pool, spawn_blocking, tidy_pools_with};
 pub use reactor::{after_turns, around_submissions, turn};
 pub use socket::RingSocket;
 pub use task::{Detached, Task, TaskQueue, spawn};

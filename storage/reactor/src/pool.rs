@@ -3,9 +3,10 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, Builder};
+use std::time::{Duration, Instant};
 
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
@@ -15,6 +16,14 @@ use crate::reactor::{self, Reactor};
 
 /// Jobs that wait for a thread; further callers wait for room.
 const JOBS_MAX: usize = 4096;
+const TIDIED_WITHIN: Duration = Duration::from_secs(5);
+
+static TIDY: OnceLock<fn()> = OnceLock::new();
+
+/// Names a function that each thread of a pool calls some seconds after it has worked. Only the first one counts.
+pub fn tidy_pools_with(tidy: fn()) {
+    TIDY.get_or_init(|| tidy);
+}
 
 /// Runs `work` on the pool of this thread's executor, and passes a panic on. Once queued, it runs even if the future is dropped.
 pub async fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -67,7 +76,16 @@ impl<S: 'static> Pool<S> {
             let jobs = pool.1.clone();
             builder(number).spawn(move || {
                 let mut state = begin();
-                jobs.iter().for_each(|job| job(&mut state));
+                while let Ok(first) = jobs.recv() {
+                    let until = Instant::now() + TIDIED_WITHIN;
+                    first(&mut state);
+                    while Instant::now() < until
+                        && let Ok(job) = jobs.recv_deadline(until)
+                    {
+                        job(&mut state);
+                    }
+                    TIDY.get().inspect(|tidy| tidy());
+                }
             })?;
         }
         Ok(pool)

@@ -4,7 +4,7 @@
 //! Work that its caller gives up has not ended.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{LazyLock, PoisonError, RwLock};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::IoOp;
@@ -16,7 +16,7 @@ const RETRIED_WITHIN_MS: u64 = 1_000;
 
 static LANES: [Lanes; THREADS_MAX] = [const { Lanes::new() }; THREADS_MAX];
 /// On a node with several disks: the counts of each.
-static DEVICES: RwLock<Vec<&Lanes>> = RwLock::new(Vec::new());
+static DEVICES: Mutex<Vec<&Lanes>> = Mutex::new(Vec::new());
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 static IN_FLIGHT: AtomicUsize = AtomicUsize::new(0);
@@ -138,13 +138,13 @@ impl Drop for Watched {
 /// Work that hangs, and for how long it has. `limit` is the time that a write may take.
 pub fn hung(limit: Duration) -> Option<(Work, Duration)> {
     let now_ms = now_ms();
-    let devices = DEVICES.read().unwrap_or_else(PoisonError::into_inner);
+    let devices = DEVICES.lock().unwrap_or_else(PoisonError::into_inner);
     LANES.iter().take(THREADS.load(Ordering::Relaxed)).chain(devices.iter().copied()).find_map(|lanes| lanes.hung(now_ms, limit))
 }
 
 pub(super) fn lanes_of_new_device() -> &'static Lanes {
     let lanes = Box::leak(Box::new(Lanes::new()));
-    DEVICES.write().unwrap_or_else(PoisonError::into_inner).push(lanes);
+    DEVICES.lock().unwrap_or_else(PoisonError::into_inner).push(lanes);
     lanes
 }
 

@@ -125,3 +125,12 @@ fn the_shard_is_pinned_and_its_pool_is_not() {
     let shard = Executor { cpu: Some(all[0]), ..Executor::default() }.spawn(move || async move { (cpus(), spawn_blocking(cpus).await) });
     assert_eq!(shard.unwrap().join().unwrap(), (vec![all[0]], all));
 }
+
+#[test]
+fn a_thread_of_a_pool_tidies_up_after_its_last_job() {
+    thread_local!(static LEFT_OVER: std::cell::Cell<Option<std::sync::mpsc::Sender<()>>> = const { std::cell::Cell::new(None) });
+    crate::tidy_pools_with(|| LEFT_OVER.take().into_iter().for_each(|tell| tell.send(()).unwrap()));
+    let (pool, (tell, told)) = (crate::Pool::start(1, |_| std::thread::Builder::new(), || ()).unwrap(), std::sync::mpsc::channel());
+    block_on(pool.run(|()| LEFT_OVER.set(Some(tell)))).unwrap();
+    told.recv_timeout(Duration::from_secs(60)).unwrap();
+}
