@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use super::log_file::{LogFileConfig, LogFiles};
 use super::stored::{FrameBody, StoredEntry};
 use super::{mark, state_machine, store};
 use crate::runtime::clock;
+use crate::runtime::task_queue::{self, Queue};
 use crate::{random, time};
 
 /// Time between two looks at the disks.
@@ -45,39 +47,35 @@ struct Keeper<D: Disk> {
     quorum: QuorumHandle<D>,
     disks: OpenDisks<D>,
     refused: RefCell<Vec<u64>>,
+    /// Work on a disk holds a clone.
+    busy: Vec<Rc<()>>,
 }
 
 impl<D: Disk> QuorumHandle<D> {
     /// Keeps the log on a disk that works, and returns when all are offline. A write that takes longer than `write_limit` counts as hung.
     pub async fn keep_on_working_disk(self, disks: OpenDisks<D>, write_limit: Duration) {
         self.snapshots.home.watch(Arc::clone(&disks.node), write_limit);
-        Keeper { quorum: self, refused: vec![0; disks.disks.len()].into(), disks }.run().await;
+        let (refused, busy) = disks.disks.iter().map(|_| (0, Rc::default())).unzip();
+        Rc::new(Keeper { quorum: self, disks, refused: RefCell::new(refused), busy }).run().await;
     }
 }
 
 impl<D: Disk> Keeper<D> {
-    async fn run(&self) {
+    async fn run(self: Rc<Self>) {
         let (home, node) = (&self.quorum.snapshots.home, &self.disks.node);
         // After a move: the roster that names the present place, and the disks that do not have it.
-        let (mut newest, mut uninformed) = (None, BTreeSet::new());
+        let (mut newest, mut uninformed) = (None::<Roster>, BTreeSet::new());
         while self.disks.online().next().is_some() {
             if let Some(to) = self.next_move() {
-                let from = node.metadata_disk();
                 home.begin_move();
-                if let Some(files) = self.on_disk(to, async |disk, dir| self.settle(disk, dir, to != from, &mut newest).await).await {
-                    if to != from {
-                        let [from, to] = [from, to].map(|index| node.volumes()[index].dir.absolute());
-                        tracing::warn!("moved the metadata log from {from} to {to}");
-                    }
-                    node.set_metadata_disk(to);
-                    home.end_move(files);
-                    uninformed = (0..node.volumes().len()).filter(|index| *index != to).collect();
-                } else {
-                    self.refused.borrow_mut()[to] += 1;
+                match self.settle(to, &mut newest).await {
+                    Some(()) => uninformed = (0..node.volumes().len()).filter(|index| *index != to).collect(),
+                    None => self.refused.borrow_mut()[to] += 1,
                 }
             } else if let Some(roster) = newest.as_ref().filter(|_| !home.is_moving()) {
                 for index in uninformed.clone() {
-                    let informing = self.on_disk(index, async |disk, dir| inform(disk, dir, roster).await);
+                    let roster = roster.clone();
+                    let informing = self.on_disk(index, async move |disk, dir| inform(disk, dir, &roster).await);
                     if or(self.until_next_move(), informing).await.is_some() {
                         uninformed.remove(&index);
                     }
@@ -90,7 +88,7 @@ impl<D: Disk> Keeper<D> {
     /// After a move that has failed this may be the present disk, which then has to outbid a roster that may have arrived.
     fn next_move(&self) -> Option<usize> {
         let (home, present) = (&self.quorum.snapshots.home, self.disks.node.metadata_disk());
-        let troubles: Vec<_> = self.disks.node.volumes().iter().map(|volume| volume.trouble()).collect();
+        let troubles: Vec<_> = (0..self.busy.len()).map(|index| self.trouble(index)).collect();
         wanted_disk(&troubles, &self.refused.borrow(), present, home.is_overdue() || self.quorum.waits_for_room())
             .filter(|to| *to != present || home.is_moving())
     }
@@ -102,41 +100,60 @@ impl<D: Disk> Keeper<D> {
         None
     }
 
-    /// `None` if the disk is offline, hangs or is full. Any other error takes it offline.
-    async fn on_disk<T>(&self, index: usize, work: impl AsyncFnOnce(&D, &DataDir) -> StorageResult<T>) -> Option<T> {
+    /// `None` if the disk is offline, hangs or is full; any other error takes it offline. Work on a disk that hangs runs to its end
+    /// unawaited, and the disk gets no other until then, because the two would write the same files.
+    async fn on_disk<T: 'static>(&self, index: usize, work: impl AsyncFnOnce(&D, &DataDir) -> StorageResult<T> + 'static) -> Option<T> {
         let (disk, volume) = (self.disks.disks[index].as_ref()?, &self.disks.node.volumes()[index]);
-        let outcome = volume.unless_lost(disk, Box::pin(work(disk, &volume.dir))).await.ok()?;
-        outcome.map_err(|error| volume.fail_unless_short(&error)).ok()
+        if self.trouble(index) > Some(Trouble::Full) {
+            return None;
+        }
+        let (own_disk, dir, busy) = (disk.clone(), volume.dir.clone(), Rc::clone(&self.busy[index]));
+        let working = task_queue::spawn(Queue::Net, "metadata", async move {
+            let _busy = busy;
+            work(&own_disk, &dir).await
+        });
+        volume.unless_lost(disk, working.detach()).await.ok()??.map_err(|error| volume.fail_unless_short(&error)).ok()
     }
 
-    /// Makes this directory the one with the log, and returns its files if they are new.
-    async fn settle(
-        &self,
-        disk: &D,
-        dir: &DataDir,
-        is_new: bool,
-        newest: &mut Option<Roster>,
-    ) -> StorageResult<Option<(LogFiles<D>, Placed<D>, Placed<D>)>> {
-        let (own, mut files) = (Roster::of(disk, dir).await?, None);
+    fn trouble(&self, index: usize) -> Option<Trouble> {
+        self.disks.node.volumes()[index].trouble().max((Rc::strong_count(&self.busy[index]) > 1).then_some(Trouble::Hung))
+    }
+
+    /// Makes a disk the one with the log, and lets the writers go on.
+    async fn settle(self: &Rc<Self>, to: usize, newest: &mut Option<Roster>) -> Option<()> {
+        let (own, node, mut files) = (self.on_disk(to, Roster::of).await?, &self.disks.node, None);
         let roster = newest.get_or_insert_with(|| own.clone());
-        if is_new {
-            let (staged, folder) = (dir.moving_quorum(), dir.quorum());
-            // After an earlier move or attempt, its roster may claim the log that is now replaced.
-            inform(disk, dir, roster).await?;
-            self.copy(disk, &staged).await?;
-            rename(disk, &staged, &folder).await?;
-            let (snapshot, mark) = (state_machine::open_file(disk, &folder).await?.0, mark::read(disk, &folder).await?.0);
-            files = Some((self.open_log(disk, &folder).await?, (disk.clone(), snapshot), (disk.clone(), mark)));
+        if to != node.metadata_disk() {
+            let (keeper, roster) = (Rc::clone(self), roster.clone());
+            files = Some(self.on_disk(to, async move |disk, dir| keeper.prepare(disk, dir, &roster).await).await?);
         }
         let mut claim = Roster { own: own.own, ..roster.clone() };
         claim.take_metadata(time::now_ms());
         // If the outcome stays unknown, each later roster outbids this one.
         (roster.sequence, roster.metadata_since) = (claim.sequence + 1, claim.sequence + 1);
-        claim.write(disk, dir).await?;
         // Twice, so that damage to one copy does not bring back the old place.
-        claim.write(disk, dir).await?;
+        for claim in [claim.clone(), claim.clone()] {
+            self.on_disk(to, async move |disk, dir| claim.write(disk, dir).await).await?;
+        }
         *roster = claim;
-        Ok(files)
+        if files.is_some() {
+            let [from, to] = [node.metadata_disk(), to].map(|index| node.volumes()[index].dir.absolute());
+            tracing::warn!("moved the metadata log from {from} to {to}");
+        }
+        node.set_metadata_disk(to);
+        self.quorum.snapshots.home.end_move(files);
+        Some(())
+    }
+
+    /// Puts a copy of the log into a directory, and opens its files.
+    async fn prepare(&self, disk: &D, dir: &DataDir, roster: &Roster) -> StorageResult<(LogFiles<D>, Placed<D>, Placed<D>)> {
+        let (staged, folder) = (dir.moving_quorum(), dir.quorum());
+        // After an earlier move or attempt, its roster may claim the log that is now replaced.
+        inform(disk, dir, roster).await?;
+        self.copy(disk, &staged).await?;
+        rename(disk, &staged, &folder).await?;
+        let (snapshot, mark) = (state_machine::open_file(disk, &folder).await?.0, mark::read(disk, &folder).await?.0);
+        Ok((self.open_log(disk, &folder).await?, (disk.clone(), snapshot), (disk.clone(), mark)))
     }
 
     async fn copy(&self, disk: &D, folder: &Path) -> StorageResult<()> {

@@ -46,7 +46,7 @@ async fn round(nodes: &Nodes, created: &RefCell<Vec<String>>, rng: &mut Rng) {
         });
     }
     spoil(&disks[from], rng);
-    let (step, next) = (1 + rng.below(16), rng.below(4));
+    let (step, next) = (1 + rng.below(60), rng.below(4));
     for _ in 0..20_000 {
         if steps.get().1 < step && place_of_log(nodes, 0, &PATHS) == from {
             sleep_ms(1).await;

@@ -152,6 +152,8 @@ async fn live(seed: u64) {
     sleep_ms(200).await;
     let producer = |id| spawn(Arc::clone(&load).produce(nodes.clone(), id, id as u32, Duration::from_millis(400), seed + id as u64));
     let producers: Vec<_> = (0..PARTITIONS).map(producer).collect();
+    // Until a disk has a trace of a new replica, a start takes that for one of the missing disk.
+    sleep_ms(3_000).await;
     let mut faults =
         Vec::from([Kind::Full, Kind::Hung, Kind::Failed, Kind::NotMounted, Kind::Replaced, Kind::PowerCut].map(|kind| (kind, false)));
     faults.extend([Kind::Full, Kind::Hung, Kind::Failed, Kind::NotMounted, Kind::Replaced].map(|kind| (kind, true)));
