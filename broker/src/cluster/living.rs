@@ -1,7 +1,7 @@
 //! A registered node: it sends heartbeats, has itself unfenced whenever it finds itself fenced, and hands its work over before it stops.
 
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coreline_storage::Claims;
 use coreline_storage::io::Disk;
@@ -37,7 +37,7 @@ impl<D: Disk> Node<D> {
     /// Sends heartbeats. They do not wait for the shards, so a node that opens many partitions keeps its session.
     pub(super) async fn send_heartbeats(self: &Rc<Self>) {
         let interval = Duration::from_millis(self.config.broker_heartbeat_interval_ms.unsigned_abs().into());
-        let (mut link, mut lost, mut hung_looks) = (None, false, 0);
+        let (mut link, mut lost, mut hung_looks, mut suspect_until) = (None, false, 0, None);
         loop {
             let own = self.peers.identity().get();
             if self.newest_generation.get() > own.generation {
@@ -47,7 +47,7 @@ impl<D: Disk> Node<D> {
             let (id, epoch) = (own.node_id, own.broker_epoch);
             let refuses_records = self.refuses_records(id);
             // A node that cannot follow the metadata would not know that it leads.
-            let is_full = self.watch_disk(&mut hung_looks) || refuses_records || self.metadata_lack_room();
+            let is_full = self.watch_disk(&mut hung_looks, &mut suspect_until) || refuses_records || self.metadata_lack_room();
             let call = if is_full { Call::HeartbeatOfFull { id, epoch } } else { Call::Heartbeat { id, epoch } };
             let sent_at = time::now();
             match self.heartbeat(&mut link, &call).await {
@@ -105,18 +105,23 @@ impl<D: Disk> Node<D> {
     }
 
     /// True while the disk hangs. `looks` counts how often in a row it has seemed to.
-    fn watch_disk(self: &Rc<Self>, looks: &mut u32) -> bool {
+    fn watch_disk(self: &Rc<Self>, looks: &mut u32, suspect_until: &mut Option<Instant>) -> bool {
         let is_vital = !self.has_other_disks();
         let is_behind = self.lease.get().is_behind(self.published());
         let hung = health::hung_disk(&self.config).or_else(|| health::hung_files(&self.config).filter(|_| is_behind));
         let (hung, did_hang) = (hung.filter(|_| is_vital && !planted!(HungDiskUnreported)), *looks >= HUNG_LOOKS);
-        *looks = if hung.is_some() { looks.saturating_add(1) } else { 0 };
+        let is_suspect = suspect_until.is_some_and(|until| time::now() < until);
+        *looks = if hung.is_some() || is_suspect { looks.saturating_add(1) } else { 0 };
         match hung {
             Some(why) if *looks == HUNG_LOOKS => tracing::error!("{why}: other replicas take over until it does"),
-            None if did_hang => tracing::info!("the disk answers again"),
+            None if did_hang && !is_suspect => tracing::info!("the disk answers again"),
             _ => {}
         }
         let hangs = *looks >= HUNG_LOOKS;
+        if hangs && health::has_hung_read(&self.config) {
+            // The lead would otherwise come straight back from a successor that still compares logs.
+            *suspect_until = Some(time::now() + health::hung_after(&self.config));
+        }
         // A controller that waits for the file of its snapshot decides nothing, so its own node never falls behind.
         if self.leads() && (hangs || is_vital && health::hung_files(&self.config).is_some()) {
             self.spawn(async |node| node.pass_lead().await);
