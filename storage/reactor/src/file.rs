@@ -20,7 +20,13 @@ use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 
 use crate::operation::Operation;
 use crate::pool::spawn_blocking;
+use crate::reactor::Reactor;
 use crate::ring::Kind;
+
+/// Lets the kernel start up to so many threads for this executor's operations on files.
+pub fn allow_kernel_workers(most: u32) {
+    Reactor::current().ring.borrow().allow_workers(most);
+}
 
 /// The owner of the bytes of one vectored write.
 pub trait Parts {

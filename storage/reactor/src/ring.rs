@@ -27,6 +27,8 @@ use crate::socket_buffers::SocketBuffers;
 const OF_BELL: u64 = u64::MAX;
 const OF_CANCELLATION: u64 = u64::MAX - 1;
 const COMPLETIONS_PER_ENTRY: u32 = 4;
+/// Threads of the kernel for operations on files that have to wait. Further ones queue.
+const WORKERS_MAX: u32 = 8;
 
 /// What is asked of the kernel. If it refuses, the ring does without. Tests ask for less.
 #[derive(Clone, Copy, Debug)]
@@ -147,7 +149,14 @@ impl Ring {
             calls: 0,
         };
         ring.listen_to_bell();
+        // The kernel's own limit is the size of the thread's first ring, and glommio probes with one of a single entry.
+        ring.allow_workers(WORKERS_MAX);
         Ok(ring)
+    }
+
+    /// If the kernel refuses, its own limit stays.
+    pub(crate) fn allow_workers(&self, most: u32) {
+        let _ = self.uring.submitter().register_iowq_max_workers(&mut [most, 0]);
     }
 
     fn listen_to_bell(&mut self) {

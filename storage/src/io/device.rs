@@ -13,6 +13,9 @@ use super::blocking::blocking_as;
 use super::in_flight::{self, Lanes, Watched, Work};
 use super::{IoError, IoOp, IoResult};
 
+/// A shard's disks share the threads of its ring, and each operation on one that hangs keeps a thread. They start only on demand.
+pub(super) const KERNEL_WORKERS_MAX: u32 = 256;
+
 /// Shared by the shards, for as long as the process runs.
 pub struct Device {
     pool: Pool<()>,

@@ -145,6 +145,7 @@ impl GlommioDisk {
     /// Keeps this disk apart from the others of its node. Only the first call counts.
     pub fn set_device(&self, device: Arc<Device>) {
         self.0.calls.0.get_or_init(|| device);
+        coreline_reactor::allow_kernel_workers(super::device::KERNEL_WORKERS_MAX);
     }
 
     /// What the device said about itself.

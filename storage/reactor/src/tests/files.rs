@@ -83,3 +83,24 @@ fn a_dropped_open_ends_before_the_executor_and_leaves_no_descriptor() {
     assert!(Executor::default().run(poll_once(create(&path))).unwrap().is_none());
     assert_eq!(descriptors_of(&path), 0);
 }
+
+#[test]
+fn operations_that_hang_leave_threads_for_others() {
+    /// Each open for reading waits in a thread of the kernel until the last one opens for writing.
+    async fn open_beside(waiting: usize) {
+        let dir = tempfile::tempdir().unwrap();
+        let pipe = dir.path().join("pipe");
+        nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        let ends = std::iter::repeat_n(OFlag::O_RDONLY, waiting).chain([OFlag::O_WRONLY]);
+        futures_util::future::try_join_all(ends.map(|end| DirectFile::open(&pipe, end | OFlag::O_CREAT, 0o600))).await.unwrap();
+    }
+    in_time(|| {
+        let _first = io_uring::IoUring::new(1).unwrap();
+        let test = async {
+            open_beside(4).await;
+            crate::allow_kernel_workers(32);
+            open_beside(20).await;
+        };
+        Executor::default().run(test).unwrap();
+    });
+}
