@@ -418,6 +418,10 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
         None => None,
     };
 
+    if mesh.count() == 1 && !dirs.node.are_several() {
+        // Under full load, more of them gain 5 % of rate and make the p99 half as long again.
+        coreline_reactor::allow_kernel_workers(1);
+    }
     let disks = dirs.open(memory_dir).await.map_err(|error| failed("data directory", &error))?;
     let metrics = Rc::new(ShardMetrics::new(id.0));
     let net = Net::new(&config, Rc::clone(&metrics), quota);
