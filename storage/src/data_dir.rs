@@ -145,7 +145,11 @@ impl DataDir {
 
     /// Holds a metadata log while it is copied or removed; never read.
     pub fn moving_quorum(&self) -> PathBuf {
-        crate::disks::staging::folder(self).join("quorum")
+        self.moving().join("quorum")
+    }
+
+    pub(crate) fn moving(&self) -> PathBuf {
+        self.root.join("moving")
     }
 
     /// Directory of the checkpoint tables.

@@ -24,9 +24,10 @@ use super::log_content::LogContent;
 use super::log_file::{LogFileConfig, LogFiles};
 use super::stored::{FrameBody, StoredEntry};
 use super::{mark, state_machine, store};
+use crate::random;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue};
-use crate::{random, time};
+use crate::time;
 
 /// Time between two looks at the disks.
 const LOOK_EVERY: Duration = Duration::from_millis(250);

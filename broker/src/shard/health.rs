@@ -45,7 +45,7 @@ pub fn hung_node(shard: &Shard) -> Option<String> {
     hung_disk(&shard.config).filter(|_| !shard.disks.can_do_without_one())
 }
 
-/// [`hung_disk`] for a node whose metadata stand still. They may wait for a small file or a directory, so these get no more time than a write.
+/// [`hung_disk`] for a node whose metadata stand still. They may wait for a small file or a directory, so these get the time of a write.
 pub fn hung_files(config: &Config) -> Option<String> {
     silent_for(hung_after(config), [Work::FileSystem, Work::Lookup])
 }

@@ -32,8 +32,8 @@ impl Staged {
     }
 }
 
-pub(crate) fn folder(dir: &DataDir) -> PathBuf {
-    dir.root().join("moving")
+pub(super) fn folder(dir: &DataDir) -> PathBuf {
+    dir.moving()
 }
 
 pub(crate) async fn list<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Vec<(TopicPartition, Staged)>> {

@@ -1,4 +1,4 @@
-//! The only voter among two nodes has three disks. They hang, fail or fill up under its metadata log while topics are created, and the power is
+//! Of two nodes, the voter has three disks. They hang, fail or fill up under its metadata log while topics are created, and power is
 //! cut at any step of a move. No other node could make up for a lost entry, so every topic that was acknowledged shows one.
 
 use std::cell::{Cell, RefCell};
