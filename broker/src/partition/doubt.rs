@@ -5,6 +5,7 @@
 //! still gives way to a late follower until it has committed a record. Caller: `succession.rs`.
 //!
 //! Outside the ELR, a later leader epoch is no reason: its records may never have been committed, while older ones at their offsets were.
+//! A follower whose log starts earlier would bring deleted records back, so it has to delete them before it gets the lead.
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
@@ -40,14 +41,23 @@ pub struct Surroundings<'a> {
     pub patience_us: u64,
 }
 
+/// The log of a follower that should lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct More {
+    /// Its last epoch and its end.
+    rank: (LeaderEpoch, Offset),
+    /// It still has deleted records below this offset.
+    start_owed: Option<Offset>,
+}
+
 /// The comparison, from an election until the first commit.
 #[derive(Clone, Debug)]
 pub(super) struct Doubt {
-    /// This replica's log at its election.
+    /// This replica's log at its election, with its present start.
     own: LogPosition,
     epoch: LeaderEpoch,
-    /// The followers that have subscribed in this epoch; with their last epoch and their end if they have more.
-    heard: Vec<(Run, Option<(LeaderEpoch, Offset)>)>,
+    /// The followers that have subscribed in this epoch.
+    heard: Vec<(Run, Option<More>)>,
     waits_since_us: Option<u64>,
     /// The successor that was asked for, and in which partition epoch. The controller may accept it until that epoch has passed.
     proposal: Option<(Run, i32)>,
@@ -85,6 +95,16 @@ impl Doubt {
         self.proposal.is_none() && (binding > self.own.end || self.refusals >= REFUSALS_MAX)
     }
 
+    /// Notes this replica's log start, which retention and DeleteRecords move meanwhile.
+    pub(super) fn starts_at(&mut self, start: Offset) {
+        self.own.start = start;
+    }
+
+    /// The log start that a follower with more records has to take before it can lead.
+    pub(super) fn start_owed_by(&self, replica: BrokerId) -> Option<Offset> {
+        self.better().find(|(_, (id, _))| *id == replica)?.0.start_owed
+    }
+
     /// Takes a subscription. True if the follower has more, so that it must not be told to truncate.
     pub(super) fn hear(
         &mut self,
@@ -94,12 +114,9 @@ impl Doubt {
         history: Option<&History>,
         now_us: u64,
     ) -> bool {
-        // An eligible replica may lead anyway, and this log may be a snapshot from before its end was cut off.
-        let is_later = image.elr.contains(&who.replica) && at.last_epoch > self.own.last_epoch && at.start >= self.own.start;
-        let is_better = at.last_epoch < self.epoch
-            && !image.isr.contains(&who.replica)
-            && (is_later || has_more(self.own, at, history, image.unclean_epoch));
-        let report = ((who.replica, who.broker_epoch), is_better.then_some((at.last_epoch, at.ack_end)));
+        let more = compare(self.own, at, history, image.elr.contains(&who.replica), image.unclean_epoch)
+            .filter(|_| at.last_epoch < self.epoch && !image.isr.contains(&who.replica));
+        let (is_better, report) = (more.is_some(), ((who.replica, who.broker_epoch), more));
         if is_better && !self.heard.contains(&report) {
             // A node subscribes before it is unfenced. A commit in between would make the loss final.
             self.waits_since_us = Some(now_us);
@@ -115,8 +132,8 @@ impl Doubt {
     pub(super) fn review(&mut self, image: &PartitionImage, around: &Surroundings<'_>) -> Option<Run> {
         if self.proposal.is_none() {
             // The successor compares in its turn, so the best of those that are here will do.
-            let able = self.better().filter(|(_, (id, epoch))| (around.able)(*id) == Some(*epoch));
-            self.proposal = able.max().map(|(_, run)| (run, image.partition_epoch));
+            let able = self.better().filter(|(more, (id, epoch))| more.start_owed.is_none() && (around.able)(*id) == Some(*epoch));
+            self.proposal = able.max_by_key(|(more, run)| (more.rank, *run)).map(|(_, run)| (run, image.partition_epoch));
         }
         // An unclean election is the decision not to wait for absent nodes.
         let is_awaited = |id| image.unclean_epoch != image.leader_epoch || (around.able)(id).is_some();
@@ -136,24 +153,28 @@ impl Doubt {
         image.replicas.iter().copied().filter(|id| *id != image.leader && self.heard.iter().all(|((heard, _), _)| heard != id))
     }
 
-    fn better(&self) -> impl Iterator<Item = ((LeaderEpoch, Offset), Run)> {
+    fn better(&self) -> impl Iterator<Item = (More, Run)> {
         self.heard.iter().filter_map(|(run, more)| Some(((*more)?, *run)))
     }
 }
 
-/// True if the other log continues this one, or has a committed record that this one lacks.
-fn has_more(own: LogPosition, other: LogPosition, history: Option<&History>, unclean_epoch: LeaderEpoch) -> bool {
+/// Another log has more if it continues this one, has a committed record that this one lacks, or is eligible and later.
+fn compare(own: LogPosition, other: LogPosition, history: Option<&History>, is_eligible: bool, unclean_epoch: LeaderEpoch) -> Option<More> {
     let epochs = history.map_or(&[][..], |history| &history.epochs);
     let contains = own.end == Offset::ZERO
         || own.last_epoch == other.last_epoch
         || epochs.iter().any(|(epoch, end)| *epoch == own.last_epoch && *end >= own.end);
-    // A log that starts earlier would bring deleted records back.
-    let continues = contains && other.ack_end > own.end && other.start >= own.start;
-    continues
-        || history.is_some_and(|&History { committed: (epoch, end), .. }| match own.last_epoch.min(epoch) {
-            LeaderEpoch::NONE => end > own.end && other.last_epoch >= unclean_epoch,
-            _ => (epoch, end) > (own.last_epoch, own.end),
-        })
+    let continues = contains && other.ack_end > own.end;
+    // An eligible replica may lead anyway, and this log may be a snapshot from before its end was cut off.
+    let is_later = is_eligible && other.last_epoch > own.last_epoch && other.ack_end >= own.start;
+    let has_committed = history.is_some_and(|&History { committed: (epoch, end), .. }| match own.last_epoch.min(epoch) {
+        LeaderEpoch::NONE => end > own.end && other.last_epoch >= unclean_epoch,
+        _ => (epoch, end) > (own.last_epoch, own.end),
+    });
+    // An unclean election may have given the deleted offsets to other records.
+    let has_same_past = continues || is_later && unclean_epoch <= own.last_epoch;
+    let start_owed = Some(own.start).filter(|start| has_same_past && other.start < *start);
+    (continues || is_later || has_committed).then_some(More { rank: (other.last_epoch, other.ack_end), start_owed })
 }
 
 #[cfg(test)]
@@ -173,13 +194,31 @@ mod tests {
             ("longer in an earlier epoch", Shape(10, 90, &[(1, 10)]), (1, 40), false),
             ("a later epoch in place of ours", Shape(10, 90, &[(2, 40), (3, 45)]), (2, 45), false),
             ("the same, committed", Shape(10, 47, &[(2, 40), (3, 45)]), (3, 46), true),
-            ("with deleted records", Shape(0, 51, &[(1, 0), (2, 40)]), (2, 50), false),
+            ("with deleted records", Shape(0, 51, &[(1, 0), (2, 40)]), (2, 50), true),
             ("retention has passed our end", Shape(80, 80, &[]), (-1, 80), true),
         ] {
             let epochs = other.2.iter().map(|(epoch, _)| other.epoch_end((*epoch).into(), 9.into())).collect();
             let history = History { committed: (LeaderEpoch::new(epoch), Offset::new(committed)), epochs };
-            assert_eq!(has_more(own, other.position(), Some(&history), LeaderEpoch::NONE), expected, "{why}");
+            assert_eq!(compare(own, other.position(), Some(&history), false, LeaderEpoch::NONE).is_some(), expected, "{why}");
         }
+    }
+
+    #[test]
+    fn a_longer_log_with_deleted_records_leads_once_it_has_deleted_them() {
+        let (mut doubt, alone) = (Doubt::new(LOG.position(), 5.into(), 0), image(&[1], 0));
+        let around = Surroundings { able: &|_| Some(7), now_us: 0, patience_us: 10 };
+        doubt.starts_at(30.into());
+        for (start, owed, successor) in [(0, Some(30.into()), None), (30, None, Some((2.into(), 7)))] {
+            assert!(doubt.hear(&alone, who(2), Shape(start, 101, &[(4, 0)]).position(), None, 0));
+            assert_eq!((doubt.start_owed_by(2.into()), doubt.review(&alone, &around), doubt.holds_back(false)), (owed, successor, true));
+        }
+    }
+
+    #[test]
+    fn a_start_from_before_an_unclean_election_is_not_passed_on() {
+        let (own, other) = (Shape(20, 24, &[(1, 20)]).position(), Shape(0, 43, &[(1, 0), (2, 19)]).position());
+        let owed = |unclean: i32| compare(own, other, None, true, unclean.into()).unwrap().start_owed;
+        assert_eq!([owed(-1), owed(2)], [Some(20.into()), None]);
     }
 
     #[test]

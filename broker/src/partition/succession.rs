@@ -4,7 +4,7 @@
 //! `doubt.rs` decides on the first, and `controller/src/isr.rs` grants both. Callers: `replication/`.
 
 use coreline_storage::io::Disk;
-use coreline_wire::ids::{BrokerId, LeaderEpoch};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::Partition;
 use super::divergence::{LogPosition, LogShape};
@@ -90,11 +90,17 @@ impl<D: Disk> Partition<D> {
     /// Compares the log of a follower that subscribes. True if it should lead instead of this replica.
     pub fn is_outdone_by(&self, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, history: Option<&History>) -> bool {
         let hear = |doubt: &mut Doubt, assigned: &PartitionImage| {
+            doubt.starts_at(self.log.log_start_offset());
             epoch == assigned.leader_epoch
                 && assigned.replicas.contains(&who.replica)
                 && doubt.hear(assigned, who, at, history, monotonic_us())
         };
         self.with_doubt(hear) == Some(true)
+    }
+
+    /// The log start that a follower which outdoes this replica has to take first.
+    pub fn start_owed_by(&self, replica: BrokerId) -> Option<Offset> {
+        if let Trust::InDoubt(doubt) = &*self.trust.borrow() { doubt.start_owed_by(replica) } else { None }
     }
 
     /// The request for a successor with more records, if there is one. Also ends a wait for the others that has lasted long enough.

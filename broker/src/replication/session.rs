@@ -81,7 +81,8 @@ fn take_change<D: Disk>(leader: &Replicas<D>, state: &mut SessionState, change: 
         && replica.is_outdone_by(state.who(number), epoch, position, histories.get(&number))
     {
         leader.keeper.look_at(partition);
-        return state.put_off(number);
+        let start = replica.start_owed_by(state.who(number).replica);
+        return state.put_off(number, position.end, start);
     }
     state.change(change, leader)
 }

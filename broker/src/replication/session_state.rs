@@ -178,11 +178,14 @@ impl SessionState {
         Ok(())
     }
 
-    /// Refuses a subscription that its partition is not to see. The follower tries again.
-    pub(super) fn put_off(&mut self, number: Number) -> Result<(), String> {
+    /// Refuses a subscription that its partition is not to see. The follower, whose log has this `end`, tries again.
+    /// A `start` is told as to an accepted log, so that earlier releases delete their records below it too.
+    pub(super) fn put_off(&mut self, number: Number, end: Offset, start: Option<Offset>) -> Result<(), String> {
         if self.refused.len() >= SUBSCRIPTIONS_MAX {
             return Err(format!("the follower has more than {SUBSCRIPTIONS_MAX} subscriptions"));
         }
+        let offsets = start.map(|start| Records { number, from: end, bytes: 0, high_watermark: start, log_start: start });
+        self.refused.extend(offsets.map(News::Records));
         self.refused.push_back(News::Ended { number, why: Refusal::NotLeader });
         self.changes.task.wake();
         self.check();

@@ -37,7 +37,7 @@ async fn latest(scene: &Scene, leader: usize) -> Result<i64, Failed> {
     client.offset_of(TOPIC, 0, LATEST).await
 }
 
-async fn delete_records(scene: &Scene, leader: usize, before: i64, timeout_ms: i32) -> ErrorCode {
+pub(super) async fn delete_records(scene: &Scene, leader: usize, before: i64, timeout_ms: i32) -> ErrorCode {
     let topic = DeleteRecordsTopic::default().with_name(text(TOPIC).into());
     let topic = topic.with_partitions(vec![DeleteRecordsPartition::default().with_offset(before)]);
     let deleted = scene.call(leader, 2, DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms)).await;

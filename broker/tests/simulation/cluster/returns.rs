@@ -11,7 +11,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceReq
 use super::client::text;
 use super::nodes::{Loss, State};
 use super::replicas::newest_image;
-use super::replication::cut;
+use super::replication::{cut, delete_records};
 use super::scene::{Scene, TOPIC, play, produced, sleep_ms};
 use super::transactions::start;
 
@@ -79,6 +79,30 @@ fn a_snapshot_of_the_last_run_gives_way_to_a_complete_replica_that_comes_soon_or
         for (has_new_epoch, alone_ms) in [(false, 0), (true, 0), (true, 6_000)] {
             return_from_snapshot(&scene, has_new_epoch, alone_ms).await;
         }
+    });
+}
+
+#[test]
+fn a_longer_log_that_has_missed_a_deletion_keeps_its_end_and_brings_nothing_back() {
+    play(&[], &[], async |scene| {
+        let [longer, second, third] = scene.replicas;
+        for is_restarted in [false, true] {
+            let committed = write(&scene, 3).await;
+            kill_in_turn(&scene, &[third, second]).await;
+            assert_eq!(scene.produce(scene.wait_for_isr(&[longer]).await, 1, 10).await, Ok(committed));
+            kill_in_turn(&scene, &[longer]).await;
+            [second, third].into_iter().for_each(|node| scene.nodes.start(node));
+            let leader = scene.wait_for_isr(&[second, third]).await;
+            assert!(delete_records(&scene, leader, committed - 1, 5_000).await.is_ok());
+            if is_restarted {
+                kill_in_turn(&scene, &[third, second]).await;
+            }
+            scene.nodes.start_all();
+            assert_eq!(write(&scene, 1).await, committed + 2, "the longer log was cut");
+            let starts = scene.replicas.map(|node| scene.replica(node).unwrap().log.log_start_offset().get());
+            assert_eq!(starts, [committed - 1; 3], "deleted records are back");
+        }
+        scene.come_to_rest().await;
     });
 }
 
