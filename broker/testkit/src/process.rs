@@ -7,6 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
 /// Runs the command with no input; kills it at the limit.
@@ -34,9 +35,13 @@ impl Ended {
         child.map(Ended).map_err(|error| format!("cannot start {command:?}: {error}"))
     }
 
-    /// A process that has already ended shows in its exit status.
+    /// A process that has already ended shows in its exit status. `SIGSTOP` returns when all threads stand still.
     pub fn signal(&self, signal: Signal) {
-        let _ = kill(Pid::from_raw(self.0.id() as i32), signal);
+        let pid = Pid::from_raw(self.0.id() as i32);
+        if kill(pid, signal).is_ok() && signal == Signal::SIGSTOP {
+            // One thread takes the signal. Until it gets a CPU, the others go on serving.
+            let _ = waitid(Id::Pid(pid), WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT);
+        }
     }
 
     /// None when the limit passed first.
