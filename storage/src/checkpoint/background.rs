@@ -10,8 +10,9 @@ use crate::error::StorageError;
 use crate::io::Disk;
 use crate::journal::{JournalStats, Ticket};
 use crate::log::Log;
-use crate::log::flusher::{FlushMode, flush_all, has_large_write, write_bytes_for};
+use crate::log::flusher::{FlushMode, flush_all, has_large_write};
 use crate::log::shard_logs::ShardLogs;
+use crate::log::write_size::{WriteSize, write_bytes_for};
 
 /// Ends when the store closes, or with the device's error.
 pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
@@ -47,6 +48,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         let is_awaited = frames_awaited > last_awaited[1];
         let largest = store.config.flush_chunk_bytes * if is_awaited { 1 } else { UNAWAITED_CHUNKS };
         let write_bytes = if is_behind { largest } else { write_bytes_for(written, since_last, is_awaited).min(largest) };
+        let size = WriteSize { bytes: write_bytes, gives_way: is_awaited && !(journal_pressed || memory_pressed || waited_for) };
         // Writes that hold up nobody are cheaper in a row, after one flush of the journal.
         let write_behind_bytes = largest as u64 * if is_awaited { 2 } else { UNAWAITED_WRITES };
         // Also if only frames of deleted logs are left and appends wait for their space.
@@ -65,7 +67,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             if store.is_closing() {
                 return Ok(());
             }
-            match cycle(checkpoints, file, horizon, write_bytes, false).await {
+            match cycle(checkpoints, file, horizon, size, false).await {
                 Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
                     store.space.note_full(&error);
                     wait_for_room(store).await;
@@ -94,7 +96,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         if store.memory.unflushed() >= write_behind_bytes && store.dirty_logs().iter().any(is_ready) {
             store.journal.flush_written().await?;
             let _lock = checkpoints.lock().await;
-            match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind, write_bytes).await {
+            match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind, size).await {
                 Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
                     store.space.note_full(&error);
                     wait_for_room(store).await;

@@ -24,6 +24,7 @@ use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, amendment, file_con
 use crate::log::shard_logs::ShardLogs;
 use crate::log::state::BlockHead;
 use crate::log::tail_memory::CACHED_PART;
+use crate::log::write_size::WriteSize;
 use crate::log::{Log, LogInner, aborted_file, index_loader, sums};
 use crate::segment::name;
 use crate::segment::sums::SumMarks;
@@ -34,7 +35,7 @@ pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> R
     let file = checkpoints.lock().await;
     let newest = unless_full(store, store.wait_bound()).await??;
     unless_full(store, store.wait_durable(newest)).await??;
-    cycle(checkpoints, file, newest, store.config.flush_chunk_bytes, true).await
+    cycle(checkpoints, file, newest, WriteSize::urgent(&store.config), true).await
 }
 
 /// One checkpoint. Partly filled blocks are written where they hold bytes of frames up to `horizon`.
@@ -42,12 +43,12 @@ pub(super) async fn cycle<D: Disk>(
     checkpoints: &Checkpoints<D>,
     mut file: MutexGuard<'_, CheckpointFile>,
     horizon: Ticket,
-    write_bytes: usize,
+    size: WriteSize,
     last: bool,
 ) -> Result<(), StorageError> {
     let store = &checkpoints.logs;
     let logs = store.dirty_logs();
-    flush_all(store, &logs, FlushMode::Checkpoint(horizon), write_bytes).await?;
+    flush_all(store, &logs, FlushMode::Checkpoint(horizon), size).await?;
     let mut flushed: Vec<Flushed<D>> = Vec::with_capacity(logs.len());
     // When the disk is full nothing of it comes into a table.
     gather(checkpoints, &logs, last, &mut flushed).await?;

@@ -12,6 +12,7 @@ use crate::error::StorageResult;
 use crate::io::Disk;
 use crate::journal::{FrameId, Ticket};
 use crate::log::LogInner;
+use crate::log::write_size::WriteSize;
 
 impl<D: Disk> Checkpoints<D> {
     /// Brings the records that a log has now into its files.
@@ -22,7 +23,7 @@ impl<D: Disk> Checkpoints<D> {
             return Ok(());
         }
         self.logs.mark_dirty(log.tp);
-        cycle(self, file, self.durable_frame().await?, self.logs.config.flush_chunk_bytes, false).await
+        cycle(self, file, self.durable_frame().await?, WriteSize::urgent(&self.logs.config), false).await
     }
 
     /// Durably lists a log that is not open here yet. Journal entries from an earlier stay become void.

@@ -15,6 +15,7 @@ use futures_util::lock::Mutex;
 use futures_util::stream::StreamExt;
 
 use super::state::{BlockHead, LogState};
+use super::write_size::WriteSize;
 use super::{Log, LogInner};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskBuffer, DiskFile, Gathered, OpenMode};
@@ -96,17 +97,6 @@ pub(crate) fn next_write(state: &LogState, mode: FlushMode, completed: Ticket, w
     (to > segment.written).then_some(SegmentWrite { segment_base: base, from, to, partial: write_ragged })
 }
 
-/// Size of the writes for a shard that received `bytes` within `time`. A large write holds the device for a millisecond or more, so they
-/// are only as large as the rate makes necessary. They are larger if no acknowledgement has lately waited for the device.
-pub(crate) fn write_bytes_for(bytes: u64, time: Duration, is_awaited: bool) -> usize {
-    let every_ms = if is_awaited { WRITE_EVERY_MS } else { WRITE_UNAWAITED_EVERY_MS };
-    let each = bytes.saturating_mul(every_ms) / (time.as_millis() as u64).max(every_ms);
-    each.clamp(WRITE_BYTES_MIN, 1 << 30).next_power_of_two() as usize
-}
-
-const WRITE_EVERY_MS: u64 = 10;
-const WRITE_UNAWAITED_EVERY_MS: u64 = 40;
-const WRITE_BYTES_MIN: u64 = 64 << 10;
 /// Most runs of blocks that a write takes from the tail itself; the rest is copied. The kernel takes 1,024 parts.
 const LENT_RUNS_MAX: usize = 256;
 /// Bytes that are gathered for writes before other tasks run.
@@ -135,12 +125,15 @@ pub(crate) async fn flush_all<D: Disk>(
     store: &ShardLogs<D>,
     logs: &[Log<D>],
     mode: FlushMode,
-    write_bytes: usize,
+    size: WriteSize,
 ) -> Result<(), StorageError> {
     let failed: RefCell<Option<StorageError>> = RefCell::new(None);
-    // Larger writes put no more bytes into the device's queue.
-    let at_once = store.config.flush_concurrency.div_ceil(write_bytes.div_ceil(store.config.flush_chunk_bytes));
-    let write_bytes = write_bytes.next_multiple_of(store.disk.alignment()) as u32;
+    let unwritten = |log: &Log<D>| -> u64 {
+        let state = log.inner().state.borrow();
+        state.segments.iter().rev().map(|s| u64::from(s.size.saturating_sub(s.written))).take_while(|bytes| *bytes > 0).sum()
+    };
+    let at_once = size.at_once(&store.config, logs.iter().map(unwritten));
+    let write_bytes = size.bytes.next_multiple_of(store.disk.alignment()) as u32;
     let turns = Turns::default();
     let flush = async |log: &Log<D>| {
         if failed.borrow().is_some() {
@@ -467,13 +460,5 @@ mod tests {
         assert_eq!(next(&s, FlushMode::Checkpoint(Ticket(0)), 3), Some((0, 6000, false)));
         s.segments.get_mut(Offset::new(0)).unwrap().written = 6000;
         assert_eq!(next_write(&s, FlushMode::Checkpoint(ALL), Ticket(3), 4096, 4096).unwrap().segment_base, Offset::new(2));
-    }
-
-    #[test]
-    fn writes_grow_with_the_rate() {
-        let per_second = |is_awaited| move |bytes| write_bytes_for(bytes, Duration::from_secs(1), is_awaited) >> 10;
-        assert_eq!([0, 5_000_000, 20_000_000, 100_000_000].map(per_second(true)), [64, 64, 256, 1024]);
-        assert_eq!([0, 5_000_000, 20_000_000].map(per_second(false)), [64, 256, 1024]);
-        assert_eq!(write_bytes_for(u64::MAX, Duration::ZERO, true), 1 << 30);
     }
 }

@@ -43,6 +43,7 @@ pub(crate) mod tail_memory;
 mod timestamp;
 pub mod transactions;
 mod uncached;
+pub(crate) mod write_size;
 
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;

@@ -28,6 +28,7 @@ use crate::journal::FrameId;
 use crate::log::cut::{Cut, CutQueue, CutRequest};
 use crate::log::flusher::{FlushMode, flush_all};
 use crate::log::shard_logs::ShardLogs;
+use crate::log::write_size::WriteSize;
 use prepare::{Prepared, prepare};
 
 /// Logs whose files are read or changed at the same time.
@@ -85,7 +86,7 @@ impl<D: Disk> Cleaner<D> {
         }
         let truncated = requests.iter().filter(|request| matches!(request.cut, Cut::Truncate(_)));
         let logs: Vec<_> = truncated.filter_map(|request| store.log(request.log.tp)).collect();
-        flush_all(store, &logs, FlushMode::Checkpoint(newest), store.config.flush_chunk_bytes).await?;
+        flush_all(store, &logs, FlushMode::Checkpoint(newest), WriteSize::urgent(&store.config)).await?;
 
         let frame = FrameId { generation: store.journal.generation(), sequence: newest };
         let mark = SavedCut { journal: self.checkpoints.journal_id().0, frame, unfinished: true };
