@@ -1,5 +1,4 @@
-//! Chooses how a journal makes its frames durable if the configuration does not, from the device's properties and a measurement of both
-//! modes.
+//! Chooses how a journal makes its frames durable if the configuration does not, from a measurement of both modes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,7 +30,7 @@ pub(super) async fn probe<D: Disk>(disk: &D, plain: &D::File, poison: &Poison, c
     flush_times.sort();
     let (dsync, flush) = (dsync_times[PROBE_ROUNDS / 2], flush_times[PROBE_ROUNDS / 2]);
     let one_request = disk.durable_write_is_one_request();
-    let mode = choose(one_request, dsync, flush);
+    let mode = choose(dsync, flush);
     let times = if mode == SyncMode::Dsync { dsync_times } else { flush_times };
     times.iter().for_each(|time| costs.durable.push(time.as_nanos() as u64));
     let (dsync_us, flush_us) = (dsync.as_micros() as u64, flush.as_micros() as u64);
@@ -39,13 +38,12 @@ pub(super) async fn probe<D: Disk>(disk: &D, plain: &D::File, poison: &Poison, c
     Ok(mode)
 }
 
-/// Chooses the mode with the lower median.
+/// Chooses durable writes unless their median is a third longer.
 ///
-/// On a device without FUA but with a volatile cache, a durable write is followed by a flush of its own. The kernel runs that flush on the
-/// submitting thread or on a worker of the CPU that took the interrupt, where it waits for whatever else runs there. The shared flush waits
-/// for neither, so it wins a tie there.
-fn choose(one_request: Option<bool>, dsync: Duration, flush: Duration) -> SyncMode {
-    if dsync < flush || dsync == flush && one_request != Some(false) { SyncMode::Dsync } else { SyncMode::Flush }
+/// Without FUA both modes send the device the same two requests, and chance decides which median is lower. But a write and a flush go
+/// through a write thread, which costs the broker up to half as much CPU time again.
+fn choose(dsync: Duration, flush: Duration) -> SyncMode {
+    if dsync <= flush + flush / 3 { SyncMode::Dsync } else { SyncMode::Flush }
 }
 
 #[cfg(test)]
@@ -53,16 +51,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_faster_is_chosen_and_on_a_tie_the_flush_where_both_flush() {
-        let us = Duration::from_micros;
-        for one_request in [None, Some(true)] {
-            assert_eq!(choose(one_request, us(100), us(150)), SyncMode::Dsync);
-            assert_eq!(choose(one_request, us(100), us(100)), SyncMode::Dsync, "one request instead of two");
-            assert_eq!(choose(one_request, us(150), us(100)), SyncMode::Flush);
-        }
-        assert_eq!(choose(Some(false), us(100), us(100)), SyncMode::Flush);
-        assert_eq!(choose(Some(false), us(100), us(150)), SyncMode::Dsync);
-        assert_eq!(choose(Some(false), us(100), us(199)), SyncMode::Dsync);
-        assert_eq!(choose(Some(false), us(100), us(200)), SyncMode::Dsync);
+    fn flushes_are_chosen_only_if_they_are_clearly_faster() {
+        let chosen = |dsync_us| choose(Duration::from_micros(dsync_us), Duration::from_micros(100));
+        assert_eq!([50, 67, 100, 110, 130].map(chosen), [SyncMode::Dsync; 5]);
+        assert_eq!([140, 150, 1000].map(chosen), [SyncMode::Flush; 3]);
     }
 }

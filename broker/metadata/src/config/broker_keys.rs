@@ -469,7 +469,7 @@ settings_with_group_keys! {
         journal_max_bytes: i64 =
             "journal.max.bytes" => Spec::new("536870912").at_least(192 * 1024).unit(Unit::Bytes);
         /// How journal writes become durable: `fua` by durable writes (`O_DSYNC`), `flush` by writes and shared flushes. `probe` measures
-        /// both when the journal opens and uses the faster one.
+        /// both when the journal opens and uses `fua` unless it takes a third longer.
         journal_sync_mode: String = "journal.sync.mode" => Spec::new("probe").one_of(&["probe", "fua", "flush"]);
         /// Directory in a tmpfs where records of topics with `durability.class=replicated` wait to be written. They are acknowledged at
         /// once and survive the end of the process, not of the machine. `auto` is `/dev/shm`, or the `RuntimeDirectory` of a systemd
