@@ -11,6 +11,7 @@ use coreline_tuning::knob::ProbeKind;
 use coreline_tuning::prove::disk::DiskFile;
 use coreline_tuning::prove::probe::Distribution;
 use coreline_tuning::sysfs::Root;
+use memmap2::{Advice, MmapMut};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -43,6 +44,9 @@ pub struct DiskProbe {
     /// The same 500 times a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub write_flush_4kib_paced: Option<Spread>,
+    /// Appends of 8 MiB, each with a flush: the rate at which the disk keeps data. `None` if it had no room.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flushed_mb_per_s: Option<f64>,
 }
 
 /// The probes before and after a run; a difference shows other programs on the disk.
@@ -60,7 +64,7 @@ pub fn disk_unless(flag: &AtomicBool, dir: &Path, time: Duration) -> Option<Disk
     interrupt::on_thread(flag, Duration::ZERO, move || disk(&dir, time).ok())?
 }
 
-/// Probes the disk of a directory for about three times `time`. It writes 32 MiB into a file without a name.
+/// Probes the disk of a directory for up to four times `time`. It writes up to 160 MiB into a file without a name.
 pub fn disk(dir: &Path, time: Duration) -> Result<DiskProbe, String> {
     let failed = |error: std::io::Error| format!("the disk of {} could not be measured: {error}", dir.display());
     let mut file = DiskFile::create(dir).map_err(failed)?;
@@ -73,8 +77,19 @@ pub fn disk(dir: &Path, time: Duration) -> Result<DiskProbe, String> {
         write_1mib: spread(file.distribution(ProbeKind::SequentialDisk, time))?,
         write_flush_4kib: spread(file.distribution(ProbeKind::WriteFlush, time))?,
         write_flush_4kib_paced: Some(spread(file.paced_write_flush(Duration::from_millis(2), time))?),
+        flushed_mb_per_s: flushed_rate(&mut file, time).ok().map(|rate| rate / 1e6),
         is_direct: file.is_direct,
     })
+}
+
+/// The kernel divides an append of this size into requests that are in flight together.
+const APPEND_BYTES: usize = 8 << 20;
+
+fn flushed_rate(file: &mut DiskFile, time: Duration) -> std::io::Result<f64> {
+    let mut memory = MmapMut::map_anon(APPEND_BYTES)?;
+    // Direct writes are faster from huge pages, where the host has them.
+    let _ = memory.advise(Advice::HugePage);
+    file.flushed_append_rate(&mut memory, time)
 }
 
 /// Digits of a SHA-256 in results, enough to distinguish builds.
@@ -172,6 +187,7 @@ mod tests {
         let probe = disk(dir.path(), Duration::from_millis(50)).expect("probes");
         let write = probe.write_flush_4kib;
         assert!(write.samples > 0 && write.p50 > 0.0 && write.p50 <= write.max, "{probe:?}");
+        assert!(probe.flushed_mb_per_s.is_some_and(f64::is_normal), "{probe:?}");
         assert_eq!(write.p99.is_some(), write.samples >= 1000);
         assert_eq!(std::fs::read_dir(dir.path()).map(Iterator::count).unwrap_or(9), 0);
         assert!(disk(&dir.path().join("nowhere"), Duration::ZERO).is_err());

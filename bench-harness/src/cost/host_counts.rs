@@ -1,5 +1,6 @@
-//! Counters of the whole host between two samples: busy CPU time, steal, pressure stalls.
+//! Counters of the whole host between two samples: busy time of CPUs and disks, steal, pressure stalls.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,8 @@ pub struct HostCounts {
     steal_us: Option<u64>,
     /// Microseconds that some task waited for CPU, I/O, memory.
     pressure_us: [Option<u64>; 3],
+    /// Microseconds in which each block device had a request.
+    disks_us: BTreeMap<String, u64>,
 }
 
 /// The difference of two samples.
@@ -29,6 +32,9 @@ pub struct HostLoad {
     pub io_pressure_percent: Option<f64>,
     /// Share of the time that some task waited for memory, percent.
     pub memory_pressure_percent: Option<f64>,
+    /// Seconds in which the busiest block device had a request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_busy_s: Option<f64>,
 }
 
 impl HostCounts {
@@ -37,7 +43,8 @@ impl HostCounts {
         let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
         let (idle_us, steal_us) = cpu(&stat).unzip();
         let pressure = |what: &str| fs::read_to_string(format!("/proc/pressure/{what}")).ok().and_then(|text| stalled(&text));
-        HostCounts { cpus: cpu_count(&stat), idle_us, steal_us, pressure_us: ["cpu", "io", "memory"].map(pressure) }
+        let disks_us = disks(&fs::read_to_string("/proc/diskstats").unwrap_or_default());
+        HostCounts { cpus: cpu_count(&stat), idle_us, steal_us, pressure_us: ["cpu", "io", "memory"].map(pressure), disks_us }
     }
 
     /// CPUs that are online.
@@ -58,6 +65,11 @@ impl HostCounts {
             cpu_pressure_percent: share(0),
             io_pressure_percent: share(1),
             memory_pressure_percent: share(2),
+            disk_busy_s: self
+                .disks_us
+                .iter()
+                .filter_map(|(name, us)| spent(Some(*us), before.disks_us.get(name).copied()))
+                .reduce(f64::max),
         }
     }
 }
@@ -89,6 +101,14 @@ fn cpu(stat: &str) -> Option<(u64, u64)> {
     (ticks.len() >= 4).then(|| ((at(3) + at(4)) * tick_us, at(7) * tick_us))
 }
 
+fn disks(stats: &str) -> BTreeMap<String, u64> {
+    let busy = |line: &str| {
+        let mut fields = line.split_whitespace();
+        Some((fields.nth(2)?.to_owned(), fields.nth(9)?.parse::<u64>().ok()?.saturating_mul(1000)))
+    };
+    stats.lines().filter_map(busy).collect()
+}
+
 /// `total` of the `some` line.
 fn stalled(pressure: &str) -> Option<u64> {
     pressure.lines().find(|line| line.starts_with("some "))?.rsplit_once("total=")?.1.trim().parse().ok()
@@ -114,10 +134,14 @@ mod tests {
 
     #[test]
     fn differences_are_shares_of_the_time() {
-        let before = HostCounts { cpus: 2, idle_us: Some(1_000_000), steal_us: None, pressure_us: [Some(0), None, Some(5)] };
-        let now = HostCounts { cpus: 2, idle_us: Some(2_500_000), steal_us: Some(1), pressure_us: [Some(500_000), Some(1), Some(5)] };
+        let disks_us = disks("254 0 vda 1 2 3 4 5 6 7 8 0 9000 1\n254 16 vdb 1 2 3 4 5 6 7 8 0 100 1\n");
+        let before = HostCounts { cpus: 2, idle_us: Some(1_000_000), steal_us: None, pressure_us: [Some(0), None, Some(5)], disks_us };
+        let disks_us = disks("254 0 vda 1 2 3 4 5 6 7 8 0 9100 1\n254 16 vdb 1 2 3 4 5 6 7 8 0 1600 1\n7 0 new 1 2 3 4 5 6 7 8 0 7000 1\n");
+        let now =
+            HostCounts { cpus: 2, idle_us: Some(2_500_000), steal_us: Some(1), pressure_us: [Some(500_000), Some(1), Some(5)], disks_us };
         let load = now.since(&before, 2.0);
         assert_eq!((load.busy_cpu_s, load.steal_s, load.cpu_pressure_percent), (Some(2.5), None, Some(25.0)));
         assert_eq!((load.io_pressure_percent, load.memory_pressure_percent), (None, Some(0.0)));
+        assert_eq!(load.disk_busy_s, Some(1.5));
     }
 }

@@ -42,9 +42,10 @@ pub fn distances(run: &RunResult, floor: &RunResult) -> Vec<Distance> {
     compared(run).filter_map(|own| Some(Distance::of(own.value, of_floor.iter().find(|other| other.label() == own.label())?))).collect()
 }
 
-/// Bytes per second of the raw disk: that of the probe's large direct writes, or the cap if that is lower.
+/// Bytes per second of the raw disk: that of the probe's flushed appends, else of its large writes, or the cap if that is lower.
 pub(crate) fn raw_rate(target: &TargetInfo, probes: Option<&DiskProbes>) -> Option<f64> {
-    let probed = probes.filter(|probes| probes.before.is_direct).map(|probes| f64::from(1 << 20) * 1e6 / probes.before.write_1mib.p50);
+    let probe = probes.map(|probes| &probes.before).filter(|probe| probe.is_direct);
+    let probed = probe.map(|probe| 1e6 * probe.flushed_mb_per_s.unwrap_or(f64::from(1 << 20) / probe.write_1mib.p50));
     target.settings.get(crate::disk::RATE).and_then(|cap| cap.parse().ok()).into_iter().chain(probed).reduce(f64::min)
 }
 
@@ -57,8 +58,11 @@ pub struct Limit {
     pub client: Option<f64>,
     /// The CPUs of this host, or those of `--server-cpus` if they were busier.
     pub cpu: Option<f64>,
-    /// The server's reads and writes, of the rate of the probe's large writes.
+    /// The server's reads and writes, of the raw disk's rate.
     pub disk: Option<f64>,
+    /// The time in which the busiest disk of the server's host had a request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_busy: Option<f64>,
 }
 
 impl Limit {
@@ -80,7 +84,9 @@ impl Limit {
         let client = run.generator.busiest_thread.filter(|_| run.generator.spin_us == 0);
         let (counts, is_paced) = (&run.measured.counts, run.settings.get("load.rate").is_some_and(|rate| rate != "max"));
         let keeps_schedule = is_paced && counts.scheduled > 0 && counts.acked as f64 >= 0.99 * counts.scheduled as f64;
-        Some(Limit { cause: if keeps_schedule { "schedule" } else { most_used([client, cpu, disk]) }.to_owned(), client, cpu, disk })
+        let disk_busy = server.and(cost.host.disk_busy_s).map(|busy_s| (busy_s / cost.seconds).min(1.0));
+        let cause = if keeps_schedule { "schedule" } else { most_used([client, cpu, disk], disk_busy) }.to_owned();
+        Some(Limit { cause, client, cpu, disk, disk_busy })
     }
 
     /// The medians of several runs. A search keeps its schedule by design, so there only the resources count.
@@ -88,22 +94,25 @@ impl Limit {
         let share = |of: fn(&Limit) -> Option<f64>| median(&all.iter().filter_map(of).collect::<Vec<_>>());
         let (client, cpu, disk) = (share(|one| one.client), share(|one| one.cpu), share(|one| one.disk));
         let keeps_schedule = !is_search && 2 * all.iter().filter(|one| one.cause == "schedule").count() > all.len();
-        let cause = if keeps_schedule { "schedule" } else { most_used([client, cpu, disk]) }.to_owned();
-        (!all.is_empty()).then_some(Limit { cause, client, cpu, disk })
+        let disk_busy = share(|one| one.disk_busy);
+        let cause = if keeps_schedule { "schedule" } else { most_used([client, cpu, disk], disk_busy) }.to_owned();
+        (!all.is_empty()).then_some(Limit { cause, client, cpu, disk, disk_busy })
     }
 
     /// One line for a report.
     pub fn line(&self) -> String {
-        let shares = [("load thread", self.client), ("CPUs", self.cpu), ("raw disk's rate", self.disk)];
+        let shares = [("load thread", self.client), ("CPUs", self.cpu), ("raw disk's rate", self.disk), ("disk's time", self.disk_busy)];
         let shares: Vec<_> =
             shares.iter().filter_map(|(name, share)| share.map(|share| format!("{:.0} % of the {name}", share * 100.0))).collect();
         if shares.is_empty() { self.cause.clone() } else { format!("{}; used were {}", self.cause, shares.join(", ")) }
     }
 }
 
-fn most_used(shares: [Option<f64>; 3]) -> &'static str {
+/// A disk that always has a request may still take more side by side, so that counts only if nothing else is used up.
+fn most_used(shares: [Option<f64>; 3], disk_busy: Option<f64>) -> &'static str {
+    let otherwise = if disk_busy.is_some_and(|share| share >= USED_UP) { "disk" } else { "unknown" };
     let known = ["client", "cpu", "disk"].into_iter().zip(shares).filter_map(|(name, share)| Some((name, share?)));
-    known.filter(|(_, share)| *share >= USED_UP).max_by(|a, b| a.1.total_cmp(&b.1)).map_or("unknown", |(name, _)| name)
+    known.filter(|(_, share)| *share >= USED_UP).max_by(|a, b| a.1.total_cmp(&b.1)).map_or(otherwise, |(name, _)| name)
 }
 
 #[cfg(test)]
@@ -137,6 +146,19 @@ mod tests {
         waiting.measured.counts.acked = 100;
         assert_eq!(cause(&waiting), "schedule");
         assert_eq!(cause(&RunResult { server_cost: None, ..run(0.98, 5.0, 100) }), "client");
+    }
+
+    #[test]
+    fn a_disk_is_judged_by_what_it_flushes_and_by_its_busy_time() {
+        let cause = |run: &RunResult| Limit::of(run, 4).expect("records moved").cause;
+        let mut cached = run(0.2, 5.0, 900);
+        cached.disk.as_mut().expect("probed")["before"]["flushed_mb_per_s"] = 100.into();
+        assert_eq!(cause(&cached), "disk");
+        for (client, busy_s, expected) in [(0.2, 9.5, "disk"), (0.2, 5.0, "unknown"), (0.9, 9.5, "client")] {
+            let mut run = run(client, 5.0, 100);
+            run.server_cost.as_mut().expect("sampled")["host"]["disk_busy_s"] = busy_s.into();
+            assert_eq!(cause(&run), expected);
+        }
     }
 
     #[test]

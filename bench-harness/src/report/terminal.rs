@@ -221,8 +221,9 @@ fn disk_line(out: &mut String, disk: &DiskProbes) {
     let spread = |label: &str, probe: &crate::probe::DiskProbe| {
         let p99 = probe.write_flush_4kib.p99.map_or(String::new(), |us| format!(", p99 {} us", number(us)));
         let paced = probe.write_flush_4kib_paced.map_or(String::new(), |paced| format!(" (p50 {} us with pauses)", number(paced.p50)));
+        let flushed = probe.flushed_mb_per_s.map_or(String::new(), |rate| format!(", {} MB/s flushed", number(rate)));
         format!(
-            "{label} 4 KiB write+flush p50 {} us{p99}{paced}, 1 MiB write p50 {} us",
+            "{label} 4 KiB write+flush p50 {} us{p99}{paced}, 1 MiB write p50 {} us{flushed}",
             number(probe.write_flush_4kib.p50),
             number(probe.write_1mib.p50)
         )

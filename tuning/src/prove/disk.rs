@@ -16,6 +16,7 @@ use crate::knob::ProbeKind;
 const FILE_BYTES: u64 = 32 << 20;
 const BLOCK: usize = 4096;
 const LARGE: usize = 1 << 20;
+const APPENDS_MAX: usize = 16;
 
 /// A file for probes.
 pub struct DiskFile {
@@ -88,6 +89,19 @@ impl DiskFile {
             Ok(())
         })?;
         Ok(Distribution::of(values))
+    }
+
+    /// Bytes per second of up to 16 appends from an aligned buffer. Each is flushed, so that no cache in front of the medium counts.
+    pub fn flushed_append_rate(&mut self, bytes: &mut [u8], time: Duration) -> io::Result<f64> {
+        bytes.chunks_mut(LARGE).for_each(|part| part.copy_from_slice(&self.buffer[..part.len()]));
+        let begun = Instant::now();
+        let written = (0..APPENDS_MAX).take_while(|done| *done == 0 || begun.elapsed() < time).try_fold(0, |written, _| {
+            self.direct.write_all_at(bytes, FILE_BYTES + written)?;
+            self.direct.sync_data().map(|()| written + bytes.len() as u64)
+        });
+        let seconds = begun.elapsed().as_secs_f64();
+        self.direct.set_len(FILE_BYTES)?;
+        Ok(written? as f64 / seconds)
     }
 
     /// Drops the file from the page cache and reads it sequentially, like a consumer that catches up.
