@@ -15,6 +15,8 @@ pub(crate) struct Pace {
     /// Size of a large batch while the device keeps up.
     large_bytes: usize,
     last_large: Option<Duration>,
+    /// When the full batches of class `Replicated` so far would have ended at the slowest rate that is a flood.
+    flood_until: Duration,
     window: Window,
     /// The window before, if the device was slow in it.
     slow: Option<Window>,
@@ -51,6 +53,7 @@ impl Pace {
             setting,
             large_bytes,
             last_large: None,
+            flood_until: Duration::ZERO,
             window: Window::default(),
             slow: None,
             writes: Default::default(),
@@ -64,12 +67,16 @@ impl Pace {
 
     /// Whether a batch is to be loose, although its acknowledgement then waits for the segment's flush.
     pub(crate) fn is_large(&mut self, class: DurabilityClass, bytes: usize, now: impl FnOnce() -> Duration) -> bool {
-        let bytes = bytes.max(std::mem::take(&mut self.announced));
+        let is_full = bytes as u64 >= LARGE_BYTES_MAX;
+        let (own_bytes, bytes) = (bytes, bytes.max(std::mem::take(&mut self.announced)));
         if class == DurabilityClass::Memory || bytes < self.run_bytes_min(false) {
             return false;
         }
         if self.setting != Bypass::Auto {
             return true;
+        }
+        if class == DurabilityClass::Replicated && is_full {
+            return self.floods(own_bytes, now()) || self.limit.is_some();
         }
         if self.limit.is_some() {
             // A producer that waits for no flush so far, and has few small batches in flight, would lose more than the device gains.
@@ -142,6 +149,13 @@ impl Pace {
         }
     }
 
+    /// Counts a full batch, and says whether these arrive so densely that the device's bandwidth matters more than a flush for each.
+    fn floods(&mut self, bytes: usize, now: Duration) -> bool {
+        let lead = self.flood_until.saturating_sub(now);
+        self.flood_until = now + (lead + FLOOD_GAP_PER_BYTE * bytes as u32).min(FLOOD_LEAD_MAX);
+        lead >= FLOOD_LEAD_MIN
+    }
+
     fn count_time(&mut self, now: Duration) {
         if self.writes.0 > 0 {
             self.window.flusher_time += now.saturating_sub(self.writes.1);
@@ -157,6 +171,10 @@ const LARGE_BYTES_MIN: u64 = 192 << 10;
 const LARGE_BYTES_MAX: u64 = 768 << 10;
 /// Large batches are a stream from 4 MB/s on.
 const LARGE_GAP_PER_BYTE: Duration = Duration::from_nanos(250);
+/// Full batches are a flood once they are 8 MB ahead of 40 MB/s. It outlasts a pause of the difference between the two leads.
+const FLOOD_GAP_PER_BYTE: Duration = Duration::from_nanos(25);
+const FLOOD_LEAD_MIN: Duration = Duration::from_millis(200);
+const FLOOD_LEAD_MAX: Duration = Duration::from_millis(600);
 /// Placing writes about four blocks besides the records, so shorter runs save next to nothing.
 const LIMITED_BYTES: usize = 32 << 10;
 /// Producers of smaller batches are not in a hurry.
@@ -215,6 +233,24 @@ mod tests {
             (1..=2).for_each(|n| pace.observe(Duration::from_millis(200 * n), bytes * n, Duration::from_millis(stalled_ms * n)));
             assert_eq!(pace.is_large(DurabilityClass::Durable, 64 << 10, || Duration::ZERO), expected, "{stalled_ms} {bytes}");
         }
+    }
+
+    #[test]
+    fn a_flood_of_full_replicated_batches_is_placed_while_it_lasts() {
+        let (mut pace, mut now) = (Pace::new(Bypass::Auto, 0), Duration::ZERO);
+        let mut placed = |batches: usize, bytes, gap_ms| {
+            let is_large = |_: &usize| {
+                now += Duration::from_millis(gap_ms);
+                pace.announced = 4 << 20;
+                pace.is_large(DurabilityClass::Replicated, bytes, || now)
+            };
+            (0..batches).filter(is_large).count()
+        };
+        assert_eq!(placed(1000, 1_000_000, 30), 0, "33 MB/s");
+        assert_eq!(placed(1000, 64 << 10, 1), 0, "a follower's runs of small batches");
+        assert_eq!(placed(1000, 1_000_000, 5), 990);
+        assert_eq!(placed(1, 1_000_000, 300), 1, "a pause of a capped device");
+        assert_eq!(placed(1, 1_000_000, 500), 0);
     }
 
     #[test]
