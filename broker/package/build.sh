@@ -3,6 +3,7 @@
 #
 # It needs Rust, a C compiler and what every Debian has. Why not cargo-deb: it would have to be installed first, and the configuration file, the man pages
 # and the completions are made by the programs, between building and packing.
+#   --optimize       optimize the broker by a profile of its own work (optimize.sh)
 #   --programs DIR   take the programs from there instead of building them
 #   --out DIR        where the package goes [default: target/debian]
 #   --revision R     behind the version [default: the time of the commit, so that a later one is an upgrade]
@@ -10,9 +11,10 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../.."
 
-programs='' out=target/debian revision=''
+programs='' out=target/debian revision='' optimize=''
 while [ $# -gt 0 ]; do
 	case "$1 ${2:+x}" in
+	"--optimize "*) optimize=yes; shift; continue ;;
 	"--programs x") programs=$2 ;;
 	"--out x") out=$2 ;;
 	"--revision x") revision=$2 ;;
@@ -24,8 +26,15 @@ done
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 
 if [ -z "$programs" ]; then
-	${CARGO:-cargo} build --release --locked -p coreline-broker -p coreline-bench -p coreline-tuning
+	plain=()
+	[ -n "$optimize" ] || plain=(-p coreline-broker)
+	${CARGO:-cargo} build --release --locked -p coreline-bench -p coreline-tuning "${plain[@]}"
 	programs=${CARGO_TARGET_DIR:-target}/release
+fi
+if [ -n "$optimize" ]; then
+	"$here/optimize.sh" "$programs/coreline-bench" "${CARGO_TARGET_DIR:-target}/optimized"
+	cp "$programs/coreline-tune" "${CARGO_TARGET_DIR:-target}/optimized"
+	programs=${CARGO_TARGET_DIR:-target}/optimized
 fi
 
 root=$(mktemp -d)
