@@ -47,6 +47,10 @@ pub const READ_GIVES_WAY_STEP: std::time::Duration = std::time::Duration::from_m
 pub const READ_AHEAD_BYTES: u64 = 4 * 1024 * 1024;
 /// How often threads that read old records look whether CPU time was taken from this machine or process.
 pub const READ_RATE_CHECK_EVERY: std::time::Duration = std::time::Duration::from_millis(50);
+/// More bytes than this between two looks (80 MB/s), and the process counts as busy with old records.
+pub(crate) const READ_BUSY_BYTES: u64 = 4_000_000;
+/// For so long.
+pub(crate) const READ_BUSY_FOR: std::time::Duration = std::time::Duration::from_millis(500);
 /// More than this of a CPU (a tenth) between two looks while producers wait, and old records are read more slowly: at three quarters of the
 /// rate until then.
 pub const READ_RATE_LOST_MAX: std::time::Duration = std::time::Duration::from_millis(5);

@@ -6,11 +6,12 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
 use bytes::Buf;
+use coreline_storage::io::backlog_meets_producers;
 use futures_util::future::{Either, ready};
 
 use super::sendfile::{self, Step};
 use super::transport::Transport;
-use crate::limits::{SEND_CALL_BYTES, SEND_PARTS_MAX, SEND_STEP_BYTES};
+use crate::limits::{SEND_CALL_BYTES, SEND_PARTS_MAX, SEND_STEP_BYTES, SENDFILE_SHORT_STEP_BYTES};
 use crate::request::Chunk;
 use crate::runtime::{busy, stall, task_queue};
 
@@ -37,13 +38,16 @@ pub(super) async fn send_timed(
 ) -> io::Result<()> {
     let mut since_turn = 0;
     sendfile::announce(parts.iter());
+    // A piece of old records has megabytes. While the kernel copies it, neither the shard nor its write threads serve a producer.
+    let gives_way = parts.iter().any(|part| part.len() >= SEND_STEP_BYTES) && backlog_meets_producers();
+    let call_bytes = if gives_way { SENDFILE_SHORT_STEP_BYTES } else { usize::MAX };
     while let Some(front) = parts.front_mut() {
         if front.is_empty() {
             parts.pop_front();
             continue;
         }
         // A consumer of old records always has something to send, unlike most other tasks, so it yields after each file step.
-        let turn_bytes = if matches!(front, Chunk::File(_)) { sendfile::step_bytes() } else { SEND_STEP_BYTES };
+        let turn_bytes = if matches!(front, Chunk::File(_)) { sendfile::step_bytes() } else { SEND_STEP_BYTES.min(call_bytes) };
         let step = match front {
             Chunk::File(span) => match busy::timed(&mut waits.disk_us, || sendfile::step(transport, span, turn_bytes)).await {
                 Ok(Step::Sent(sent)) => Ok(sent),
@@ -53,7 +57,12 @@ pub(super) async fn send_timed(
                 }
                 Err(error) => Err(error),
             },
-            Chunk::Bytes(_) | Chunk::Tail(_) => send_memory(transport, parts).await,
+            Chunk::Bytes(_) | Chunk::Tail(_) => {
+                if gives_way {
+                    sendfile::let_journal_run();
+                }
+                send_memory(transport, parts, call_bytes).await
+            }
         };
         match step {
             Ok(sent) => {
@@ -75,14 +84,18 @@ pub(super) async fn send_timed(
     Ok(())
 }
 
-/// Sends the memory parts at the front with one call, and removes the sent bytes.
-async fn send_memory(transport: &Transport, parts: &mut VecDeque<Chunk>) -> io::Result<usize> {
-    let sent = start_send(transport, parts).await?;
+/// Sends the memory parts at the front with one call of up to `call_bytes`, and removes the sent bytes.
+async fn send_memory(transport: &Transport, parts: &mut VecDeque<Chunk>, call_bytes: usize) -> io::Result<usize> {
+    let sent = start_send(transport, parts, call_bytes).await?;
     remove_sent(parts, sent);
     Ok(sent)
 }
 
-fn start_send<'a>(transport: &'a Transport, parts: &VecDeque<Chunk>) -> impl Future<Output = io::Result<usize>> + use<'a> {
+fn start_send<'a>(
+    transport: &'a Transport,
+    parts: &VecDeque<Chunk>,
+    call_bytes: usize,
+) -> impl Future<Output = io::Result<usize>> + use<'a> {
     let mut slices = [IoSlice::new(&[]); SEND_PARTS_MAX];
     let mut used = 0;
     let mut bytes = 0;
@@ -92,13 +105,15 @@ fn start_send<'a>(transport: &'a Transport, parts: &VecDeque<Chunk>) -> impl Fut
             more_after = true;
             break;
         };
-        if used == SEND_PARTS_MAX || bytes >= SEND_STEP_BYTES {
+        if used == SEND_PARTS_MAX || bytes >= SEND_STEP_BYTES.min(call_bytes) {
             more_after = true;
             break;
         }
-        slices[used] = IoSlice::new(part);
+        let step = &part[..part.len().min(call_bytes - bytes)];
+        more_after = step.len() < part.len();
+        slices[used] = IoSlice::new(step);
         used += 1;
-        bytes += part.len();
+        bytes += step.len();
     }
     match (!more_after).then(|| transport.send_with_others(&slices[..used])).flatten() {
         Some(sending) => Either::Left(sending),
@@ -190,6 +205,20 @@ mod tests {
             .unwrap();
         assert_same(&reader.join().unwrap(), &expected);
         assert_eq!(sent, expected.len());
+    }
+
+    #[test]
+    fn short_calls_cut_parts_anywhere_and_keep_their_order() {
+        let (ours, theirs) = MemorySocket::pair(10_000);
+        let (ours, theirs) = (Transport::Memory(ours), Transport::Memory(theirs));
+        let mut parts: VecDeque<_> = ["ab", "cdefghijkl", "m", "nopq"].map(|part| Chunk::Bytes(part.into())).into();
+        for expected in ["abcd", "efgh", "ijkl", "mnop", "q"] {
+            futures_lite::future::block_on(send_memory(&ours, &mut parts, 4)).unwrap();
+            let mut got = BytesMut::with_capacity(100);
+            theirs.receive(&mut got, 100).unwrap();
+            assert_eq!(got, expected);
+        }
+        assert!(parts.is_empty());
     }
 
     #[test]

@@ -54,6 +54,13 @@ pub fn step_bytes() -> usize {
     if short > 0 { SENDFILE_SHORT_STEP_BYTES } else { SENDFILE_STEP_BYTES }
 }
 
+/// Kernel threads on this CPU take part in every flush. A shard that always has something to send would delay them until the next tick.
+pub(super) fn let_journal_run() {
+    if JournalIo::in_flight() > 0 {
+        std::thread::yield_now();
+    }
+}
+
 /// The result of a step.
 pub enum Step {
     /// The kernel has taken this many bytes of the range.
@@ -95,11 +102,7 @@ pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize)
             (sys::read_at(span.file.as_fd(), position, &mut bytes, len)?, Step::Read(bytes.freeze()))
         }
     };
-    if JournalIo::in_flight() > 0 {
-        // Kernel threads on this CPU take part in every flush. A shard that always has something to send would delay them until the next
-        // tick.
-        std::thread::yield_now();
-    }
+    let_journal_run();
     if sent == 0 {
         return Err(cut_short(span));
     }

@@ -57,6 +57,7 @@ pub(super) fn read_direct(
     throttle: &mut ReadThrottle,
 ) -> io::Result<(Chunk, Vec<u32>)> {
     let len = (range.end - range.start) as usize;
+    let mut sums = Vec::with_capacity(len.div_ceil(block as usize));
     while memory.len() < len {
         let piece = (len - memory.len()).next_multiple_of(alignment).min(throttle.piece_bytes(JournalIo::begun(), Instant::now()));
         throttle.give_way(piece as u64);
@@ -66,7 +67,9 @@ pub(super) fn read_direct(
             Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
             _ => {}
         }
+        // Piece by piece, so that the thread never keeps a CPU for long.
+        let whole = if memory.len() < len { memory.len() - memory.len() % block as usize } else { len };
+        sums.extend(memory.bytes()[sums.len() * block as usize..whole].chunks(block as usize).map(crc32fast::hash));
     }
-    let sums = memory.bytes()[..len].chunks(block as usize).map(crc32fast::hash).collect();
     Ok((memory, sums))
 }

@@ -187,6 +187,10 @@ impl Disk for GlommioDisk {
         self.0.probe.durable_write_is_one_request()
     }
 
+    fn reads_backlog(&self) -> bool {
+        super::backlog_meets_producers()
+    }
+
     fn buffer(&self, len: usize) -> DmaBuffer {
         let mut buffer = self.buffer_for_overwrite(len);
         buffer.as_bytes_mut().fill(0);

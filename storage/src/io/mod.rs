@@ -61,6 +61,7 @@ pub use in_flight::JournalIo;
 pub use offline::OfflineDisk;
 pub use poison::Poison;
 pub use probe::DiskProbe;
+pub use read_rate::backlog_meets_producers;
 pub use read_throttle::ReadThrottle;
 pub use send_file::SendFile;
 pub use shared_memory::{Piece, SharedMemory};
@@ -128,6 +129,10 @@ pub trait DiskFile: Clone + 'static {
     }
     /// As `write_now`, from shared memory.
     fn write_piece_now(&self, piece: Rc<Piece>, position: u64, sync: bool) -> impl Future<Output = IoResult<Duration>>;
+    /// As `write_at`, from shared memory.
+    fn write_piece_at(&self, piece: Rc<Piece>, position: u64) -> impl Future<Output = IoResult<()>> {
+        async move { self.write_piece_now(piece, position, false).await.map(drop) }
+    }
     /// Reads up to `len` bytes from any position; shorter only at the end of the file.
     fn read_at(&self, position: u64, len: usize) -> impl Future<Output = IoResult<Vec<u8>>>;
     /// Reads a range that begins at an aligned position into an empty chunk, and computes the CRC-32 of each `block` bytes. On another
@@ -161,6 +166,10 @@ pub trait Disk: Clone + 'static {
     /// Whether a durable write (`O_DSYNC`) is a single request to the device, without a separate flush; `None` if unknown.
     fn durable_write_is_one_request(&self) -> Option<bool> {
         None
+    }
+    /// Whether this process is busy reading old records beside producers.
+    fn reads_backlog(&self) -> bool {
+        false
     }
     /// A zero-filled buffer; `len` is a multiple of the alignment.
     fn buffer(&self, len: usize) -> Self::Buffer;

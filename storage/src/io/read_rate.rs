@@ -4,15 +4,25 @@
 //! producers. Reading old records can use less. All threads of the process that read old records share this limit; `lost_cpu` measures the
 //! lost time.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::{JournalIo, lost_cpu};
 use crate::limits::{
-    READ_RATE_CHECK_EVERY, READ_RATE_GROWTH, READ_RATE_KEPT, READ_RATE_LEAST, READ_RATE_LOST_MAX, READ_RATE_MOST, READ_RATE_SETTLES,
+    READ_BUSY_BYTES, READ_BUSY_FOR, READ_RATE_CHECK_EVERY, READ_RATE_GROWTH, READ_RATE_KEPT, READ_RATE_LEAST, READ_RATE_LOST_MAX,
+    READ_RATE_MOST, READ_RATE_SETTLES,
 };
 
 static RATE: Mutex<Option<ReadRate>> = Mutex::new(None);
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+/// In milliseconds since `START`.
+static BUSY_UNTIL: AtomicU64 = AtomicU64::new(0);
+
+/// Whether the process has lately read many old records while producers were active. Takes no lock.
+pub fn backlog_meets_producers() -> bool {
+    (START.elapsed().as_millis() as u64) < BUSY_UNTIL.load(Ordering::Relaxed)
+}
 
 /// Returns when the process may read the next `bytes` bytes of old records, and counts them as read.
 pub(super) fn turn(bytes: u64) -> Instant {
@@ -21,6 +31,9 @@ pub(super) fn turn(bytes: u64) -> Instant {
     let rate = rate.get_or_insert_with(|| ReadRate::new(now, lost_cpu::so_far(), JournalIo::begun()));
     if rate.needs_check(now) {
         rate.check(now, lost_cpu::so_far(), JournalIo::begun());
+    }
+    if rate.becomes_busy_with(bytes) {
+        BUSY_UNTIL.store((START.elapsed() + READ_BUSY_FOR).as_millis() as u64, Ordering::Relaxed);
     }
     rate.turn(now, bytes)
 }
@@ -46,6 +59,11 @@ struct ReadRate {
 impl ReadRate {
     fn new(now: Instant, lost: Duration, journal: u64) -> ReadRate {
         ReadRate { limit: None, produced: false, next: now, last_check: (now, lost, journal), lowered: now, read: 0 }
+    }
+
+    /// True at most once between two checks.
+    fn becomes_busy_with(&self, bytes: u64) -> bool {
+        self.produced && (self.read..self.read + bytes).contains(&READ_BUSY_BYTES)
     }
 
     fn needs_check(&self, now: Instant) -> bool {
@@ -87,6 +105,17 @@ impl ReadRate {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_fast_reader_beside_producers_makes_the_process_busy() {
+        let times_busy = |journal_writes, pieces| {
+            let now = Instant::now();
+            let mut rate = ReadRate::new(now, Duration::ZERO, 0);
+            rate.check(now, Duration::ZERO, journal_writes);
+            (0..pieces).filter(|_| (rate.becomes_busy_with(100_000), rate.turn(now, 100_000)).0).count()
+        };
+        assert_eq!([times_busy(1, 500), times_busy(1, 30), times_busy(0, 500)], [1, 0, 0]);
+    }
 
     const PIECE: u64 = 128 * 1024;
 

@@ -20,7 +20,8 @@ use std::sync::atomic::AtomicU64;
 use bytes::Bytes;
 use nix::fcntl::{Flock, FlockArg};
 
-use crate::limits::ALIGNMENT_MIN;
+use super::slabs::{self, HUGE_PAGE_BYTES, SLAB_BYTES, Slab};
+use crate::limits::{ALIGNMENT_MAX, ALIGNMENT_MIN};
 
 /// Bytes at the start of the memory that are read and written as [`SharedMemory::word`]s.
 pub const WORDS_BYTES: usize = 4096;
@@ -31,6 +32,8 @@ const OWNER_BYTES: usize = 4096;
 const NAME_PREFIX: &str = "coreline-";
 /// The newest file name of a directory is the journal's id; a longer path is cut.
 const OWNER_PATH_MAX: usize = 3500;
+/// Moves memory into huge pages, also in a tmpfs that was mounted without them. Not every C library names it.
+const MADV_COLLAPSE: libc::c_int = 25;
 
 /// The memory. Clones share it.
 #[derive(Clone)]
@@ -48,6 +51,8 @@ struct Region {
 #[allow(dead_code, reason = "they keep the memory")]
 enum Keeper {
     Mapped(MappedMemory),
+    /// Of [`PrivateMemory`].
+    Slab(Slab),
     /// Of a simulated disk, which reads it after the end of its simulated process.
     Simulated(Rc<dyn std::any::Any>),
 }
@@ -57,6 +62,7 @@ pub struct MappedMemory {
     /// The whole file, with the bytes that name the owner: a mapping begins at a page, and pages may be larger than those.
     start: NonNull<u8>,
     len: usize,
+    _addresses: Addresses,
     /// Locked as long as it is open.
     _file: Flock<File>,
 }
@@ -64,11 +70,22 @@ pub struct MappedMemory {
 // SAFETY: it is the only owner of the mapping, which belongs to no thread; it gives out no reference into it.
 unsafe impl Send for MappedMemory {}
 
-impl Drop for MappedMemory {
+/// Reserved addresses, among which a file can be mapped at the start of a huge page.
+struct Addresses(*mut libc::c_void, usize);
+
+impl Addresses {
+    fn reserve(len: usize) -> io::Result<Addresses> {
+        // SAFETY: a new mapping without access, at an address that the kernel chooses.
+        let start = unsafe { libc::mmap(std::ptr::null_mut(), len, libc::PROT_NONE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1, 0) };
+        if start == libc::MAP_FAILED { Err(io::Error::last_os_error()) } else { Ok(Addresses(start, len)) }
+    }
+}
+
+impl Drop for Addresses {
     fn drop(&mut self) {
-        // SAFETY: `start` and `len` are of the mapping that `create` made; it is unmapped only here. Every pointer into it is in the
-        // `Region` that owns this, or in a `Piece`, which keeps the region.
-        unsafe { libc::munmap(self.start.as_ptr().cast(), self.len) };
+        // SAFETY: `reserve` has mapped them, and they are unmapped only here. Every pointer into them is in the `Region` that owns this,
+        // or in a `Piece`, which keeps the region.
+        unsafe { libc::munmap(self.0, self.1) };
     }
 }
 
@@ -82,17 +99,23 @@ impl MappedMemory {
         let len = OWNER_BYTES + len;
         allocate(&opened, len)?;
         opened.write_all(&owner_page(owner))?;
-        // SAFETY: a new shared mapping of a file that this process alone writes (it has the lock) and nobody shortens; the kernel chooses
-        // the address.
+        let addresses = Addresses::reserve(len + HUGE_PAGE_BYTES)?;
+        let aligned = addresses.0.map_addr(|address| address.next_multiple_of(HUGE_PAGE_BYTES));
+        // SAFETY: a new shared mapping of a file that this process alone writes (it has the lock) and nobody shortens. It replaces only
+        // addresses that were reserved for it.
         let start = unsafe {
             let protection = libc::PROT_READ | libc::PROT_WRITE;
-            libc::mmap(std::ptr::null_mut(), len, protection, libc::MAP_SHARED, opened.as_raw_fd(), 0)
+            libc::mmap(aligned, len, protection, libc::MAP_SHARED | libc::MAP_FIXED, opened.as_raw_fd(), 0)
         };
         if start == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
+        if slabs::host_allows_huge_pages() {
+            // SAFETY: advice on that mapping, which changes no content. If it fails, as before Linux 6.1, small pages serve.
+            unsafe { libc::madvise(start, len, MADV_COLLAPSE) };
+        }
         let start = NonNull::new(start.cast()).ok_or_else(|| io::Error::other("mapped at address 0"))?;
-        Ok(MappedMemory { start, len, _file: opened })
+        Ok(MappedMemory { start, len, _addresses: addresses, _file: opened })
     }
 }
 
@@ -148,6 +171,21 @@ impl SharedMemory {
     }
 }
 
+/// A slab that is lent in pieces like shared memory, but ends with the process.
+pub(crate) struct PrivateMemory(SharedMemory);
+
+impl PrivateMemory {
+    pub(crate) fn new(slab: Slab) -> PrivateMemory {
+        let region = Region { start: slab.address(0), len: SLAB_BYTES, lent: RefCell::default(), keeper: Keeper::Slab(slab) };
+        PrivateMemory(SharedMemory(Rc::new(region)))
+    }
+
+    /// The first free range of this length that is aligned for any disk.
+    pub(crate) fn take(&self, len: usize) -> Option<Piece> {
+        (ALIGNMENT_MAX..=SLAB_BYTES.checked_sub(len)?).step_by(ALIGNMENT_MAX).find_map(|start| self.0.take(start..start + len))
+    }
+}
+
 /// A range of the memory in exclusive use.
 pub struct Piece {
     region: Rc<Region>,
@@ -188,10 +226,21 @@ impl Piece {
         self.range.end = end;
     }
 
+    /// False for a piece of `PrivateMemory`, which is freed only with its last piece.
+    pub(crate) fn outlives_process(&self) -> bool {
+        !matches!(self.region.keeper, Keeper::Slab(_))
+    }
+
     /// Gives back all of it.
     pub fn release(&mut self) {
         self.region.lent.borrow_mut().retain(|lent| lent.start != self.range.start);
         self.range = 0..0;
+    }
+}
+
+impl coreline_reactor::Parts for Piece {
+    fn parts(&self) -> Vec<&[u8]> {
+        vec![self.bytes()]
     }
 }
 

@@ -13,7 +13,7 @@ use crate::limits::ALIGNMENT_MIN;
 
 /// Size of a slab.
 pub(crate) const SLAB_BYTES: usize = 8 << 20;
-const HUGE_PAGE_BYTES: usize = 2 << 20;
+pub(super) const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// With room to align the slab. The rest is never touched; it stays mapped so that the kernel can merge neighbours into one entry.
 const MAPPED_BYTES: usize = SLAB_BYTES + HUGE_PAGE_BYTES - ALIGNMENT_MIN;
 /// Larger chunks would leave too much of a slab unused.
@@ -48,7 +48,7 @@ impl Slab {
         self
     }
 
-    fn address(&self, at: usize) -> NonNull<u8> {
+    pub(super) fn address(&self, at: usize) -> NonNull<u8> {
         assert!(at < SLAB_BYTES, "byte {at} of a slab");
         // SAFETY: the mapping begins at a page, so the next huge page and a whole slab after it lie within `MAPPED_BYTES`.
         unsafe { self.0.add(self.0.addr().get().wrapping_neg() % HUGE_PAGE_BYTES + at) }
@@ -125,6 +125,11 @@ impl Slabs {
         *current = (Arc::downgrade(&lease), at + bytes);
         Some((lease.slab.as_ref()?.address(at), lease))
     }
+}
+
+/// False if the operator has switched huge pages off, or the kernel has none.
+pub(super) fn host_allows_huge_pages() -> bool {
+    std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled").is_ok_and(|choices| !choices.contains("[never]"))
 }
 
 /// The CPU time of the calling thread so far.

@@ -9,7 +9,7 @@ use super::frame::{self, EntriesSum, FILE_UNIT, FRAME_HEADER_BYTES, Fragment, Fr
 use super::shared::SharedFrames;
 use super::space::{Place, Space};
 use super::{EntryData, EntryHeader, Identity};
-use crate::io::shared_memory::Piece;
+use crate::io::shared_memory::{Piece, PrivateMemory};
 use crate::io::streaming::{self, STREAMED_BYTES_MIN};
 use crate::io::{Disk, DiskBuffer};
 use crate::limits::ALIGNMENT_MAX;
@@ -43,28 +43,37 @@ pub(super) struct FrameQueue<D: Disk> {
     pub(super) shared: Option<SharedFrames>,
     /// The newest frame that was built elsewhere.
     unshared: u64,
+    /// Huge pages for the large ones of those, while the shard is busy.
+    pub(super) huge: Option<PrivateMemory>,
 }
 
 /// The memory of a frame.
 pub(super) enum FrameBuffer<D: Disk> {
     /// Of this process.
     Own(D::Buffer),
+    /// Of this process, in huge pages: the device gets one range of memory, not one for each 4 KiB.
+    Huge(Piece),
     /// Of the machine.
     Shared(Piece),
 }
 
 impl<D: Disk> FrameBuffer<D> {
+    fn of_process(disk: &D, huge: Option<&PrivateMemory>, len: usize) -> FrameBuffer<D> {
+        let piece = huge.filter(|_| len > FIRST_BUFFER_BYTES).and_then(|huge| huge.take(len));
+        piece.map_or_else(|| FrameBuffer::Own(disk.buffer_for_overwrite(len)), FrameBuffer::Huge)
+    }
+
     pub(super) fn bytes(&self) -> &[u8] {
         match self {
             FrameBuffer::Own(buffer) => buffer.bytes(),
-            FrameBuffer::Shared(piece) => piece.bytes(),
+            FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece) => piece.bytes(),
         }
     }
 
     fn bytes_mut(&mut self) -> &mut [u8] {
         match self {
             FrameBuffer::Own(buffer) => buffer.bytes_mut(),
-            FrameBuffer::Shared(piece) => piece.bytes_mut(),
+            FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece) => piece.bytes_mut(),
         }
     }
 
@@ -75,7 +84,7 @@ impl<D: Disk> FrameBuffer<D> {
     fn shorten(&mut self, len: usize) {
         match self {
             FrameBuffer::Own(buffer) => buffer.shorten(len),
-            FrameBuffer::Shared(piece) => piece.shorten(len),
+            FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece) => piece.shorten(len),
         }
     }
 }
@@ -122,6 +131,7 @@ impl<D: Disk> FrameQueue<D> {
             buffer_hint: FIRST_BUFFER_BYTES,
             shared: None,
             unshared: 0,
+            huge: None,
         }
     }
 
@@ -226,7 +236,7 @@ impl<D: Disk> FrameQueue<D> {
         } else {
             self.unshared = sequence;
             let capacity = self.buffer_hint.next_power_of_two().max(len_min).min(place.len_max);
-            FrameBuffer::Own(disk.buffer_for_overwrite(self.space.padded(capacity)))
+            FrameBuffer::of_process(disk, self.huge.as_ref(), self.space.padded(capacity))
         };
         let began = disk.now();
         self.building = Some(Building {
@@ -252,9 +262,9 @@ impl<D: Disk> FrameQueue<D> {
         let capacity = building.buffer.bytes().len();
         if end > capacity {
             let capacity = (capacity * 2).max(self.space.padded(end)).min(building.place.len_max);
-            let mut larger = disk.buffer_for_overwrite(capacity);
+            let mut larger = FrameBuffer::of_process(disk, self.huge.as_ref(), capacity);
             larger.bytes_mut()[..building.used].copy_from_slice(&building.buffer.bytes()[..building.used]);
-            building.buffer = FrameBuffer::Own(larger);
+            building.buffer = larger;
         }
         let bytes = building.buffer.bytes_mut();
         let copy = if bytes.len() >= COLD_BUFFER_BYTES { streaming::copy } else { <[u8]>::copy_from_slice };

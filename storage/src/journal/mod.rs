@@ -12,6 +12,8 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use crate::error::{StorageError, StorageResult};
+use crate::io::shared_memory::PrivateMemory;
+use crate::io::slabs::Slab;
 use crate::io::{Disk, IoError, IoOp, Poison};
 use crate::snapshot_file::SnapshotFile;
 
@@ -379,6 +381,11 @@ impl<D: Disk> Journal<D> {
     /// How long writes and flushes have stalled so far.
     pub(crate) fn stalled(&self) -> std::time::Duration {
         self.0.state.borrow().costs.stalled
+    }
+
+    /// Builds large frames in this slab from now on, or in none.
+    pub(crate) fn set_slab(&self, slab: Option<Slab>) {
+        self.0.state.borrow_mut().frames.huge = slab.map(PrivateMemory::new);
     }
 
     /// The mode in use (never `Probe`).

@@ -61,7 +61,7 @@ pub(super) async fn run<D: Disk>(inner: &Inner<D>, on_complete: impl FnMut(Ticke
 fn for_ring<D: Disk>(disk: &D, frame: FrameBuffer<D>) -> D::Buffer {
     match frame {
         FrameBuffer::Own(buffer) => buffer,
-        FrameBuffer::Shared(piece) => {
+        FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece) => {
             let mut buffer = disk.buffer_for_overwrite(piece.len());
             buffer.bytes_mut().copy_from_slice(piece.bytes());
             buffer
@@ -98,10 +98,13 @@ struct Lent<D: Disk> {
 /// A small frame costs less to copy than to hand to a write thread, and its buffer is kept until the next frame.
 const SMALL_FRAME_BYTES: usize = 64 * 1024;
 
+/// Up to this size a copy costs less than the allocations of a write from a `Piece`.
+const COPIED_FRAME_BYTES: usize = 16 * 1024;
+
 impl<D: Disk> Lent<D> {
     fn release(&mut self) {
         self.own.take_if(|buffer| buffer.bytes().len() > SMALL_FRAME_BYTES);
-        match self.shared.as_mut().and_then(Rc::get_mut) {
+        match self.shared.as_mut().and_then(Rc::get_mut).filter(|piece| piece.outlives_process()) {
             Some(piece) => piece.release(),
             None => self.shared = None,
         }
@@ -202,17 +205,24 @@ impl<D: Disk> Inner<D> {
         let position = frame.place.position;
         let sync = durable_by == DurableBy::WriteAndFlush && !planted!(JournalFlushSkipped);
         let in_flight = JournalIo::begin();
+        let target = if durable_by == DurableBy::Write { &file.frames } else { &file.plain };
+        // The ring saves the way to another thread. But a kernel worker completes its writes, and waits for a CPU behind those who read.
+        let by_ring = durable_by == DurableBy::Write && !self.disk.reads_backlog();
         let write = match (durable_by, buffer) {
-            // One request to a device that is quick enough for the way to another thread to show.
-            (DurableBy::Write, buffer) => {
+            (_, FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece)) if by_ring && piece.len() > COPIED_FRAME_BYTES => {
+                file.frames.write_piece_at(lend(&mut lent.shared, piece), position).await.map(|()| Duration::ZERO)
+            }
+            (_, buffer) if by_ring => {
                 file.frames.write_at(lend(&mut lent.own, for_ring(&self.disk, buffer)), position).await.map(|()| Duration::ZERO)
             }
             // Nobody waits for it, and a write thread would take the CPU from the shard twice.
             (DurableBy::Flush, buffer) if !frame.durable && !frame.awaited && len <= SMALL_FRAME_BYTES as u64 => {
                 file.plain.write_at(lend(&mut lent.own, for_ring(&self.disk, buffer)), position).await.map(|()| Duration::ZERO)
             }
-            (_, FrameBuffer::Own(buffer)) => file.plain.write_now(lend(&mut lent.own, buffer), position, sync).await,
-            (_, FrameBuffer::Shared(piece)) => file.plain.write_piece_now(lend(&mut lent.shared, piece), position, sync).await,
+            (_, FrameBuffer::Own(buffer)) => target.write_now(lend(&mut lent.own, buffer), position, sync).await,
+            (_, FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece)) => {
+                target.write_piece_now(lend(&mut lent.shared, piece), position, sync).await
+            }
         };
         drop(in_flight);
         lent.release();

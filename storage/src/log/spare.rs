@@ -1,4 +1,4 @@
-//! The task that supplies a busy shard's tails with slabs, lets them keep flushed records in spare memory, and gives both back.
+//! The task that supplies a busy shard's tails and journal with slabs, lets tails keep flushed records in spare memory, and gives both back.
 //!
 //! Another thread touches new slabs, so no append waits for a page fault. `spare_plan.rs` decides on the amounts. The task sleeps while the
 //! shard is not busy and has no slab.
@@ -20,6 +20,10 @@ const CALM_ROUNDS: u32 = 40;
 const STALE_ROUNDS: u32 = 2400;
 /// How often the host's memory is looked at, while the shard is busy or has spare memory.
 const LOOK_EVERY: Duration = Duration::from_millis(900);
+/// The journal gets a slab after a round with so many bytes; with fewer its frames are small.
+const JOURNAL_BUSY_BYTES: u64 = 4 * BUSY_BYTES;
+/// A shard whose tails may have less than this is too short of memory for that.
+const JOURNAL_BUDGET_MIN: usize = 8 * SLAB_BYTES;
 /// Chunks dropped before other tasks run.
 const DROPPED_PER_TURN: usize = 256;
 
@@ -65,11 +69,17 @@ pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>) -> Never {
 async fn supply<D: Disk>(store: &ShardLogs<D>) {
     let (memory, slabs, budget) = (&store.memory, store.memory.pool().slabs(), store.config.tail_budget_bytes);
     let (mut stake, mut credit, mut host, mut calm, mut peak) = (Stake::new(), Credit::default(), HostMemory::default(), 0, 0);
-    let mut next_look = Duration::ZERO;
+    let (mut next_look, mut journal_has_slab) = (Duration::ZERO, false);
     while calm <= CALM_ROUNDS || (calm <= STALE_ROUNDS && slabs.bytes() > 0) {
         let (arrived, next_round) = (memory.take_arrived(), store.disk.now() + ROUND);
         calm = if arrived >= BUSY_BYTES { 0 } else { calm + 1 };
         credit.earn(arrived);
+        if !journal_has_slab && arrived >= JOURNAL_BUSY_BYTES && budget >= JOURNAL_BUDGET_MIN {
+            store.journal.set_slab(store.disk.compute(new_slab).await.map(|(slab, _)| slab));
+            journal_has_slab = true;
+        } else if calm == CALM_ROUNDS && std::mem::take(&mut journal_has_slab) {
+            store.journal.set_slab(None);
+        }
         // Free slabs have to last from one checkpoint's eviction to the next.
         peak = (arrived as usize).max(memory.unflushed() as usize).max(peak - peak / 32);
         let ready = if calm < CALM_ROUNDS { (peak + peak / 2).max(SLAB_BYTES).min(budget - budget / CACHED_PART) } else { 0 };

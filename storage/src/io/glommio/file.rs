@@ -149,10 +149,18 @@ impl DiskFile for GlommioFile {
         if let Some(written) = self.0.disk.write_threads.write(self, &piece, position, sync).await {
             return self.finish_write(written, piece.bytes(), position, sync).await;
         }
-        let mut buffer = coreline_reactor::allocate_dma_buffer(piece.len());
-        buffer.as_bytes_mut().copy_from_slice(piece.bytes());
-        self.write_at(Rc::new(buffer), position).await?;
+        self.write_piece_at(piece, position).await?;
         if sync { self.timed_sync().await } else { Ok(Duration::ZERO) }
+    }
+
+    async fn write_piece_at(&self, piece: Rc<Piece>, position: u64) -> IoResult<()> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        self.0.check_aligned(IoOp::Write, position, piece.len())?;
+        let written = self.0.file.write_parts_at(piece.clone(), position).await;
+        self.count_write(match written {
+            Ok(done) => self.0.write_rest(piece.bytes(), position, done).await,
+            Err(error) => Err(self.0.error(IoOp::Write, Some(position), error)),
+        })
     }
 
     async fn read_at(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {

@@ -297,3 +297,13 @@ fn settings_out_of_range_are_named() {
         assert!(matches!(bad.validate(), Err(StorageError::InvalidConfig { .. })), "{bad:?}");
     }
 }
+
+#[test]
+fn frames_in_a_slab_survive_a_crash_also_when_it_is_full_or_goes() {
+    for mode in MODES {
+        let disk = disk(1);
+        let count = block_on(fill_through_a_slab(&disk, Path::new(DIR), mode));
+        let disk = disk.crash(0, CrashMode::LoseAll);
+        assert_eq!(numbers(&block_on(read_back(&disk, Path::new(DIR))).0), Vec::from_iter(0..count), "{mode:?}");
+    }
+}

@@ -100,3 +100,26 @@ fn numbers(entries: &Replayed) -> Vec<u64> {
     }
     entries.iter().map(|(h, _)| h.position.get()).collect()
 }
+
+/// Makes entries durable in frames that are small, grow, overflow the slab and outlast it. Returns their number.
+async fn fill_through_a_slab<D: Disk>(disk: &D, dir: &Path, mode: SyncMode) -> u64 {
+    let roomy = JournalConfig { file_bytes: 16 << 20, journal_bytes_max: 48 << 20, pending_bytes_max: 12 << 20, ..config(mode) };
+    let journal = open(disk, dir, roomy).await;
+    journal.set_slab(Slab::map());
+    let mut count = 0;
+    let rounds = async {
+        for (entries, len, takes_slab_away) in [(9, 30_001, false), (1, 10, false), (30, 300_003, false), (3, 70_000, true)] {
+            let last = (count..count + entries).map(|n| journal.push(header(n), &data(n, len)).unwrap()).max().unwrap();
+            count += entries;
+            let is_unused = || journal.0.state.borrow().frames.huge.as_ref().map(|huge| huge.take((8 << 20) - (64 << 10)).is_some());
+            assert_eq!(is_unused(), Some(false));
+            if takes_slab_away {
+                journal.set_slab(None);
+            }
+            journal.wait(last).await.unwrap();
+            assert_ne!(is_unused(), Some(false));
+        }
+    };
+    beside_writer(&journal, rounds).await;
+    count
+}

@@ -173,3 +173,16 @@ fn killed_processes_lose_nothing_reported() {
         assert_eq!((report.generation, matches!(report.end, ReplayEnd::Corrupt { .. })), (round, false), "{report:?}");
     }
 }
+
+#[test]
+fn frames_in_a_slab_reach_the_disk() {
+    for mode in MODES {
+        let root = tempfile::tempdir().unwrap();
+        let run = coreline_reactor::Executor::default().run(async {
+            let (disk, dir) = (crate::io::GlommioDisk::open(root.path()).await.unwrap(), root.path().join("00000000000000ab"));
+            let count = fill_through_a_slab(&disk, &dir, mode).await;
+            assert_eq!(numbers(&read_back(&disk, &dir).await.0), Vec::from_iter(0..count), "{mode:?}");
+        });
+        run.unwrap();
+    }
+}
