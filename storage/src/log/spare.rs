@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::shard_logs::ShardLogs;
-use super::spare_plan::{Credit, Held, share};
+use super::spare_plan::{Credit, Held, is_growth_quiet, share};
 use super::tail_memory::{BUSY_BYTES, CACHED_PART};
 use crate::io::Disk;
 use crate::io::host_memory::HostMemory;
@@ -69,7 +69,7 @@ pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>) -> Never {
 async fn supply<D: Disk>(store: &ShardLogs<D>) {
     let (memory, slabs, budget) = (&store.memory, store.memory.pool().slabs(), store.config.tail_budget_bytes);
     let (mut stake, mut credit, mut host, mut calm, mut peak) = (Stake::new(), Credit::default(), HostMemory::default(), 0, 0);
-    let (mut next_look, mut journal_has_slab) = (Duration::ZERO, false);
+    let (mut next_look, mut last_cost, mut journal_has_slab) = (Duration::ZERO, Duration::ZERO, false);
     while calm <= CALM_ROUNDS || (calm <= STALE_ROUNDS && slabs.bytes() > 0) {
         let (arrived, next_round) = (memory.take_arrived(), store.disk.now() + ROUND);
         calm = if arrived >= BUSY_BYTES { 0 } else { calm + 1 };
@@ -100,11 +100,13 @@ async fn supply<D: Disk>(store: &ShardLogs<D>) {
         }
         while calm == 0 && slabs.free_bytes() < 2 * ready && store.disk.now() < next_round {
             let beyond = (slabs.bytes() + SLAB_BYTES).saturating_sub(working);
-            if beyond > if credit.is_left() || store.config.tail_spare_bytes.is_some() { spare } else { 0 } {
+            let is_affordable = credit.is_left() && is_growth_quiet(last_cost, arrived);
+            if beyond > if is_affordable || store.config.tail_spare_bytes.is_some() { spare } else { 0 } {
                 break;
             }
             let Some((slab, cost)) = store.disk.compute(new_slab).await else { break };
             slabs.add(slab);
+            last_cost = cost;
             credit.spend(if beyond > 0 { cost } else { Duration::ZERO });
         }
         store.disk.sleep(next_round.saturating_sub(store.disk.now())).await;

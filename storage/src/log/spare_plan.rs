@@ -11,6 +11,10 @@ const HOST_PART: usize = 4;
 const BYTES_PER_NANOSECOND: u64 = 8;
 /// Unused time counts up to this much.
 const CREDIT_NS_MAX: i64 = 100_000_000;
+/// A slab that takes longer is dear: each of its huge pages holds a CPU, perhaps a shard's, for over a millisecond.
+const CHEAP_SLAB: Duration = Duration::from_millis(4);
+/// Bytes in a round from which a load is bulk: 32 MiB/s.
+const BULK_BYTES: u64 = 8 << 20;
 
 /// Spare memory that is in use, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +31,11 @@ pub(super) fn share(host: HostMemory, held: Held, budget: usize) -> usize {
     let (part, shards) = (host.total / HOST_PART, held.shards.max(1));
     let all = (host.available + held.by_process).saturating_sub(part.saturating_add(budget.saturating_mul(shards))).min(part);
     (all / shards).max(all.saturating_sub(held.by_process.saturating_sub(held.by_shard)))
+}
+
+/// Whether spare memory may grow after a round with so many bytes. Under a light load dear pages would be its longest pauses.
+pub(super) fn is_growth_quiet(last_slab_cost: Duration, appended_bytes: u64) -> bool {
+    last_slab_cost <= CHEAP_SLAB || appended_bytes >= BULK_BYTES
 }
 
 /// CPU time that may be spent on new memory.
@@ -57,6 +66,12 @@ mod tests {
             |available, by_shard, by_process| share(HostMemory { total: 400, available }, Held { by_shard, by_process, shards: 2 }, 10);
         assert_eq!([of(390, 0, 0), of(290, 0, 100), of(260, 100, 130)], [100, 50, 70]);
         assert_eq!([of(80, 100, 100), of(20, 100, 100), of(120, 0, 0)], [60, 0, 0]);
+    }
+
+    #[test]
+    fn a_light_load_gets_only_cheap_spare_memory() {
+        let grows = |ms, mib: u64| is_growth_quiet(Duration::from_millis(ms), mib << 20);
+        assert_eq!([grows(1, 2), grows(10, 2), grows(10, 50)], [true, false, true]);
     }
 
     #[test]
