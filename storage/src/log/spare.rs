@@ -1,4 +1,4 @@
-//! The task that supplies a busy shard's tails and journal with slabs, lets tails keep flushed records in spare memory, and gives both back.
+//! The task that gives a busy shard's tails and journal slabs, lets tails keep flushed records in spare memory, and returns both.
 //!
 //! Another thread touches new slabs, so no append waits for a page fault. `spare_plan.rs` decides on the amounts. The task sleeps while the
 //! shard is not busy and has no slab.
