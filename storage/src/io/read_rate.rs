@@ -2,7 +2,7 @@
 //!
 //! A virtual machine or container that uses more CPU than it is granted is stopped for 10 to 30 ms at a time, which delays all waiting
 //! producers. Reading old records can use less. All threads of the process that read old records share this limit; `lost_cpu` measures the
-//! lost time.
+//! lost time. It also tells journals and senders when a backlog is being read beside producers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex, PoisonError};

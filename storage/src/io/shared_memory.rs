@@ -2,7 +2,7 @@
 //!
 //! One process writes it; the next one reads what is left ([`read_left`]). The head of the file names its owner, so that memory of
 //! data directories that are gone can be removed ([`remove_orphans`]). All pages are allocated at the start: a full tmpfs is an error then,
-//! not a fault later.
+//! not a fault later. `PrivateMemory` lends the same pieces from memory that ends with the process.
 
 #![allow(unsafe_code)]
 
