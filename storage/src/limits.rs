@@ -51,11 +51,15 @@ pub const READ_RATE_CHECK_EVERY: std::time::Duration = std::time::Duration::from
 pub(crate) const READ_BUSY_BYTES: u64 = 4_000_000;
 /// For so long.
 pub(crate) const READ_BUSY_FOR: std::time::Duration = std::time::Duration::from_millis(500);
-/// More than this of a CPU (a tenth) between two looks while producers wait, and old records are read more slowly: at three quarters of the
-/// rate until then.
+/// One part in so many of the time may be lost for ever: less does not reach a producer's p99.
+pub(crate) const READ_RATE_LOST_PART: u32 = 100;
+/// Once the losses beyond that part add up to more than this while producers wait, old records are read more slowly: at half the
+/// rate, and at three quarters each later time.
 pub const READ_RATE_LOST_MAX: std::time::Duration = std::time::Duration::from_millis(5);
 /// The limit never goes below this, in bytes per second.
 pub const READ_RATE_LEAST: u64 = 200_000_000;
+/// Nor below this for each CPU, which takes a thirtieth of it: losses at that rate have another cause.
+pub(crate) const READ_RATE_LEAST_PER_CPU: u64 = 100_000_000;
 /// Above this there is no limit, in bytes per second.
 pub const READ_RATE_MOST: u64 = 4_000_000_000;
 /// How long it takes until a lower limit shows in what is lost.

@@ -15,6 +15,11 @@ pub(super) fn so_far() -> Duration {
     stolen(&read("/proc/stat")) + group.as_ref().map_or(Duration::ZERO, |path| stopped(&read(path)))
 }
 
+/// The CPUs that the calling thread may use, within the limit of its control group.
+pub(super) fn cpus() -> u64 {
+    std::thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64)
+}
+
 /// The eighth number of the first line, in hundredths of a second (`USER_HZ`), divided by the number of CPUs: one line each follows.
 fn stolen(stat: &str) -> Duration {
     let ticks = stat.lines().next().and_then(|line| line.split_ascii_whitespace().nth(8)).and_then(|ticks| ticks.parse().ok());

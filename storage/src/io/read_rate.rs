@@ -1,6 +1,6 @@
 //! Limits the rate at which old records are read from the disk while producers are active, to the CPU time that the machine grants.
 //!
-//! A virtual machine or container that uses more CPU than it is granted is stopped for 10 to 30 ms at a time, which delays all waiting
+//! A virtual machine or container that uses more CPU than it is granted is stopped for 3 to 30 ms at a time, which delays all waiting
 //! producers. Reading old records can use less. All threads of the process that read old records share this limit; `lost_cpu` measures the
 //! lost time. It also tells journals and senders when a backlog is being read beside producers.
 
@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use super::{JournalIo, lost_cpu};
 use crate::limits::{
-    READ_BUSY_BYTES, READ_BUSY_FOR, READ_RATE_CHECK_EVERY, READ_RATE_GROWTH, READ_RATE_KEPT, READ_RATE_LEAST, READ_RATE_LOST_MAX,
-    READ_RATE_MOST, READ_RATE_SETTLES,
+    READ_BUSY_BYTES, READ_BUSY_FOR, READ_RATE_CHECK_EVERY, READ_RATE_GROWTH, READ_RATE_KEPT, READ_RATE_LEAST, READ_RATE_LEAST_PER_CPU,
+    READ_RATE_LOST_MAX, READ_RATE_LOST_PART, READ_RATE_MOST, READ_RATE_SETTLES,
 };
 
 static RATE: Mutex<Option<ReadRate>> = Mutex::new(None);
@@ -28,7 +28,7 @@ pub fn backlog_meets_producers() -> bool {
 pub(super) fn turn(bytes: u64) -> Instant {
     let now = Instant::now();
     let mut rate = RATE.lock().unwrap_or_else(PoisonError::into_inner);
-    let rate = rate.get_or_insert_with(|| ReadRate::new(now, lost_cpu::so_far(), JournalIo::begun()));
+    let rate = rate.get_or_insert_with(|| ReadRate::new(now, lost_cpu::so_far(), JournalIo::begun()).for_cpus(lost_cpu::cpus()));
     if rate.needs_check(now) {
         rate.check(now, lost_cpu::so_far(), JournalIo::begun());
     }
@@ -44,6 +44,10 @@ struct ReadRate {
     /// Bytes per second; `None` until CPU time was lost. Kept while no producer is active, and during pauses of up to [`READ_RATE_KEPT`],
     /// because a measured limit stays valid for a while.
     limit: Option<u64>,
+    /// The lowest limit.
+    least: u64,
+    /// Lost time beyond the part that is allowed. It adds up over checks, because the kernel counts steal in steps of 10 ms.
+    excess: Duration,
     /// A producer was active between the last two checks, so the limit applies.
     produced: bool,
     /// Earliest start of the next piece.
@@ -58,7 +62,20 @@ struct ReadRate {
 
 impl ReadRate {
     fn new(now: Instant, lost: Duration, journal: u64) -> ReadRate {
-        ReadRate { limit: None, produced: false, next: now, last_check: (now, lost, journal), lowered: now, read: 0 }
+        ReadRate {
+            limit: None,
+            least: READ_RATE_LEAST,
+            excess: Duration::ZERO,
+            produced: false,
+            next: now,
+            last_check: (now, lost, journal),
+            lowered: now,
+            read: 0,
+        }
+    }
+
+    fn for_cpus(self, cpus: u64) -> ReadRate {
+        ReadRate { least: self.least.max(cpus * READ_RATE_LEAST_PER_CPU), ..self }
     }
 
     /// True at most once between two checks.
@@ -75,13 +92,14 @@ impl ReadRate {
         let (before, lost_before, journal_before) = self.last_check;
         let took = now.duration_since(before);
         self.produced = journal > journal_before;
-        let too_much = lost.saturating_sub(lost_before) > READ_RATE_LOST_MAX;
-        if self.produced && too_much && took < READ_RATE_SETTLES {
-            if now.duration_since(self.lowered) >= READ_RATE_SETTLES {
-                let rate = (self.read as f64 / took.as_secs_f64()) as u64;
-                let lower = self.limit.map_or(rate / 2, |limit| limit.min(rate) / 4 * 3);
-                (self.limit, self.lowered) = (Some(lower.max(READ_RATE_LEAST)), now);
-            }
+        let since_lowered = now.duration_since(self.lowered);
+        let counts = self.produced && took < READ_RATE_SETTLES && (self.limit.is_none() || since_lowered >= READ_RATE_SETTLES);
+        let excess = self.excess.saturating_sub(took / READ_RATE_LOST_PART) + lost.saturating_sub(lost_before);
+        self.excess = if counts { excess } else { Duration::ZERO };
+        if self.excess > READ_RATE_LOST_MAX {
+            let rate = (self.read as f64 / took.as_secs_f64()) as u64;
+            let lower = self.limit.map_or(rate / 2, |limit| limit.min(rate) / 4 * 3);
+            (self.limit, self.lowered, self.excess) = (Some(lower.max(self.least)), now, Duration::ZERO);
         } else if took > READ_RATE_KEPT {
             self.limit = None;
         } else {
@@ -165,6 +183,30 @@ mod tests {
         let (read, _) = reads(15, 500_000_000, |second| (5..10).contains(&second));
         assert!(read[1..5].iter().chain(&read[11..]).all(|bytes| *bytes > 990_000_000), "{read:?}");
         assert!(read[6..10].iter().all(|bytes| *bytes < 520_000_000), "{read:?}");
+    }
+
+    /// The limit in MB/s after each check, for a reader that could read 1,600. Every so many checks one step of steal on two CPUs is lost.
+    fn limits(cpus: u64, lossy_every: u32) -> Vec<Option<u64>> {
+        let start = Instant::now();
+        let mut rate = ReadRate::new(start, Duration::ZERO, 0).for_cpus(cpus);
+        let check = |number: u32| {
+            rate.read = 80_000_000;
+            rate.check(start + READ_RATE_CHECK_EVERY * number, Duration::from_millis(5) * (number / lossy_every), number.into());
+            rate.limit.map(|limit| limit / 100_000_000 * 100)
+        };
+        (1..=200).map(check).collect()
+    }
+
+    #[test]
+    fn small_losses_add_up_unless_they_are_rare() {
+        let often = limits(2, 2);
+        assert_eq!([often[2], often[3], often[9], often[15], often[199]], [None, Some(800), Some(600), Some(400), Some(200)]);
+        assert_eq!(limits(2, 11), [None; 200]);
+    }
+
+    #[test]
+    fn a_larger_host_keeps_a_higher_rate_whatever_it_loses() {
+        assert_eq!(limits(32, 1).into_iter().flatten().min(), Some(3_200));
     }
 
     #[test]
