@@ -8,9 +8,11 @@ use std::ops::Range;
 use bytes::{Buf, Bytes, BytesMut};
 use coreline_wire::ApiKey;
 use coreline_wire::header::{decode_request, encode_response_header};
+use coreline_wire::message::share::{ShareRequest, ShareResponse};
 use coreline_wire::message::{Chunk, FetchRequest, ProduceRequest};
 
 use super::records::Topics;
+use super::shares::{self, Session};
 use super::{control, invalid};
 
 /// The buffer doubles from the first size to the second while reads fill it, and further only for one large request.
@@ -28,10 +30,16 @@ pub(super) struct Client {
     unread: Range<usize>,
     output: VecDeque<Bytes>,
     fetch: Option<Waiting>,
+    session: Session,
+}
+
+enum Asked {
+    Fetch(FetchRequest),
+    Share(ShareRequest),
 }
 
 struct Waiting {
-    request: FetchRequest,
+    request: Asked,
     version: i16,
     header: BytesMut,
     until_ns: u64,
@@ -43,7 +51,15 @@ impl Client {
     pub(super) fn new(socket: TcpStream) -> io::Result<Client> {
         socket.set_nonblocking(true)?;
         socket.set_nodelay(true)?;
-        Ok(Client { socket, is_readable: false, input: Bytes::new(), unread: 0..0, output: VecDeque::new(), fetch: None })
+        Ok(Client {
+            socket,
+            is_readable: false,
+            input: Bytes::new(),
+            unread: 0..0,
+            output: VecDeque::new(),
+            fetch: None,
+            session: Session::default(),
+        })
     }
 
     pub(super) fn waits_until_ns(&self) -> Option<u64> {
@@ -112,10 +128,23 @@ impl Client {
         answer.resize(4, 0);
         encode_response_header(&mut answer, api, version, head.correlation_id);
         match api {
-            ApiKey::Fetch => {
-                let request = FetchRequest::decode(&Bytes::copy_from_slice(&body), version).map_err(invalid)?;
-                let until_ns = now_ns + u64::try_from(request.max_wait_ms).unwrap_or(0) * 1_000_000;
+            ApiKey::Fetch | ApiKey::ShareFetch => {
+                let body = Bytes::copy_from_slice(&body);
+                let (wait_ms, request) = if api == ApiKey::Fetch {
+                    let request = FetchRequest::decode(&body, version).map_err(invalid)?;
+                    (request.max_wait_ms, Asked::Fetch(request))
+                } else {
+                    let request = ShareRequest::decode(api, &body, version).map_err(invalid)?;
+                    self.session.update(&request, topics);
+                    (request.limits.max_wait_ms, Asked::Share(request))
+                };
+                let until_ns = now_ns + u64::try_from(wait_ms).unwrap_or(0) * 1_000_000;
                 self.fetch = Some(Waiting { request, version, header: answer, until_ns, seen: None });
+                return Ok(());
+            }
+            ApiKey::ShareAcknowledge => {
+                let request = ShareRequest::decode(api, &body, version).map_err(invalid)?;
+                self.queue(answer, pieces_of(&shares::acknowledged(&request), api, version));
                 return Ok(());
             }
             ApiKey::Produce => {
@@ -135,8 +164,16 @@ impl Client {
     fn answer_fetch(&mut self, topics: &mut Topics, now_ns: u64) -> bool {
         let Some(fetch) = &mut self.fetch else { return true };
         let (has_news, is_due) = (fetch.seen.replace(topics.batches()) != Some(topics.batches()), now_ns >= fetch.until_ns);
-        let Some(response) = (has_news || is_due).then(|| topics.fetch(&fetch.request, is_due)).flatten() else { return false };
-        let pieces = response.encode(fetch.version).into_iter().map(|(Chunk::Bytes(piece) | Chunk::Span(piece))| piece).collect();
+        let pieces = match &fetch.request {
+            _ if !has_news && !is_due => None,
+            Asked::Fetch(request) => topics.fetch(request, is_due).map(|response| {
+                response.encode(fetch.version).into_iter().map(|(Chunk::Bytes(piece) | Chunk::Span(piece))| piece).collect()
+            }),
+            Asked::Share(request) => {
+                self.session.fetch(request, topics, is_due).map(|response| pieces_of(&response, ApiKey::ShareFetch, fetch.version))
+            }
+        };
+        let Some(pieces) = pieces else { return false };
         let header = std::mem::take(&mut fetch.header);
         self.fetch = None;
         self.queue(header, pieces);
@@ -168,4 +205,10 @@ impl Client {
         }
         Ok(())
     }
+}
+
+fn pieces_of(response: &ShareResponse, api: ApiKey, version: i16) -> Vec<Bytes> {
+    let mut pieces = Vec::new();
+    response.encode(api, version, BytesMut::with_capacity(256), |piece| pieces.push(piece));
+    pieces
 }

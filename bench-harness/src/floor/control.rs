@@ -8,6 +8,7 @@ use coreline_wire::{ApiKey, ErrorCode, fence};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
+use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
@@ -16,12 +17,12 @@ use kafka_protocol::messages::offset_fetch_response::{OffsetFetchResponsePartiti
 use kafka_protocol::messages::{self as kafka, BrokerId, TopicName};
 use kafka_protocol::protocol::{Encodable, Request, StrBytes};
 
-use super::invalid;
 use super::records::Topics;
+use super::{invalid, shares};
 
 const NODE: BrokerId = BrokerId(1);
 /// Each API with its versions, which end before the forms for several groups or members.
-const SERVED: [(ApiKey, i16, i16); 15] = [
+const SERVED: [(ApiKey, i16, i16); 19] = [
     (ApiKey::ApiVersions, 0, 4),
     (ApiKey::Metadata, 1, 12),
     (ApiKey::CreateTopics, 2, 5),
@@ -37,6 +38,10 @@ const SERVED: [(ApiKey, i16, i16); 15] = [
     (ApiKey::LeaveGroup, 0, 2),
     (ApiKey::OffsetCommit, 2, 7),
     (ApiKey::OffsetFetch, 1, 7),
+    (ApiKey::IncrementalAlterConfigs, 0, 1),
+    (ApiKey::ShareGroupHeartbeat, 1, 1),
+    (ApiKey::ShareFetch, 1, 2),
+    (ApiKey::ShareAcknowledge, 1, 2),
 ];
 
 pub(super) fn serves(api: ApiKey, version: i16) -> bool {
@@ -87,6 +92,13 @@ impl Call<'_> {
             ApiKey::LeaveGroup => self.reply(|_: kafka::LeaveGroupRequest| kafka::LeaveGroupResponse::default()),
             ApiKey::OffsetCommit => self.reply(commit),
             ApiKey::OffsetFetch => self.reply(committed),
+            ApiKey::IncrementalAlterConfigs => self.reply(|asked: kafka::IncrementalAlterConfigsRequest| {
+                let ignored = asked.resources.into_iter().map(|one| {
+                    AlterConfigsResourceResponse::default().with_resource_type(one.resource_type).with_resource_name(one.resource_name)
+                });
+                kafka::IncrementalAlterConfigsResponse::default().with_responses(ignored.collect())
+            }),
+            ApiKey::ShareGroupHeartbeat => self.reply(|asked| shares::heartbeat(asked, topics)),
             other => Err(invalid(format!("{} is not served", other.name()))),
         }
     }

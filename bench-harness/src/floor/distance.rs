@@ -104,7 +104,9 @@ impl Limit {
         let shares = [("load thread", self.client), ("CPUs", self.cpu), ("raw disk's rate", self.disk), ("disk's time", self.disk_busy)];
         let shares: Vec<_> =
             shares.iter().filter_map(|(name, share)| share.map(|share| format!("{:.0} % of the {name}", share * 100.0))).collect();
-        if shares.is_empty() { self.cause.clone() } else { format!("{}; used were {}", self.cause, shares.join(", ")) }
+        let are_all_measured = self.client.and(self.cpu).and(self.disk.or(self.disk_busy)).is_some();
+        let cause = if self.cause == "unknown" && are_all_measured { "none of client, CPU and disk" } else { &self.cause };
+        if shares.is_empty() { cause.to_owned() } else { format!("{cause}; used were {}", shares.join(", ")) }
     }
 }
 
@@ -146,6 +148,13 @@ mod tests {
         waiting.measured.counts.acked = 100;
         assert_eq!(cause(&waiting), "schedule");
         assert_eq!(cause(&RunResult { server_cost: None, ..run(0.98, 5.0, 100) }), "client");
+    }
+
+    #[test]
+    fn a_report_rules_out_only_what_was_measured() {
+        let limit = Limit::of(&run(0.3, 9.5, 900), 4).expect("records moved");
+        assert!(limit.line().starts_with("none of client, CPU and disk; used were 30 % of the load thread"), "{limit:?}");
+        assert!(Limit { disk: None, ..limit }.line().starts_with("unknown;"));
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! The floor: a server that speaks the protocol, checks nothing and stores nothing. What it costs, client and network cost anyway.
 //!
-//! This file owns its one thread. `client` has a connection, `records` Produce and Fetch, `control` the other requests, and `distance`
-//! compares a result with the floor.
+//! This file owns its one thread. `client` has a connection, `records` Produce and Fetch, `shares` share groups, `control` the other
+//! requests, and `distance` compares a result with the floor.
 
 mod client;
 mod control;
 pub mod distance;
 mod records;
+mod shares;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

@@ -1,21 +1,25 @@
-//! `Topics`: the floor's offsets, and its answers to Produce and Fetch. No I/O.
+//! `Topics`: the floor's offsets, and its records for Produce, Fetch and ShareFetch. No I/O.
 //!
 //! Readers at the end get the real batches, which pass through memory. For a backlog they get the partition's largest batch over and over.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 use coreline_wire::message::fetch::{FetchPartitionResponse, FetchTopicResponse};
 use coreline_wire::message::produce::{ProducePartitionResponse, ProduceTopicResponse};
+use coreline_wire::message::share::{Acquired, Outcome, SharePartition};
 use coreline_wire::message::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
 use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::patch_base_offset;
-use coreline_wire::{ErrorCode, TopicId};
+use coreline_wire::{ErrorCode, TopicId, TopicPartition};
 
 /// Batches for readers at the end, over all partitions. The oldest give way. Also the most for one fetch.
 const PASSING_BYTES_MAX: usize = 64 << 20;
 /// With more, topics are refused.
 const PARTITIONS_MAX: usize = 500_000;
+/// Share groups of one partition. More get an error.
+const SHARE_GROUPS_MAX: usize = 1_000;
 const BASE_OFFSET_BYTES: usize = 8;
 
 #[derive(Default)]
@@ -37,6 +41,22 @@ struct Partition {
     passing: VecDeque<(i64, Bytes)>,
     /// Its records, and its bytes after the base offset.
     largest: (i64, Bytes),
+    /// The next offset of each share group.
+    shared: BTreeMap<String, i64>,
+}
+
+/// What a share fetch may still take.
+pub(super) struct Room {
+    records: i64,
+    bytes: usize,
+    /// Otherwise it takes the whole of its last batch.
+    is_exact: bool,
+}
+
+impl Room {
+    pub(super) fn new(records: i32, bytes: i32, is_exact: bool) -> Room {
+        Room { records: records.into(), bytes: usize::try_from(bytes).unwrap_or(0).min(PASSING_BYTES_MAX), is_exact }
+    }
 }
 
 impl Topics {
@@ -124,6 +144,38 @@ impl Topics {
         Ok(base_offset)
     }
 
+    pub(super) fn has(&mut self, id: TopicPartition) -> bool {
+        self.partition(self.id("", id.topic), id.partition).is_some()
+    }
+
+    /// The next records for a share group, if there are some and there is room.
+    pub(super) fn acquire(&mut self, group: &str, id: TopicPartition, room: &mut Room) -> Option<SharePartition> {
+        let (partition, mut answer) = (self.partition(self.id("", id.topic), id.partition)?, SharePartition::new(id));
+        partition.has_readers = true;
+        let known = partition.shared.get(group).copied();
+        if known.is_none() && partition.shared.len() >= SHARE_GROUPS_MAX {
+            answer.fetched = Outcome::new(ErrorCode::InvalidRequest, format!("the floor takes {SHARE_GROUPS_MAX} share groups"));
+            return Some(answer);
+        }
+        let first_offset = known.unwrap_or(0);
+        let mut next = first_offset;
+        while next < partition.end && room.records > 0 && room.bytes > 0 {
+            let (offsets, pieces) = partition.batch_with(next);
+            // Clients skip what they have only at the start of an answer.
+            if offsets.start < next && next > first_offset {
+                break;
+            }
+            let taken = (offsets.end - next).min(if room.is_exact { room.records } else { i64::MAX });
+            (next, room.records) = (next + taken, room.records - taken);
+            room.bytes = room.bytes.saturating_sub(pieces.iter().map(Bytes::len).sum());
+            answer.records.extend(pieces);
+        }
+        (next > first_offset).then(|| {
+            partition.shared.insert(group.to_owned(), next);
+            SharePartition { acquired: vec![Acquired { first_offset, last_offset: next - 1, delivery_count: 1 }], ..answer }
+        })
+    }
+
     /// `None` if the fetch has to wait.
     pub(super) fn fetch(&mut self, request: &FetchRequest, is_due: bool) -> Option<FetchResponse<Bytes>> {
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0).min(PASSING_BYTES_MAX);
@@ -147,6 +199,14 @@ impl Topics {
 }
 
 impl Partition {
+    /// The offsets and bytes of the batch that has an offset below the end.
+    fn batch_with(&mut self, offset: i64) -> (Range<i64>, Vec<Bytes>) {
+        let later = self.passing.partition_point(|(base, _)| *base <= offset);
+        let end = self.passing.get(later).map_or(self.end, |(base, _)| *base);
+        let base = later.checked_sub(1).map_or(offset.min(end - self.largest.0).max(0), |own| self.passing[own].0);
+        (base..end.min(base + self.largest.0), self.read(offset, 1))
+    }
+
     /// The last batch may exceed the room.
     fn read(&mut self, mut offset: i64, mut room: usize) -> Vec<Bytes> {
         self.has_readers = true;

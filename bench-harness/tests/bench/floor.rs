@@ -31,6 +31,21 @@ fn readers_at_the_end_get_every_record_and_the_result_has_its_distance() {
 }
 
 #[test]
+fn each_share_group_gets_each_record_once() {
+    let _turn = turn::shared();
+    for is_exact in [false, true] {
+        let line = format!(
+            "run queue-small-polls --target floor --floor --rate 500 --duration 1 --warmup 0 --no-probe --quiet --set warmup_max_s=0 \
+            --set generator.late_limit_us=10000000 --set generator.sent_share_min=0 --set topic.partitions=3 --set producers.linger_ms=200 \
+            --set consumers.workers.copies=2 --set consumers.workers.record_limit={is_exact}"
+        );
+        let out = process::run(Command::new(BENCH).args(line.split(' ')), PATIENCE).expect("it ends");
+        let said = String::from_utf8_lossy(&out.stdout);
+        assert!(out.status.success() && said.contains(" 0 lost, 0 duplicates") && said.contains("floor       e2e p50"), "{line}: {out:?}");
+    }
+}
+
+#[test]
 fn kcat_reads_each_offset_of_a_backlog_once() {
     needs!("kcat");
     let _turn = turn::shared();
