@@ -32,7 +32,7 @@ pub(super) fn turn(bytes: u64) -> Instant {
     if rate.needs_check(now) {
         rate.check(now, lost_cpu::so_far(), JournalIo::begun());
     }
-    if rate.becomes_busy_with(bytes) {
+    if rate.meets_first_write(JournalIo::begun()) || rate.becomes_busy_with(bytes) {
         BUSY_UNTIL.store((START.elapsed() + READ_BUSY_FOR).as_millis() as u64, Ordering::Relaxed);
     }
     rate.turn(now, bytes)
@@ -48,7 +48,7 @@ struct ReadRate {
     least: u64,
     /// Lost time beyond the part that is allowed. It adds up over checks, because the kernel counts steal in steps of 10 ms.
     excess: Duration,
-    /// A producer was active between the last two checks, so the limit applies.
+    /// A producer was active since the last check but one, so the limit applies.
     produced: bool,
     /// Earliest start of the next piece.
     next: Instant,
@@ -58,6 +58,8 @@ struct ReadRate {
     lowered: Instant,
     /// Bytes read since the last check.
     read: u64,
+    /// Bytes read between the last two checks.
+    read_before: u64,
 }
 
 impl ReadRate {
@@ -71,11 +73,19 @@ impl ReadRate {
             last_check: (now, lost, journal),
             lowered: now,
             read: 0,
+            read_before: 0,
         }
     }
 
     fn for_cpus(self, cpus: u64) -> ReadRate {
         ReadRate { least: self.least.max(cpus * READ_RATE_LEAST_PER_CPU), ..self }
+    }
+
+    /// Notices a producer that begins between two checks. True if a backlog is being read then.
+    fn meets_first_write(&mut self, journal: u64) -> bool {
+        let is_first = !self.produced && journal > self.last_check.2;
+        self.produced |= is_first;
+        is_first && self.read.max(self.read_before) > READ_BUSY_BYTES
     }
 
     /// True at most once between two checks.
@@ -108,7 +118,7 @@ impl ReadRate {
             let grown = self.limit.map(|limit| limit + (limit as f64 * READ_RATE_GROWTH * tried) as u64);
             self.limit = grown.filter(|limit| *limit < READ_RATE_MOST);
         }
-        (self.last_check, self.read) = ((now, lost, journal), 0);
+        (self.last_check, self.read_before, self.read) = ((now, lost, journal), self.read, 0);
     }
 
     fn turn(&mut self, now: Instant, bytes: u64) -> Instant {
@@ -133,6 +143,17 @@ mod tests {
             (0..pieces).filter(|_| (rate.becomes_busy_with(100_000), rate.turn(now, 100_000)).0).count()
         };
         assert_eq!([times_busy(1, 500), times_busy(1, 30), times_busy(0, 500)], [1, 0, 0]);
+    }
+
+    #[test]
+    fn a_producer_that_begins_beside_a_reader_does_not_wait_for_the_next_check() {
+        for (read, is_backlog) in [(50_000_000, true), (100_000, false)] {
+            let now = Instant::now();
+            let mut rate = ReadRate { limit: Some(READ_RATE_LEAST), read, ..ReadRate::new(now, Duration::ZERO, 7) };
+            rate.check(now, Duration::ZERO, 7);
+            let steps = [7, 7, 8, 9].map(|journal| (rate.meets_first_write(journal), rate.turn(now, PIECE) > now));
+            assert_eq!(steps, [(false, false), (false, false), (is_backlog, false), (false, true)]);
+        }
     }
 
     const PIECE: u64 = 128 * 1024;
