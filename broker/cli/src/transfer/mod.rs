@@ -7,12 +7,14 @@
 //! | `settings` | the effective settings of topics |
 //! | `groups` | the offsets of consumer groups and share groups |
 //! | `rules` | ACLs, quotas and the settings of groups |
+//! | `rule_changes` | how two sets of them differ, in a line for each change |
 //! | `meter` | the progress line |
 
 pub(crate) mod checks;
 pub(crate) mod groups;
 pub(crate) mod import;
 pub(crate) mod meter;
+pub(crate) mod rule_changes;
 pub(crate) mod rules;
 pub(crate) mod settings;
 
