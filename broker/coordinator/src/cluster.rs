@@ -80,7 +80,8 @@ impl Cluster {
 
     /// Whether the topic with this id was deleted. False for an id that never existed.
     pub fn was_removed(&self, id: TopicId) -> bool {
-        self.0.was_removed(id)
+        // The look-up spares the search through the removed topics.
+        self.name(id).is_none() && self.0.was_removed(id)
     }
 
     /// The names of all topics, unordered.

@@ -10,7 +10,7 @@ use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, ProducerId};
 
-use super::{Action, ClassicGroup, DeletedTopic, Event, Group, GroupCoordinator, GroupEvent, Slot, SlotState, Timer};
+use super::{Action, ClassicGroup, DeletedTopic, Deletion, Event, Group, GroupCoordinator, GroupEvent, Slot, SlotState, Timer};
 use crate::Now;
 use crate::group::record::Record;
 use crate::machine::{Machine, Transactional, WriteId};
@@ -134,7 +134,7 @@ impl GroupCoordinator {
     }
 
     /// Deleted topics that still have offsets, because the previous coordinator ended before it removed them.
-    fn removed_topics(&self, partition: i32) -> BTreeSet<DeletedTopic> {
+    fn removed_topics(&self, partition: i32) -> BTreeSet<Deletion> {
         let slot = usize::try_from(partition).ok().and_then(|partition| self.slots.get(partition));
         let topics = slot.into_iter().flat_map(|slot| slot.image.offsets.values().flatten());
         let topics = topics.flat_map(|(name, partitions)| partitions.values().map(move |value| (name, value.topic_id)));
@@ -142,7 +142,7 @@ impl GroupCoordinator {
         let topics = topics.chain(pending.map(|(name, _, value)| (name, value.topic_id)));
         let topics: BTreeSet<(&String, TopicId)> = topics.filter(|(_, id)| *id != TopicId::ZERO).collect();
         let removed = topics.into_iter().filter(|(_, id)| self.cluster.was_removed(*id));
-        removed.map(|(name, id)| DeletedTopic { name: name.clone(), id }).collect()
+        removed.map(|(name, id)| Deletion { topic: DeletedTopic { name: name.clone(), id }, seen_ms: None }).collect()
     }
 
     fn log_when_loaded(&self) {

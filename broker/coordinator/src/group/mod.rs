@@ -8,6 +8,7 @@ mod admin;
 mod apply;
 mod classic;
 pub(crate) mod consumer;
+mod deleted_topics;
 mod embedded;
 mod flow;
 mod heartbeat;
@@ -55,6 +56,7 @@ use super::partition::partition_of;
 use super::record::Record;
 use crate::messages::{GroupRequest, GroupResponse};
 use consumer::Waiting;
+use deleted_topics::Deletion;
 use write::{Parts, PendingWrite, Writes};
 
 /// The purpose of a deadline. Setting a timer again replaces its deadline.
@@ -141,7 +143,7 @@ struct Slot {
     image: Image,
     groups: BTreeMap<Rc<str>, Group>,
     /// Topics whose offsets must be removed at the next opportunity.
-    deleted_topics: BTreeSet<DeletedTopic>,
+    deleted_topics: BTreeSet<Deletion>,
     /// Groups that a write in flight converts to the other kind.
     converting: BTreeSet<Rc<str>>,
     /// Events that wait for a write, by group. At most `max_pending_writes` per group.

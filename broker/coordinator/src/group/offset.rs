@@ -44,18 +44,23 @@ impl Slot {
     /// Returns the durable offsets. A missing group has none, which is not an error.
     pub(super) fn fetch(&mut self, ctx: &mut Context<'_>, token: Token, request: OffsetFetch) {
         let known = self.image.offsets.get(&request.group_id);
+        // Its tombstone may be in flight, or wait for a transaction. It must not pass for an offset of a new topic with that name.
+        let is_valid = |value: &OffsetValue| value.topic_id == TopicId::ZERO || !ctx.cluster.was_removed(value.topic_id);
         let mut topics: Vec<(String, Vec<FetchedOffset>)> = match request.topics {
             Some(topics) => {
                 let fetch = |name: &str, partition| match known.and_then(|topics| topics.get(name)?.get(&partition)) {
-                    Some(value) => fetched(partition, value),
-                    None => FetchedOffset::none(partition),
+                    Some(value) if is_valid(value) => fetched(partition, value),
+                    _ => FetchedOffset::none(partition),
                 };
                 let partitions = |name: &str, partitions: &[i32]| partitions.iter().map(|p| fetch(name, *p)).collect();
                 topics.into_iter().map(|(name, wanted)| (name.clone(), partitions(&name, &wanted))).collect()
             }
             None => {
-                let all = known.into_iter().flatten();
-                all.map(|(name, partitions)| (name.clone(), partitions.iter().map(|(p, value)| fetched(*p, value)).collect())).collect()
+                let all = known.into_iter().flatten().map(|(name, partitions)| {
+                    let valid = partitions.iter().filter(|(_, value)| is_valid(value));
+                    (name.clone(), Vec::from_iter(valid.map(|(partition, value)| fetched(*partition, value))))
+                });
+                all.filter(|(_, partitions)| !partitions.is_empty()).collect()
             }
         };
         if request.require_stable && self.image.pending.has_group(&request.group_id) {
@@ -92,7 +97,13 @@ fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, Com
     let mut answer = CommitAnswer::default();
     for TopicCommit { name: topic, id: topic_id, partitions } in request.topics {
         let mut outcomes = Vec::with_capacity(partitions.len());
+        // The topic was deleted or replaced after the handler looked it up. The record would overwrite an offset of its successor.
+        let is_outdated = ctx.cluster.name(topic_id).map_or_else(|| ctx.cluster.was_removed(topic_id), |name| name != topic);
         for commit in partitions {
+            if is_outdated {
+                outcomes.push((commit.partition, ErrorCode::CoordinatorLoadInProgress));
+                continue;
+            }
             if !commit.refused.is_ok() {
                 outcomes.push((commit.partition, commit.refused));
                 continue;

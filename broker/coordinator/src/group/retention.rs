@@ -1,24 +1,19 @@
-//! Removes expired offsets, offsets of deleted topics, and empty groups without offsets. Also repeats failed writes of groups.
+//! Removes expired offsets and empty groups without offsets. Also repeats failed writes of groups and removals of deleted topics.
 //!
 //! Runs once per `offsets.retention.check.interval.ms`. The offsets of an empty group expire `offsets.retention.minutes` after it became
 //! empty. Offsets that were committed without group management, or whose topic no consumer of a stable group subscribes to, expire that
 //! long after their commit. Offsets with an individual retention (OffsetCommit v2 to v4) expire after that time.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::collections::BTreeMap;
 
-use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 
 use super::admin::{append_in_parts, tombstone};
 use super::state::ClassicState;
 use super::write::{PendingWrite, Removal};
-use super::{Action, ClassicGroup, Context, DeletedTopic, Group, GroupCoordinator, Slot, SlotState, Timer};
+use super::{Action, ClassicGroup, Context, Group, GroupCoordinator, Slot, Timer};
 use crate::Now;
 use crate::group::record::{OffsetValue, Record};
-
-/// Wait before another attempt to remove the offsets of a deleted topic, milliseconds.
-const REMOVAL_RETRY_MS: i64 = 10_000;
 
 impl GroupCoordinator {
     /// Checks one partition: removes expired offsets and empty groups without offsets, and repeats failed writes. Each partition is checked
@@ -38,17 +33,6 @@ impl GroupCoordinator {
             actions.append(&mut ctx.actions);
         }
         actions
-    }
-
-    /// Removes the offsets of deleted topics in this partition. While the partition is being loaded, the topics are remembered.
-    pub(super) fn topics_deleted(&mut self, partition: i32, topics: &[DeletedTopic], now: Now) -> Vec<Action> {
-        let Some((slot, mut ctx)) = self.open(partition, now) else { return Vec::new() };
-        match slot.state {
-            SlotState::Loaded => slot.forget_topics(&mut ctx, topics.iter().cloned().collect()),
-            SlotState::Loading | SlotState::Unreadable => slot.deleted_topics.extend(topics.iter().cloned()),
-            SlotState::Elsewhere => {}
-        }
-        ctx.actions
     }
 }
 
@@ -89,55 +73,6 @@ impl Slot {
             } else if !records.is_empty() {
                 append_in_parts(ctx, records, PendingWrite::Offsets(Removal::default()));
             }
-        }
-    }
-
-    /// Writes tombstones for the offsets of deleted topics, including commits in flight.
-    pub(super) fn forget_topics(&mut self, ctx: &mut Context<'_>, topics: Rc<[DeletedTopic]>) {
-        if topics.is_empty() {
-            return;
-        }
-        // An offset without a topic id may belong to the deleted topic. One with another id belongs to a different topic of the same name.
-        let is_deleted = |topic: &str, id: TopicId| topics.iter().any(|gone| gone.name == topic && (id == TopicId::ZERO || id == gone.id));
-        let mut gone: BTreeMap<String, BTreeSet<(String, i32)>> = BTreeMap::new();
-        let mut note = |group: &str, topic: &str, partition: i32, value: &OffsetValue| {
-            if is_deleted(topic, value.topic_id) {
-                gone.entry(group.to_owned()).or_default().insert((topic.to_owned(), partition));
-            }
-        };
-        for (group, by_topic) in &self.image.offsets {
-            for DeletedTopic { name, .. } in &*topics {
-                let partitions = by_topic.get(name).into_iter().flatten();
-                partitions.for_each(|(partition, value)| note(group, name, *partition, value));
-            }
-        }
-        for group in self.image.pending.groups() {
-            self.image.pending.of(group).for_each(|(topic, partition, value)| note(group, topic, partition, value));
-        }
-        for record in ctx.writes.records_of_partition(ctx.partition) {
-            if let Record::Offset { group, topic, partition, value: Some(value) } = record {
-                note(group, topic, *partition, value);
-            }
-        }
-        if ctx.writes.len() + gone.len() > ctx.config.max_pending_writes {
-            tracing::warn!(topics = topics.len(), "too many writes wait; offsets of deleted topics are removed later");
-            return self.forget_later(ctx, topics.iter().cloned());
-        }
-        for (group, keys) in gone {
-            let records = keys.into_iter().map(|(topic, partition)| tombstone(&group, &topic, partition)).collect();
-            append_in_parts(ctx, records, PendingWrite::Offsets(Removal { topics: topics.clone(), parts: Rc::default() }));
-        }
-    }
-
-    /// Schedules another attempt after the removal of these topics' offsets has failed.
-    pub(super) fn forget_later(&mut self, ctx: &mut Context<'_>, topics: impl Iterator<Item = DeletedTopic>) {
-        let known = self.deleted_topics.len();
-        self.deleted_topics.extend(topics);
-        // Only for the first failure; otherwise each failed write of a group would delay the attempt further.
-        if known == 0 && !self.deleted_topics.is_empty() {
-            let after_ms = REMOVAL_RETRY_MS.min(ctx.config.retention_check_interval_ms);
-            let (partition, at_ms) = (ctx.partition, ctx.now.ticks_ms.saturating_add(after_ms));
-            ctx.actions.push(Action::SetTimer { partition, timer: Timer::Retention(partition), at_ms });
         }
     }
 

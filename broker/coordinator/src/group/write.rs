@@ -11,7 +11,7 @@ use super::consumer::ConsumerWrite;
 use super::member::Member;
 use super::roster::RosterWrite;
 use super::state::ClassicState;
-use super::{Action, ClassicGroup, Context, DeletedTopic, Group, GroupCoordinator, Slot, Token, WriteId, append_error, marker};
+use super::{Action, ClassicGroup, Context, Deletion, Group, GroupCoordinator, Slot, Token, WriteId, append_error, marker};
 use crate::Now;
 use crate::group::record::{GroupValue, Record};
 use crate::messages::{CommitAnswer, GroupResponse, JoinAnswer, OffsetDeleteAnswer};
@@ -88,7 +88,7 @@ pub(super) type Parts = Rc<Cell<Option<ErrorCode>>>;
 pub(super) struct Removal {
     /// Set if the offsets belonged to deleted topics. If the write fails, their removal is repeated soon. Expired offsets are found again
     /// by the next check.
-    pub(super) topics: Rc<[DeletedTopic]>,
+    pub(super) topics: Rc<[Deletion]>,
     /// The removal that this write is a part of.
     pub(super) parts: Parts,
 }

@@ -129,6 +129,8 @@ fn offsets_of_a_deleted_topic_go_with_it_or_when_their_partition_is_loaded() {
     broker.world.advance(0);
     assert_eq!(broker.fetch("g"), Ok(-1));
 
+    assert_eq!(broker.now(broker.commit("g", 2)), Some(ErrorCode::CoordinatorLoadInProgress), "the topic is gone");
+    broker.driver.send_event(GroupEvent::Published(consumer_test::change(Cluster::default(), &["t"])));
     assert_eq!(broker.now(broker.commit("g", 2)), Some(ErrorCode::None));
     let log = broker.log.clone();
     log.0.held_reads.set(true);

@@ -266,6 +266,9 @@ impl World {
         let topic = DeletedTopic { name, id: TopicId([self.draw(3) as u8; 16]) };
         for partition in 0..PARTITIONS {
             self.cause = Cause::TopicDeleted(topic.clone());
+            if self.is_shared_with_successor(partition, &topic) {
+                self.owed.insert((partition, topic.clone()));
+            }
             self.apply(Event::Own(GroupEvent::TopicsDeleted { partition, topics: Rc::from([topic.clone()]) }));
         }
         self.cause = Cause::Other;

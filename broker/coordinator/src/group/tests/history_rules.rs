@@ -67,7 +67,7 @@ impl World {
                 self.seen.of_deleted_topics += 1;
                 assert_eq!(asked.name, topic);
                 let of_it = value.is_none_or(|value| value.topic_id == asked.id || value.topic_id == TopicId::ZERO);
-                assert!(of_it || self.writes_of(group_id), "{topic}/{partition} of {group_id} is of another topic");
+                assert!(of_it, "{topic}/{partition} of {group_id} is of another topic");
                 return Some(asked);
             }
             Cause::Other => panic!("{topic}/{partition} of {group_id} goes by itself"),
@@ -93,8 +93,20 @@ impl World {
         self.owed.iter().find(|(partition, gone)| *partition == log && is_it(gone)).map(|(_, gone)| gone.clone())
     }
 
-    fn writes_of(&self, group_id: &str) -> bool {
-        self.in_flight.iter().any(|(_, _, records)| records.iter().any(|record| record.group() == group_id))
+    /// Whether a commit in flight and another offset of its key belong to different topics, so that a removal may have to wait.
+    pub(super) fn is_shared_with_successor(&self, log: i32, gone: &DeletedTopic) -> bool {
+        let records = || self.in_flight.iter().filter(|(_, of, _)| *of == log).flat_map(|(_, _, records)| records.iter());
+        let offsets = || {
+            records().filter_map(|record| match record {
+                Record::Offset { group, topic, partition, value: Some(value) } if *topic == gone.name => Some((group, *partition, value)),
+                _ => None,
+            })
+        };
+        offsets().any(|(group, partition, value)| {
+            let durable = self.machine.images().find_map(|image| image.offset(group, &gone.name, partition));
+            let beside = offsets().filter(|other| (other.0, other.1) == (group, partition)).map(|other| other.2);
+            beside.chain(durable).any(|other| other.topic_id != value.topic_id)
+        })
     }
 
     /// Checks that each assignment of a generation is sent to one member. A static member may request it again under another id.

@@ -4,5 +4,6 @@ mod describe;
 mod history;
 mod history_rules;
 mod parts;
+mod successors;
 mod table;
 mod transcript;
