@@ -2,7 +2,8 @@
 //!
 //! - v1: lag, the number of offsets from there to the end that are not finished (KIP-1226)
 //!
-//! As in Kafka, a missing group has no topics, and a missing topic or partition has offset -1.
+//! As in Kafka, a missing group has no topics, and a missing topic or partition has offset -1. Diverges: a partition that was added to one
+//! of the group's topics has its start offset at once, also while the group has no members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -84,5 +85,6 @@ async fn own_topics(shard: &Shard, gate: &Gate<'_>, group: &str) -> Result<Vec<N
         listed => listed?.topics,
     };
     topics.retain(|topic| shard.image().topic_id(&topic.name) == Some(topic.id) && gate.sees(ResourceType::Topic, &topic.name));
-    Ok(topics.into_iter().map(|topic| NamedPartitions { topic: topic.name, partitions: topic.partitions }).collect())
+    let numbers = |topic| admin::partitions_of(&shard.image(), topic).iter().map(|id| id.partition).collect();
+    Ok(topics.into_iter().map(|topic| NamedPartitions { partitions: numbers(topic.id), topic: topic.name }).collect())
 }

@@ -1,6 +1,7 @@
 //! ShareGroupHeartbeat (key 76, v1): joins, maintains and leaves a share group (KIP-932).
 //!
-//! The response is sent when changes are durable. While `share.version` is 0, the request fails with UNSUPPORTED_VERSION.
+//! The response is sent when changes are durable, and with them the start offsets of its assignment.
+//! While `share.version` is 0, the request fails with UNSUPPORTED_VERSION.
 
 use std::rc::Rc;
 
@@ -15,6 +16,7 @@ use super::codec;
 use crate::coordinator::messages::{ConsumerHeartbeatAnswer, ShareHeartbeat};
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
+use crate::shard::share::starts;
 
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -25,9 +27,23 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     } else if !request.subscribed_topic_names.iter().flatten().all(|topic| gate.topic(topic)) {
         ConsumerHeartbeatAnswer::error(ErrorCode::TopicAuthorizationFailed, None)
     } else {
-        shard.groups.share_heartbeat(to_coordinator(ctx, request)).await
+        beat(shard, to_coordinator(ctx, request)).await
     };
     codec::encode(ctx, &respond(answer))
+}
+
+async fn beat(shard: &Shard, request: ShareHeartbeat) -> ConsumerHeartbeatAnswer {
+    let group = request.group_id.clone();
+    let answer = shard.groups.share_heartbeat(request).await;
+    let Some(assignment) = answer.assignment.as_ref().filter(|assignment| !assignment.is_empty()) else { return answer };
+    match starts::fix(shard, &group, assignment).await {
+        Ok(()) => answer,
+        // The member repeats its request as after a lost response, and gets the assignment then.
+        Err(error) => {
+            let message = format!("cannot store the group's start offsets in __share_group_state: {error}");
+            ConsumerHeartbeatAnswer::error(ErrorCode::CoordinatorLoadInProgress, Some(message))
+        }
+    }
 }
 
 fn to_coordinator(ctx: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareHeartbeat {

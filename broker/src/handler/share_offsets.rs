@@ -63,5 +63,5 @@ async fn finish(
 /// The partitions of those topics that still exist.
 fn partitions(shard: &Shard, topics: &[StateTopic]) -> Vec<TopicPartition> {
     let image = shard.image();
-    topics.iter().filter(|topic| image.topic_name(topic.id).is_some()).flat_map(StateTopic::ids).collect()
+    topics.iter().flat_map(|topic| admin::partitions_of(&image, topic.id)).collect()
 }

@@ -111,6 +111,11 @@ impl Key {
     }
 }
 
+impl Stamp {
+    /// That of a state which does not exist yet.
+    pub const NONE: Stamp = Stamp { state_epoch: 0, leader_epoch: LeaderEpoch::NONE, sequence: 0 };
+}
+
 impl Snapshot {
     /// The state before any delivery.
     pub fn at(start: Offset) -> Snapshot {

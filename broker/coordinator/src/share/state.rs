@@ -31,7 +31,7 @@ pub enum Step {
     Read,
     /// Create it if needed, and refuse writes below this leader epoch and sequence from now on.
     Load(LeaderEpoch, i64),
-    /// Replace the snapshot.
+    /// Replace the snapshot. With the stored stamp, only one that has no start offset.
     Write(Stamp, Arc<Snapshot>),
     /// Start anew at this offset.
     Reset(Offset),
@@ -173,7 +173,8 @@ impl ShareCoordinator {
 
 /// The state after a step.
 pub(super) fn decide(known: Option<&Value>, step: Step, now_ms: i64) -> Response {
-    let old = known.map_or(Stamp { state_epoch: 0, leader_epoch: LeaderEpoch::NONE, sequence: 0 }, |known| known.stamp);
+    let old = known.map_or(Stamp::NONE, |known| known.stamp);
+    let has_start = known.is_some_and(|known| known.snapshot.start >= Offset::ZERO);
     let (stamp, snapshot) = match step {
         Step::Read => return Ok(known.cloned()),
         Step::Delete => return Ok(None),
@@ -185,6 +186,8 @@ pub(super) fn decide(known: Option<&Value>, step: Step, now_ms: i64) -> Response
         }
         Step::Write(stamp, snapshot) if planted!(ShareStateUnfenced) => (stamp, snapshot),
         Step::Write(stamp, _) if stamp.leader_epoch < old.leader_epoch => return Err(ErrorCode::FencedLeaderEpoch),
+        // Leaders raise the sequence with each write. This one comes from a member's join, and somebody else has chosen first.
+        Step::Write(stamp, _) if stamp == old && has_start => return Err(ErrorCode::FencedStateEpoch),
         Step::Write(stamp, snapshot) if stamp == (Stamp { sequence: stamp.sequence.max(old.sequence), ..old }) => (stamp, snapshot),
         Step::Write(..) => return Err(ErrorCode::FencedStateEpoch),
     };

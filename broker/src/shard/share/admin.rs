@@ -2,24 +2,29 @@
 //!
 //! The caller keeps members out during a change. A leader that still has the old state notices when the next session comes to it.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::Offset;
+use coreline_wire::{TopicId, TopicPartition};
 use futures_util::{StreamExt, stream};
 
 use super::calls::{self, Backoff, Done, Errand};
-use crate::coordinator::share::record::Key;
+use super::starts;
+use crate::coordinator::share::origin::{Origin, Start};
+use crate::coordinator::share::record::{Key, Snapshot, Value};
 use crate::coordinator::share::state::{Response, Step};
+use crate::metadata::MetadataImage;
 use crate::runtime::clock;
 use crate::shard::Shard;
 use crate::time;
 
 /// Time for all partitions of a request, with their retries.
 const PATIENCE: Duration = Duration::from_secs(10);
-const CALLS_AT_ONCE: usize = 256;
+pub(super) const CALLS_AT_ONCE: usize = 256;
 
 /// How far a group has come in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,19 +37,63 @@ pub struct Progress {
     pub lag: i64,
 }
 
-/// The progress in each partition; `None` where the group has no start offset.
+/// All partitions of a topic. A group that knows the topic has a claim to each, also to those added since its last heartbeat.
+pub fn partitions_of(image: &MetadataImage, topic: TopicId) -> Vec<TopicPartition> {
+    let count = image.topic(topic).map_or(0, |topic| topic.partitions.len() as i32);
+    (0..count).map(|partition| TopicPartition { topic, partition }).collect()
+}
+
+/// The progress in each partition; `None` where the start offset is not known before the first fetch.
 pub async fn offsets(shard: &Rc<Shard>, group: &str, partitions: &[TopicPartition]) -> Vec<Result<Option<Progress>, ErrorCode>> {
     let deadline = time::now() + PATIENCE;
-    let one = |id: TopicPartition| async move {
-        let value = persist(shard, Key::new(group, id), Step::Read, deadline).await?;
-        let Some(value) = value.filter(|value| value.snapshot.start >= Offset::ZERO) else { return Ok(None) };
-        let lag = match clock::within(deadline.saturating_duration_since(time::now()), calls::call(shard, id, Errand::Bounds)).await {
-            Some(Ok(Done::Bounds(start, end))) => value.snapshot.lag(start, end),
-            _ => -1,
+    let reads = stream::iter(partitions).map(|id| persist(shard, Key::new(group, *id), Step::Read, deadline));
+    let states: Vec<Response> = reads.buffered(CALLS_AT_ONCE).collect().await;
+    let mut origins = BTreeMap::new();
+    for (id, state) in partitions.iter().zip(&states) {
+        let has_no_start = state.as_ref().is_ok_and(|state| Start::of(None, id.partition, state.as_ref()) != Start::Stored);
+        if has_no_start && !origins.contains_key(&id.topic) {
+            origins.insert(id.topic, starts::find_origin(shard, group, id.topic, deadline).await);
+        }
+    }
+    let one = async |(id, state): (&TopicPartition, Response)| {
+        let state = state?;
+        let origin = match Start::of(None, id.partition, state.as_ref()) {
+            Start::Stored => None,
+            _ => origins[&id.topic]?,
         };
-        Ok(Some(Progress { start_offset: value.snapshot.start.get(), leader_epoch: value.stamp.leader_epoch.get().max(0), lag }))
+        Ok(progress(shard, *id, origin, state, deadline).await)
     };
-    stream::iter(partitions.iter().copied()).map(one).buffered(CALLS_AT_ONCE).collect().await
+    stream::iter(partitions.iter().zip(states)).map(one).buffered(CALLS_AT_ONCE).collect().await
+}
+
+async fn progress(
+    shard: &Rc<Shard>,
+    id: TopicPartition,
+    origin: Option<Origin>,
+    state: Option<Value>,
+    deadline: Instant,
+) -> Option<Progress> {
+    let stored = match Start::of(origin, id.partition, state.as_ref()) {
+        Start::Stored => state,
+        Start::First => None,
+        Start::Since(_) | Start::Open => return None,
+    };
+    let log = log_range(shard, id, deadline).await;
+    let from_first = Snapshot::at(log.as_ref().map_or(Offset::ZERO, |log| log.start));
+    let snapshot = stored.as_ref().map_or(&from_first, |value| &*value.snapshot);
+    Some(Progress {
+        start_offset: snapshot.start.get(),
+        leader_epoch: stored.as_ref().map_or(0, |value| value.stamp.leader_epoch.get().max(0)),
+        lag: log.map_or(-1, |log| snapshot.lag(log.start, log.end)),
+    })
+}
+
+/// Log start offset and high watermark, if the leader answers in time.
+pub(super) async fn log_range(shard: &Rc<Shard>, id: TopicPartition, deadline: Instant) -> Option<Range<Offset>> {
+    match clock::within(deadline.saturating_duration_since(time::now()), calls::call(shard, id, Errand::Bounds)).await {
+        Some(Ok(Done::Bounds(start, end))) => Some(start..end),
+        _ => None,
+    }
 }
 
 /// Lets the group start anew at these offsets. A negative one leaves the choice to `share.auto.offset.reset`.
@@ -52,9 +101,15 @@ pub async fn reset(shard: &Rc<Shard>, group: &str, starts: &[(TopicPartition, Of
     change(shard, group, starts.iter().map(|(id, start)| (*id, Step::Reset(*start))).collect()).await
 }
 
-/// Removes the group's state of these partitions, if it has any.
+/// Removes the group's state of these partitions, if it has any, and its origins in their topics.
 pub async fn delete(shard: &Rc<Shard>, group: &str, partitions: &[TopicPartition]) -> Vec<ErrorCode> {
-    change(shard, group, partitions.iter().map(|id| (*id, Step::Delete)).collect()).await
+    let mut errors = change(shard, group, partitions.iter().map(|id| (*id, Step::Delete)).collect()).await;
+    // The origins go last: a state that is left without one would make the other partitions start at their first record.
+    if errors.iter().all(|error| error.is_ok()) {
+        let origins: BTreeSet<_> = partitions.iter().map(|id| Origin::place(id.topic)).collect();
+        errors.extend(change(shard, group, origins.into_iter().map(|id| (id, Step::Delete)).collect()).await);
+    }
+    errors
 }
 
 async fn change(shard: &Rc<Shard>, group: &str, steps: Vec<(TopicPartition, Step)>) -> Vec<ErrorCode> {
@@ -64,7 +119,7 @@ async fn change(shard: &Rc<Shard>, group: &str, steps: Vec<(TopicPartition, Step
 }
 
 /// Repeats a step until its coordinator is there.
-async fn persist(shard: &Rc<Shard>, key: Key, step: Step, deadline: Instant) -> Response {
+pub(super) async fn persist(shard: &Rc<Shard>, key: Key, step: Step, deadline: Instant) -> Response {
     use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     let mut backoff = Backoff::default();
     while time::now() < deadline && shard.stopping.get() == 0 {

@@ -9,11 +9,12 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_lite::future::or;
 
 use super::calls::{self, Backoff};
-use super::dead_letters;
 use super::queue::{LEASE_MS, ShareQueue, now_ms};
+use super::{dead_letters, starts};
 use crate::config::resource_keys::ShareStart;
 use crate::coordinator::share::delivery::Delivery;
-use crate::coordinator::share::record::{Snapshot, Stamp};
+use crate::coordinator::share::origin::Start;
+use crate::coordinator::share::record::{Snapshot, Stamp, Value};
 use crate::coordinator::share::state::Step;
 use crate::limits;
 use crate::metrics::Counter;
@@ -55,9 +56,9 @@ async fn load(shard: &Rc<Shard>, queue: &ShareQueue, found: Bounds) -> Result<St
         }
     };
     shard.share.sequence.set(shard.share.sequence.get().max(value.stamp.sequence));
-    let mut snapshot = value.snapshot;
+    let mut snapshot = Arc::clone(&value.snapshot);
     if snapshot.start < Offset::ZERO {
-        snapshot = Arc::new(Snapshot::at(first_offset(shard, queue, found).await?));
+        snapshot = Arc::new(Snapshot::at(first_offset(shard, queue, &value, found).await?));
     }
     if ![LeaderEpoch::NONE, queue.epoch].contains(&snapshot.log_epoch) && shard.share.other_nodes.get().is_some() {
         clock::sleep(LEASE_OVER).await;
@@ -66,18 +67,40 @@ async fn load(shard: &Rc<Shard>, queue: &ShareQueue, found: Bounds) -> Result<St
     Ok(value.stamp)
 }
 
-/// Where a group starts that has no state.
-async fn first_offset(shard: &Shard, queue: &ShareQueue, found: Bounds) -> Result<Offset, ErrorCode> {
-    let timestamp = match queue.terms().settings.share_start() {
-        ShareStart::Earliest => return Ok(found.start),
-        ShareStart::Latest => return Ok(found.end),
-        ShareStart::Ago { ms } => time::now_ms().saturating_sub(ms).max(0),
+/// Where a group starts whose state has no start offset.
+async fn first_offset(shard: &Rc<Shard>, queue: &ShareQueue, state: &Value, found: Bounds) -> Result<Offset, ErrorCode> {
+    let group = Arc::from(queue.key.group());
+    let id = queue.key.partition;
+    let mut backoff = Backoff::default();
+    // A group needs no heartbeat before its first fetch, so it may meet the topic here.
+    let met = loop {
+        match starts::meet(shard, &group, id.topic, async |_| {}).await {
+            Ok(met) => break met,
+            Err(error) => failed(shard, queue, error, &mut backoff).await,
+        }
     };
+    match (Start::of(Some(met.origin), id.partition, Some(state)), queue.terms().settings.share_start()) {
+        (Start::Stored, _) => Ok(state.snapshot.start),
+        (Start::First, _) | (Start::Open, ShareStart::Earliest) => Ok(found.start),
+        (Start::Open, ShareStart::Latest) => Ok(found.end),
+        (Start::Open, ShareStart::Ago { ms }) => offset_at(shard, queue, time::now_ms().saturating_sub(ms).max(0), found).await,
+        (Start::Since(_), _) if met.is_at_end => Ok(found.end),
+        (Start::Since(timestamp), _) => {
+            let by_time = offset_at(shard, queue, timestamp, found).await?;
+            // The records of later leaders came after the join, whatever their timestamps say.
+            let epoch_at_join = Some(state.snapshot.log_epoch).filter(|epoch| *epoch != LeaderEpoch::NONE);
+            Ok(epoch_at_join.map_or(by_time, |epoch| by_time.min(queue.partition.agrees_below(epoch))))
+        }
+    }
+}
+
+/// The offset of the first record from this time on, but none beyond the end at the first fetch.
+async fn offset_at(shard: &Shard, queue: &ShareQueue, timestamp: i64, found: Bounds) -> Result<Offset, ErrorCode> {
     let query = OffsetQuery { partition: queue.key.partition, timestamp, current_leader_epoch: queue.epoch, committed_only: false };
     match Rc::clone(&shard.partitions).serve(PartitionRequest::ListOffsets(List::of(query))).await {
         ShardReply::Partition(PartitionReply::Offsets(answers)) => match answers[..] {
             [answer] if !answer.error.is_ok() => Err(answer.error),
-            [answer] if answer.offset >= Offset::ZERO => Ok(answer.offset),
+            [answer] if answer.offset >= Offset::ZERO => Ok(answer.offset.min(found.end)),
             // Diverges: Kafka fails each fetch until there is a record that is young enough.
             _ => Ok(found.end),
         },

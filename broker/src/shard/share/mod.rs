@@ -15,9 +15,10 @@ mod keeper;
 mod queue;
 pub mod serve;
 pub mod session;
+pub mod starts;
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -53,6 +54,8 @@ pub struct ShareGroups {
     queues: RefCell<BTreeMap<Arc<str>, BTreeMap<TopicPartition, Rc<ShareQueue>>>>,
     /// A cache, by group.
     terms: RefCell<BTreeMap<Arc<str>, Rc<Terms>>>,
+    /// The origins that are being created: at most one for each waiting heartbeat or loading queue.
+    meeting: RefCell<BTreeSet<Key>>,
     /// The last number for a write, a session or a waiting fetch.
     sequence: Cell<i64>,
 }
@@ -76,6 +79,7 @@ impl ShareGroups {
             sessions: Default::default(),
             queues: RefCell::default(),
             terms: RefCell::default(),
+            meeting: RefCell::default(),
             sequence: Cell::new(0),
         }
     }

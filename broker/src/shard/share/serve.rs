@@ -13,7 +13,7 @@ use coreline_wire::ids::Offset;
 use coreline_wire::message::share::{Acquired, Outcome, SharePartition};
 
 use super::queue::{ShareQueue, now_ms};
-use super::{batches, calls, open};
+use super::{batches, calls, open, starts};
 use crate::coordinator::share::acknowledge::Verdicts;
 use crate::coordinator::share::acquire::Budget;
 use crate::coordinator::share::delivery::Holder;
@@ -50,6 +50,8 @@ pub enum Request {
     Continue(String, String, Change),
     /// A call for the leader of a partition.
     Call(calls::Call),
+    /// Fix where this group starts in these partitions.
+    FixStarts(Arc<str>, starts::Assignment),
 }
 
 /// The reply to a [`Request`].
@@ -69,6 +71,8 @@ pub enum Reply {
     Continued(Option<Result<Turn, Outcome>>),
     /// To `Call`.
     Called(calls::Reply),
+    /// To `FixStarts`.
+    StartsFixed(Result<(), ErrorCode>),
 }
 
 /// The right to end a fetch that waits on several shards. It goes to the first of them that has records, or to the fetch's deadline, so
@@ -125,6 +129,7 @@ pub fn serve(shard: Rc<Shard>, request: Request) -> BoxedFuture<ShardReply> {
             Request::Replace(group, member) => Reply::Replaced(share.sessions.replace((&group, &member)), share.sessions.count()),
             Request::Continue(group, member, change) => Reply::Continued(share.sessions.change((&group, &member), &change)),
             Request::Call(call) => Reply::Called(calls::carry_out(&shard, call).await),
+            Request::FixStarts(group, assignment) => Reply::StartsFixed(Box::pin(starts::fix_here(&shard, &group, &assignment)).await),
         }))
     })
 }

@@ -34,7 +34,7 @@ pub(super) async fn collect(shard: &Rc<Shard>) -> Vec<ShareLag> {
                 all.extend(roster.state_topics().filter(|topic| image.topic_name(topic.id).is_some()).map(|topic| ShareLag {
                     group: group.clone(),
                     topic: topic.clone(),
-                    lags: topic.partitions.iter().map(|partition| (*partition, None)).collect(),
+                    lags: admin::partitions_of(&image, topic.id).iter().map(|id| (id.partition, None)).collect(),
                 }));
             }
         });
@@ -45,8 +45,9 @@ pub(super) async fn collect(shard: &Rc<Shard>) -> Vec<ShareLag> {
 }
 
 async fn ask(shard: &Rc<Shard>, one: &mut ShareLag) {
-    let answers = admin::offsets(shard, &one.group, &Vec::from_iter(one.topic.ids())).await;
-    let started = one.topic.partitions.iter().zip(answers).filter_map(|(partition, answer)| match answer {
+    let partitions = admin::partitions_of(&shard.image(), one.topic.id);
+    let answers = admin::offsets(shard, &one.group, &partitions).await;
+    let started = partitions.iter().map(|id| &id.partition).zip(answers).filter_map(|(partition, answer)| match answer {
         Ok(progress) => progress.filter(|progress| progress.start_offset >= 0).map(|progress| (*partition, progress.lag.try_into().ok())),
         Err(_) => Some((*partition, None)),
     });

@@ -25,6 +25,7 @@ mod several_disks;
 mod shape;
 mod share_groups;
 mod share_load;
+mod share_starts;
 mod streams;
 mod transaction_requests;
 mod transactional;

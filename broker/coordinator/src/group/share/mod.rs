@@ -1,7 +1,7 @@
 //! Membership of share groups (KIP-932). Members share partitions, so nothing is revoked: each gets its target at its next heartbeat.
 //!
-//! The leader of a partition creates the delivery state at the first fetch, so the answer to a join already has partitions. The group
-//! only lists the topics that may have such state, for administrators (`admin`).
+//! The handler of a heartbeat fixes the start offsets before it passes an assignment on (`crate::share::origin`). The group only lists
+//! the topics that may have delivery state, for administrators (`admin`).
 
 mod admin;
 mod assignor;
@@ -9,7 +9,7 @@ mod heartbeat;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_wire::{TopicId, TopicPartition, flexible};
+use coreline_wire::{TopicId, flexible};
 
 pub(super) use admin::{administer, describe};
 pub(super) use heartbeat::{heartbeat, remove, validate};
@@ -95,13 +95,6 @@ flexible! {
         id: TopicId = TopicId::ZERO,
         name: String,
         partitions: Vec<i32>,
-    }
-}
-
-impl StateTopic {
-    /// Its partitions.
-    pub fn ids(&self) -> impl Iterator<Item = TopicPartition> {
-        self.partitions.iter().map(|partition| TopicPartition { topic: self.id, partition: *partition })
     }
 }
 
