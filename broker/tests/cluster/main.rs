@@ -26,6 +26,7 @@ mod migrate;
 mod one_cluster;
 mod operate;
 mod prometheus;
+mod reassignment;
 mod several_disks;
 mod signs;
 mod stock;

@@ -9,6 +9,7 @@ pub(crate) mod moves;
 pub(crate) mod nodes;
 mod plan;
 mod quorum;
+mod reassignment_file;
 pub(crate) mod state;
 mod wait;
 

@@ -1,8 +1,9 @@
 //! `coreline cluster move`, `replace`, `balance` and `coreline topic replicas`: the commands that reassign partitions (KIP-455).
 //!
-//! The cluster drops an old replica only when the new ones are in sync. Only `topic replicas` changes the number of copies.
+//! The cluster drops an old replica only when the new ones are in sync. Only `topic replicas` and a file change the number of copies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use coreline_wire::ErrorCode;
@@ -11,6 +12,7 @@ use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
 use serde::Serialize;
 
 use super::plan::{self, Plan, changed};
+use super::reassignment_file::{self, Reassignment};
 use super::state::{Placed, State, selection, size, some_of};
 use super::wait::WaitArg;
 use crate::client::offsets::by_topic;
@@ -45,6 +47,12 @@ pub(crate) struct MoveArgs {
     /// End the moves, and keep the replicas that the partitions had before.
     #[arg(long, conflicts_with = "to")]
     cancel: bool,
+    /// The JSON of kafka-reassign-partitions.sh, with the replicas of each partition; `-` is standard input.
+    #[arg(long, value_name = "FILE", aliases = ["reassignment-json-file", "from-file"], conflicts_with_all = ["partitions", "to"])]
+    file: Option<PathBuf>,
+    /// With a file: also delete replicas where it names fewer than a partition has.
+    #[arg(long, conflicts_with_all = ["dry_run", "to", "cancel"])]
+    execute: bool,
     #[command(flatten)]
     plan: PlanArgs,
 }
@@ -118,9 +126,24 @@ impl PlanArgs {
 
 /// Starts, cancels or lists the moves of partitions.
 pub(crate) fn move_partitions(session: &mut Session, args: &MoveArgs) -> Result<(), Failure> {
-    let chosen = args.partitions.as_deref().map(selection).transpose()?;
+    let is_file = |name: &&str| args.to.is_empty() && (name.ends_with(".json") || Path::new(name).is_file());
+    let named_file = args.partitions.as_deref().filter(is_file);
+    let chosen = args.partitions.as_deref().filter(|_| named_file.is_none()).map(selection).transpose()?;
     let state = State::read(&mut session.cluster)?;
-    let partitions = chosen.map_or_else(|| Ok(state.partitions.iter().collect()), |chosen| state.select(&chosen))?;
+    // A topic may be called `plan.json` too, and then its name means the topic.
+    let named_topic = named_file.filter(|name| state.partitions.iter().any(|p| p.name.0 == *name));
+    let chosen = chosen.or(named_topic.map(|name| (name.to_owned(), None)));
+    let partitions = match args.file.as_deref().or(named_file.filter(|_| named_topic.is_none()).map(Path::new)) {
+        Some(path) => {
+            let plan = plan_of_file(&state, reassignment_file::read(path)?)?;
+            if !args.cancel {
+                return carry_out_file(session, &state, changed(plan), args);
+            }
+            plan.into_iter().map(|(p, _)| p).collect()
+        }
+        None if args.execute => return Err(Failure::Usage("--execute is for a file; name one with --file".into())),
+        None => chosen.map_or_else(|| Ok(state.partitions.iter().collect()), |chosen| state.select(&chosen))?,
+    };
     if args.to.is_empty() {
         let moving = partitions.into_iter().filter(|p| p.moving_to.is_some());
         let plan = moving.map(|p| (p, if args.cancel { p.replicas.clone() } else { p.target().to_vec() })).collect();
@@ -137,6 +160,33 @@ pub(crate) fn move_partitions(session: &mut Session, args: &MoveArgs) -> Result<
     }
     let in_turn = |(turn, p)| (p, args.to.iter().cycle().skip(turn % args.to.len()).take(args.to.len()).copied().collect());
     carry_out(session, &state, changed(partitions.into_iter().enumerate().map(in_turn).collect()), args.plan.action(), &args.plan)
+}
+
+/// All of the file is checked before anything moves.
+fn plan_of_file(state: &State, reassignments: Vec<Reassignment>) -> Result<Plan<'_>, Failure> {
+    let known: BTreeMap<&Partition, &Placed> = state.partitions.iter().map(|p| (&p.name, p)).collect();
+    let mut plan = Plan::new();
+    for Reassignment { topic, partition, replicas, .. } in reassignments {
+        let name = (topic, partition);
+        let missing = || format!("nothing was moved: the file names {}:{partition}, which does not exist", name.0);
+        plan.push((*known.get(&name).ok_or_else(|| Failure::Failed(missing()))?, replicas));
+    }
+    Ok(plan)
+}
+
+/// As with `topic replicas`, a plan with fewer replicas is only shown unless `--execute` is given.
+fn carry_out_file(session: &mut Session, state: &State, plan: Plan<'_>, args: &MoveArgs) -> Result<(), Failure> {
+    let fewer: Vec<&Placed> = plan.iter().filter(|(p, replicas)| replicas.len() < p.target().len()).map(|(p, _)| *p).collect();
+    if fewer.is_empty() || args.execute {
+        return carry_out(session, state, plan, args.plan.action(), &args.plan);
+    }
+    carry_out(session, state, plan, Action::Show("would move"), &args.plan)?;
+    let needs = format!("the file names fewer replicas for {}; add --execute to delete the others", some_of(&fewer));
+    if args.plan.dry_run {
+        note!("{needs}");
+        return Ok(());
+    }
+    Err(Failure::Failed(format!("nothing was moved: {needs}")))
 }
 
 /// Gives the replicas of one node to another.

@@ -1,0 +1,108 @@
+//! Reads the JSON file of `kafka-reassign-partitions.sh`: the replicas that each partition shall have.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::Path;
+
+use serde::Deserialize;
+
+use crate::failure::Failure;
+use crate::input::Input;
+
+/// Other fields are ignored, as Kafka's tool does.
+#[derive(Deserialize)]
+struct File {
+    version: Option<i64>,
+    partitions: Option<Vec<Reassignment>>,
+}
+
+#[derive(Debug, Deserialize, PartialEq)]
+pub(super) struct Reassignment {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    /// The first one leads.
+    pub(super) replicas: Vec<i32>,
+    #[serde(default)]
+    log_dirs: Vec<String>,
+}
+
+/// `-` is standard input.
+pub(super) fn read(path: &Path) -> Result<Vec<Reassignment>, Failure> {
+    let parsed = match path.as_os_str() == "-" {
+        true => parse(std::io::stdin()),
+        false => std::fs::File::open(path).map_err(|error| error.to_string()).and_then(parse),
+    };
+    parsed.map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))
+}
+
+fn parse(source: impl Read) -> Result<Vec<Reassignment>, String> {
+    let mut input = Input::new(source, true);
+    let (length, _) = input.find(&[])?;
+    let text = input.take(length);
+    // Which of the two plans is meant cannot be told: the first one undoes the second.
+    if text.trim_ascii_start().starts_with(b"Current partition replica assignment") {
+        return Err("it has the whole output of --generate; keep only the JSON below \"Proposed partition reassignment\"".into());
+    }
+    let file: File = serde_json::from_slice(text).map_err(|error| format!("{error}; {FORM}"))?;
+    if let Some(version) = file.version.filter(|version| *version != 1) {
+        return Err(format!("it has version {version}, and only version 1 is known"));
+    }
+    let all = file.partitions.filter(|all| !all.is_empty()).ok_or_else(|| format!("it lists no \"partitions\"; {FORM}"))?;
+    let mut seen = BTreeSet::new();
+    for one in &all {
+        let why = if !seen.insert((&one.topic, one.partition)) {
+            "is listed twice"
+        } else if one.partition < 0 {
+            "is no partition"
+        } else if one.replicas.is_empty() {
+            "has no replicas"
+        } else if one.replicas.iter().collect::<BTreeSet<_>>().len() < one.replicas.len() {
+            "names a node twice"
+        } else if one.log_dirs.iter().any(|directory| directory != "any") {
+            "names a directory in \"log_dirs\"; this command moves between nodes, and kafka-reassign-partitions.sh also between disks"
+        } else {
+            continue;
+        };
+        return Err(format!("{}:{} {why}", one.topic, one.partition));
+    }
+    Ok(all)
+}
+
+const FORM: &str = r#"a reassignment is {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2]}]}"#;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(partitions: &str) -> String {
+        format!(r#"{{"version":1,"partitions":[{partitions}]}}"#)
+    }
+
+    #[test]
+    fn the_file_is_read_as_kafka_and_editors_write_it() {
+        let text = with(r#"{"topic":"t","partition":1,"replicas":[3,1],"log_dirs":["any","any"],"note":"x"}"#) + "\r\n";
+        let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.clone().into_bytes(), format!("\u{feff}{text}").into_bytes(), utf16] {
+            let all = parse(&bytes[..]).unwrap();
+            assert_eq!(Vec::from_iter(all.iter().map(|one| (&*one.topic, one.partition, &*one.replicas))), [("t", 1, &[3, 1][..])]);
+        }
+    }
+
+    #[test]
+    fn a_plan_that_cannot_be_carried_out_whole_is_refused() {
+        let sound = r#"{"topic":"t","partition":0,"replicas":[1]}"#;
+        for (text, words) in [
+            (with(&format!("{sound},{sound}")), "t:0 is listed twice"),
+            (with(&sound.replace("[1]", "[]")), "no replicas"),
+            (with(&sound.replace("[1]", "[1,1]")), "names a node twice"),
+            (with(&sound.replace("[1]", r#"[1],"log_dirs":["/b"]"#)), "log_dirs"),
+            (with(&sound.replace("replicas", "replica")), "missing field `replicas` at line 1"),
+            (with(sound).replace(":1,", ":2,"), "version 2"),
+            (r#"{"version":1,"topics":[{"topic":"t"}]}"#.to_owned(), "lists no \"partitions\""),
+            (format!("Current partition replica assignment\n{}", with(sound)), "keep only"),
+        ] {
+            let why = parse(text.as_bytes()).unwrap_err();
+            assert!(why.contains(words), "{text}: {why}");
+        }
+    }
+}
