@@ -9,7 +9,6 @@ use serde::Serialize;
 
 use crate::client::{ClientError, Cluster, To, text};
 use crate::failure::Failure;
-use crate::key_value;
 use crate::out::Row;
 use crate::outcome::{Outcome, report};
 use crate::remote::Remote;
@@ -139,7 +138,7 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
         QuotaCommand::Set { entity, quotas, dry_run } => {
             let mut ops = Vec::new();
             for quota in quotas {
-                let (name, value) = key_value(quota)?;
+                let (name, value) = crate::config::units::setting(quota)?;
                 let number = value.parse::<f64>().ok().filter(|v| v.is_finite() && *v >= 0.0);
                 ops.push((name, Some(number.ok_or_else(|| Failure::Usage(format!("'{value}' is not a number")))?)));
             }

@@ -7,8 +7,8 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::overview;
 use super::rows::{self, Change, ConfigRow, Resource};
+use super::units;
 use crate::failure::Failure;
-use crate::key_value;
 use crate::out::Out;
 use crate::outcome::{Outcome, report};
 use crate::remote::Remote;
@@ -55,7 +55,7 @@ pub enum ConfigCommand {
         /// The resource.
         #[command(flatten)]
         target: Target,
-        /// Settings to change.
+        /// Settings to change. Times and sizes may have a unit, such as 7d or 1GiB.
         #[arg(required = true, value_name = "CONFIG=VALUE")]
         changes: Vec<String>,
         /// Check the change without applying it.
@@ -192,7 +192,7 @@ pub fn run(command: &ConfigCommand, settings: &dyn StoredSettings) -> Result<(),
         }
         ConfigCommand::Set { remote, target, changes, dry_run } => {
             let changes: Vec<Change> =
-                changes.iter().map(|c| key_value(c).map(|(name, value)| (name, Some(value)))).collect::<Result<_, _>>()?;
+                changes.iter().map(|c| units::setting(c).map(|(name, value)| (name, Some(value)))).collect::<Result<_, _>>()?;
             alter(remote, target, &changes, *dry_run, settings)
         }
         ConfigCommand::Unset { remote, target, names, dry_run } => {

@@ -3,3 +3,4 @@
 pub mod command;
 mod overview;
 pub mod rows;
+pub(crate) mod units;

@@ -6,8 +6,8 @@ pub(crate) mod show;
 use clap::{Args, Subcommand};
 
 use crate::cluster::moves::{self, ReplicasArgs};
+use crate::config::units;
 use crate::failure::Failure;
-use crate::key_value;
 use crate::pattern::Pattern;
 use crate::remote::Remote;
 use crate::shrink::command::{self as shrink, ShrinkArgs};
@@ -163,7 +163,7 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
     // Check the arguments before connecting.
     match &args.command {
         TopicCommand::Create(create) => {
-            let configs = create.configs.iter().map(|c| key_value(c)).collect::<Result<Vec<_>, _>>()?;
+            let configs = create.configs.iter().map(|c| units::setting(c)).collect::<Result<Vec<_>, _>>()?;
             change::create(&mut args.remote.open()?, create, &configs)
         }
         TopicCommand::List(list) => {
@@ -177,7 +177,7 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
         TopicCommand::Alter(alter) => {
             let mut changes = Vec::new();
             for text in &alter.set {
-                let (key, value) = key_value(text)?;
+                let (key, value) = units::setting(text)?;
                 changes.push((key, Some(value)));
             }
             changes.extend(alter.unset.iter().map(|key| (key.clone(), None)));
