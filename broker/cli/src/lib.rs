@@ -10,7 +10,7 @@
 //! | `embed/` | the commands and their data for the web console |
 //! | `out`, `failure` | output and errors |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
-//! | `template/`, `record_json`, `console_property` | parsing and printing of records and their formats |
+//! | `template/`, `record_json`, `record_input`, `console_property` | parsing and printing of records and their formats |
 //! | `pattern`, `kafka_words` | name patterns and options of Kafka's own tools |
 //! | `input` | the input of `produce` |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
@@ -63,6 +63,7 @@ mod produce;
 mod profile;
 mod quota;
 mod range;
+mod record_input;
 mod record_json;
 mod remote;
 pub mod shrink;

@@ -28,6 +28,7 @@ mod several_disks;
 mod shrink;
 mod stored_settings;
 mod tool;
+mod tool_files;
 mod tool_records;
 mod tour;
 mod typed;

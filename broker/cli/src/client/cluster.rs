@@ -134,6 +134,17 @@ impl Cluster {
         result
     }
 
+    /// Runs operations that each end after `limit` at the latest, with their retries.
+    pub(super) fn within<T>(&mut self, limit: Duration, run: impl FnOnce(&mut Cluster) -> T) -> T {
+        let usual_timeout = self.settings.timeout;
+        let usual_answer = self.settings.answer;
+        self.set_timeout(limit.min(usual_timeout));
+        let result = run(self);
+        self.settings.timeout = usual_timeout;
+        self.settings.answer = usual_answer;
+        result
+    }
+
     /// The versions and features of a broker.
     pub(crate) fn about(&mut self, to: &To) -> Result<ApiVersionsResponse, ClientError> {
         let node = self.route(to)?;

@@ -37,6 +37,7 @@ pub(crate) mod group_survey;
 pub(crate) mod groups;
 pub(crate) mod host;
 mod import_api;
+pub(crate) mod key_sample;
 mod login;
 pub(crate) mod member;
 pub(crate) mod metadata;

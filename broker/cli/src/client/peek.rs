@@ -28,9 +28,12 @@ impl Cluster {
         let data = self.retry(|cluster| cluster.fetch_one(partition, peek))?;
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             let first = self.offsets_at(std::slice::from_ref(partition), EARLIEST, false)?.get(partition).map_or(0, |at| at.offset);
-            return Ok(Peeked { next: if first > from { first.min(end) } else { end }, bytes: 0, skipped: None });
+            return Ok(Peeked { next: if first > from { first.min(end) } else { end }, bytes: 0, skipped: None, is_short: first <= from });
         }
         let (batches, mut skipped) = (data.records.unwrap_or_default(), None);
+        // After an election, the new leader may not yet offer all that the old one did.
+        let readable_end = if peek.committed && data.last_stable_offset >= 0 { data.last_stable_offset } else { data.high_watermark };
+        let is_short = batches.is_empty() && readable_end < end;
         let aborted: Aborted =
             data.aborted_transactions.iter().flatten().filter(|_| peek.committed).map(|a| (*a.producer_id, a.first_offset)).collect();
         let failed = |offset, why| ClientError::Protocol {
@@ -50,13 +53,23 @@ impl Cluster {
             match walk(batches.clone(), &partition.0, partition.1, from, aborted.clone(), (&mut scratch, limit), take) {
                 // An empty response: the last offsets hold no record.
                 Ok((next, _)) => {
-                    return Ok(Peeked { next: if next > from { next.min(end) } else { end }, bytes: batches.len(), skipped: None });
+                    return Ok(Peeked {
+                        next: if next > from { next.min(end) } else { end },
+                        bytes: batches.len(),
+                        skipped: None,
+                        is_short,
+                    });
                 }
                 Err(WalkError::TooLarge { offsets }) => (from, skipped) = (from.max(offsets.start), Some(offsets)),
                 Err(WalkError::Batch { offset, why, .. }) => return Err(failed(offset, format!("the batch is damaged: {why}"))),
             }
         }
-        Ok(Peeked { next: skipped.as_ref().map_or(end, |offsets| offsets.end.min(end)), bytes: batches.len() + UNPACKED_MAX[0], skipped })
+        Ok(Peeked {
+            next: skipped.as_ref().map_or(end, |offsets| offsets.end.min(end)),
+            bytes: batches.len() + UNPACKED_MAX[0],
+            skipped,
+            is_short,
+        })
     }
 
     fn fetch_one(&mut self, partition: &Partition, peek: &Peek) -> Result<PartitionData, ClientError> {

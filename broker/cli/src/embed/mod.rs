@@ -25,7 +25,7 @@ pub use crate::group::show::{GroupDetail, LagRow};
 pub use crate::moment::{show_bytes, show_time};
 pub use crate::quota::QuotaRow;
 pub use crate::range::{Bounds, Point, parse_point};
-pub use crate::record_json::write as write_json;
+pub use crate::record_json::{write as write_json, write_headers};
 pub use crate::user::UserRow;
 
 use crate::acl::rights::{self, Rules};
@@ -106,6 +106,8 @@ pub struct Peeked {
     pub bytes: usize,
     /// The offsets of a batch that is too large to decompress.
     pub skipped: Option<Range<i64>>,
+    /// The leader's log ends before the offsets of interest do.
+    pub is_short: bool,
 }
 
 /// The connections of one user.

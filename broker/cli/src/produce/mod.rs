@@ -1,5 +1,6 @@
 //! `coreline produce`: its arguments, and reading records from standard input, a file or the command line. `produce::send` sends them.
 
+mod placement;
 mod send;
 
 use std::io::{IsTerminal, Read};
@@ -20,6 +21,7 @@ use crate::moment::{parse_time, say_zone};
 use crate::out::Progress;
 use crate::remote::{Remote, Session};
 use crate::template::read::{self, Described, Keys, Reader, Rules};
+use crate::template::table::{Column, Columns};
 use crate::template::{self, Coding, Field, Form, Piece};
 use crate::{key_value, now_ms};
 
@@ -32,10 +34,14 @@ const RECORDS_PER_FLUSH: usize = 50_000;
 /// Size at which a batch is sent.
 const BATCH_BYTES: u32 = 256 << 10;
 
+/// Options that contradict those for columns.
+const NOT_FOR_TABLES: [&str; 5] = ["format", "values", "tombstone", "keyless", "console"];
+
 const EXAMPLES: &str = "\
   coreline produce orders -k alice -v 'two lamps'
   coreline produce orders -K : --file orders.txt            lines such as alice:two lamps
   coreline produce orders -K ';' --csv --file orders.csv    saved by a spreadsheet
+  coreline produce orders --key-column id --file orders.csv with a title row
   coreline produce orders -f '%T %k %v\\n' <orders.log       timestamp, key, value";
 
 /// Send records to a topic.
@@ -77,6 +83,15 @@ pub struct ProduceArgs {
     /// Fields may be quoted, as in CSV files from spreadsheets; empty rows are ignored.
     #[arg(long)]
     csv: bool,
+    /// The input is CSV whose first row has the titles of the columns; that row is not sent.
+    #[arg(long, alias = "skip-header", conflicts_with_all = NOT_FOR_TABLES)]
+    title_row: bool,
+    /// The input is CSV with the key in this column: a title, or a number from 1. The delimiter is found in the file, or given with -K.
+    #[arg(long, value_name = "COLUMN", value_parser = Column::parse, conflicts_with_all = NOT_FOR_TABLES)]
+    key_column: Option<Column>,
+    /// The same for the value [default: all columns but the key's].
+    #[arg(long, value_name = "COLUMN", value_parser = Column::parse, conflicts_with_all = NOT_FOR_TABLES)]
+    value_column: Option<Column>,
     /// With -f: treat the input as text, so that a byte order mark is removed, UTF-16 converted, and CR LF accepted as a line end. Always
     /// on without -f.
     #[arg(long)]
@@ -96,7 +111,7 @@ pub struct ProduceArgs {
     /// With -f json: send each record to the partition number it was read from.
     #[arg(long, conflicts_with_all = ["partition", "partitioner"])]
     keep_partitions: bool,
-    /// How to choose partitions for records without one [default: hash].
+    /// How to choose partitions for records without one [default: hash, or crc32 if the topic's keys are placed by it].
     #[arg(long, value_name = "HOW", value_enum)]
     partitioner: Option<Spread>,
     /// Timestamp of every record: date and time, or milliseconds since 1970 [default: the record's own, or the current time].
@@ -220,6 +235,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         whole: form == Form::Json,
         keep_partitions: args.keep_partitions,
         spread: spread(args, &config)?,
+        is_deletion: args.tombstone,
         create: args.create,
         verbose: args.verbose,
         records_per_flush: config
@@ -308,7 +324,7 @@ fn pump(
             due.map_or(Duration::from_millis(100), |due| due.saturating_duration_since(Instant::now()).min(Duration::from_millis(100)));
         match from.recv_timeout(wait) {
             Ok(Event::Record(described)) => sender.add(session, *described)?,
-            Ok(Event::Note(note)) => eprintln!("coreline: {note}"),
+            Ok(Event::Note(note)) => note!("{note}"),
             Ok(Event::End(result)) => {
                 sender.flush(session)?;
                 return result.map_err(Failure::Failed);
@@ -370,8 +386,8 @@ fn producing(args: &ProduceArgs, config: &ClientConfig) -> Result<Producing, Fai
     })
 }
 
-/// How partitions are chosen for records without one.
-fn spread(args: &ProduceArgs, config: &ClientConfig) -> Result<Spread, Failure> {
+/// How partitions are chosen for records without one, if the user says so.
+fn spread(args: &ProduceArgs, config: &ClientConfig) -> Result<Option<Spread>, Failure> {
     let of_config = |name: &str| match name.rsplit('.').next()? {
         "murmur2_random" | "murmur2" | "DefaultPartitioner" | "UniformStickyPartitioner" => Some(Spread::Hash),
         "consistent_random" | "consistent" => Some(Spread::Crc32),
@@ -380,10 +396,8 @@ fn spread(args: &ProduceArgs, config: &ClientConfig) -> Result<Spread, Failure> 
         name => Spread::from_str(name, true).ok(),
     };
     match args.partitioner {
-        Some(spread) => Ok(spread),
-        None => Ok(config
-            .value(Key::Partitioner, "murmur2_random, consistent_random, random or RoundRobinPartitioner", of_config)?
-            .unwrap_or(Spread::Hash)),
+        Some(spread) => Ok(Some(spread)),
+        None => config.value(Key::Partitioner, "murmur2_random, consistent_random, random or RoundRobinPartitioner", of_config),
     }
 }
 
@@ -391,6 +405,15 @@ fn spread(args: &ProduceArgs, config: &ClientConfig) -> Result<Spread, Failure> 
 fn form(args: &ProduceArgs) -> Result<(Form, Rules), String> {
     let console = console_property::reader(&args.console)?;
     let delimiter = args.key_delimiter.as_deref().map(template::unescape).transpose()?.or(console.key_delimiter);
+    let is_table = args.title_row || args.key_column.is_some() || args.value_column.is_some();
+    // -K alone makes the first column the key.
+    let first = (delimiter.is_some() && args.value_column.is_none()).then_some(Column::Index(0));
+    let columns = is_table.then(|| Columns {
+        delimiter: delimiter.clone(),
+        has_titles: args.title_row,
+        key: args.key_column.clone().or(first),
+        value: args.value_column.clone(),
+    });
     let mut keys = Keys::ByFormat;
     let form = match (&args.format, delimiter) {
         (Some(format), _) => template::parse_form(format)?,
@@ -408,5 +431,5 @@ fn form(args: &ProduceArgs) -> Result<(Form, Rules), String> {
         read::check(pieces)?;
     }
     let null = args.null.clone().map(String::into_bytes).or(console.null);
-    Ok((form, Rules { null, text: args.format.is_none() || args.text || args.csv, csv: args.csv, keys }))
+    Ok((form, Rules { null, text: args.format.is_none() || args.text || args.csv, csv: args.csv, keys, columns, now_ms: now_ms() }))
 }

@@ -1,9 +1,10 @@
 //! `Sender`: collects records, sends them in batches, and tracks how much of the input is acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::placement::{Origin, Placement};
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::client::produce::{Placed, Producer, Producing};
 use crate::failure::Failure;
@@ -20,7 +21,10 @@ pub(crate) struct Target {
     /// Records specify everything themselves; options of the command line override them.
     pub(crate) whole: bool,
     pub(crate) keep_partitions: bool,
-    pub(crate) spread: Spread,
+    /// Without it, keys go where the topic has them.
+    pub(crate) spread: Option<Spread>,
+    /// `--tombstone`.
+    pub(crate) is_deletion: bool,
     /// Missing topics may be created.
     pub(crate) create: bool,
     pub(crate) verbose: bool,
@@ -65,6 +69,10 @@ pub(crate) struct Sender {
     partitioner: Partitioner,
     /// Number of partitions by topic, for topics seen so far.
     counts: BTreeMap<String, u32>,
+    /// By topic, from its first record with a key on.
+    placements: BTreeMap<String, Placement>,
+    /// Each is printed once.
+    time_notes: BTreeSet<&'static str>,
     collected: usize,
     /// Records that were sent but not acknowledged.
     unanswered: u64,
@@ -84,8 +92,21 @@ impl Sender {
         }
         let producer = Producer::new(&mut session.cluster, producing)?;
         let seed = now_ms() as u64 ^ u64::from(std::process::id()) << 32;
-        let partitioner = Partitioner::new(target.spread, seed);
-        Ok(Sender { target, base, producer, partitioner, counts, collected: 0, unanswered: 0, unit: None, place: 0, sent: Sent::default() })
+        let partitioner = Partitioner::new(target.spread.unwrap_or(Spread::Hash), seed);
+        Ok(Sender {
+            target,
+            base,
+            producer,
+            partitioner,
+            counts,
+            placements: BTreeMap::new(),
+            time_notes: BTreeSet::new(),
+            collected: 0,
+            unanswered: 0,
+            unit: None,
+            place: 0,
+            sent: Sent::default(),
+        })
     }
 
     /// Sets what places in the input count.
@@ -105,12 +126,17 @@ impl Sender {
 
     /// Adds a record, and sends the collected ones once there are enough.
     pub(crate) fn add(&mut self, session: &mut Session, described: Described) -> Result<(), Failure> {
-        let Described { mut record, topic, partition, timestamp, place } = described;
+        let Described { mut record, topic, partition, timestamp, time_note, place } = described;
         record.key = record.key.or_else(|| self.base.key.clone());
         record.headers.extend(self.base.headers.iter().cloned());
         let (target, own) = (&self.target, !self.target.whole);
         let time = if own { timestamp.or(self.base.timestamp) } else { self.base.timestamp.or(timestamp) };
         record.timestamp = time.filter(|_| !self.base.now).unwrap_or_else(now_ms);
+        if let Some(note) = time_note.filter(|note| timestamp == Some(record.timestamp) && self.time_notes.insert(note)) {
+            note!("{} {place} of the input: {note}", self.unit.unwrap_or("record"));
+        }
+        let is_same_topic = topic.is_some() && (target.topic.is_none() || topic == target.topic);
+        let origin = Origin { partition: partition.filter(|_| is_same_topic), is_deletion: target.is_deletion };
         let topic = if own { topic.or_else(|| target.topic.clone()) } else { target.topic.clone().or(topic) };
         let topic =
             topic.ok_or_else(|| Failure::Failed(format!("record {place} of the input has no topic; use `coreline produce TOPIC`")))?;
@@ -124,7 +150,10 @@ impl Sender {
             }
         };
         let index = match partition {
-            None => self.partitioner.choose(record.key.as_deref(), count),
+            None => match record.key.as_deref().filter(|key| target.spread.is_none() && count > 1 && !key.is_empty()) {
+                Some(key) => self.place_key(session, &topic, count, key, origin),
+                None => self.partitioner.choose(record.key.as_deref(), count),
+            },
             Some(index) if index >= 0 && (index as u32) < count => index,
             Some(index) => return Err(no_partition(&topic, index, count)),
         };
@@ -132,6 +161,21 @@ impl Sender {
         self.place = place;
         let full = self.producer.push(&(topic, index), &record);
         if full || self.collected >= self.target.records_per_flush { self.flush(session) } else { Ok(()) }
+    }
+
+    fn place_key(&mut self, session: &mut Session, topic: &str, count: u32, key: &[u8], origin: Origin) -> i32 {
+        let placement = match self.placements.get_mut(topic) {
+            Some(placement) => placement,
+            None => {
+                let sample = session.cluster.sample_keys(topic, count);
+                self.placements.entry(topic.to_owned()).or_insert(Placement::new(topic, count, &sample))
+            }
+        };
+        let index = placement.choose(key, origin);
+        for note in placement.take_notes() {
+            note!("{note}");
+        }
+        index
     }
 
     /// Sends the collected records and waits until they are acknowledged.

@@ -1,6 +1,7 @@
 //! The `-f` formats of consume and produce: literals and fields, such as `%k %v{hex} %p\n`. The same format writes and reads records.
 
 pub(crate) mod read;
+pub(crate) mod table;
 pub(crate) mod write;
 
 use crate::coding;

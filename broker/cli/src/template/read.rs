@@ -10,7 +10,8 @@ use crate::client::produce::NewRecord;
 use crate::coding;
 use crate::input::{Input, MARK};
 use crate::moment::parse_time;
-use crate::record_json;
+use crate::record_input;
+use crate::template::table::{Columns, Table};
 use crate::template::{Coding, Field, Form, Piece};
 
 /// A record from the input, with topic and partition if the input has them.
@@ -20,6 +21,8 @@ pub(crate) struct Described {
     pub(crate) topic: Option<String>,
     pub(crate) partition: Option<i32>,
     pub(crate) timestamp: Option<i64>,
+    /// What the user should know if that timestamp is used.
+    pub(crate) time_note: Option<&'static str>,
     /// The line or the number of the record in the input, from 1.
     pub(crate) place: u64,
 }
@@ -35,6 +38,10 @@ pub(crate) struct Rules {
     pub(crate) csv: bool,
     /// How to treat a line without the delimiter between key and value.
     pub(crate) keys: Keys,
+    /// Set if the input is a table. The format then does not count.
+    pub(crate) columns: Option<Columns>,
+    /// The time from which `-2h` counts.
+    pub(crate) now_ms: i64,
 }
 
 /// How to treat a line without the delimiter between key and value.
@@ -57,6 +64,7 @@ pub(crate) struct Reader<R> {
     /// The literal that ends a record.
     end: Option<Vec<u8>>,
     records: u64,
+    table: Option<Table>,
     /// A warning about input that may be unintended.
     note: Option<&'static str>,
 }
@@ -106,7 +114,8 @@ impl<R: Read> Reader<R> {
     /// Reads with a format that [`check`] has accepted.
     pub(crate) fn new(input: R, form: Form, rules: Rules) -> Reader<R> {
         let text = rules.text || form == Form::Json;
-        Reader { input: Input::new(input, text), end: end_of(&form), form, rules, records: 0, note: None }
+        let table = rules.columns.clone().map(|columns| Table::new(columns, rules.null.clone()));
+        Reader { input: Input::new(input, text), end: end_of(&form), form, rules, records: 0, table, note: None }
     }
 
     /// What places in the input count: lines or records.
@@ -117,11 +126,14 @@ impl<R: Read> Reader<R> {
 
     /// Returns the warning about the input, once.
     pub(crate) fn note(&mut self) -> Option<&'static str> {
-        self.note.take()
+        self.note.take().or_else(|| self.table.as_mut()?.note.take())
     }
 
     /// The next record; `None` at the end of the input. Errors name the place.
     pub(crate) fn next(&mut self) -> Result<Option<Described>, String> {
+        if let Some(table) = &mut self.table {
+            return table.next(&mut self.input);
+        }
         // Spreadsheets name their separator in a first line.
         if self.rules.csv && self.records == 0 && self.input.next_is(b"sep=")? {
             let (len, end) = self.input.find(&[b"\n"])?;
@@ -133,6 +145,10 @@ impl<R: Read> Reader<R> {
             match self.next_row()? {
                 // An empty CSV row.
                 Some(row) if self.rules.csv && is_blank(&row.record) => {}
+                Some(row) if self.rules.csv && self.records == 1 && row.record.key.as_deref().is_some_and(is_title) => {
+                    self.note = Some("the first row looks like column titles, but is sent as a record; --title-row leaves it out");
+                    return Ok(Some(row));
+                }
                 row => return Ok(row),
             }
         }
@@ -153,7 +169,7 @@ impl<R: Read> Reader<R> {
         let place = if self.unit() == "line" { self.input.line() } else { self.records };
         let form = std::mem::replace(&mut self.form, Form::Json);
         let result = match &form {
-            Form::Json => self.input.json().and_then(|text| record_json::read(&text)),
+            Form::Json => self.input.json().and_then(|text| record_input::read(&text, self.rules.now_ms)),
             Form::Pieces(pieces) => self.record(pieces),
         };
         self.form = form;
@@ -220,7 +236,7 @@ impl<R: Read> Reader<R> {
                     }
                 },
             };
-            set(&mut described, &mut key_len, &mut value_len, field, raw)?;
+            set(&mut described, &mut key_len, &mut value_len, field, raw, self.rules.now_ms)?;
         }
         Ok(described)
     }
@@ -385,6 +401,12 @@ fn find(text: &[u8], part: &[u8]) -> bool {
     text.windows(part.len()).any(|w| w == part)
 }
 
+/// Whether a key is a usual title of a column of keys.
+fn is_title(key: &[u8]) -> bool {
+    let key = key.trim_ascii().to_ascii_lowercase();
+    matches!(&key[..], b"key" | b"id" | b"name") || key.ends_with(b"_id") || key.ends_with(b" id")
+}
+
 /// True if all fields are empty.
 fn is_blank(record: &NewRecord) -> bool {
     let empty = |bytes: &Option<Vec<u8>>| bytes.as_ref().is_none_or(Vec::is_empty);
@@ -435,6 +457,7 @@ fn set(
     value_len: &mut Option<i64>,
     field: Field,
     raw: Option<Vec<u8>>,
+    now_ms: i64,
 ) -> Result<(), String> {
     match field {
         Field::Key => described.record.key = raw,
@@ -443,7 +466,7 @@ fn set(
             let text = String::from_utf8(raw.unwrap_or_default()).map_err(|_| "a field is not UTF-8")?;
             match field {
                 Field::Topic => described.topic = Some(text),
-                Field::Date => described.timestamp = Some(parse_time(&text, 0)?),
+                Field::Date => described.timestamp = Some(parse_time(&text, now_ms)?),
                 _ => {
                     let number = text.trim().parse().map_err(|_| format!("'{text}' is not a number"))?;
                     set_number(described, key_len, value_len, field, number)?;
@@ -464,7 +487,11 @@ fn set_number(
     match field {
         Field::KeyBytes => *key_len = Some(number),
         Field::ValueBytes => *value_len = Some(number),
-        Field::Timestamp => described.timestamp = Some(number),
+        // `%T` is what `consume` prints, so it stays milliseconds.
+        Field::Timestamp => {
+            described.timestamp = Some(number);
+            described.time_note = record_input::odd_time_note(number);
+        }
         Field::Partition => described.partition = Some(i32::try_from(number).map_err(|_| format!("{number} is not a partition"))?),
         // Fields that the broker sets are ignored.
         _ => {}

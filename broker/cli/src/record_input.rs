@@ -1,0 +1,340 @@
+//! Reads a record from a JSON object: as `consume --json`, kcat or rpk print it, or as a person or a script writes it. Pure.
+//!
+//! An error names the field, what it holds and what it may hold. JSON that is given as a key or a value keeps the spelling of its
+//! numbers and the order of its keys.
+
+use serde::de::IgnoredAny;
+
+use crate::client::produce::NewRecord;
+use crate::coding;
+use crate::moment::{parse_time, zone_note};
+use crate::template::read::Described;
+
+/// Parses one object.
+pub(crate) fn read(text: &[u8], now_ms: i64) -> Result<Described, String> {
+    let whole = Json::check(text)?;
+    if !whole.is_object() {
+        return Err(format!("not a record but {}; write an object such as {{\"key\":\"a\",\"value\":\"b\"}}", whole.kind()));
+    }
+    let given = Fields::of(whole, RECORD_FIELDS)?;
+    if given.get("value").is_none() && given.set("value_base64").is_none() {
+        return Err("\"value\" is missing; use \"value\": null for a record that deletes its key".into());
+    }
+    let headers = given.set("headers").map(headers).transpose()?.unwrap_or_default();
+    let record = NewRecord { key: given.bytes("key")?, value: given.bytes("value")?, headers, timestamp: 0 };
+    let topic = given.set("topic").map(|topic| topic.string().ok_or_else(|| topic.wrong("\"topic\"", "a string"))).transpose()?;
+    let partition =
+        given.set("partition").map(|index| index.parse().ok_or_else(|| index.wrong("\"partition\"", "a whole number, such as 0")));
+    let time = time(&given, now_ms)?;
+    Ok(Described { record, topic, partition: partition.transpose()?, timestamp: time.ms, time_note: time.note, place: 0 })
+}
+
+#[derive(Default)]
+struct Time {
+    ms: Option<i64>,
+    note: Option<&'static str>,
+}
+
+fn time(given: &Fields<'_>, now_ms: i64) -> Result<Time, String> {
+    let Some(timestamp) = given.set("timestamp") else {
+        let unread = Time { ms: None, note: Some("\"time\" is not a time and is ignored; use \"timestamp\"") };
+        return Ok(given.set("time").map_or_else(Time::default, |time| written_time(time, now_ms).unwrap_or(unread)));
+    };
+    match timestamp.parse() {
+        // A tool has printed this record, so the number is in milliseconds, however odd. A copy must keep it.
+        Some(ms) if given.get("timestamp_type").is_some() => Ok(Time { ms: Some(ms), note: None }),
+        _ => written_time(timestamp, now_ms),
+    }
+}
+
+fn written_time(time: Json<'_>, now_ms: i64) -> Result<Time, String> {
+    let text = time.string().unwrap_or_else(|| String::from_utf8_lossy(time.0).into_owned());
+    let text = text.trim();
+    let Some(number) = text.parse::<f64>().ok().filter(|number| number.is_finite()) else {
+        let forms = "milliseconds or seconds since 1970, or a string such as \"2026-11-22T10:00:00Z\" or \"-2h\"";
+        let ms = if text == "now" { now_ms } else { parse_time(text, now_ms).map_err(|_| time.wrong("\"timestamp\"", forms))? };
+        let note = zone_note(text).map(|_| "times without a zone are read as UTC; append a zone such as Z or +01:00");
+        return Ok(Time { ms: Some(ms), note });
+    };
+    if number >= MILLISECONDS_MAX as f64 {
+        return Err(format!("\"timestamp\" is {text}, which looks like micro- or nanoseconds; use milliseconds or seconds since 1970"));
+    }
+    if (SECONDS_MIN as f64..MILLISECONDS_MIN as f64).contains(&number) {
+        return Ok(Time {
+            ms: Some((number * 1_000.0).round() as i64),
+            note: Some("timestamps of 9 or 10 digits are read as seconds since 1970"),
+        });
+    }
+    let ms = number.round() as i64;
+    Ok(Time { ms: Some(ms), note: odd_time_note(ms) })
+}
+
+/// The warning for milliseconds that were probably meant in another unit.
+pub(crate) fn odd_time_note(ms: i64) -> Option<&'static str> {
+    match ms {
+        0..MILLISECONDS_MIN => Some(
+            "a timestamp is read as milliseconds and lies in 1970, so retention may delete its record at once; --timestamp now replaces it",
+        ),
+        MILLISECONDS_MAX.. => Some("a timestamp is read as milliseconds and lies thousands of years ahead; --timestamp now replaces it"),
+        _ => None,
+    }
+}
+
+fn headers(given: Json<'_>) -> Result<Vec<(String, Option<Vec<u8>>)>, String> {
+    let wrong =
+        |part: Json<'_>, what| part.wrong(what, "{\"NAME\":\"VALUE\"}, [{\"name\":\"NAME\",\"value\":\"VALUE\"}] or [\"NAME\",\"VALUE\"]");
+    let pair = |pair: &[Json<'_>]| match pair {
+        [name, value] => Ok((name.string().ok_or_else(|| name.wrong("the name of a header", "a string"))?, value.bytes("headers")?)),
+        _ => Err("\"headers\" must be alternating names and values".to_owned()),
+    };
+    let named = |header: Json<'_>| {
+        let fields = Fields::of(header, HEADER_FIELDS)?;
+        let name = fields.get("name").ok_or("\"name\" is missing")?;
+        Ok((name.string().ok_or_else(|| name.wrong("\"name\"", "a string"))?, fields.bytes("value")?))
+    };
+    if !given.is_object() && !given.is_array() {
+        return Err(wrong(given, "\"headers\""));
+    }
+    let parts = given.parts();
+    if given.is_object() || parts.first().is_some_and(|first| first.string().is_some()) {
+        return parts.chunks(2).map(pair).collect();
+    }
+    let header = |(number, header): (usize, Json<'_>)| match header {
+        _ if header.is_object() => named(header).map_err(|why: String| format!("header {number} of \"headers\": {why}")),
+        _ if header.is_array() => pair(&header.parts()),
+        _ => Err(wrong(header, "an element of \"headers\"")),
+    };
+    (1..).zip(parts).map(header).collect()
+}
+
+/// The members of an object, by our names for them.
+struct Fields<'a>(Vec<(&'static str, Json<'a>)>);
+
+impl<'a> Fields<'a> {
+    /// An unknown field is an error, because it may be a misspelt `value`.
+    fn of(object: Json<'a>, known: &[&[&'static str]]) -> Result<Fields<'a>, String> {
+        let mut fields = Fields(Vec::new());
+        for member in object.parts().chunks_exact(2) {
+            let name = member[0].string().unwrap_or_default();
+            let Some(own) = known.iter().find(|names| names.contains(&name.as_str())).map(|names| names[0]) else {
+                let all = known.iter().map(|names| names[0]).collect::<Vec<_>>().join(", ");
+                return Err(format!("unknown field `{name:.40}`; the fields are {all}. To send each line as a value, leave out -f json"));
+            };
+            if fields.get(own).is_some() {
+                return Err(format!("\"{own}\" is given twice"));
+            }
+            fields.0.push((own, member[1]));
+        }
+        Ok(fields)
+    }
+
+    fn get(&self, name: &str) -> Option<Json<'a>> {
+        self.0.iter().find(|(own, _)| *own == name).map(|(_, json)| *json)
+    }
+
+    /// The same, but null counts as missing.
+    fn set(&self, name: &str) -> Option<Json<'a>> {
+        self.get(name).filter(|json| !json.is_null())
+    }
+
+    /// The bytes of a field, or of its base64 form.
+    fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
+        let coded_name = if name == "key" { "key_base64" } else { "value_base64" };
+        match (self.set(name), self.set(coded_name)) {
+            (Some(_), Some(_)) => Err(format!("both \"{name}\" and \"{coded_name}\" are set; use one of them")),
+            (plain, None) => plain.map_or(Ok(None), |plain| plain.bytes(name)),
+            (None, Some(coded)) => {
+                let bytes = coded.string().and_then(|text| coding::from_base64(text.as_bytes()));
+                bytes.map(Some).ok_or_else(|| format!("\"{coded_name}\" is not base64 in a string"))
+            }
+        }
+    }
+}
+
+/// The text of one valid JSON value, without white space around it.
+#[derive(Clone, Copy)]
+struct Json<'a>(&'a [u8]);
+
+impl<'a> Json<'a> {
+    fn check(text: &'a [u8]) -> Result<Json<'a>, String> {
+        let checked = str::from_utf8(text).map_err(|_| "it is not UTF-8; save the file as UTF-8, or use \"value_base64\" for bytes")?;
+        match serde_json::from_str::<IgnoredAny>(checked) {
+            Ok(_) => Ok(Json(text.trim_ascii())),
+            Err(error) => {
+                let why = error.to_string();
+                let line = if error.line() > 1 { format!("line {} of the record, ", error.line()) } else { String::new() };
+                Err(format!("not a record in JSON: {} at {line}column {}", why.split(" at line ").next().unwrap_or(&why), error.column()))
+            }
+        }
+    }
+
+    fn is_null(self) -> bool {
+        self.0 == b"null"
+    }
+
+    fn is_object(self) -> bool {
+        self.0.starts_with(b"{")
+    }
+
+    fn is_array(self) -> bool {
+        self.0.starts_with(b"[")
+    }
+
+    /// The elements of an array, or the keys and values of an object in turn.
+    fn parts(self) -> Vec<Json<'a>> {
+        let mut parts = Vec::new();
+        let mut rest = self.0;
+        // One sign stands before each part: the opening bracket, a comma or a colon.
+        while let [b'{' | b'[' | b',' | b':', after @ ..] = rest.trim_ascii_start() {
+            let mut values = serde_json::Deserializer::from_slice(after).into_iter::<IgnoredAny>();
+            let Some(Ok(_)) = values.next() else { break };
+            let (part, after) = after.split_at(values.byte_offset());
+            parts.push(Json(part.trim_ascii()));
+            rest = after;
+        }
+        parts
+    }
+
+    fn string(self) -> Option<String> {
+        serde_json::from_slice(self.0).ok()
+    }
+
+    fn parse<T: std::str::FromStr>(self) -> Option<T> {
+        str::from_utf8(self.0).ok()?.parse().ok()
+    }
+
+    /// The content of a string, and other JSON without the white space between its tokens.
+    fn bytes(self, name: &str) -> Result<Option<Vec<u8>>, String> {
+        if self.is_null() {
+            return Ok(None);
+        }
+        if self.0.starts_with(b"\"") {
+            let text = self.string().ok_or_else(|| format!("\"{name}\" has half of a surrogate pair in a \\u escape"))?;
+            return Ok(Some(text.into_bytes()));
+        }
+        let mut is_in_string = false;
+        let mut is_escaped = false;
+        let is_kept = |byte: &u8| {
+            is_in_string ^= *byte == b'"' && !is_escaped;
+            is_escaped = *byte == b'\\' && !is_escaped;
+            is_in_string || !byte.is_ascii_whitespace()
+        };
+        Ok(Some(self.0.iter().copied().filter(is_kept).collect()))
+    }
+
+    fn kind(self) -> String {
+        let shown = String::from_utf8_lossy(&self.0[..self.0.len().min(160)]);
+        match self.0.first() {
+            Some(b'{') => "an object".to_owned(),
+            Some(b'[') => "an array".to_owned(),
+            Some(b'"') => format!("the string {shown:.40}"),
+            _ => format!("{shown:.40}"),
+        }
+    }
+
+    fn wrong(self, what: &str, forms: &str) -> String {
+        format!("{what} is {}; use {forms}", self.kind())
+    }
+}
+
+/// Our name first, then those of other tools. The last three are set by the broker.
+const RECORD_FIELDS: &[&[&str]] = &[
+    &["key"],
+    &["value", "payload"],
+    &["headers"],
+    &["timestamp", "ts"],
+    &["topic"],
+    &["partition"],
+    &["key_base64"],
+    &["value_base64"],
+    &["time"],
+    &["offset"],
+    &["timestamp_type", "tstype"],
+    &["leader_epoch", "broker"],
+];
+const HEADER_FIELDS: &[&[&str]] = &[&["name", "key"], &["value"], &["value_base64"]];
+
+/// Seconds from 1973 on. Smaller numbers are a time in the early 1970s in either unit, and stay milliseconds.
+const SECONDS_MIN: i64 = 100_000_000;
+/// Eleven digits, as in the options that take a time.
+const MILLISECONDS_MIN: i64 = 10_000_000_000;
+/// In the year 5138.
+const MILLISECONDS_MAX: i64 = 100_000_000_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_763_805_600_000;
+
+    fn record(fields: &str) -> Result<Described, String> {
+        read(format!("{{{fields}}}").as_bytes(), NOW)
+    }
+
+    #[test]
+    fn a_timestamp_has_the_forms_of_the_options() {
+        for (fields, ms, is_noted) in [
+            (r#""timestamp":1763805600000"#, NOW, false),
+            (r#""timestamp":1763805600"#, NOW, true),
+            (r#""ts":"1763805600""#, NOW, true),
+            (r#""timestamp":1763805600.25"#, NOW + 250, true),
+            (r#""timestamp":1.7638056e12"#, NOW, false),
+            (r#""timestamp":"2025-11-22T11:00:00+01:00""#, NOW, false),
+            (r#""timestamp":"2025-11-22 10:00""#, NOW, true),
+            (r#""timestamp":"-1h""#, NOW - 3_600_000, false),
+            (r#""timestamp":"now""#, NOW, false),
+            (r#""time":"2025-11-22T10:00:00Z""#, NOW, false),
+            (r#""timestamp":20251122"#, 20_251_122, true),
+            (r#""timestamp":-1"#, -1, false),
+            (r#""timestamp":1763805600,"timestamp_type":"create""#, 1_763_805_600, false),
+        ] {
+            let read = record(&format!(r#""value":"v",{fields}"#)).unwrap();
+            assert_eq!((read.timestamp, read.time_note.is_some()), (Some(ms), is_noted), "{fields}");
+        }
+    }
+
+    #[test]
+    fn json_as_a_key_or_value_keeps_its_numbers_and_its_order() {
+        let read =
+            record("\"key\" : 7 , \"value\": {\"z\": 9007199254740993, \"a b\": [1.10, \"\\\\\", \"\\\" }\"],\r\n \"e\": {}}").unwrap();
+        assert_eq!(read.record.key.as_deref(), Some(&b"7"[..]));
+        assert_eq!(read.record.value.as_deref(), Some(&br#"{"z":9007199254740993,"a b":[1.10,"\\","\" }"],"e":{}}"#[..]));
+    }
+
+    #[test]
+    fn headers_have_several_forms() {
+        let wanted = vec![("z".to_owned(), Some(b"1".to_vec())), ("a".to_owned(), None), ("z".to_owned(), Some(b"2".to_vec()))];
+        for headers in [
+            r#"{"z":"1","a":null,"z":2}"#,
+            r#"["z","1","a",null,"z","2"]"#,
+            r#"[["z","1"],["a",null],["z",2]]"#,
+            r#"[{"name":"z","value":1},{"key":"a"},{"name":"z","value_base64":"Mg=="}]"#,
+        ] {
+            assert_eq!(record(&format!(r#""value":"v","headers":{headers}"#)).unwrap().record.headers, wanted, "{headers}");
+        }
+        for headers in ["{ }", "[]", "null"] {
+            assert_eq!(record(&format!(r#""value":"v","headers":{headers}"#)).unwrap().record.headers, [], "{headers}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_field_and_its_form() {
+        for (fields, words) in [
+            (r#""headers":"a=1""#, r#""headers" is the string "a=1"; use {"NAME":"VALUE"}"#),
+            (r#""headers":[1]"#, r#"an element of "headers" is 1; use"#),
+            (r#""headers":["a"]"#, "alternating"),
+            (r#""headers":[{"name":"a"},{"value":"1"}]"#, r#"header 2 of "headers": "name" is missing"#),
+            (r#""partition":"1""#, r#""partition" is the string "1"; use a whole number"#),
+            (r#""topic":["t"]"#, r#""topic" is an array; use a string"#),
+            (r#""timestamp":"22.11.2025""#, r#""timestamp" is the string "22.11.2025"; use milliseconds"#),
+            (r#""timestamp":true"#, r#""timestamp" is true"#),
+            (r#""timestamp":1763805600000000"#, "micro- or nanoseconds"),
+            (r#""payload":"w""#, r#""value" is given twice"#),
+            (r#""key":'k'"#, "expected value at column 20"),
+            (r#""key":"\ud83d""#, r#""key" has half of a"#),
+        ] {
+            let why = record(&format!(r#""value":"v",{fields}"#)).unwrap_err();
+            assert!(why.contains(words), "{fields}: {why}");
+        }
+    }
+}
