@@ -172,7 +172,12 @@ whileTyping('#change', async (form) => {
  */
 function guideSearch(form) {
   /** @type {Record<string, string>} */
-  const examples = { offset: '42, or -10 from the end', time: '-15m or 2026-11-22 10:00', regex: '^order-\\d+$', json: 'customer.id=42' };
+  const examples = {
+    offset: '42, or -10 from the end',
+    time: '-15m or 2026-11-22 10:00',
+    regex: '^order-\\d+$',
+    json: 'customer.id=42 and total>10',
+  };
   const hint = () => {
     form.at.placeholder = examples[form.from.value] ?? '';
     form.q.placeholder = examples[form.match.value] ?? 'text, in any case';

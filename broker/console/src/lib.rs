@@ -11,6 +11,7 @@
 //! | `pages/`, `changes/` | what is shown, and the forms |
 //! | `records/` | finding records and showing their bytes |
 //! | `layout`, `parts`, `params`, `reply` | the frame and parts of pages; fields of requests; responses |
+//! | `outlet` | downloads that are sent while they are made |
 //! | `limits`, `memory`, `pace` | all bounds, and sharing the CPU |
 
 mod changes;
@@ -19,6 +20,7 @@ mod layout;
 mod limits;
 mod login;
 mod memory;
+mod outlet;
 mod pace;
 mod pages;
 mod params;

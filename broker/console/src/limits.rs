@@ -5,7 +5,7 @@ use std::time::Duration;
 pub(crate) const CONNECTIONS_MAX: usize = 64;
 /// For the TLS handshake, for the headers and for the body, each. Then the connection is closed.
 pub(crate) const RECEIVED_WITHIN: Duration = Duration::from_secs(10);
-/// A connection takes no further request after this time, and is closed after three times as long.
+/// A connection takes no further request after this time, and is closed after three times as long unless a download goes on.
 pub(crate) const CONNECTION_LIFE: Duration = Duration::from_secs(60);
 /// Beyond: 431.
 pub(crate) const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -18,6 +18,15 @@ pub(crate) const FIELD_BYTES_MAX: usize = i16::MAX as usize;
 
 pub(crate) const WORKERS: usize = 4;
 pub(crate) const SEARCHES_MAX: usize = 2;
+/// Workers that send a record or the rows of a page, and so wait for a browser. A download of all records counts as a search.
+pub(crate) const DOWNLOADS_MAX: usize = WORKERS / 2;
+/// A download that the browser takes nothing of for this long is cut off.
+pub(crate) const DOWNLOAD_STALL_MAX: Duration = Duration::from_secs(30);
+const _: () = assert!(DOWNLOAD_STALL_MAX.as_secs() < CONNECTION_LIFE.as_secs(), "a connection outlives a pause of its download");
+pub(crate) const CHUNK_BYTES: usize = 64 << 10;
+/// Beyond, the download waits for the browser.
+pub(crate) const CHUNKS_WAITING_MAX: usize = 4;
+const _: () = assert!((CHUNKS_WAITING_MAX + 2) * CHUNK_BYTES < PAGE_BYTES, "the charge for a page covers the chunks of a download");
 /// Requests that have a worker or wait for one.
 pub(crate) const QUEUE_MAX: usize = 24;
 pub(crate) const QUEUED_FOR_MAX: Duration = Duration::from_secs(5);

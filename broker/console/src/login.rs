@@ -26,7 +26,7 @@ pub(crate) fn answer(site: &Site, request: &Request) -> Reply {
         _ if !site.has_login() => onward(),
         false => form(site, request, None),
         true => match log_in(site, request) {
-            Ok(value) => onward().with("set-cookie", cookie(site, request, &value)),
+            Ok(value) => onward().with("set-cookie", cookie(request, &value)),
             Err(trouble) => form(site, request, Some(&trouble)),
         },
     }
@@ -34,11 +34,11 @@ pub(crate) fn answer(site: &Site, request: &Request) -> Reply {
 
 pub(crate) fn leave(visit: &Visit<'_>) -> Reply {
     visit.site.end(visit.session);
-    Reply::redirect("/login".into()).with("set-cookie", cookie(visit.site, visit.request, "") + "; Max-Age=0")
+    Reply::redirect("/login".into()).with("set-cookie", cookie(visit.request, "") + "; Max-Age=0")
 }
 
-fn cookie(site: &Site, request: &Request, value: &str) -> String {
-    format!("{}={value}; Path=/; HttpOnly; SameSite=Strict{}", site.cookie_name, if request.is_https { "; Secure" } else { "" })
+fn cookie(request: &Request, value: &str) -> String {
+    format!("{}={value}; Path=/; HttpOnly; SameSite=Strict{}", request.cookie_name, if request.is_https { "; Secure" } else { "" })
 }
 
 fn offers(site: &Site, mechanism: &str) -> bool {

@@ -3,15 +3,19 @@
 use coreline_cli::failure::Failure;
 use maud::Markup;
 
+use crate::outlet::Chunks;
+
 pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
+    /// Takes the place of the body.
+    pub(crate) chunks: Option<Chunks>,
 }
 
 impl Reply {
     pub(crate) fn of(content_type: &str, body: Vec<u8>) -> Reply {
-        Reply { status: 200, headers: vec![("content-type", content_type.to_owned())], body }
+        Reply { status: 200, headers: vec![("content-type", content_type.to_owned())], body, chunks: None }
     }
 
     pub(crate) fn html(status: u16, page: Markup) -> Reply {
@@ -24,7 +28,7 @@ impl Reply {
     }
 
     pub(crate) fn redirect(to: String) -> Reply {
-        Reply { status: 303, headers: vec![("location", to)], body: Vec::new() }
+        Reply { status: 303, headers: vec![("location", to)], body: Vec::new(), chunks: None }
     }
 
     pub(crate) fn with(mut self, name: &'static str, value: String) -> Reply {
@@ -66,6 +70,12 @@ impl Trouble {
             500.. => "No answer",
             _ => "That did not work",
         }
+    }
+}
+
+impl From<std::io::Error> for Trouble {
+    fn from(error: std::io::Error) -> Trouble {
+        Trouble::new(500, format!("The reply cannot be sent: {error}."))
     }
 }
 

@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_cli::embed::Room;
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Incoming};
 use hyper::header::HeaderValue;
 use hyper::server::conn::http1;
@@ -17,18 +17,19 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::guard::Claims;
 use crate::limits::{
-    BODY_BYTES_MAX, CLIENT_REST_MAX, CONNECTION_LIFE, CONNECTIONS_MAX, HEAD_BYTES_MAX, QUEUE_MAX, QUEUED_FOR_MAX, RECEIVED_WITHIN,
-    SEARCHES_MAX, WORKERS,
+    BODY_BYTES_MAX, CLIENT_REST_MAX, CONNECTION_LIFE, CONNECTIONS_MAX, DOWNLOADS_MAX, HEAD_BYTES_MAX, QUEUE_MAX, QUEUED_FOR_MAX,
+    RECEIVED_WITHIN, SEARCHES_MAX, WORKERS,
 };
 use crate::memory::Lease;
+use crate::outlet::{Chunks, Deadline, Outlet};
 use crate::params::Params;
 use crate::reply::{Reply, Trouble};
 use crate::site::{Request, Site};
-use crate::{Work, layout};
+use crate::{Work, layout, locked};
 
 const HEADERS: [(&str, &str); 5] = [
     ("content-security-policy", "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'"),
@@ -48,6 +49,7 @@ struct Server {
     queue: Semaphore,
     workers: Arc<Semaphore>,
     searches: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
 }
 
 /// With or without TLS, so that hyper is compiled once.
@@ -61,7 +63,8 @@ pub(crate) fn run(port: std::net::TcpListener, site: Arc<Site>) -> io::Result<()
     let runtime = builder.enable_all().max_blocking_threads(WORKERS).thread_name("console-page").build()?;
     let [connections, refusals, workers, searches] =
         [CONNECTIONS_MAX, CONNECTIONS_MAX, WORKERS, SEARCHES_MAX].map(|count| Arc::new(Semaphore::new(count)));
-    let server = Arc::new(Server { site, connections, refusals, queue: Semaphore::new(QUEUE_MAX), workers, searches });
+    let downloads = Arc::new(Semaphore::new(DOWNLOADS_MAX));
+    let server = Arc::new(Server { site, connections, refusals, queue: Semaphore::new(QUEUE_MAX), workers, searches, downloads });
     runtime.block_on(async {
         let port = TcpListener::from_std(port)?;
         if let Ok((socket, peer)) = first {
@@ -92,12 +95,19 @@ impl Server {
         };
         let server = Arc::clone(self);
         tokio::spawn(async move {
-            let _ = timeout(life, server.converse(socket, peer, refusal)).await;
+            let deadline: Deadline = Arc::new(Mutex::new(Instant::now() + life));
+            let mut conversation = std::pin::pin!(server.converse(socket, peer, refusal, &deadline));
+            loop {
+                let until = *locked(&deadline);
+                if until <= Instant::now() || timeout_at(until.into(), &mut conversation).await.is_ok() {
+                    break;
+                }
+            }
             drop(place);
         });
     }
 
-    async fn converse(&self, socket: TcpStream, peer: IpAddr, mut refusal: Option<Trouble>) -> io::Result<()> {
+    async fn converse(&self, socket: TcpStream, peer: IpAddr, mut refusal: Option<Trouble>, deadline: &Deadline) -> io::Result<()> {
         /// The first byte of a TLS handshake.
         const HANDSHAKE: u8 = 22;
         socket.set_nodelay(true)?;
@@ -114,7 +124,7 @@ impl Server {
         };
         let refusal = &refusal;
         let service = hyper::service::service_fn(|request| async move {
-            let answer = if let Some(trouble) = refusal { Err(trouble.clone()) } else { self.answer(request, peer).await };
+            let answer = if let Some(trouble) = refusal { Err(trouble.clone()) } else { self.answer(request, peer, deadline).await };
             let is_last = answer.is_err() || began.elapsed() > CONNECTION_LIFE;
             let reply = answer.unwrap_or_else(|trouble| layout::refusal(&trouble));
             Ok::<_, Infallible>(self.response(if is_last { reply.with("connection", "close".into()) } else { reply }))
@@ -124,7 +134,7 @@ impl Server {
         http.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
     }
 
-    async fn answer(&self, request: hyper::Request<Incoming>, peer: IpAddr) -> Result<Reply, Trouble> {
+    async fn answer(&self, request: hyper::Request<Incoming>, peer: IpAddr, deadline: &Deadline) -> Result<Reply, Trouble> {
         let (head, body) = request.into_parts();
         // Other programs on this host may have set cookies that are not ASCII.
         let header = |name: &str| head.headers.get(name).map_or("", |value| str::from_utf8(value.as_bytes()).unwrap_or("?"));
@@ -143,32 +153,45 @@ impl Server {
             return Ok(asset);
         }
         let is_refresh = !header("x-refresh").is_empty();
-        let (session, lease) = (self.site.session(header("cookie"), is_refresh), self.site.memory.lease(0)?);
+        let cookie_name = self.site.cookie_name(header("host"));
+        let session = self.site.session(header("cookie"), &cookie_name, is_refresh);
+        let lease = self.site.memory.lease(0)?;
         // Strangers send only logins, and must not use up the memory of users.
         let reading = read(body, if session.is_some() { BODY_BYTES_MAX } else { HEAD_BYTES_MAX }, &lease);
         let form = timeout(RECEIVED_WITHIN, reading).await.map_err(|_| Trouble::new(408, "The form did not arrive in time."))??;
         let params = Params::parse(if is_post { &form } else { &[] }, head.uri.query().unwrap_or_default());
         let path = head.uri.path().to_owned();
-        self.work(Request { is_post, is_refresh, is_https: origin.starts_with("https:"), path, params, session, peer }, lease).await
+        let request = Request { is_post, is_refresh, is_https: origin.starts_with("https:"), path, params, session, peer, cookie_name };
+        self.work(request, lease, deadline).await
     }
 
     /// The place and the memory stay taken until the work ends, also if the browser leaves.
-    async fn work(&self, request: Request, lease: Lease) -> Result<Reply, Trouble> {
+    async fn work(&self, request: Request, lease: Lease, deadline: &Deadline) -> Result<Reply, Trouble> {
         let busy = || Trouble::new(503, "The console is busy with other requests. Try again in a moment.");
         let (_queued, work) = (self.queue.try_acquire().map_err(|_| busy())?, request.work());
+        let mut download_place = None;
+        if work == Work::Pages && request.is_download() {
+            let waited = timeout(QUEUED_FOR_MAX, Arc::clone(&self.downloads).acquire_owned()).await;
+            let full = || Trouble::new(503, format!("{DOWNLOADS_MAX} downloads are running already. Try again when one has ended."));
+            download_place = Some(waited.ok().and_then(Result::ok).ok_or_else(full)?);
+        }
         let place = match work {
             Work::Pages => {
                 timeout(QUEUED_FOR_MAX, Arc::clone(&self.workers).acquire_owned()).await.ok().and_then(Result::ok).ok_or_else(busy)?
             }
-            Work::Search => Arc::clone(&self.searches)
-                .try_acquire_owned()
-                .map_err(|_| Trouble::new(503, format!("{SEARCHES_MAX} searches are running already. Try again in a few seconds.")))?,
+            Work::Search => Arc::clone(&self.searches).try_acquire_owned().map_err(|_| {
+                Trouble::new(
+                    503,
+                    format!("{SEARCHES_MAX} searches or downloads of all records are running already. Try again in a few seconds."),
+                )
+            })?,
         };
         let (site, (done, result)) = (Arc::clone(&self.site), oneshot::channel());
+        let outlet = Outlet::new(done, Arc::clone(deadline));
         let job = move || {
-            let reply = site.answer(&request, &|| done.is_closed());
-            drop((place, lease));
-            let _ = done.send(reply);
+            let reply = site.answer(&request, &outlet);
+            drop((place, download_place, lease));
+            outlet.finish(reply);
         };
         match work {
             Work::Pages => drop(tokio::task::spawn_blocking(job)),
@@ -178,10 +201,13 @@ impl Server {
         result.await.map_err(|_| Trouble::new(500, "The console has failed on this page. The broker's log says where."))?
     }
 
-    fn response(&self, mut reply: Reply) -> Response<Full<Bytes>> {
+    fn response(&self, mut reply: Reply) -> Response<Either<Full<Bytes>, Chunks>> {
         reply.body.shrink_to_fit();
         let lease = self.site.memory.lease(reply.body.len()).inspect_err(|trouble| reply = layout::refusal(trouble));
-        let mut response = Response::new(Full::new(Bytes::from_owner(Unsent { body: reply.body, _lease: lease.ok() })));
+        let mut response = Response::new(match reply.chunks {
+            Some(chunks) => Either::Right(chunks),
+            None => Either::Left(Full::new(Bytes::from_owner(Unsent { body: reply.body, _lease: lease.ok() }))),
+        });
         *response.status_mut() = StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let of_status = match reply.status {
             405 => Some(("allow", "GET, HEAD, POST")),

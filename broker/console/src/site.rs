@@ -14,6 +14,7 @@ use crate::guard::{self, Claims};
 use crate::layout::{Page, Section};
 use crate::limits::{CLIENT_REST_MAX, PAGE_BYTES, RESTING_CLIENTS_MAX};
 use crate::memory::{Lease, Memory};
+use crate::outlet::Outlet;
 use crate::params::Params;
 use crate::reply::{Reply, Trouble};
 use crate::sessions::{Failures, Session, Sessions};
@@ -29,15 +30,23 @@ pub(crate) struct Request {
     pub(crate) params: Params,
     pub(crate) session: Option<Arc<Session>>,
     pub(crate) peer: IpAddr,
+    /// See [`Site::cookie_name`].
+    pub(crate) cookie_name: String,
 }
 
 impl Request {
     pub(crate) fn work(&self) -> Work {
-        if self.session.is_some() && self.path.trim_end_matches('/') == "/records" && self.params.has("q") {
-            Work::Search
-        } else {
-            Work::Pages
-        }
+        let is_search = self.path.trim_end_matches('/') == "/records" && self.params.has("q");
+        if self.session.is_some() && (is_search || self.is_export()) { Work::Search } else { Work::Pages }
+    }
+
+    /// A download of all records that the form selects.
+    pub(crate) fn is_export(&self) -> bool {
+        self.path.trim_end_matches('/') == "/records/export" && !self.params.has("list")
+    }
+
+    pub(crate) fn is_download(&self) -> bool {
+        matches!(self.path.trim_end_matches('/'), "/record/download" | "/records/download" | "/records/export")
     }
 
     pub(crate) fn check_token(&self, session: &Session) -> Result<(), Trouble> {
@@ -56,9 +65,7 @@ pub(crate) struct Site {
     pub(crate) failures: Mutex<Failures>,
     /// The session of all browsers without SASL. With SASL only its token is used, for the login form.
     pub(crate) anonymous: Arc<Session>,
-    /// Browsers send the cookies of a host to all its ports, and one host may run several nodes.
-    pub(crate) cookie_name: String,
-    address: IpAddr,
+    address: SocketAddr,
     has_tls: bool,
     resting: Mutex<VecDeque<(Arc<Session>, Instant, Link)>>,
 }
@@ -75,8 +82,7 @@ pub(crate) struct Visit<'a> {
     pub(crate) request: &'a Request,
     pub(crate) params: &'a Params,
     pub(crate) session: &'a Arc<Session>,
-    /// Whether the browser has stopped waiting.
-    pub(crate) has_left: &'a dyn Fn() -> bool,
+    pub(crate) outlet: &'a Outlet,
     link: Option<Link>,
 }
 
@@ -97,8 +103,7 @@ impl Site {
             sessions: Mutex::default(),
             failures: Mutex::default(),
             anonymous: Arc::new(Session { user: "ANONYMOUS".into(), token: random_token()?, ..Session::default() }),
-            cookie_name: format!("coreline-{}", address.port()),
-            address: address.ip(),
+            address,
             resting: Mutex::default(),
         })
     }
@@ -109,25 +114,35 @@ impl Site {
 
     pub(crate) fn admit(&self, claims: Claims<'_>) -> Result<(), Trouble> {
         let is_listed = |name: &str| self.options.host_names.iter().any(|known| known.eq_ignore_ascii_case(name));
-        guard::check(claims, self.address, self.has_tls, &|name| is_listed(name) || self.process.has_certificate_for(name))
+        guard::check(claims, self.address.ip(), self.has_tls, &|name| is_listed(name) || self.process.has_certificate_for(name))
     }
 
-    pub(crate) fn session(&self, cookies: &str, is_refresh: bool) -> Option<Arc<Session>> {
+    /// Browsers send the cookies of a host to all its ports (RFC 6265, 8.5), and one host may lead to several nodes. In containers and
+    /// behind tunnels they all listen on the same port, so only the port in the browser's `Host` tells them apart.
+    pub(crate) fn cookie_name(&self, host: &str) -> String {
+        let own = self.address.port();
+        match host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()) {
+            Some(seen) if seen != own => format!("coreline-{own}-{seen}"),
+            _ => format!("coreline-{own}"),
+        }
+    }
+
+    pub(crate) fn session(&self, cookies: &str, cookie_name: &str, is_refresh: bool) -> Option<Arc<Session>> {
         if !self.has_login() {
             return Some(Arc::clone(&self.anonymous));
         }
-        let (_, cookie) = cookies.split(';').filter_map(|pair| pair.trim().split_once('=')).find(|pair| pair.0 == self.cookie_name)?;
+        let (_, cookie) = cookies.split(';').filter_map(|pair| pair.trim().split_once('=')).find(|pair| pair.0 == cookie_name)?;
         locked(&self.sessions).find(cookie, is_refresh, Instant::now())
     }
 
     /// Blocks.
-    pub(crate) fn answer(&self, request: &Request, has_left: &dyn Fn() -> bool) -> Result<Reply, Trouble> {
+    pub(crate) fn answer(&self, request: &Request, outlet: &Outlet) -> Result<Reply, Trouble> {
         let _page = self.memory.lease(PAGE_BYTES)?;
         if request.path == "/login" {
             return Ok(login::answer(self, request));
         }
         let Some(session) = &request.session else { return Ok(login::ask(request, false)) };
-        let mut visit = Visit { site: self, request, params: &request.params, session, has_left, link: None };
+        let mut visit = Visit { site: self, request, params: &request.params, session, outlet, link: None };
         let mut result = request.check_token(session).and_then(|()| visit.route());
         if let Some(mut link) = visit.link.take() {
             link.client.rest();

@@ -7,12 +7,15 @@ mod browser;
 #[path = "../node/security/certificates.rs"]
 mod certificates;
 mod cluster;
+mod downloads;
+mod forms;
 mod groups;
 mod logins;
 #[allow(dead_code)]
 #[path = "../node/security/provider.rs"]
 mod provider;
 mod records;
+mod search;
 mod visitor;
 
 /// The program under test.

@@ -24,7 +24,7 @@ pub(super) const ALL: &[Change] = &[
             Field("topic", "Name", Required, "Letters, digits, dots, dashes and underscores."),
             Field("partitions", "Partitions", Number(1), "So many members of a group can read at once."),
             Field("replicas", "Replicas", Number(1), "At most the number of nodes."),
-            Field("settings", "Settings", Lines, "One on each line, such as `retention.ms=86400000` or `cleanup.policy=compact`."),
+            Field("settings", "Settings", Lines, "One on each line, such as `retention.ms=7d` or `cleanup.policy=compact`."),
         ],
         line: |p| {
             let line = Line::new("topic create").name(p.need("topic")?.trim()).option("partitions", p.get("partitions").trim());
@@ -40,7 +40,16 @@ pub(super) const ALL: &[Change] = &[
         name: "set-setting",
         title: "Change setting",
         about: "It applies at once. A lower retention deletes records.",
-        fields: &[TOPIC, SETTING, Field("value", "Value", Optional, "`coreline config --docs` explains every setting.")],
+        fields: &[
+            TOPIC,
+            SETTING,
+            Field(
+                "value",
+                "Value",
+                Optional,
+                "Times and sizes may have a unit, such as `7d` or `1 GiB`. `coreline config --docs` explains every setting.",
+            ),
+        ],
         line: |p| Ok(on_topic("topic alter", p)?.value("set", &format!("{}={}", p.need("setting")?, p.get("value").trim()))),
         then: |p| page("/topic/settings", p),
         ..PLAIN
@@ -114,13 +123,18 @@ pub(super) const ALL: &[Change] = &[
             Field("partition", "Partition", Fixed, ""),
             Field("offset", "Offset", Fixed, ""),
             Field("target", "To topic", Required, ""),
-            Field("into", "To partition", Number(0), "Chosen by the key if empty."),
+            Field(
+                "into",
+                "To partition",
+                Number(0),
+                "If empty, the record keeps its partition in the same topic. In another, its key chooses.",
+            ),
         ],
         takes_record: true,
         line: |p| {
             let source = on_topic("consume", p)?.value("partitions", p.need("partition")?).value("offset", p.need("offset")?);
             let line = Line::new("produce").name(p.need("target")?.trim()).value("format", "json").value("timestamp", "now");
-            let mut line = line.option("partition", p.get("into").trim());
+            let mut line = line.option("partition", resend_partition(p));
             line.fed_by = Some(source.value("num", "1").flag("json", true).shown());
             Ok(line)
         },
@@ -133,6 +147,15 @@ fn on_topic(command: &'static str, params: &Params) -> Result<Line, Trouble> {
     match params.need("topic")? {
         pattern if pattern.contains(['*', '?']) => Err(Trouble::input(format!("'{pattern}' is not the name of a topic."))),
         name => Ok(Line::new(command).name(name)),
+    }
+}
+
+/// The record's producer may hash keys differently, or the topic may have grown. In another partition, the copy would be out of order
+/// with the other records of its key, and their tombstone would never delete it.
+fn resend_partition(params: &Params) -> &str {
+    match params.get("into").trim() {
+        "" if params.get("target").trim() == params.get("topic") => params.get("partition").trim(),
+        chosen => chosen,
     }
 }
 

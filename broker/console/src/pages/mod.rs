@@ -2,12 +2,14 @@
 
 mod access;
 mod charts;
+mod downloads;
 mod groups;
 mod latency;
 mod overview;
 pub(crate) mod record;
 mod records;
 mod topics;
+mod verdict;
 
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
@@ -20,7 +22,7 @@ pub(crate) fn answer(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
         "/topic/readers" => topics::readers,
         "/topic/settings" => topics::settings,
         "/records" => records::page,
-        "/records/download" => return records::download(visit),
+        "/records/download" | "/records/export" => return downloads::download(visit),
         "/record" => record::page,
         "/record/download" => return record::download(visit),
         "/groups" => groups::list,

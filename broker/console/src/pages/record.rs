@@ -1,5 +1,7 @@
 //! One record with key, value and headers as JSON, text or hex, and its downloads. The list of records shows the same below a row.
 
+use std::io::Write;
+
 use coreline_cli::embed::{Fetched, Partition, Room, Topic, show_bytes, write_json};
 use maud::{Markup, html};
 
@@ -7,6 +9,7 @@ use super::topics;
 use crate::layout::{Page, Section};
 use crate::limits::{ROWS, VALUE_BYTES_SHOWN};
 use crate::memory::Lease;
+use crate::outlet::Download;
 use crate::params::link;
 use crate::parts::{action, count, name, notice, table, time, topic_link};
 use crate::records::{bytes, json, reader};
@@ -94,16 +97,25 @@ fn block(title: &str, whole: Option<&[u8]>, view: &str) -> Markup {
 }
 
 pub(super) fn download(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
-    let (at, part, lease, mut bytes) = (named(visit)?, visit.params.choice("part", PARTS)?, visit.site.memory.lease(0)?, Vec::new());
-    match part {
-        "json" => append_json(visit, &at, &lease, &mut bytes)?,
-        _ => reader::one(visit.kafka()?, &at, &mut |record| {
-            let wanted = if part == "key" { record.key } else { record.value };
-            let wanted = wanted.ok_or_else(|| Trouble::new(404, format!("The {part} of this record is null.")))?;
-            lease.admit(wanted.len()).then(|| bytes = wanted.to_vec()).ok_or_else(Trouble::no_memory)
-        })?,
-    }
-    Ok(Reply::download(&format!("{}-{}-{}.{part}", at.0.0, at.0.1, at.1), bytes))
+    let at = named(visit)?;
+    let part = visit.params.choice("part", PARTS)?;
+    let mut download = Download::new(visit.outlet, &format!("{}-{}-{}.{part}", at.0.0, at.0.1, at.1));
+    let written = reader::one(visit.kafka()?, &at, &mut |record| {
+        let wanted = match part {
+            "json" => return write_line(record, &mut download),
+            "key" => record.key,
+            _ => record.value,
+        };
+        let wanted = wanted.ok_or_else(|| Trouble::new(404, format!("The {part} of this record is null.")))?;
+        download.announce(wanted.len());
+        Ok(download.write_all(wanted)?)
+    });
+    download.finish(written)
+}
+
+/// Writes a record's line of `coreline consume --json`.
+pub(super) fn write_line(record: &Fetched<'_>, out: &mut impl Write) -> Result<(), Trouble> {
+    write_json(record, out).map_err(|why| Trouble::new(500, why))
 }
 
 /// Adds a record's line of `coreline consume --json`.
@@ -113,6 +125,6 @@ pub(crate) fn append_json(visit: &mut Visit<'_>, at: &(Partition, i64), lease: &
         if !lease.admit(2 * (lines.len() + 6 * reader::size(record) + 64 * record.headers.len())) {
             return Err(Trouble::no_memory());
         }
-        write_json(record, lines).map_err(|why| Trouble::new(500, why))
+        write_line(record, lines)
     })
 }

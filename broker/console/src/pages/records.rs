@@ -8,7 +8,7 @@ use coreline_cli::embed::{Partition, Point, Topic, parse_point, show_bytes};
 use coreline_cli::{now_ms, partition_list};
 use maud::{Markup, html};
 
-use super::{record, topics};
+use super::{record, topics, verdict};
 use crate::Work;
 use crate::layout::Page;
 use crate::limits::{BROWSE_MAX, PARTITIONS_READ_MAX, ROWS, SEARCH_MAX};
@@ -18,13 +18,15 @@ use crate::records::bytes;
 use crate::records::filter::{Filter, KINDS, PLACES};
 use crate::records::reader::{Effort, PREVIEW_BYTES, Reader, Row};
 use crate::records::scan::{Log, Ranges, scan};
-use crate::reply::{Reply, Trouble};
+use crate::records::tally::Claim;
+use crate::reply::Trouble;
 use crate::site::Visit;
 
 const STARTS: &[(&str, &str)] =
     &[("newest", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time"), ("live", "Live tail")];
 const VIEWS: &[(&str, &str)] = &[("text", "Text"), ("hex", "Hex")];
 const ISOLATIONS: &[(&str, &str)] = &[("committed", "Committed"), ("all", "All")];
+const EXPORT_HINT: &str = "The records of all pages, partition by partition";
 
 struct Found {
     rows: Vec<Row>,
@@ -35,6 +37,10 @@ struct Found {
     ends: BTreeMap<i32, i64>,
     effort: Effort,
     warnings: Vec<String>,
+    /// What a search has shown, should it have no rows.
+    claim: Option<Claim>,
+    /// The form excludes no partition and no offset.
+    is_whole_topic: bool,
 }
 
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
@@ -50,17 +56,8 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     Ok(Page { status, refresh_ms: page.refresh_ms.map(|ms| ms / 2), ..page })
 }
 
-/// The records that a page has listed, whole, as `coreline produce -f json` reads them.
-pub(super) fn download(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
-    let (topic, lease, mut lines) = (topics::named(visit)?, visit.site.memory.lease(0)?, Vec::new());
-    for (partition, offset) in places(visit.params.need("list")?)?.into_iter().take(ROWS) {
-        record::append_json(visit, &(record::partition(&topic, partition.into())?, offset), &lease, &mut lines)?;
-    }
-    Ok(Reply::download(&format!("{}.jsonl", topic.name), lines))
-}
-
 /// Reads `PARTITION.OFFSET_PARTITION.OFFSET`.
-fn places(text: &str) -> Result<Vec<(i32, i64)>, Trouble> {
+pub(super) fn places(text: &str) -> Result<Vec<(i32, i64)>, Trouble> {
     let place = |part: &str| part.split_once('.').and_then(|(partition, offset)| partition.parse().ok().zip(offset.parse().ok()));
     let all = text.split_terminator('_').map(place).collect::<Option<_>>();
     all.ok_or_else(|| Trouble::input("The position in this address is damaged. Search again."))
@@ -71,7 +68,7 @@ fn show_places(all: &mut dyn Iterator<Item = (i32, i64)>) -> String {
 }
 
 /// Where to read forwards from; `None` is backwards from the end.
-fn start(params: &Params) -> Result<Option<Point>, Trouble> {
+pub(super) fn start(params: &Params) -> Result<Option<Point>, Trouble> {
     let at = params.get("at").trim();
     let text = match params.choice("from", STARTS)? {
         from @ ("offset" | "time") if at.is_empty() => return Err(Trouble::input(format!("Give the {from} to start at."))),
@@ -87,7 +84,12 @@ fn start(params: &Params) -> Result<Option<Point>, Trouble> {
     }
 }
 
-fn chosen(params: &Params, topic: &Topic, warnings: &mut Vec<String>) -> Result<Vec<Partition>, Trouble> {
+pub(super) fn is_committed(params: &Params) -> Result<bool, Trouble> {
+    Ok(params.choice("isolation", ISOLATIONS)? == "committed")
+}
+
+/// Each warning names partitions that are left out.
+pub(super) fn chosen(params: &Params, topic: &Topic, warnings: &mut Vec<String>) -> Result<Vec<Partition>, Trouble> {
     let (list, mut wanted) = (params.get("partitions").replace(' ', ""), topic.partitions.clone());
     if !list.is_empty() {
         let mut is_wanted = vec![false; wanted.len()];
@@ -111,11 +113,15 @@ fn chosen(params: &Params, topic: &Topic, warnings: &mut Vec<String>) -> Result<
 }
 
 fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
-    let (params, has_left, mut warnings) = (visit.params, visit.has_left, Vec::new());
+    let params = visit.params;
+    let outlet = visit.outlet;
+    let memory = &visit.site.memory;
+    let mut warnings = Vec::new();
     let (filter, start, partitions) = (Filter::of(params)?, start(params)?, chosen(params, topic, &mut warnings)?);
     let (cursor, after) = (BTreeMap::from_iter(places(params.get("cursor"))?), BTreeMap::from_iter(places(params.get("after"))?));
-    let (committed, is_live, is_backward) =
-        (params.choice("isolation", ISOLATIONS)? == "committed", params.get("from") == "live", start.is_none());
+    let committed = is_committed(params)?;
+    let is_live = params.get("from") == "live";
+    let is_backward = start.is_none();
     params.choice("view", VIEWS)?;
     let to_lower = (visit.request.work() == Work::Search).then_some(&*visit.site.process);
     let client = visit.kafka()?;
@@ -141,8 +147,9 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         topic: &topic.name,
         is_paced: filter.is_some() || is_live,
         filter,
+        memory,
         committed,
-        has_left,
+        has_left: &|| outlet.has_left(),
         to_lower,
         began: Instant::now(),
         bound,
@@ -157,9 +164,22 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         let command = format!("coreline consume {} -p {partition} -o {}:{}", topic.name, offsets.start, offsets.end);
         warnings.push(format!("Records that take more than 16 MiB to unpack are left out. Read the first with `{command}`."));
     }
+    if let Some(partition) = reader.effort.short {
+        warnings.push(format!("The leader of partition {partition} has fewer records than a moment ago. Load the page again."));
+    }
+    // Without rows, every warning is about records that were not read.
+    let claim = reader.filter.as_ref().map(|filter| reader.effort.tally.claim(filter, !warnings.is_empty()));
+    let is_over = rows.is_empty() && rest.is_empty() && !params.has("cursor") && !is_live;
+    match &claim {
+        Some(Claim::Refused(why)) if is_over => return Err(Trouble::input(why)),
+        Some(Claim::Refused(why)) if rows.is_empty() => warnings.push(why.clone()),
+        _ => {}
+    }
+    let begins_at_start = bounds.values().zip(starts.values()).all(|(bounds, first)| *first <= bounds.start);
+    let is_whole_topic = begins_at_start && after.is_empty() && partitions.len() == topic.partitions.len();
     // A partition that has no leader for a moment keeps its place in a live tail.
     let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).collect();
-    Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings })
+    Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings, claim, is_whole_topic })
 }
 
 fn toolbar(params: &Params) -> Markup {
@@ -195,15 +215,21 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
     let tail = is_live.then(|| visit.here(&[("cursor", ""), ("after", &show_places(&mut found.ends.clone().into_iter()))]));
     let cursor = show_places(&mut found.rest.iter().map(|(index, rest)| (*index, if found.is_backward { rest.end } else { rest.start })));
     let listed = show_places(&mut found.rows.iter().map(|row| (row.partition, row.offset)));
+    let is_clear = verdict::is_clear_so_far(params) && found.rows.is_empty() && found.claim == Some(Claim::NoMatch);
+    let next = visit.here(&[("cursor", &cursor), ("clear", if is_clear { "1" } else { "" })]);
+    let has_more = !cursor.is_empty() || params.has("cursor");
     html! {
-        div { @for warning in &found.warnings { (notice("warn", warning)) } }
+        div {
+            @for warning in &found.warnings { (notice("warn", warning)) }
+            (verdict::doubts(topic, &found.effort.tally, !found.rows.is_empty()))
+        }
         div data-tail=[tail] {
             @if is_live || !found.rows.is_empty() {
                 (table(&["Time (UTC)", "#Partition", "#Offset", "Key", "Value", "#Size"], rows))
             } @else if is_cut_short {
                 (empty("Nothing so far", "One step reads for 10 s or 256 MiB at most. Continue, or start at a time near the record."))
-            } @else if params.has("q") {
-                (empty("No record matches", "The search has reached the end. Try other words, or another start."))
+            } @else if let Some(claim) = &found.claim {
+                (verdict::nothing_found(params, claim, found.is_whole_topic))
             } @else {
                 (empty("No records here", &format!("Choose another start, or send one: `coreline produce {topic} -v hello`.")))
             }
@@ -212,20 +238,30 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
             @if is_live { span { "Waiting for new records. They appear at the top." } } @else {
                 span {
                     (count(found.rows.len(), "record"))
-                    @if params.has("q") { " found after reading " (count(found.effort.records, "record")) }
+                    @if params.has("q") { " found after reading " (count(found.effort.tally.records, "record")) }
                     @if is_cut_short { ", stopped after " (show_bytes(found.effort.bytes as i64)) }
                 }
                 @if !listed.is_empty() {
                     a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) { "Download" }
+                    a.button.small href=(link("/records/export", &[("topic", topic), ("list", &listed), ("format", "csv")])) { "CSV" }
+                }
+                @if has_more && !listed.is_empty() {
+                    a.button.small href=(export(params, "jsonl")) title=(EXPORT_HINT) { "Download all" }
+                    a.button.small href=(export(params, "csv")) title=(EXPORT_HINT) { "All as CSV" }
                 }
                 @if !cursor.is_empty() {
-                    a.button.small.primary[is_cut_short] rel="next" href=(visit.here(&[("cursor", &cursor)])) {
+                    a.button.small.primary[is_cut_short] rel="next" href=(next) {
                         @if is_cut_short { "Continue" } @else if found.is_backward { "Older" } @else { "Newer" }
                     }
                 }
             }
         }
     }
+}
+
+/// The address of a download of everything that the form selects, on all its pages.
+fn export(params: &Params, format: &str) -> String {
+    params.link("/records/export", &[("format", format), ("cursor", ""), ("clear", ""), ("list", "")])
 }
 
 fn row(params: &Params, row: &Row) -> Markup {

@@ -20,6 +20,12 @@ pub(crate) fn cut(bytes: &[u8], bytes_max: usize) -> &[u8] {
     &bytes[..(bytes_max.saturating_sub(3)..=bytes_max).rfind(begins_character).unwrap_or(bytes_max).min(bytes.len())]
 }
 
+/// Whether the bytes are no text: invalid UTF-8, or with control characters that text does not have, as a serialized integer does.
+pub(crate) fn is_binary(bytes: &[u8]) -> bool {
+    const ESCAPE: u8 = 0x1b;
+    str::from_utf8(bytes).is_err() || bytes.iter().any(|byte| *byte < b' ' && !matches!(*byte, b'\t' | b'\n' | b'\r' | ESCAPE))
+}
+
 fn marked(bytes: &[u8], kept: &[char]) -> Markup {
     let mut runs: Vec<(bool, String)> = Vec::new();
     let mut add = |is_escape: bool, text: &str| match runs.last_mut().filter(|run| run.0 == is_escape) {

@@ -1,73 +1,253 @@
 //! `Filter`: which records a search wants. It runs no code of the user, and takes time linear in the record. Pure.
+//!
+//! People believe "No record matches". So a record that does not match is a plain miss only if all of it could be searched, and if no
+//! other likely reading of the search finds it. Otherwise the verdict is a [`Doubt`], which the page reports.
+
+use std::borrow::Cow;
 
 use coreline_cli::embed::Fetched;
-use regex::bytes::{Regex, RegexBuilder};
 
+use super::bytes::is_binary;
+use super::fields::{self, Root, Strictness};
 use super::json;
+use super::query::Query;
+use super::text::{Pattern, Words, folded};
 use crate::params::Params;
 use crate::reply::Trouble;
 
 pub(crate) const KINDS: &[(&str, &str)] = &[("text", "Contains"), ("regex", "Regex"), ("json", "JSON field")];
 pub(crate) const PLACES: &[(&str, &str)] = &[("all", "Anywhere"), ("key", "Key"), ("value", "Value"), ("headers", "Headers")];
+/// A search holds so many copies of a record at most: without escapes, without the escapes of JSON inside JSON, and in lower case.
+pub(crate) const COPIES_MAX: usize = 3;
 const QUERY_BYTES_MAX: usize = 1_000;
-/// For the compiled expression, and again for its cache.
-const EXPRESSION_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) struct Filter {
-    test: Test,
     place: &'static str,
+    /// What was asked for. A record matches if it passes one of them.
+    asked: Vec<Test>,
+    /// What may have been meant.
+    near: Vec<(Doubt, Test)>,
+    /// Why the search is not valid, if it is only tried verbatim. That is the answer unless a record matches.
+    pub(crate) refusal: Option<String>,
 }
 
 enum Test {
-    Expression(Regex),
-    Field(Vec<String>, Vec<u8>),
+    Pattern(Pattern),
+    Words(Words),
+    Fields(Query, Strictness),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Match,
+    Miss,
+    Doubt(Doubt),
+}
+
+/// Why a record that does not match could still be the wanted one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Doubt {
+    AsFields,
+    AsRegex,
+    AsText,
+    AsWords,
+    AsLooseRegex,
+    AsLooseFields,
+    OtherType,
+    BeyondAscii,
+    NotJson,
+    Binary,
+    TooDeep,
+    TooLarge,
+}
+
+pub(crate) struct Judged {
+    pub(crate) verdict: Verdict,
+    /// A bit for each of [`Filter::fields`] that the record has.
+    pub(crate) fields_seen: u64,
 }
 
 impl Filter {
     pub(crate) fn of(params: &Params) -> Result<Option<Filter>, Trouble> {
-        let (query, place) = (params.get("q"), params.choice("in", PLACES)?);
-        let test = match params.choice("match", KINDS)? {
-            _ if query.is_empty() => return Ok(None),
-            _ if query.len() > QUERY_BYTES_MAX => {
-                return Err(Trouble::input(format!("A search may have at most {QUERY_BYTES_MAX} bytes.")));
-            }
-            "json" => {
-                let parts = query.split_once('=').filter(|(path, _)| !path.trim().is_empty());
-                let (path, value) = parts.ok_or_else(|| Trouble::input("Write a JSON search as FIELD=VALUE, such as `customer.id=42`."))?;
-                let path = path.trim().trim_start_matches("$.").split(['.', '[', ']']).filter(|step| !step.is_empty());
-                let value = value.strip_prefix('=').unwrap_or(value).trim();
-                Test::Field(path.map(str::to_owned).collect(), json::unquoted(value.as_bytes()).into_owned())
-            }
-            "regex" => expression(query, false)?,
-            _ => expression(&regex::escape(query), true)?,
-        };
-        Ok(Some(Filter { test, place }))
+        let place = params.choice("in", PLACES)?;
+        let kind = params.choice("match", KINDS)?;
+        match params.get("q") {
+            "" => Ok(None),
+            query => Filter::new(kind, query, place).map(Some).map_err(Trouble::input),
+        }
     }
 
-    /// Text is looked for in a header as `NAME=VALUE`, and in its value alone.
-    pub(crate) fn passes(&self, record: &Fetched<'_>) -> bool {
-        let looks_at = |place| self.place == "all" || self.place == place;
-        let fits = |bytes: &[u8]| match &self.test {
-            Test::Expression(expression) => expression.is_match(bytes),
-            Test::Field(path, value) => json::field(bytes, path).is_some_and(|token| *json::unquoted(token) == **value),
-        };
-        let mut headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.unwrap_or_default()));
-        looks_at("key") && record.key.is_some_and(fits)
-            || looks_at("value") && record.value.is_some_and(fits)
-            || looks_at("headers") && headers.any(|(name, value)| fits(value) || fits(&[name, b"=", value].concat()))
+    pub(super) fn new(kind: &str, text: &str, place: &'static str) -> Result<Filter, String> {
+        if text.len() > QUERY_BYTES_MAX {
+            return Err(format!("A search may have at most {QUERY_BYTES_MAX} bytes."));
+        }
+        let mut filter = Filter { place, asked: Vec::new(), near: Vec::new(), refusal: None };
+        let as_fields = |strictness| Query::parse(text).map(|query| Test::Fields(query, strictness));
+        match kind {
+            "json" => {
+                let parsed = Query::parse(text);
+                let verbatim = Query::verbatim(text).filter(|verbatim| parsed.as_ref() != Ok(verbatim));
+                match parsed {
+                    Ok(query) => filter.asked.push(Test::Fields(query, Strictness::Exact)),
+                    Err(why) if verbatim.is_some() => filter.refusal = Some(why),
+                    Err(why) => return Err(why),
+                }
+                filter.asked.extend(verbatim.map(|query| Test::Fields(query, Strictness::Exact)));
+                filter.may_mean(Doubt::AsLooseFields, as_fields(Strictness::Loose));
+            }
+            "regex" => {
+                filter.asked.push(Test::Pattern(Pattern::regex(text)?));
+                // JavaScript and sed write an expression between slashes.
+                let bare = text.trim().strip_prefix('/').and_then(|rest| rest.trim_end_matches(['g', 'i', 'm', 's']).strip_suffix('/'));
+                let bare = bare.filter(|bare| !bare.is_empty()).unwrap_or(text);
+                filter.may_mean(Doubt::AsLooseRegex, Pattern::regex(&format!("(?imsR){bare}")).map(Test::Pattern));
+                filter.may_mean(Doubt::AsText, Pattern::text(text).map(Test::Pattern));
+                filter.may_mean(Doubt::AsFields, as_fields(Strictness::Exact));
+                filter.near.extend(Pattern::beyond_ascii(text).map(|pattern| (Doubt::BeyondAscii, Test::Pattern(pattern))));
+            }
+            _ => {
+                filter.asked.push(Test::Pattern(Pattern::text(text)?));
+                filter.may_mean(Doubt::AsFields, as_fields(Strictness::Exact));
+                if text.starts_with('^')
+                    || text.ends_with('$')
+                    || [".*", ".+", "\\d", "\\w", "\\s", "]+", "]{"].iter().any(|sign| text.contains(sign))
+                {
+                    filter.may_mean(Doubt::AsRegex, Pattern::regex(text).map(Test::Pattern));
+                }
+                filter.near.push((Doubt::AsWords, Test::Words(Words::of(text))));
+            }
+        }
+        Ok(filter)
+    }
+
+    fn may_mean(&mut self, doubt: Doubt, test: Result<Test, String>) {
+        self.near.extend(test.map(|test| (doubt, test)));
+    }
+
+    /// The fields of a JSON search, as they were typed.
+    pub(crate) fn fields(&self) -> Vec<&str> {
+        match self.asked.first() {
+            Some(Test::Fields(query, _)) => query.conditions.iter().map(|condition| condition.field.as_str()).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Without `has_room` for [`COPIES_MAX`] copies of the record, it is searched only as it is stored.
+    pub(crate) fn judge(&self, record: &Fetched<'_>, has_room: bool) -> Judged {
+        let numbers = [("partition", record.partition.into()), ("offset", record.offset), ("timestamp", record.timestamp)];
+        let mut subject = Subject { roots: self.roots(record), numbers, place: self.place, has_room, is_opaque: None };
+        let mut fields_seen = None;
+        let mut doubt = None;
+        for test in &self.asked {
+            let outcome = subject.undergo(test);
+            let fields_seen = *fields_seen.get_or_insert(outcome.fields_seen);
+            if outcome.holds == Some(true) {
+                return Judged { verdict: Verdict::Match, fields_seen };
+            }
+            doubt = doubt.or(outcome.is_too_deep.then_some(Doubt::TooDeep)).or(outcome.has_other_type.then_some(Doubt::OtherType));
+        }
+        let is_for_fields = matches!(self.asked[0], Test::Fields(..));
+        let doubt = if has_room { self.near_miss(&mut subject).or(doubt) } else { Some(Doubt::TooLarge) };
+        let doubt = doubt.or_else(|| (is_for_fields && subject.is_opaque()).then_some(Doubt::NotJson));
+        let doubt = doubt.or_else(|| subject.has_binary_data().then_some(Doubt::Binary));
+        Judged { verdict: doubt.map_or(Verdict::Miss, Verdict::Doubt), fields_seen: fields_seen.unwrap_or(0) }
+    }
+
+    fn near_miss(&self, subject: &mut Subject<'_>) -> Option<Doubt> {
+        for (doubt, test) in &self.near {
+            let applies = *doubt != Doubt::BeyondAscii || subject.any_text(|text| !text.is_ascii());
+            if applies && subject.undergo(test).holds == Some(true) {
+                return Some(*doubt);
+            }
+        }
+        None
+    }
+
+    fn roots<'a>(&self, record: &'a Fetched<'_>) -> Vec<Root<'a>> {
+        let key = Root { part: "key", header: None, bytes: record.key };
+        let value = Root { part: "value", header: None, bytes: record.value };
+        let headers = record.headers.iter().map(|(name, value)| Root { part: "headers", header: Some(name), bytes: *value });
+        [key, value].into_iter().chain(headers).filter(|root| self.place == "all" || self.place == root.part).collect()
     }
 }
 
-fn expression(text: &str, ignores_case: bool) -> Result<Test, Trouble> {
-    let mut builder = RegexBuilder::new(text);
-    builder.case_insensitive(ignores_case).size_limit(EXPRESSION_BYTES_MAX).dfa_size_limit(EXPRESSION_BYTES_MAX);
-    // The program has no tables for \w and the like in Unicode, and `\xff` is meant as a byte.
-    let built = builder.unicode(!text.is_ascii()).build().or_else(|_| builder.unicode(text.is_ascii()).build());
-    built.map(Test::Expression).map_err(|error| {
-        let why = error.to_string();
-        Trouble::input(format!(
-            "'{text}' is not a valid regular expression: {}",
-            why.lines().last().unwrap_or_default().trim_start_matches("error: ")
-        ))
-    })
+/// The parts of one record that the search looks in.
+struct Subject<'a> {
+    roots: Vec<Root<'a>>,
+    /// Fields that every record has beside its content.
+    numbers: [(&'static str, i64); 3],
+    place: &'static str,
+    has_room: bool,
+    /// Remembers [`Subject::is_opaque`].
+    is_opaque: Option<bool>,
+}
+
+impl Subject<'_> {
+    fn undergo(&mut self, test: &Test) -> fields::Outcome {
+        let holds = match test {
+            Test::Pattern(pattern) => self.any_text(|text| pattern.is_in(text)),
+            Test::Words(words) => words.are_in(&self.folded()),
+            Test::Fields(query, strictness) => return self.evaluate(query, *strictness),
+        };
+        fields::Outcome { holds: Some(holds), ..fields::Outcome::default() }
+    }
+
+    /// Passes on each part as it is stored, and without JSON's escapes. A header is `NAME=VALUE`, and also its value alone.
+    fn any_text(&self, mut fits: impl FnMut(&[u8]) -> bool) -> bool {
+        let mut fits_somehow = |stored: &[u8]| {
+            if fits(stored) {
+                return true;
+            }
+            if !self.has_room {
+                return false;
+            }
+            let Cow::Owned(once) = json::unescaped(stored) else { return false };
+            fits(&once) || matches!(json::unescaped(&once), Cow::Owned(twice) if fits(&twice))
+        };
+        self.roots.iter().any(|root| match root.header {
+            None => root.bytes.is_some_and(&mut fits_somehow),
+            Some(name) => {
+                let value = root.bytes.unwrap_or_default();
+                fits_somehow(value) || fits_somehow(&[name.as_bytes(), b"=", value].concat())
+            }
+        })
+    }
+
+    fn folded(&self) -> Vec<String> {
+        let names = self.roots.iter().filter_map(|root| root.header).map(str::as_bytes);
+        self.roots.iter().filter_map(|root| root.bytes).chain(names).map(|bytes| folded(&json::unescaped(bytes))).collect()
+    }
+
+    fn evaluate(&mut self, query: &Query, strictness: Strictness) -> fields::Outcome {
+        let is_opaque = self.is_opaque();
+        let outcome = fields::evaluate(query, &self.roots, is_opaque, strictness);
+        // `offset` and the like mean the record's own numbers only if its content has no field of that name.
+        let is_missing = |name: &str| {
+            let mut conditions = query.conditions.iter().enumerate();
+            conditions.any(|(index, condition)| condition.field == name && outcome.fields_seen & (1 << index) == 0)
+        };
+        let numbers = self.numbers.iter().filter(|(name, _)| self.place == "all" && is_missing(name));
+        let numbers: Vec<(&'static str, String)> = numbers.map(|(name, number)| (*name, number.to_string())).collect();
+        if numbers.is_empty() {
+            return outcome;
+        }
+        let own = numbers.iter().map(|(part, number)| Root { part, header: None, bytes: Some(number.as_bytes()) });
+        fields::evaluate(query, &self.roots.iter().copied().chain(own).collect::<Vec<_>>(), is_opaque, strictness)
+    }
+
+    /// Whether a part in which fields are expected is not JSON. Keys and headers are usually plain text, which hides no field.
+    fn is_opaque(&mut self) -> bool {
+        let is_opaque = |root: &Root<'_>| {
+            let document = json::unframed(root.bytes.unwrap_or_default());
+            let is_expected = root.part == "value" || self.place == "key" || document.starts_with(b"{");
+            is_expected && !document.is_empty() && !json::is_valid(document)
+        };
+        let result = self.is_opaque.unwrap_or_else(|| self.roots.iter().any(is_opaque));
+        *self.is_opaque.insert(result)
+    }
+
+    /// Whether a part is binary, and not just JSON in a frame.
+    fn has_binary_data(&self) -> bool {
+        self.roots.iter().filter_map(|root| root.bytes).any(|bytes| is_binary(json::unframed(bytes)))
+    }
 }

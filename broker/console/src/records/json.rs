@@ -1,7 +1,8 @@
-//! Indents JSON and finds its fields by tokens, so that numbers, the order of keys and repeated keys stay as they were written. Pure.
+//! Reads and indents JSON by tokens, so that numbers, the order of keys and repeated keys stay as they were written. Pure.
 
 use std::borrow::Cow;
 
+use coreline_cli::out::steers;
 use maud::{Markup, html};
 
 use super::bytes;
@@ -13,22 +14,46 @@ pub(crate) fn is_valid(bytes: &[u8]) -> bool {
     serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok()
 }
 
-/// Strings, words and punctuation. The text may end anywhere.
-fn tokens(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || {
-        rest = rest.trim_ascii_start();
-        let length = if *rest.first()? == b'"' {
+/// Whether the text begins as an object or an array does.
+pub(super) fn is_nested(text: &[u8]) -> bool {
+    matches!(text.trim_ascii_start(), [b'{' | b'[', ..])
+}
+
+/// JSON without a byte order mark, and without the zero and the schema id that a schema registry's serializer puts before it.
+pub(super) fn unframed(bytes: &[u8]) -> &[u8] {
+    match bytes {
+        [0, _, _, _, _, rest @ ..] if is_nested(rest) && is_valid(rest) => rest,
+        _ => bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes),
+    }
+    .trim_ascii_start()
+}
+
+/// Strings, words and punctuation; none is empty. The text may end anywhere.
+pub(super) struct Tokens<'a> {
+    rest: &'a [u8],
+}
+
+pub(super) fn tokens(json: &[u8]) -> Tokens<'_> {
+    Tokens { rest: json }
+}
+
+impl<'a> Iterator for Tokens<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        self.rest = self.rest.trim_ascii_start();
+        let length = if *self.rest.first()? == b'"' {
             let mut at = 1;
-            while let Some(byte) = rest.get(at).filter(|byte| **byte != b'"') {
+            while let Some(byte) = self.rest.get(at).filter(|byte| **byte != b'"') {
                 at += if *byte == b'\\' { 2 } else { 1 };
             }
-            rest.len().min(at + 1)
+            self.rest.len().min(at + 1)
         } else {
             let ends = |byte: &u8| matches!(byte, b'{' | b'}' | b'[' | b']' | b':' | b',' | b'"') || byte.is_ascii_whitespace();
-            rest.iter().position(ends).unwrap_or(rest.len()).max(1)
+            self.rest.iter().position(ends).unwrap_or(self.rest.len()).max(1)
         };
-        rest.split_off(..length)
-    })
+        self.rest.split_off(..length)
+    }
 }
 
 pub(crate) fn indented(json: &[u8]) -> Markup {
@@ -44,7 +69,7 @@ pub(crate) fn indented(json: &[u8]) -> Markup {
         };
         let shown = html! {
             @if has_opened != closes || last == b',' { "\n" ("  ".repeat(depth.min(DEPTH_MAX))) } @else if last == b':' { " " }
-            @if let Some(class) = class { span.(class) { (bytes::text(token)) } } @else { (bytes::text(token)) }
+            @if let Some(class) = class { span.(class) { (bytes::text(&readable(token))) } } @else { (bytes::text(token)) }
         };
         out.0.push_str(&shown.0);
         last = token[0];
@@ -52,51 +77,73 @@ pub(crate) fn indented(json: &[u8]) -> Markup {
     out
 }
 
-/// The token at a path of keys and array positions.
-pub(crate) fn field<'a>(json: &'a [u8], path: &[String]) -> Option<&'a [u8]> {
-    let mut all = tokens(json);
-    for step in path {
-        match all.next()? {
-            b"{" => {
-                while *unquoted(all.next().filter(|key| key[0] == b'"')?) != *step.as_bytes() {
-                    skip_member(&mut all)?;
-                }
-                all.next().filter(|colon| *colon == b":")?;
-            }
-            b"[" => (0..step.parse::<usize>().ok()?).try_for_each(|_| skip_member(&mut all))?,
-            _ => return None,
-        }
-    }
-    all.next()
-}
-
-/// Goes past the next comma of this level; `None` at the level's end.
-fn skip_member<'a>(tokens: &mut impl Iterator<Item = &'a [u8]>) -> Option<()> {
-    let mut depth = 0usize;
-    loop {
-        match tokens.next()? {
-            b"{" | b"[" => depth += 1,
-            b"}" | b"]" => depth = depth.checked_sub(1)?,
-            b"," if depth == 0 => return Some(()),
-            _ => {}
-        }
-    }
-}
-
 /// The content of a string; any other token as it is.
-pub(crate) fn unquoted(token: &[u8]) -> Cow<'_, [u8]> {
+pub(super) fn unquoted(token: &[u8]) -> Cow<'_, [u8]> {
     match token {
-        [b'"', inner @ .., b'"'] if !inner.contains(&b'\\') => inner.into(),
-        [b'"', ..] => serde_json::from_slice::<String>(token).map_or(token.into(), |text| text.into_bytes().into()),
+        [b'"', inner @ .., b'"'] => unescaped(inner),
         _ => token.into(),
     }
+}
+
+/// Any text with JSON's escapes resolved. A backslash that begins no valid escape stays.
+pub(super) fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
+    resolved(text, |_| true)
+}
+
+/// The same JSON with `\u6771` as the character itself. What needs an escape or is invisible keeps it.
+fn readable(token: &[u8]) -> Cow<'_, [u8]> {
+    resolved(token, |c| !steers(c) && !matches!(c, '"' | '\\' | '/'))
+}
+
+fn resolved(text: &[u8], is_wanted: impl Fn(char) -> bool) -> Cow<'_, [u8]> {
+    if !text.contains(&b'\\') {
+        return text.into();
+    }
+    let mut plain = Vec::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
+        let escape = escape(&rest[at..]);
+        let end = at + escape.map_or(1, |(_, length)| length);
+        match escape.filter(|(c, _)| is_wanted(*c)) {
+            Some((c, _)) => {
+                plain.extend_from_slice(&rest[..at]);
+                plain.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+            }
+            None => plain.extend_from_slice(&rest[..end]),
+        }
+        rest = &rest[end..];
+    }
+    plain.extend_from_slice(rest);
+    plain.into()
+}
+
+/// The character of the escape that the text begins with, and the escape's length.
+fn escape(text: &[u8]) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
+        digits.iter().try_fold(0u16, |sum, digit| Some((sum << 4) | char::from(*digit).to_digit(16)? as u16))
+    };
+    let simple = match *text.get(1)? {
+        b'u' => {
+            let c = char::decode_utf16(std::iter::once(unit(0)?).chain(unit(6))).next()?.ok()?;
+            return Some((c, 6 * c.len_utf16()));
+        }
+        b'n' => '\n',
+        b't' => '\t',
+        b'r' => '\r',
+        b'b' => '\u{8}',
+        b'f' => '\u{c}',
+        own @ (b'"' | b'\\' | b'/') => char::from(own),
+        _ => return None,
+    };
+    Some((simple, 2))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const JSON: &[u8] = br#"{"z":{"id":[],"e":{}},"s":"\",}\u00e4", "id":9223372036854775807,"a":[1.10,{"b":1e999}]}"#;
+    const JSON: &[u8] = br#"{"z":{"id":[],"e":{}},"s":"\",}\u000a", "id":9223372036854775807,"a":[1.10,{"b":1e999}]}"#;
 
     #[test]
     fn indenting_adds_only_white_space_wherever_the_text_is_cut() {
@@ -109,10 +156,11 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_found_at_their_own_level() {
-        let at =
-            |path: &str| field(JSON, &path.split('.').map(str::to_owned).collect::<Vec<_>>()).map(|token| unquoted(token).into_owned());
-        assert_eq!(["id", "s", "a.0", "a.1.b"].map(at), ["9223372036854775807", "\",}ä", "1.10", "1e999"].map(|text| Some(text.into())));
-        assert!(["b", "a.2", "id.x", "z.s", "z.e.s", "z.id.1"].into_iter().all(|path| at(path).is_none()));
+    fn escapes_are_shown_as_characters_unless_they_are_needed_or_invisible() {
+        let shown = indented(br#"{"\u6771\u4EAC":"\ud83d\ude00 \u003cb> \\u00e4 \u0022 \u202e \ud83d \n \u12"}"#).0;
+        assert!(
+            shown.contains("&quot;東京&quot;") && shown.contains(r"😀 &lt;b&gt; \\u00e4 \u0022 \u202e \ud83d \n \u12&quot;"),
+            "{shown}"
+        );
     }
 }

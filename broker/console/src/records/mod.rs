@@ -1,7 +1,19 @@
-//! Finding records and showing them: `scan` decides what to read, `reader` fetches it, `filter` searches, `bytes` and `json` display.
+//! Finding records and showing them: `scan` decides what to read, `reader` fetches it, `bytes` and `json` display, `csv` exports.
+//!
+//! `filter` judges a record. It reads the search as text or a regular expression (`text`), or as conditions on JSON fields (`query`,
+//! `fields`, `number`). `tally` adds up the verdicts, and decides what a search without a match may claim.
 
 pub(crate) mod bytes;
+pub(crate) mod csv;
+mod fields;
 pub(crate) mod filter;
 pub(crate) mod json;
+mod number;
+mod query;
 pub(crate) mod reader;
 pub(crate) mod scan;
+pub(crate) mod tally;
+mod text;
+
+#[cfg(test)]
+mod search_tests;

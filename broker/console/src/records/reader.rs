@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 
 use coreline_cli::embed::{Client, Fetched, Partition, Peek};
 
-use super::filter::Filter;
+use super::filter::{COPIES_MAX, Filter, Judged, Verdict};
 use super::scan::{Log, Seen};
+use super::tally::Tally;
 use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND};
+use crate::memory::Memory;
 use crate::reply::Trouble;
 use crate::{Process, Work};
 
@@ -33,16 +35,19 @@ pub(crate) struct Row {
 /// How much was read.
 #[derive(Default)]
 pub(crate) struct Effort {
-    pub(crate) records: usize,
+    pub(crate) tally: Tally,
     pub(crate) bytes: usize,
     /// The first batch that was too large to decompress.
     pub(crate) skipped: Option<(i32, Range<i64>)>,
+    /// The first partition whose leader had fewer records than when the page began.
+    pub(crate) short: Option<i32>,
 }
 
 pub(crate) struct Reader<'a> {
     pub(crate) client: &'a mut Client,
     pub(crate) topic: &'a str,
     pub(crate) filter: Option<Filter>,
+    pub(crate) memory: &'a Memory,
     pub(crate) committed: bool,
     /// Pauses from the first fetch on: a search or a live tail.
     pub(crate) is_paced: bool,
@@ -66,14 +71,17 @@ impl Log<Row> for Reader<'_> {
         let peeked = self.client.peek(&(self.topic.to_owned(), partition), &peek, &mut |record| {
             let (&Fetched { offset, timestamp, key, value, .. }, bytes) = (record, size(record));
             let preview = |bytes: &[u8]| bytes[..bytes.len().min(PREVIEW_BYTES + 1)].to_vec();
-            let is_wanted = self.filter.as_ref().is_none_or(|filter| filter.passes(record));
+            let judged = judge(self.filter.as_ref(), record, self.memory);
+            let is_wanted = judged.verdict == Verdict::Match;
             let row = is_wanted.then(|| Row { partition, offset, timestamp, key: key.map(preview), value: value.map(preview), bytes });
             crate::pace::step();
-            self.effort.records += 1;
+            self.effort.tally.add(partition, offset, &judged);
             unpacked += bytes;
             // A fetch of well compressed batches may hold gigabytes. Empty records take time too.
             each(Seen { offset, timestamp, bytes: bytes + 16, row }) && unpacked < 4 * FREE_BYTES
         })?;
+        self.effort.tally.cover(partition, peek.offsets.start..peeked.next);
+        self.effort.short = self.effort.short.or(peeked.is_short.then_some(partition));
         let fetched = peeked.bytes.max(FETCH_COST_BYTES);
         self.effort.bytes += fetched.max(unpacked);
         self.effort.skipped = self.effort.skipped.take().or(peeked.skipped.map(|offsets| (partition, offsets)));
@@ -94,6 +102,15 @@ impl Log<Row> for Reader<'_> {
     fn is_spent(&self) -> bool {
         (self.has_left)() || self.effort.bytes >= self.bound.1 || self.effort.bytes > FREE_BYTES && self.began.elapsed() >= self.bound.0
     }
+}
+
+/// Without a filter every record matches.
+pub(crate) fn judge(filter: Option<&Filter>, record: &Fetched<'_>, memory: &Memory) -> Judged {
+    /// What a search holds for each header, beside its bytes.
+    const HEADER_BYTES: usize = 128;
+    let Some(filter) = filter else { return Judged { verdict: Verdict::Match, fields_seen: 0 } };
+    let copies = memory.lease(COPIES_MAX * size(record) + HEADER_BYTES * record.headers.len());
+    filter.judge(record, copies.is_ok())
 }
 
 /// The bytes of key, value and headers.
