@@ -18,6 +18,7 @@ use crate::shard::{Shard, ask, route};
 /// Passes each part to the shard of its partition.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let Append { run, timeout_ms, parts } = Append::decode(body).map_err(|error| HandlerError::close(error.to_string()))?;
+    shard.lifecycle.attendance.note(&ctx.connection, run);
     if parts.iter().any(|part| part.expected_end.is_some()) && ctx.connection.audited_run.replace(run) != run {
         announce(ctx, "import-records", &format!("run {run}"), String::new).await;
     }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use coreline_cli::health::Report;
+use coreline_cli::health::{ANY_RUN, Report};
 use coreline_controller::import::{check_feature, describe};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -39,9 +39,16 @@ async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) 
         return if control == Control::List { Ok(describe(&shard.image(), 0, &[])) } else { Err(error) };
     }
     let begins = matches!(control, Control::Begin(Begin { validate_only: false, .. }));
+    let closes = begins || matches!(control, Control::Shrink { validate_only: false, .. });
+    let is_working = closes || matches!(control, Control::Note { .. } | Control::Exchange { .. });
+    // The topics are closed before the answer names their run.
+    let _beginning = closes.then(|| shard.lifecycle.attendance.hold(ANY_RUN));
     let ControllerResponse::Import(imports) = submit(shard, ctx, ControllerRequest::Import(control)).await? else {
         return Err(wrong_answer());
     };
+    if let (true, Ok(imports)) = (is_working, &imports) {
+        shard.lifecycle.attendance.note(&ctx.connection, imports.run);
+    }
     if let (true, Ok(imports)) = (begins, &imports) {
         confirm_emptied(shard, imports).await?;
     }

@@ -212,6 +212,8 @@ pub struct ConnectionState {
     pub quotas: ResolvedCell,
     /// The import whose appends the audit log was told of last.
     pub audited_run: Cell<u64>,
+    /// The run of an import or a shrink that its client has used last. `shard/attendance.rs` knows the run for as long as this is held.
+    pub attended_run: RefCell<Option<Arc<u64>>>,
 }
 
 impl ConnectionState {
@@ -229,6 +231,7 @@ impl ConnectionState {
             affinity: RefCell::default(),
             fetched: RefCell::new(None),
             audited_run: Cell::new(0),
+            attended_run: RefCell::new(None),
             client_software: RefCell::new(None),
             quotas: ResolvedCell::default(),
         }
@@ -245,10 +248,12 @@ impl ConnectionState {
         let (listener, principal, login) = (Arc::clone(&self.listener), self.principal.clone(), self.login.clone());
         let (login_ends_ms, affinity, software) = (self.login_ends_ms.clone(), self.affinity.take(), self.client_software.take());
         let audited_run = self.audited_run.clone();
+        let attended_run = self.attended_run.clone();
         MovingState(Box::new(move || {
             let mut state = ConnectionState::new(id, peer, listener, protocol, principal);
             (state.login, state.login_ends_ms, state.copies_files) = (login, login_ends_ms, copies_files);
             (state.affinity, state.client_software, state.audited_run) = (affinity.into(), software.into(), audited_run);
+            state.attended_run = attended_run;
             state
         }))
     }

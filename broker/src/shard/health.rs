@@ -112,6 +112,7 @@ pub async fn condition(shard: &Shard) -> Condition {
             .collect(),
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
+        runs: Some(shard.lifecycle.attendance.runs()),
         ..*own
     };
     for (id, reply) in replies {
@@ -136,7 +137,9 @@ pub async fn facts(shard: &Shard, listener: &str) -> Facts {
             None => Facts { state: health::State { controller: Some(shard.node_id().get()), ..Default::default() }, ..Facts::default() },
         }
     };
+    let last_run = shard.image().imports.last_run;
     let (mut facts, own) = join(of_others, condition(shard)).await;
+    facts.last_run = last_run;
     facts.reports.insert(shard.node_id().get(), Report::Given(own));
     let image = shard.image();
     (facts.state.is_coreline, facts.partitions) = (true, image.partition_count());
@@ -181,7 +184,7 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
     let (mut pace, mut sorted) = (Pace::new(), std::collections::BTreeMap::new());
     for topic in image.topics() {
         if let Some(closure) = image.closure(topic.id).filter(|_| !image.is_hidden(topic)) {
-            facts.closed.insert(topic.name.to_string(), closure.purpose);
+            facts.closed.insert(topic.name.to_string(), health::Closed::of(closure));
         }
         let (mut promise, is_damaged) = (None, damaged_topics.contains(&*topic.name));
         for (index, p) in (0..).zip(&topic.partitions) {

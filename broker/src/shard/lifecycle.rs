@@ -90,6 +90,8 @@ pub struct Lifecycle {
     pub reported: AtomicWaker,
     /// Holds up the ends of transactions on all shards.
     pub commit_pause: super::commit_pause::CommitPause,
+    /// The imports and shrinks whose command is connected to any shard.
+    pub attendance: super::attendance::Attendance,
 }
 
 impl Lifecycle {
@@ -102,6 +104,7 @@ impl Lifecycle {
             events,
             reported: AtomicWaker::new(),
             commit_pause: Default::default(),
+            attendance: Default::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 //! Always held as `Rc<Shard>` on the shard's own thread. Other shards are reached by messages, never by pointer.
 
 pub mod ask;
+pub mod attendance;
 pub mod commit_pause;
 pub mod deposed;
 pub mod disks;

@@ -25,7 +25,11 @@ pub(crate) fn single() -> Cluster {
 
 pub(crate) fn start(single: &mut Cluster) {
     single.spawn(0);
-    single.wait_for("the start", |cluster| attempt(cluster, "cluster health"));
+    single.wait_for("the start", |cluster| match attempt(cluster, "cluster health") {
+        // A restore that was killed along with the node stays a problem until it is run again.
+        Err(said) if said.matches("problem:").count() == 1 && said.contains("its command has stopped") => Ok(said),
+        verdict => verdict,
+    });
 }
 
 fn words(line: &str) -> Vec<&str> {

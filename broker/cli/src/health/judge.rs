@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use coreline_wire::message::import::Purpose;
-
-use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, finding};
+use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, closed, finding};
 use crate::cluster::state;
 use crate::moment::show_bytes;
 use crate::out::list;
 use crate::topic::show::count;
 
 /// Stands for a topic that the client may not describe.
-const HIDDEN: &str = "(hidden)";
+pub(super) const HIDDEN: &str = "(hidden)";
 
 /// Decides.
 pub fn judge(facts: &Facts) -> Health {
@@ -35,9 +33,11 @@ pub fn judge(facts: &Facts) -> Health {
         });
     }
     let controller = state.controller;
-    let problems = [of_partitions(facts), of_nodes(facts), of_stalls(facts), of_addresses(facts)];
+    let closed = closed::judge(facts);
+    let problems = [of_partitions(facts), of_nodes(facts), of_stalls(facts), of_addresses(facts), closed.problems];
     let problems: Vec<Finding> = of_quorum(facts, controller).into_iter().chain(problems.into_iter().flatten()).collect();
-    let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(state.nodes.iter().filter_map(|node| unseen(facts, node))).collect();
+    let silent = state.nodes.iter().filter_map(|node| unseen(facts, node));
+    let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(silent).chain(closed.unknown).collect();
     Health {
         healthy: unwell.is_empty() && problems.is_empty() && unknown.is_empty(),
         brokers: state.nodes.iter().filter(|node| !node.fenced).count(),
@@ -47,7 +47,7 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
-        notes: notes(facts).into_iter().chain(of_closed(facts)).chain(of_open(facts)).collect(),
+        notes: notes(facts).into_iter().chain(closed.notes).chain(of_open(facts)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }
@@ -101,20 +101,6 @@ fn of_addresses(facts: &Facts) -> Vec<Finding> {
 
 fn is_below_min_isr(facts: &Facts, p: &Placed) -> bool {
     facts.min_isr.get(&p.name).is_some_and(|min| p.in_sync.len() < *min)
-}
-
-fn of_closed(facts: &Facts) -> impl Iterator<Item = Finding> {
-    const NAMED_MAX: usize = 5;
-    let kinds = [
-        (true, "an import", "`coreline migrate --cutover` or `coreline backup restore` opens them; run it again if it has stopped"),
-        (false, "a shrink", "if `coreline topic shrink` has stopped, run it again, or with --cancel"),
-    ];
-    kinds.into_iter().filter_map(|(imports, work, next)| {
-        let topics = facts.closed.iter().filter(|(_, purpose)| matches!(purpose, Purpose::Import { .. }) == imports);
-        let names: Vec<&str> = topics.map(|(name, _)| if facts.hidden.contains(name) { HIDDEN } else { name }).collect();
-        let (some, more) = (names[..names.len().min(NAMED_MAX)].join(", "), if names.len() > NAMED_MAX { ", ..." } else { "" });
-        (!names.is_empty()).then(|| finding(format!("{} closed to clients for {work}: {some}{more}", count(names.len(), "topic")), next))
-    })
 }
 
 fn of_open(facts: &Facts) -> Option<Finding> {

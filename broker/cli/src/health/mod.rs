@@ -3,14 +3,16 @@
 //! A broker gathers the facts and judges them for `coreline cluster health`, `/cluster/health` and `/metrics`. The command judges by itself
 //! only for Kafka and for releases that do not. What could not be seen makes the verdict "unknown", never "healthy".
 
+mod closed;
 mod judge;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_wire::message::import::Purpose;
+use coreline_wire::message::import::Run;
 use serde::{Deserialize, Serialize};
 
 pub use crate::cluster::state::{Node, Placed, State};
+pub use closed::{ANY_RUN, Closed};
 pub use judge::judge;
 
 /// Coreline's tagged field in DescribeCluster, far above Kafka's. A request has [`ASK_NODE`] or [`ASK_HEALTH`], a response an [`Answer`].
@@ -66,7 +68,9 @@ pub struct Facts {
     /// What could not be seen.
     pub unseen: Vec<Finding>,
     /// Topics that are closed to clients.
-    pub closed: BTreeMap<String, Purpose>,
+    pub closed: BTreeMap<String, Closed>,
+    /// The newest run of an import or a shrink before the nodes were asked. Their reports cannot name a later one.
+    pub last_run: Run,
     /// Topics that count, but must not be named.
     pub hidden: BTreeSet<String>,
 }
@@ -102,6 +106,8 @@ pub struct Condition {
     pub lacks_metadata: bool,
     /// It has emptied the logs of topics that were imported under a used id, up to this position of the metadata log.
     pub emptied_to: Option<u64>,
+    /// The runs of imports and shrinks whose command has a connection to it. `None` from a release that does not tell.
+    pub runs: Option<BTreeSet<Run>>,
     /// It is starting or stopping.
     pub is_not_serving: bool,
     /// Ports whose certificate has expired, or whose new files were refused.
