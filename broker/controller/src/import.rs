@@ -12,7 +12,7 @@ use coreline_metadata::{MetadataDelta, MetadataImage, PartitionImage, TopicImage
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, ProducerId, TopicId, TopicPartition};
 use coreline_wire::message::import::{
-    self, Begin, ClosedTopic, Closure, Control, Imports, Producers, Purpose, RETIRED_PRODUCER, Run, TEXT_BYTES_MAX,
+    self, ALL_TEXT_BYTES_MAX, Begin, ClosedTopic, Closure, Control, Imports, Producers, Purpose, RETIRED_PRODUCER, Run, TEXT_BYTES_MAX,
 };
 
 use super::decision::{Decision, Env};
@@ -24,8 +24,6 @@ use crate::api::{ApiError, NewPartitions, NewTopic};
 const EPOCHS_AHEAD: i32 = 1_000;
 /// The same for producer ids.
 const PRODUCERS_AHEAD: i64 = 1_000_000_000;
-/// Most bytes of sources and notes in the metadata. A request that adds more gets POLICY_VIOLATION.
-const ALL_TEXT_BYTES_MAX: usize = 16 << 20;
 
 type Outcome<T> = Result<T, ApiError>;
 

@@ -1,14 +1,20 @@
 //! AlterShareGroupOffsets (key 91, v0): sets where a share group without members goes on, and forgets what it has delivered.
 //!
 //! A missing group is created. The response is sent when the new state is durable.
+//!
+//! Diverges: with `FINISHED_TAG`, a partition names offsets above its start offset that count as finished.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use coreline_metadata::feature;
 use coreline_wire::ids::Offset;
+use coreline_wire::message::describe_share_group_offsets::{FINISHED_TAG, FinishedRange};
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::{ErrorCode, TopicId, TopicPartition};
+use kafka_protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition;
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as PartitionResult, AlterShareGroupOffsetsResponseTopic as TopicResult,
 };
@@ -17,6 +23,7 @@ use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOff
 use super::admin::{announce, check_group, uuid};
 use super::{codec, share_offsets};
 use crate::coordinator::group::share::StateTopic;
+use crate::coordinator::share::record::Snapshot;
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
 
@@ -39,15 +46,14 @@ async fn alter(shard: &Rc<Shard>, ctx: &RequestContext, request: AlterShareGroup
         let mut topic =
             StateTopic { id: found.map_or(TopicId::ZERO, |topic| topic.id), name: asked.topic_name.to_string(), partitions: Vec::new() };
         let mut result = TopicResult::default().with_topic_id(uuid(topic.id)).with_topic_name(asked.topic_name);
-        for (partition, offset) in asked.partitions.iter().map(|asked| (asked.partition_index, asked.start_offset)) {
-            let error = match found.and_then(|topic| topic.partition(partition)) {
+        for (partition, state) in asked.partitions.iter().map(|asked| (asked.partition_index, state_of(asked))) {
+            let error = match found.and_then(|topic| topic.partition(partition)).map(|_| state) {
                 None if !is_allowed => ErrorCode::TopicAuthorizationFailed,
                 None => ErrorCode::UnknownTopicOrPartition,
-                // With -1, `share.auto.offset.reset` applies again.
-                Some(_) if offset < -1 => ErrorCode::InvalidRequest,
-                Some(_) => {
+                Some(None) => ErrorCode::InvalidRequest,
+                Some(Some(state)) => {
                     topic.partitions.push(partition);
-                    offsets.insert(TopicPartition { topic: topic.id, partition }, Offset::new(offset));
+                    offsets.insert(TopicPartition { topic: topic.id, partition }, Arc::new(state));
                     ErrorCode::None
                 }
             };
@@ -58,4 +64,17 @@ async fn alter(shard: &Rc<Shard>, ctx: &RequestContext, request: AlterShareGroup
     }
     announce(ctx, "reset-share-offsets", &request.group_id, || format!("{} partitions", offsets.len())).await;
     share_offsets::reset(shard, &request.group_id, topics, &Vec::from_iter(offsets)).await.map(|()| results)
+}
+
+/// The state that a request asks for; `None` if that is not valid.
+fn state_of(asked: &AlterShareGroupOffsetsRequestPartition) -> Option<Snapshot> {
+    // With -1, `share.auto.offset.reset` applies again.
+    if asked.start_offset < -1 {
+        return None;
+    }
+    let finished = match asked.unknown_tagged_fields.get(&FINISHED_TAG) {
+        Some(bytes) => Vec::<FinishedRange>::decode(bytes, 0).ok()?,
+        None => Vec::new(),
+    };
+    Snapshot::with_finished(Offset::new(asked.start_offset), &finished)
 }

@@ -30,12 +30,12 @@ use crate::shard::share::admin;
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request = codec::decode_own(ctx, &body, DescribeShareGroupOffsetsRequest::decode)?;
     let (gate, mut groups) = (shard.gate(ctx), ArrayAnswer::begin(ctx, request.groups.len()));
-    for AskedGroup { group_id, topics } in request.groups {
-        let group = match describe(shard, &gate, &group_id, topics).await {
+    for AskedGroup { group_id, topics, wants_finished } in request.groups {
+        let group = match describe(shard, &gate, &group_id, topics, wants_finished).await {
             Ok(topics) => GroupOffsets { group_id, topics, ..Default::default() },
             Err(error) => GroupOffsets { group_id, error, ..Default::default() },
         };
-        groups.push_flexible(ctx, group).await?;
+        groups.push_flexible(ctx, GroupOffsets { tells_finished: wants_finished, ..group }).await?;
     }
     Ok(groups.end())
 }
@@ -45,6 +45,7 @@ async fn describe(
     gate: &Gate<'_>,
     group: &str,
     asked: Option<Vec<NamedPartitions>>,
+    wants_finished: bool,
 ) -> Result<Vec<TopicOffsets>, ErrorCode> {
     check_group(shard, gate, feature::SHARE, group)?;
     let asked = match asked {
@@ -68,7 +69,10 @@ async fn describe(
         for offset in &mut topic.partitions {
             match known.get(&TopicPartition { topic: topic.id, partition: offset.partition }) {
                 Some(Ok(Some(found))) => {
-                    (offset.start_offset, offset.leader_epoch, offset.lag) = (found.start_offset, found.leader_epoch, found.lag)
+                    (offset.start_offset, offset.leader_epoch, offset.lag) = (found.start_offset, found.leader_epoch, found.lag);
+                    if wants_finished {
+                        offset.finished.clone_from(&found.finished);
+                    }
                 }
                 Some(Err(error)) => offset.error = *error,
                 Some(Ok(None)) | None => {}

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_wire::ids::Offset;
 use coreline_wire::{ErrorCode, TopicId, TopicPartition};
 
 use crate::coordinator::group::share::StateTopic;
 use crate::coordinator::messages::{HOLD_MS, ShareStep, ShareTopics};
+use crate::coordinator::share::record::Snapshot;
 use crate::runtime::clock;
 use crate::shard::Shard;
 use crate::shard::share::admin;
@@ -18,7 +19,7 @@ pub(super) async fn reset(
     shard: &Rc<Shard>,
     group: &str,
     topics: Vec<StateTopic>,
-    offsets: &[(TopicPartition, Offset)],
+    offsets: &[(TopicPartition, Arc<Snapshot>)],
 ) -> Result<(), ErrorCode> {
     let hold = shard.groups.share_admin(group, ShareStep::Hold { add: Some(topics) }).await?.hold;
     finish(shard, group, hold, admin::reset(shard, group, offsets), ShareStep::Release { hold, forget: Vec::new() }).await

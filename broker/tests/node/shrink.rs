@@ -43,7 +43,8 @@ fn keys_keep_their_partition_and_order_and_groups_skip_nothing() {
     let read = ok("consume t -g behind -e");
     assert_eq!((read.matches('2').count(), &json!(read.matches('1').count())), (60, &groups[0]["read_twice"]));
     let queue: Value = serde_json::from_str(&ok("group lag queue --json")).unwrap();
-    assert_eq!(queue[0]["lag"], groups[0]["new_lag"], "a share group moves like any other");
+    assert_eq!(groups[2], json!({"group": "queue", "new_lag": 60, "read_twice": 0}));
+    assert_eq!(queue[0]["lag"], 60, "a share group keeps what it has finished");
     produce(3);
     let mut places = by_key("%p");
     places.dedup();

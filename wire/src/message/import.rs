@@ -18,6 +18,8 @@ use crate::ids::{TopicId, TopicPartition};
 pub const CLIENT_ID: &str = "coreline-import";
 /// Longest source and longest note of a topic, in bytes.
 pub const TEXT_BYTES_MAX: usize = 2 << 20;
+/// Most bytes of the sources and notes of all closed topics. A request that adds more gets POLICY_VIOLATION.
+pub const ALL_TEXT_BYTES_MAX: usize = 16 << 20;
 /// Longest request, not counting its batches.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Longest [`Control::PauseCommits`]. Transactions of Kafka Streams time out after 10 s.

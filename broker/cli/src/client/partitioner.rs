@@ -64,7 +64,7 @@ impl Partitioner {
 }
 
 /// The hash of Kafka's default partitioner (murmur2 with Kafka's seed), so that keys go to the same partitions as with other clients.
-fn murmur2(data: &[u8]) -> u32 {
+pub(crate) fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let mut h = 0x9747_b28c_u32 ^ data.len() as u32;
     let mut chunks = data.chunks_exact(4);

@@ -65,7 +65,7 @@ impl Cluster {
     }
 
     fn share_offsets_once(&mut self, group: &str) -> Result<Vec<(Partition, Result<ShareProgress, ClientError>)>, ClientError> {
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![AskedGroup { group_id: group.to_owned(), topics: None }] };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![AskedGroup { group_id: group.to_owned(), ..AskedGroup::default() }] };
         let answer = self.call(&To::Coordinator(group.to_owned()), |_| Own(request))?.0.groups.pop().unwrap_or_default();
         is_found(group, answer.error.code(), answer.message.as_deref())?;
         let all = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (&topic.name, p)));

@@ -12,7 +12,7 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchBuilder, BatchError, BatchHeader, Batches, Origin, RawBatch, ValidBatch, retain, validate};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
-/// Most bytes of a batch that has to be decompressed, because the log starts inside it.
+/// Most bytes of a batch that has to be decompressed, for its keys or because the log starts inside it.
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
 
 /// A batch of an old partition.
@@ -42,6 +42,24 @@ pub(super) fn of_response(data: PartitionData, range: &Range<i64>) -> Result<Vec
         }
     }
     Ok(all)
+}
+
+/// Calls `take` with the key of each record in `range` that has one.
+pub(super) fn for_each_key(
+    batch: &ValidBatch,
+    range: &Range<i64>,
+    scratch: &mut Vec<u8>,
+    mut take: impl FnMut(&[u8]),
+) -> Result<(), Box<dyn Error>> {
+    let header = batch.header();
+    for record in validate::records(header, batch.bytes(), UNPACKED_BYTES_MAX, scratch)? {
+        let record = record?;
+        let offset = header.base_offset.saturating_add(record.offset_delta.into());
+        if let Some(key) = record.key.filter(|_| range.contains(&offset)) {
+            take(key);
+        }
+    }
+    Ok(())
 }
 
 /// Appends the records of a batch from offset `from` on, at their new offsets.

@@ -1,16 +1,21 @@
-//! What stands in the way of a shrink: rights, keys, disk space, retention and running clients.
+//! What stands in the way of a shrink: rights, numbers, disk space, retention, replicas, limits and running clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
 
-use crate::client::metadata::Topic;
-use crate::client::{ClientError, Cluster};
+use super::GroupOffsets;
+use crate::client::metadata::{Topic, Topics};
+use crate::client::{ClientError, Cluster, To, text, topic_name};
 use crate::config::rows::{self, Resource};
 use crate::moment::show_bytes;
 use crate::out::list;
+use crate::transfer;
 use crate::transfer::checks::Right;
-use crate::transfer::groups;
+use crate::transfer::groups::{self, Groups};
 
 /// A group that the user cannot see would be overlooked.
 pub(super) const RIGHTS: &[Right] = &[
@@ -24,46 +29,53 @@ pub(super) const RIGHTS: &[Right] = &[
 
 /// Most members of one group that a refusal names.
 const MEMBERS_NAMED_MAX: usize = 5;
+/// Most groups and transactions that it names.
+const CLIENTS_NAMED_MAX: usize = 20;
+/// Pairs of group and partition in one request for open offsets, unless the topic alone has more.
+const PAIRS_AT_ONCE: usize = 20_000;
 
-/// How a topic loses old records.
-pub(super) struct Cleaning {
+/// The settings of a topic that a shrink depends on.
+pub(super) struct Terms {
     pub(super) is_compacted: bool,
     /// `retention.bytes`, if it applies.
     bytes_max: Option<u64>,
+    /// `min.insync.replicas`.
+    in_sync_min: usize,
 }
 
-impl Cleaning {
-    pub(super) fn of(cluster: &mut Cluster, topic: &str) -> Result<Cleaning, ClientError> {
+impl Terms {
+    pub(super) fn of(cluster: &mut Cluster, topic: &str) -> Result<Terms, ClientError> {
         let settings = rows::describe(cluster, &Resource::Topic(topic.to_owned()), None)?;
         let value = |name| settings.iter().find(|row| row.name == name).and_then(|row| row.value.as_deref()).unwrap_or_default();
         let policy = value("cleanup.policy");
-        Ok(Cleaning {
+        Ok(Terms {
             is_compacted: policy.contains("compact"),
             bytes_max: value("retention.bytes").parse().ok().filter(|_| policy.contains("delete")),
+            in_sync_min: value("min.insync.replicas").parse().unwrap_or(1),
         })
     }
 }
 
 /// Keys stay where hashing sends them only if the new number divides the old one.
-pub(super) fn keys(topic: &Topic, to: usize, cleaning: &Cleaning, ignores_keys: bool) -> Result<(), String> {
+pub(super) fn keys(topic: &Topic, to: usize, terms: &Terms, ignores_keys: bool) -> Result<(), String> {
     let has = topic.partitions.len();
-    if has.is_multiple_of(to) || ignores_keys && !cleaning.is_compacted {
+    if has.is_multiple_of(to) || ignores_keys && !terms.is_compacted {
         return Ok(());
     }
     let divisors = list(&Vec::from_iter((1..has).filter(|count| has.is_multiple_of(*count))));
-    let or = if cleaning.is_compacted { ", since a compacted topic would keep old values for ever" } else { ", or add --ignore-keys" };
+    let or = if terms.is_compacted { ", since a compacted topic would keep old values for ever" } else { ", or add --ignore-keys" };
     Err(format!(
         "{to} does not divide {has}, so new records of a key would go to another partition than its old ones; choose from {divisors}{or}"
     ))
 }
 
 /// The copy must fit beside the old topic, and retention must not delete what was moved. `sizes` are those of the old partitions.
-pub(super) fn room(topic: &Topic, to: usize, cleaning: &Cleaning, sizes: &[u64], free: &BTreeMap<i32, u64>) -> Result<(), String> {
+pub(super) fn room(topic: &Topic, to: usize, terms: &Terms, sizes: &[u64], free: &BTreeMap<i32, u64>) -> Result<(), String> {
     let (name, shown) = (&topic.name, |bytes: u64| show_bytes(bytes as i64));
     let mut needed: BTreeMap<i32, u64> = BTreeMap::new();
     for (index, partition) in topic.partitions.iter().enumerate().take(to) {
         let bytes: u64 = sizes.iter().skip(index).step_by(to).sum();
-        if let Some(most) = cleaning.bytes_max.filter(|most| bytes > *most) {
+        if let Some(most) = terms.bytes_max.filter(|most| bytes > *most) {
             let enough = sizes.iter().copied().fold(most, u64::max).saturating_mul(sizes.len().div_ceil(to) as u64);
             let how = format!("`coreline topic alter {name} --set retention.bytes={enough}`");
             return Err(format!(
@@ -82,11 +94,48 @@ pub(super) fn room(topic: &Topic, to: usize, cleaning: &Cleaning, sizes: &[u64],
     }
 }
 
-/// A sentence that names the groups with members on the topic, and its open transactions, if there are any.
+/// A partition that commits nothing would hold the copy up with the topic closed.
+pub(super) fn replicas(topic: &Topic, terms: &Terms) -> Result<(), String> {
+    let Some(short) = topic.partitions.iter().find(|p| p.in_sync.len() < terms.in_sync_min.min(p.replicas.len())) else { return Ok(()) };
+    Err(format!("partition {} has too few replicas in sync; `coreline cluster health` says why", short.index))
+}
+
+/// A sentence if a coordinator would refuse the metadata of a moved offset, because its limit was lowered since the commit.
+pub(super) fn offset_metadata(cluster: &mut Cluster, groups: &[GroupOffsets]) -> Result<Option<String>, ClientError> {
+    const LIMIT: &str = "offset.metadata.max.bytes";
+    // Despite the name of the setting, brokers count UTF-16 units.
+    let longest = |group: &GroupOffsets| group.offsets.values().map(|at| at.metadata.encode_utf16().count()).max().unwrap_or(0);
+    let Some(group) = groups.iter().max_by_key(|group| longest(group)).filter(|group| longest(group) > 0) else { return Ok(None) };
+    for node in cluster.retry(|cluster| cluster.metadata(Topics::None))?.brokers {
+        let settings = match rows::describe(cluster, &Resource::Broker(node.id), Some(&[LIMIT.to_owned()])) {
+            // A shrink does not need the right to read the settings of brokers.
+            Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => return Ok(None),
+            settings => settings?,
+        };
+        let limit = settings.iter().find(|row| row.name == LIMIT).and_then(|row| row.value.as_ref()?.parse::<usize>().ok());
+        if let Some(limit) = limit.filter(|limit| *limit < longest(group)) {
+            let what = format!("group '{}' has an offset with {} characters of metadata", group.name, longest(group));
+            return Ok(Some(format!("{what}, which node {} would refuse to store again; raise its {LIMIT}={limit} first", node.id)));
+        }
+    }
+    Ok(None)
+}
+
+/// A sentence that names those of these share groups that have members, if any has. Their offsets cannot be set.
+pub(super) fn busy_queues(cluster: &mut Cluster, queues: &[GroupOffsets]) -> Result<Option<String>, ClientError> {
+    let names = BTreeSet::from_iter(queues.iter().map(|queue| &queue.name));
+    let mut listed = cluster.list_groups()?;
+    listed.retain(|group| names.contains(&group.group) && !matches!(group.state.as_str(), "Empty" | "Dead"));
+    let running = Vec::from_iter(listed.iter().map(|group| format!("group '{}' has members", group.group)));
+    Ok((!running.is_empty()).then(|| format!("stop the topic's share groups first: {}", some_of(&running))))
+}
+
+/// A sentence that names the groups with members on the topic, and the transactions with its records or offsets, if there are any.
 pub(super) fn clients(cluster: &mut Cluster, topic: &str) -> Result<Option<String>, ClientError> {
     let mut running = Vec::new();
-    let (with_offsets, mut listed) = (groups::read(cluster, |name| name == topic)?, cluster.list_groups()?);
+    let mut listed = cluster.list_groups()?;
     listed.retain(|group| !matches!(group.state.as_str(), "Empty" | "Dead"));
+    let with_offsets = if listed.is_empty() { Groups::new() } else { groups::read(cluster, |name| name == topic)? };
     for (group, _) in cluster.survey(&listed)?.iter().filter(|(group, _)| group.state != "Empty") {
         // In a rebalance nobody has partitions. The offsets of a share group cannot be set while it has any member.
         let is_unclear = group.state != "Stable" || group.members.is_empty();
@@ -103,7 +152,46 @@ pub(super) fn clients(cluster: &mut Cluster, topic: &str) -> Result<Option<Strin
         }
     }
     let mut open = cluster.transactions(|_| true)?;
-    open.retain(|one| one.started_ms.is_some() && one.partitions.iter().any(|(name, _)| name == topic));
-    running.extend(open.iter().map(|one| format!("transaction '{}' is open", one.id)));
-    Ok((!running.is_empty()).then(|| format!("stop the clients of topic '{topic}' first: {}", running.join("; "))))
+    open.retain(|one| one.started_ms.is_some());
+    let writing = open.iter().filter(|one| one.partitions.iter().any(|(name, _)| name == topic));
+    running.extend(writing.map(|one| format!("transaction '{}' is open", one.id)));
+    if !open.is_empty() {
+        let committing = cluster.retry(|cluster| with_open_offsets(cluster, topic))?;
+        running.extend(committing.iter().map(|group| format!("group '{group}' has offsets in an open transaction")));
+    }
+    Ok((!running.is_empty()).then(|| format!("stop the clients of topic '{topic}' first: {}", some_of(&running))))
+}
+
+/// The groups that have offsets of the topic in an open transaction. Those would be committed later, and mean other records by then.
+///
+/// A transaction names only the coordinator's partition, so the groups are asked. Each partition is named, since a group may have no
+/// committed offset in it yet.
+fn with_open_offsets(cluster: &mut Cluster, topic: &str) -> Result<BTreeSet<String>, ClientError> {
+    let partitions = cluster.topics(&[topic.to_owned()], false)?.into_iter().flat_map(|topic| topic.partitions);
+    let indexes = Vec::from_iter(partitions.map(|p| p.index));
+    let groups_at_once = (PAIRS_AT_ONCE / indexes.len().max(1)).clamp(1, transfer::AT_ONCE);
+    let asked = vec![OffsetFetchRequestTopics::default().with_name(topic_name(topic)).with_partition_indexes(indexes)];
+    let mut listed = groups::list(cluster)?;
+    listed.retain(|group| group.kind != "share");
+    listed.sort_by_key(|group| group.coordinator);
+    let mut found = BTreeSet::new();
+    for some in listed.chunk_by(|a, b| a.coordinator == b.coordinator).flat_map(|alike| alike.chunks(groups_at_once)) {
+        let ask = |name: &str| OffsetFetchRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(Some(asked.clone()));
+        let request = OffsetFetchRequest::default().with_require_stable(true).with_groups(some.iter().map(|one| ask(&one.group)).collect());
+        for group in cluster.call(&To::Node(some[0].coordinator), |_| request)?.groups {
+            groups::check_read(group.error_code, &group.group_id)?;
+            for code in group.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code) {
+                match ErrorCode::from_code(code) {
+                    ErrorCode::UnstableOffsetCommit => _ = found.insert(group.group_id.to_string()),
+                    _ => groups::check_read(code, &group.group_id)?,
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn some_of(clients: &[String]) -> String {
+    let more = if clients.len() > CLIENTS_NAMED_MAX { format!("; and {} more", clients.len() - CLIENTS_NAMED_MAX) } else { String::new() };
+    format!("{}{more}", clients[..clients.len().min(CLIENTS_NAMED_MAX)].join("; "))
 }

@@ -1,24 +1,25 @@
-//! `coreline topic shrink`: its arguments, the choice between a new shrink and one to resume, and its output.
+//! `coreline topic shrink`: its arguments, the choice between a new shrink and one to resume, and the order of its checks.
 
 use std::time::Duration;
 
 use clap::Args;
+use coreline_wire::TopicId;
 use coreline_wire::message::import::{CLIENT_ID, ClosedTopic, Control, Purpose};
-use serde::Serialize;
 
-use super::checks::{self, Cleaning};
+use super::checks::{self, Terms};
 use super::connected::Connected;
-use super::plan::Moved;
-use super::steps::stored_plan;
-use super::{GroupOffsets, Plan, Shrink, Site};
-use crate::client::metadata::Topic;
+use super::plan::Log;
+use super::report::{self, Report};
+use super::steps::{Examined, open_transaction, stored_plan};
+use super::{Fault, Shrink, Site};
+use crate::client::offsets::LATEST;
 use crate::client::{ClientError, Cluster, Settings};
 use crate::failure::Failure;
 use crate::moment::show_bytes;
-use crate::out::{Out, Row};
+use crate::out::harmless;
 use crate::remote::{Remote, Session};
 use crate::topic::show::count;
-use crate::transfer;
+use crate::transfer::{self, queues};
 
 /// After a failure, the cluster gets this long to say whether the topic is closed.
 const LAST_LOOK: Duration = Duration::from_secs(2);
@@ -31,7 +32,7 @@ pub(crate) struct ShrinkArgs {
     /// Number of partitions afterwards. Partition p is appended to partition p mod M.
     #[arg(long, value_name = "M", value_parser = clap::value_parser!(i32).range(1..), required_unless_present = "cancel")]
     to: Option<i32>,
-    /// Allow an M that does not divide the present number. Keys then map to different partitions.
+    /// Allow an M that does not divide the present number, and keys in two merged partitions. Keys then change partitions or lose order.
     #[arg(long)]
     ignore_keys: bool,
     /// Shrink the topic, or resume that, instead of only showing the plan.
@@ -60,7 +61,7 @@ pub(crate) fn run(remote: &Remote, args: &ShrinkArgs) -> Result<(), Failure> {
     let Some(to) = args.to.filter(|_| !args.cancel) else { return cancel(&mut site, args) };
     transfer::checks::rights(cluster, "the cluster", checks::RIGHTS, Some(names))?;
     let begun = unfinished(cluster, name)?;
-    let (topic, cleaning) = (cluster.topics(names, false)?.remove(0), Cleaning::of(cluster, name)?);
+    let (topic, terms) = (cluster.topics(names, false)?.remove(0), Terms::of(cluster, name)?);
     if begun.is_none() && topic.partitions.len() == to as usize {
         note!("nothing was changed: topic '{name}' has {} already", count(to as usize, "partition"));
         return if site.session.out.json { site.session.out.value(&Report::default()).and(site.session.out.flush()) } else { Ok(()) };
@@ -68,24 +69,53 @@ pub(crate) fn run(remote: &Remote, args: &ShrinkArgs) -> Result<(), Failure> {
     cluster.import_control(&Control::Shrink { topic: name.clone(), partitions: to, validate_only: true })?;
     let disks = transfer::checks::sizes(cluster)?;
     site.sizes = topic.partitions.iter().map(|p| disks.partitions.get(&(name.clone(), p.index)).copied().unwrap_or(0)).collect();
-    let mut obstacle = None;
+    let mut refusals = Vec::new();
     if begun.is_none() {
-        checks::keys(&topic, to as usize, &cleaning, args.ignore_keys).map_err(refused)?;
-        obstacle = checks::room(&topic, to as usize, &cleaning, &site.sizes, &disks.free).err().or(checks::clients(cluster, name)?);
+        checks::keys(&topic, to as usize, &terms, args.ignore_keys).map_err(refused)?;
+        refusals.extend(checks::room(&topic, to as usize, &terms, &site.sizes, &disks.free).err());
+        refusals.extend(checks::replicas(&topic, &terms).err());
     }
-    let shrink = Shrink::new(name, to, cleaning.is_compacted);
+    let exchanged = begun.as_ref().filter(|(_, successor)| successor.name == *name);
+    if exchanged.is_none() {
+        refusals.extend(checks::clients(cluster, name)?);
+    }
+    // A dry run goes on to read the records, so that the operator learns of all obstacles before the clients are stopped.
+    if args.execute && !refusals.is_empty() {
+        return Err(refused_for(&refusals, begun.is_some()));
+    }
+    let mut shrink = Shrink::new(name, to, terms.is_compacted);
+    shrink.ignores_keys = args.ignore_keys;
+    let examined = site.persist(async |site| match exchanged {
+        Some(pair) => examine_rest(site, pair).await,
+        None => examine(site, &mut shrink, name, begun.as_ref()).await,
+    });
+    let Examined { plan, groups, refusals: further, warnings } = examined.map_err(refused)?;
+    let cluster = &mut site.session.cluster;
+    refusals.extend(further);
+    refusals.extend(checks::offset_metadata(cluster, &groups)?);
+    let can_keep = queues::can_keep_finished(cluster)?;
     if !args.execute {
-        preview(&mut site, &shrink, &topic, begun.as_ref())?;
+        report::print(&mut site.session.out, &plan, &groups, can_keep)?;
     }
-    match obstacle {
-        Some(why) => return Err(refused(why)),
-        None if args.execute => return execute(&mut site, shrink, name),
-        None if begun.is_some() => note!("this shrink has begun, and the topic is closed to clients; add --execute to resume, or --cancel"),
+    if !refusals.is_empty() {
+        return Err(refused_for(&refusals, begun.is_some()));
+    }
+    warnings.iter().for_each(|warning| note!("warning: {}", harmless(warning)));
+    if args.execute {
+        return execute(&mut site, shrink, name, can_keep);
+    }
+    match begun {
+        Some(_) => note!("this shrink has begun, and the topic is closed to clients; add --execute to resume, or --cancel"),
         None => {
             note!("nothing was changed; add --execute to close the topic and copy {}", show_bytes(site.sizes.iter().sum::<u64>() as i64))
         }
     }
     Ok(())
+}
+
+fn refused_for(reasons: &[String], has_begun: bool) -> Failure {
+    let state = if has_begun { "; the topic stays closed to clients until this shrink is finished or cancelled" } else { "" };
+    refused(format!("{}{state}", reasons.join("; and ")))
 }
 
 fn refused(why: String) -> Failure {
@@ -102,27 +132,36 @@ fn unfinished(cluster: &mut Cluster, name: &str) -> Result<Option<Pair>, ClientE
     }))
 }
 
-fn preview(site: &mut Connected, shrink: &Shrink, topic: &Topic, begun: Option<&Pair>) -> Result<(), Failure> {
-    let partitions = crate::choose_partitions(std::slice::from_ref(topic), None)?;
-    let planned = site.persist(async |site| {
-        let groups = site.groups().await?;
-        if let Some(plan) = begun.map_or(Ok(None), |(old, successor)| stored_plan(old, successor))? {
-            return Ok((plan, groups));
-        }
-        let bounds = crate::range::bounds(&mut site.session.cluster, &partitions, true)?;
-        let leaders = Vec::from_iter(topic.partitions.iter().map(|p| (p.leader, p.leader_epoch)));
-        let ranges = Vec::from_iter(bounds.values().map(|log| log.start..log.end.max(log.start)));
-        Ok((shrink.survey(site, &ranges, &leaders).await?, groups))
-    });
-    let (plan, groups) = planned.map_err(Failure::Failed)?;
-    report(&mut site.session.out, &plan, &groups)
+/// The checks of the records and the groups, while the old topic has its name.
+async fn examine(site: &mut Connected, shrink: &mut Shrink, name: &str, begun: Option<&Pair>) -> Result<Examined, Fault> {
+    let stored = begun.map_or(Ok(None), |(old, successor)| stored_plan(old, successor))?;
+    let cluster = &mut site.session.cluster;
+    let topic = cluster.topics(&[name.to_owned()], false)?.remove(0);
+    let partitions = Vec::from_iter(topic.partitions.iter().map(|p| (name.to_owned(), p.index)));
+    // In this order: a record that arrives in between does not look like an open transaction.
+    let ends = cluster.offsets_at(&partitions, LATEST, false)?;
+    let stable = crate::range::bounds(cluster, &partitions, true)?;
+    let open = stable.values().zip(ends.values()).position(|(stable, end)| stable.end < end.offset);
+    let logs = topic.partitions.iter().zip(stable.values());
+    let logs = Vec::from_iter(logs.map(|(p, log)| Log { offsets: log.start..log.end.max(log.start), leader: (p.leader, p.leader_epoch) }));
+    let mut examined = shrink.examine(site, TopicId(topic.id.into_bytes()), &logs, stored).await?;
+    examined.refusals.extend(open.map(open_transaction));
+    Ok(examined)
 }
 
-fn execute(site: &mut Connected, mut shrink: Shrink, name: &str) -> Result<(), Failure> {
+/// The same once the names are exchanged, when only the groups are left to move.
+async fn examine_rest(site: &mut Connected, (old, successor): &Pair) -> Result<Examined, Fault> {
+    let plan = stored_plan(old, successor)?.ok_or_else(|| Fault::Lasting("the cluster has no plan of this shrink".into()))?;
+    let groups = plan.all_groups(site.groups().await?);
+    let refusals = Vec::from_iter(checks::busy_queues(&mut site.session.cluster, &plan.share_groups)?);
+    Ok(Examined { plan, groups, refusals, warnings: Vec::new() })
+}
+
+fn execute(site: &mut Connected, mut shrink: Shrink, name: &str, can_keep: bool) -> Result<(), Failure> {
     site.session.catch_interrupts()?;
     let (plan, groups) = site.persist(async |site| shrink.prepare(site).await).map_err(|why| stopped(site, name, &why))?;
     // Once the topic is open, the cluster no longer has the plan. A closed output must not leave the topic closed.
-    let reported = report(&mut site.session.out, &plan, &groups);
+    let reported = report::print(&mut site.session.out, &plan, &groups, can_keep);
     site.persist(async |site| shrink.open(site).await).map_err(|why| stopped(site, name, &why))?;
     note!("topic '{name}' has {} now; start its clients again", count(plan.to, "partition"));
     reported
@@ -164,66 +203,4 @@ fn cancel(site: &mut Connected, args: &ShrinkArgs) -> Result<(), Failure> {
     site.persist(async |site| shrink.cancel(site).await).map_err(|why| stopped(site, name, &why))?;
     note!("the shrink is cancelled: topic '{name}' is open again with its {has}");
     Ok(())
-}
-
-#[derive(Default, Serialize)]
-struct Report {
-    partitions: Vec<PartitionRow>,
-    groups: Vec<GroupRow>,
-}
-
-#[derive(Serialize)]
-struct PartitionRow {
-    partition: i64,
-    start: i64,
-    end: i64,
-    new_partition: i64,
-    new_start: i64,
-    new_end: i64,
-}
-
-impl Row for PartitionRow {
-    const HEAD: &'static [&'static str] = &["PARTITION", "START", "END", "NEW-PARTITION", "NEW-START", "NEW-END"];
-
-    fn cells(&self) -> Vec<String> {
-        [self.partition, self.start, self.end, self.new_partition, self.new_start, self.new_end].map(|number| number.to_string()).into()
-    }
-}
-
-#[derive(Serialize)]
-struct GroupRow {
-    group: String,
-    new_lag: i64,
-    read_twice: i64,
-}
-
-impl Row for GroupRow {
-    const HEAD: &'static [&'static str] = &["GROUP", "NEW-LAG", "READ-TWICE"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![self.group.clone(), self.new_lag.to_string(), self.read_twice.to_string()]
-    }
-}
-
-fn report(out: &mut Out, plan: &Plan, groups: &[GroupOffsets]) -> Result<(), Failure> {
-    let partitions = (0..).zip(&plan.sources).map(|(partition, source)| PartitionRow {
-        partition,
-        start: source.start,
-        end: source.end,
-        new_partition: partition % plan.to as i64,
-        new_start: source.start + source.shift,
-        new_end: source.end + source.shift,
-    });
-    let row = |Moved { group, lag, twice }| GroupRow { group: group.name, new_lag: lag, read_twice: twice };
-    let report = Report { partitions: partitions.collect(), groups: groups.iter().map(|group| row(plan.move_group(group))).collect() };
-    if out.json {
-        out.value(&report)?;
-    } else {
-        out.table(&report.partitions)?;
-        if !report.groups.is_empty() {
-            out.line("")?;
-            out.table(&report.groups)?;
-        }
-    }
-    out.flush()
 }

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use super::{Fault, GroupOffsets, Plan, Site, checks};
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, To};
+use crate::moment::show_bytes;
 use crate::remote::Session;
 use crate::transfer::groups::{self, Group};
 use crate::transfer::meter::Meter;
@@ -26,7 +27,9 @@ pub(super) struct Connected {
     pub(super) sizes: Vec<u64>,
     meter: Meter,
     reached: Vec<i64>,
-    /// The first fault since the copy last advanced.
+    /// Bytes that the check of the keys has read.
+    checked_bytes: u64,
+    /// The first fault since the copy or the check of the keys last advanced.
     failing_since: Option<Instant>,
 }
 
@@ -38,6 +41,7 @@ impl Connected {
             sizes: Vec::new(),
             meter: Meter::new("copied"),
             reached: Vec::new(),
+            checked_bytes: 0,
             failing_since: None,
         }
     }
@@ -134,5 +138,11 @@ impl Site for Connected {
             ((1.0 - left) * *bytes as f64) as u64
         });
         self.meter.show(done.sum(), self.sizes.iter().sum());
+    }
+
+    fn keys_read(&mut self, bytes: u64) {
+        self.failing_since = None;
+        self.checked_bytes += bytes;
+        self.meter.say(&format!("checking the keys: {} read", show_bytes(self.checked_bytes as i64)));
     }
 }

@@ -4,19 +4,28 @@
 //! |---|---|
 //! | `plan` | where records and group offsets go |
 //! | `batches` | what becomes of each batch |
+//! | `keys` | the search for keys in two merged partitions |
+//! | `note` | the form in which the plan is stored |
+//! | `source` | reading the old topic |
 //! | `steps` | the order of the steps, and how they resume; the simulation runs them too |
 //! | `checks` | what is refused before anything changes |
 //! | `connected` | the steps' requests to a real cluster |
-//! | `command` | arguments, retries and output |
+//! | `command` | arguments, and the order of checks and steps |
+//! | `report` | the output |
 
 mod batches;
 mod checks;
 pub(crate) mod command;
 mod connected;
+mod keys;
+mod note;
 mod plan;
+mod report;
+mod source;
 mod steps;
 
 pub use plan::{GroupOffsets, Plan};
 pub use steps::{Fault, Shrink, Site};
 
+pub use crate::transfer::finished::Finished;
 pub use crate::transfer::groups::Offset;

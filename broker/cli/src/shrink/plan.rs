@@ -3,10 +3,12 @@
 //! Partition `p` is appended to `p mod M`, in the order of the numbers. All its offsets move by the same amount, gaps included.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
 use super::Offset;
+use crate::transfer::finished::{Finished, Repeats, offsets_in};
 
 /// It is stored as the note of the successor, so that any host can resume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +21,17 @@ pub struct Plan {
     pub(super) sources: Vec<Source>,
     /// The old offsets of share groups. They go by topic id, so they cannot be read once the successor has the name.
     pub(super) share_groups: Vec<GroupOffsets>,
+    /// Its keys have passed their check, or the operator has accepted the outcome. Earlier releases made no check.
+    #[serde(default)]
+    pub(super) are_keys_judged: bool,
+}
+
+/// An old partition, as its leader has it.
+#[derive(Clone, Debug)]
+pub(super) struct Log {
+    pub(super) offsets: Range<i64>,
+    /// Node and leader epoch.
+    pub(super) leader: (i32, i32),
 }
 
 /// An old partition.
@@ -52,7 +65,7 @@ pub(super) struct Moved {
     /// Offsets that it has yet to read.
     pub(super) lag: i64,
     /// Those of them that it had read before.
-    pub(super) twice: i64,
+    pub(super) twice: Repeats,
 }
 
 impl Plan {
@@ -64,7 +77,7 @@ impl Plan {
             sources[index].shift = before.end + before.shift - sources[index].start;
             sources[index].end.checked_add(sources[index].shift)?;
         }
-        Some(Plan { to, epoch, sources, share_groups: Vec::new() })
+        Some(Plan { to, epoch, sources, share_groups: Vec::new(), are_keys_judged: false })
     }
 
     /// The old partitions that make up a new one, in their order.
@@ -82,9 +95,21 @@ impl Plan {
         self.sources_of(target).find_map(|(index, source)| Some((index, source.reached(offset))).filter(|(_, next)| *next < source.end))
     }
 
+    /// The groups to move once the names are exchanged: the consumer groups among those that were found, and its own share groups.
+    pub(super) fn all_groups(&self, mut found: Vec<GroupOffsets>) -> Vec<GroupOffsets> {
+        found.retain(|group| !group.is_share);
+        found.extend(self.share_groups.iter().cloned());
+        found.sort_by(|a, b| a.name.cmp(&b.name));
+        found
+    }
+
     /// A group continues at the first record that it has not read. Moving offsets that are moved already changes nothing.
     pub(super) fn move_group(&self, group: &GroupOffsets) -> Moved {
-        let mut moved = Moved { group: GroupOffsets { offsets: BTreeMap::new(), ..group.clone() }, lag: 0, twice: 0 };
+        let mut moved = Moved { group: GroupOffsets { offsets: BTreeMap::new(), ..group.clone() }, lag: 0, twice: Repeats::default() };
+        if group.is_share {
+            (0..self.to).for_each(|target| self.move_queue(group, target, &mut moved));
+            return moved;
+        }
         let committed = |index: usize| group.offsets.get(&(index as i32));
         for target in 0..self.to {
             let Some(first) = self.sources_of(target).find_map(|(index, _)| committed(index)) else { continue };
@@ -100,15 +125,61 @@ impl Plan {
                 Some((_, source, read)) => (read + source.shift, self.epoch),
                 None => (self.end_of(target), self.epoch),
             };
-            moved.twice += behind.map(|(_, source, read)| read.min(source.read_end) - source.start).sum::<i64>();
+            moved.twice.count += behind.map(|(_, source, read)| read.min(source.read_end) - source.start).sum::<i64>();
             moved.lag += self.end_of(target) - offset;
-            moved.group.offsets.insert(target as i32, Offset { offset, leader_epoch, metadata: first.metadata.clone() });
+            moved.group.offsets.insert(target as i32, Offset::committed(offset, leader_epoch, first.metadata.clone()));
         }
         moved
+    }
+
+    /// A share group starts at its first unfinished job in a new partition, and keeps those above it that are known to be finished.
+    fn move_queue(&self, group: &GroupOffsets, target: usize, moved: &mut Moved) {
+        let mut start = None;
+        let mut ranges: Vec<Range<i64>> = Vec::new();
+        for (index, source) in self.sources_of(target) {
+            let at = group.offsets.get(&(index as i32));
+            let mut finished = source.finished(at);
+            if start.is_none() {
+                let first_open =
+                    finished.iter().fold(source.start, |open, range| if range.start <= open { open.max(range.end) } else { open });
+                finished.retain(|range| range.start > first_open);
+                start = (first_open < source.read_end).then_some(first_open + source.shift);
+            }
+            ranges.extend(finished.iter().map(|range| range.start + source.shift..range.end + source.shift));
+            if let Some(at) = at.filter(|at| at.offset < source.read_end && !matches!(at.finished, Finished::Ranges(_))) {
+                moved.twice.add(at.finished.repeats(true));
+            }
+        }
+        let start = start.unwrap_or(self.end_of(target));
+        assert!(ranges.first().is_none_or(|first| first.start > start), "the job at offset {start} is not finished: {ranges:?}");
+        let all = Finished::Ranges(ranges);
+        moved.twice.add(all.repeats(true));
+        moved.lag += self.end_of(target) - start - offsets_in(all.kept());
+        moved.group.offsets.insert(target as i32, Offset::of_queue(start, Finished::Ranges(all.kept().to_vec())));
+    }
+}
+
+impl Moved {
+    /// The same in a cluster that takes only the start offsets of share groups.
+    pub(super) fn without_ranges(mut self) -> Moved {
+        for at in self.group.offsets.values_mut() {
+            let lost = offsets_in(std::mem::take(&mut at.finished).kept());
+            self.lag += lost;
+            self.twice.count += lost;
+        }
+        self
     }
 }
 
 impl Source {
+    /// The offsets of its records that a share group is known to have finished, ascending. A group without state has finished none.
+    fn finished(&self, at: Option<&Offset>) -> Vec<Range<i64>> {
+        let Some(at) = at else { return Vec::new() };
+        let above = if let Finished::Ranges(all) = &at.finished { &all[..] } else { &[] };
+        let all = std::iter::once(self.start..at.offset).chain(above.iter().cloned());
+        all.map(|range| range.start.max(self.start)..range.end.min(self.read_end)).filter(|range| !range.is_empty()).collect()
+    }
+
     /// How far it is copied when its new partition has reached `offset`.
     pub(super) fn reached(&self, offset: i64) -> i64 {
         offset.saturating_sub(self.shift).clamp(self.start, self.end)
@@ -129,7 +200,7 @@ mod tests {
         ) {
             let source = |&(start, records, markers, _)| Source { start, read_end: start + records, end: start + records + markers, ..Source::default() };
             let plan = Plan::new(to, 7, shapes.iter().map(source).collect()).expect("small offsets");
-            let at = |offset| Offset { offset, leader_epoch: 3, metadata: String::new() };
+            let at = |offset| Offset::committed(offset, 3, String::new());
             let offsets = (0..).zip(&shapes).filter_map(|(index, shape)| Some((index, at(shape.3?)))).collect();
             let mut group = GroupOffsets { name: "g".into(), is_share: false, offsets };
             let (moved, mut twice) = (plan.move_group(&group), 0);
@@ -146,9 +217,39 @@ mod tests {
                 }
                 prop_assert_eq!(new.offset, first_unread);
             }
-            prop_assert_eq!(moved.twice, twice);
+            prop_assert_eq!(moved.twice, Repeats { count: twice, may_be_more: false });
             group.offsets.extend(moved.group.offsets.clone());
             prop_assert_eq!(plan.move_group(&group).group, moved.group);
+        }
+
+        #[test]
+        fn a_queue_gets_exactly_its_unfinished_jobs(
+            shapes in prop::collection::vec((0..4i64, prop::collection::vec(any::<bool>(), 0..7), 0..2i64, any::<bool>()), 3..7),
+            to in 1..3usize,
+        ) {
+            let mut sources = Vec::new();
+            let mut group = GroupOffsets { name: "q".into(), is_share: true, offsets: BTreeMap::new() };
+            for (index, (trimmed, is_finished, markers, has_state)) in (0..).zip(&shapes) {
+                let read_end = is_finished.len() as i64;
+                sources.push(Source { start: read_end.min(*trimmed), read_end, end: read_end + markers, ..Source::default() });
+                let start = is_finished.iter().take_while(|is| **is).count() as i64;
+                let above = (start..read_end).filter(|offset| is_finished[*offset as usize]).map(|offset| offset..offset + 1);
+                group.offsets.extend(has_state.then(|| (index, Offset::of_queue(start, Finished::Ranges(above.collect())))));
+            }
+            let plan = Plan::new(to, 7, sources).expect("small offsets");
+            let moved = plan.move_group(&group);
+            let mut above_start = 0;
+            for (index, (source, (_, is_finished, _, has_state))) in plan.sources.iter().zip(&shapes).enumerate() {
+                let at = &moved.group.offsets[&((index % to) as i32)];
+                for offset in source.start..source.read_end {
+                    let new = offset + source.shift;
+                    let is_kept = at.finished.kept().iter().any(|range| range.contains(&new));
+                    prop_assert_eq!(new < at.offset || is_kept, *has_state && is_finished[offset as usize]);
+                    above_start += i64::from(is_kept);
+                }
+            }
+            prop_assert_eq!(moved.twice, Repeats::default());
+            prop_assert_eq!(moved.without_ranges().twice.count, above_start);
         }
     }
 }

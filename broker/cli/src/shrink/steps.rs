@@ -1,23 +1,23 @@
 //! `Shrink`: the steps of a shrink, over a [`Site`] that does the I/O. All that has to outlast the command is in the cluster.
 //!
 //! 1. Close the topic and create its successor.
-//! 2. Ask the leaders for the final ends, and store the plan.
+//! 2. Ask the leaders for the final ends, repeat the checks for what has arrived since they were made, and store the plan.
 //! 3. Copy. The successor's log ends are the progress.
 //! 4. Check that nothing has changed, and exchange the names. Before this entry of the metadata log the old topic is untouched.
 //! 5. Move the group offsets.
 //! 6. Open the successor, which deletes the old topic.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use coreline_wire::message::import::{ClosedTopic, Control, Imports, LogState, Part, Refusal, Run};
-use coreline_wire::{ErrorCode, TopicId, TopicPartition};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use coreline_wire::{TopicId, TopicPartition};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::batches::{self, Fetched};
-use super::plan::{GroupOffsets, Plan, Source};
-use crate::client::topic_name;
+use super::keys::{Findings, KeyCheck, TABLE_KEYS_MAX};
+use super::note;
+use super::plan::{GroupOffsets, Log, Plan, Source};
+use super::source::Reader;
 
 /// Bytes of one fetch, unless the caller chooses. A larger batch comes alone.
 const FETCH_BYTES: i32 = 2 << 20;
@@ -52,6 +52,8 @@ pub trait Site {
     async fn commit(&mut self, group: GroupOffsets) -> Result<(), Fault>;
     /// The new partitions have reached these offsets.
     fn progress(&mut self, plan: &Plan, reached: &[i64]);
+    /// The check of the keys has read so many further bytes.
+    fn keys_read(&mut self, _bytes: u64) {}
 }
 
 /// One command's shrink. After a passing fault the same method is called again.
@@ -62,9 +64,23 @@ pub struct Shrink {
     is_compacted: bool,
     /// Bytes of one fetch.
     pub fetch_bytes: i32,
+    /// Unless the topic is compacted, it goes on although the records of a key lose their order.
+    pub ignores_keys: bool,
+    keys: Option<KeyCheck>,
     held: Option<Held>,
     /// The successor has to be deleted, and then this is reported.
     giving_up: Option<Fault>,
+}
+
+/// What a shrink would do to a topic as it is now.
+#[derive(Debug)]
+pub(super) struct Examined {
+    /// Without the share groups, which are stored last.
+    pub(super) plan: Plan,
+    pub(super) groups: Vec<GroupOffsets>,
+    /// Why it must not go on.
+    pub(super) refusals: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +101,16 @@ impl Fault {
 impl Shrink {
     /// Begins a shrink to `to` partitions, or resumes it.
     pub fn new(topic: &str, to: i32, is_compacted: bool) -> Shrink {
-        Shrink { topic: topic.to_owned(), to, is_compacted, fetch_bytes: FETCH_BYTES, held: None, giving_up: None }
+        Shrink {
+            topic: topic.to_owned(),
+            to,
+            is_compacted,
+            fetch_bytes: FETCH_BYTES,
+            ignores_keys: false,
+            keys: None,
+            held: None,
+            giving_up: None,
+        }
     }
 
     /// Steps 1 to 5. Returns the plan, and the groups as they were found.
@@ -100,7 +125,9 @@ impl Shrink {
             return Err(Fault::Lasting("another command has cancelled this shrink or taken it over".into()));
         };
         let mut plan = match stored_plan(old, successor)? {
-            Some(plan) => plan,
+            Some(plan) if plan.are_keys_judged || old.name != self.topic => plan,
+            // An earlier release has begun, without a look at the keys.
+            Some(plan) => self.examine_closed(site, old, Some(plan)).await?,
             None => match self.make_plan(site, held, old).await {
                 Err(why @ Fault::Lasting(_)) => return self.give_up(site, why).await,
                 plan => plan?,
@@ -112,13 +139,15 @@ impl Shrink {
             }
             site.check_clients().await?;
             plan.share_groups = site.groups().await?.into_iter().filter(|group| group.is_share).collect();
-            store_plan(site, held, &plan).await?;
+            match store_plan(site, held, &plan).await {
+                // Resuming would not help.
+                Err(why @ Fault::Lasting(_)) => return self.give_up(site, why).await,
+                stored => stored?,
+            }
         }
         // A coordinator that has not learned of the exchange would store offsets under the old id, and they would go with that topic.
         site.control_all(Control::Exchange { run: held.run, successor: held.successor }).await?;
-        let mut groups = site.groups().await?;
-        groups.retain(|group| !group.is_share);
-        groups.extend(plan.share_groups.iter().cloned());
+        let groups = plan.all_groups(site.groups().await?);
         for group in &groups {
             site.commit(plan.move_group(group).group).await?;
         }
@@ -139,15 +168,49 @@ impl Shrink {
         Ok(())
     }
 
-    /// The plan for partitions with these offsets, leaders and leader epochs.
-    pub(super) async fn survey(&self, site: &mut impl Site, ranges: &[Range<i64>], leaders: &[(i32, i32)]) -> Result<Plan, Fault> {
-        let mut sources = Vec::new();
-        for (index, (range, leader)) in ranges.iter().zip(leaders).enumerate() {
-            let read_end = self.read_end(site, index, *leader, range).await?;
-            sources.push(Source { start: range.start, end: range.end, read_end, leader: leader.0, shift: 0 });
+    /// Makes the checks that need the records and the groups. A dry run makes them, and a real one before and after it closes the topic.
+    ///
+    /// `stored` is the plan of a shrink that has begun.
+    pub(super) async fn examine(
+        &mut self,
+        site: &mut impl Site,
+        topic: TopicId,
+        logs: &[Log],
+        stored: Option<Plan>,
+    ) -> Result<Examined, Fault> {
+        if logs.len() <= self.to as usize || self.keys.as_ref().is_some_and(|check| !check.is_of(topic, logs)) {
+            return Err(Fault::Lasting("the topic has grown or was replaced while it was being checked; run the command again".into()));
         }
-        let epoch = leaders.iter().map(|(_, epoch)| epoch.saturating_add(1)).max().unwrap_or(0);
-        Plan::new(self.to as usize, epoch, sources).ok_or_else(|| Fault::Lasting("the new offsets would exceed 2^63".into()))
+        let keys = match &stored {
+            Some(plan) if plan.are_keys_judged => Findings::default(),
+            _ => self.check_keys(site, topic, logs).await?,
+        };
+        let mut plan = match stored {
+            Some(plan) => plan,
+            None => self.reader().survey(site, logs, self.to as usize).await?,
+        };
+        plan.are_keys_judged = true;
+        let groups = site.groups().await?;
+        let share_groups = groups.iter().filter(|group| group.is_share).cloned().collect();
+        let room = note::room(&site.control(Control::List).await?.topics, topic);
+        let too_long = note::write(&Plan { share_groups, ..plan.clone() }, room).err();
+        let refusals = keys.refusal(self.is_compacted, self.ignores_keys).into_iter().chain(too_long).collect();
+        Ok(Examined { plan, groups, refusals, warnings: keys.warnings() })
+    }
+
+    /// Reads only what an earlier call has not read, as far as that suffices.
+    async fn check_keys(&mut self, site: &mut impl Site, topic: TopicId, logs: &[Log]) -> Result<Findings, Fault> {
+        let must_decide = self.is_compacted || !self.ignores_keys;
+        if self.keys.as_mut().is_some_and(|check| !check.follow(logs)) {
+            self.keys = None;
+        }
+        let check = self.keys.get_or_insert_with(|| KeyCheck::new(topic, logs, self.to as usize, must_decide, TABLE_KEYS_MAX));
+        Reader { topic: &self.topic, fetch_bytes: self.fetch_bytes }.check_keys(site, logs, check).await?;
+        Ok(check.findings())
+    }
+
+    fn reader(&self) -> Reader<'_> {
+        Reader { topic: &self.topic, fetch_bytes: self.fetch_bytes }
     }
 
     async fn hold(&mut self, site: &mut impl Site) -> Result<Held, Fault> {
@@ -167,34 +230,21 @@ impl Shrink {
         Err(why)
     }
 
-    async fn make_plan(&self, site: &mut impl Site, held: Held, old: &ClosedTopic) -> Result<Plan, Fault> {
+    async fn make_plan(&mut self, site: &mut impl Site, held: Held, old: &ClosedTopic) -> Result<Plan, Fault> {
         site.check_clients().await?;
-        let logs = self.states(site, old).await?;
-        if let Some(index) = logs.iter().position(|log| log.last_stable < log.end) {
-            return Err(Fault::Lasting(format!("a transaction is open in partition {index}; see `coreline transaction list`")));
-        }
-        let plan = self.survey(site, &Vec::from_iter(logs.iter().map(|log| log.start..log.end)), &old.leaders).await?;
+        let plan = self.examine_closed(site, old, None).await?;
         store_plan(site, held, &plan).await.map(|()| plan)
     }
 
-    /// Searches backwards, in steps that double.
-    async fn read_end(&self, site: &mut impl Site, index: usize, leader: (i32, i32), range: &Range<i64>) -> Result<i64, Fault> {
-        let (mut end, mut step) = (range.end, 2i64);
-        while end > range.start {
-            let begin = end.saturating_sub(step).max(range.start);
-            let (mut from, mut found) = (begin, None);
-            while from < end {
-                for Fetched { batch, is_visible } in self.read(site, index, leader, from..range.end).await? {
-                    from = batch.header().next_offset();
-                    found = if is_visible { Some(from) } else { found };
-                }
-            }
-            if let Some(found) = found {
-                return Ok(found);
-            }
-            (end, step) = (begin, step.saturating_mul(2));
+    async fn examine_closed(&mut self, site: &mut impl Site, old: &ClosedTopic, stored: Option<Plan>) -> Result<Plan, Fault> {
+        let states = self.states(site, old).await?;
+        if let Some(index) = states.iter().position(|log| log.last_stable < log.end) {
+            return Err(Fault::Lasting(open_transaction(index)));
         }
-        Ok(range.start)
+        let logs =
+            Vec::from_iter(states.iter().zip(&old.leaders).map(|(log, leader)| Log { offsets: log.start..log.end, leader: *leader }));
+        let Examined { plan, refusals, .. } = self.examine(site, old.id, &logs, stored).await?;
+        if refusals.is_empty() { Ok(plan) } else { Err(Fault::Lasting(refusals.join("; and "))) }
     }
 
     /// Completes the successor. False if what it has is of no use.
@@ -250,7 +300,7 @@ impl Shrink {
         let mut out = Vec::new();
         if let Some((index, from)) = plan.next(target, *reached) {
             let Source { end, shift, .. } = plan.sources[index];
-            for Fetched { batch, is_visible } in self.read(site, index, old.leaders[index], from..end).await? {
+            for Fetched { batch, is_visible } in self.reader().read(site, index, old.leaders[index], from..end).await? {
                 if index == target {
                     out.extend_from_slice(batch.bytes());
                 } else if is_visible {
@@ -267,25 +317,6 @@ impl Shrink {
     /// A new leader can have records that were never committed, and a weak durability class can lose some.
     async fn is_as_planned(&self, site: &mut impl Site, plan: &Plan, old: &ClosedTopic) -> Result<bool, Fault> {
         Ok(self.states(site, old).await?.iter().zip(&plan.sources).all(|(log, source)| log.start <= source.start && log.end == source.end))
-    }
-
-    /// At least one batch from the beginning of the range.
-    async fn read(&self, site: &mut impl Site, index: usize, (node, epoch): (i32, i32), range: Range<i64>) -> Result<Vec<Fetched>, Fault> {
-        let wanted = FetchPartition::default().with_partition(index as i32).with_current_leader_epoch(epoch).with_fetch_offset(range.start);
-        let topic = FetchTopic::default()
-            .with_topic(topic_name(&self.topic))
-            .with_partitions(vec![wanted.with_partition_max_bytes(self.fetch_bytes)]);
-        let request = FetchRequest::default().with_isolation_level(1).with_max_bytes(self.fetch_bytes).with_topics(vec![topic]);
-        let data = site.fetch(node, request).await?.responses.pop().and_then(|mut topic| topic.partitions.pop()).unwrap_or_default();
-        let what = format!("cannot fetch {} at offset {}", self.named(index), range.start);
-        match (ErrorCode::from_code(data.error_code), batches::of_response(data, &range)) {
-            (ErrorCode::None, Ok(all)) if !all.is_empty() => Ok(all),
-            (ErrorCode::None | ErrorCode::OffsetOutOfRange, Ok(_)) => {
-                Err(Fault::Passing(format!("{what}: its leader has no record there")))
-            }
-            (ErrorCode::None, Err(why)) => Err(Fault::Lasting(format!("{what}: {why}"))),
-            (code, _) => Err(Fault::of(&what, code.into())),
-        }
     }
 
     async fn states(&self, site: &mut impl Site, topic: &ClosedTopic) -> Result<Vec<LogState>, Fault> {
@@ -315,8 +346,13 @@ impl Shrink {
     }
 
     fn named(&self, index: usize) -> String {
-        format!("topic '{}' partition {index}", self.topic)
+        self.reader().named(index)
     }
+}
+
+/// The refusal for a partition whose last stable offset is below its end.
+pub(super) fn open_transaction(index: usize) -> String {
+    format!("a transaction is open in partition {index}; see `coreline transaction list`")
 }
 
 /// `None` if the shrink has not come that far.
@@ -328,12 +364,13 @@ pub(super) fn stored_plan(old: &ClosedTopic, successor: &ClosedTopic) -> Result<
         (plan.sources.len(), plan.to) == (old.leaders.len(), successor.leaders.len())
             && plan.sources.iter().all(|source| [0, source.start, source.read_end, source.end].is_sorted())
     };
-    let plan = serde_json::from_str(&successor.state.note).ok().filter(fits);
+    let plan = note::read(&successor.state.note).filter(fits);
     plan.map(Some).ok_or_else(|| Fault::Lasting("the stored plan cannot be read; use the release that has begun this shrink".into()))
 }
 
 async fn store_plan(site: &mut impl Site, held: Held, plan: &Plan) -> Result<(), Fault> {
-    let note = serde_json::to_string(plan).expect("it has only texts and numbers");
+    let room = note::room(&site.control(Control::List).await?.topics, held.old);
+    let note = note::write(plan, room).map_err(Fault::Lasting)?;
     site.control(Control::Note { run: held.run, notes: vec![(held.successor, note)] }).await.map(drop)
 }
 

@@ -3,21 +3,22 @@
 use std::collections::BTreeMap;
 
 use coreline_wire::ErrorCode;
-use kafka_protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, ApiKey, DescribeShareGroupOffsetsRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest,
-};
+use kafka_protocol::messages::{ApiKey, GroupId, OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde::{Deserialize, Serialize};
 
-use super::AT_ONCE;
+use super::finished::Finished;
+use super::{AT_ONCE, queues};
+use crate::client::groups::Listed;
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, To, text, topic_name};
+
+/// About so many bytes of one group's offsets are written in one request. Its coordinator stores them as one batch.
+const WRITE_BYTES_MAX: usize = 256 << 10;
+/// What an offset takes in that batch beside its texts, with room to spare.
+const OFFSET_BYTES: usize = 128;
 
 /// Groups by name.
 pub(crate) type Groups = BTreeMap<String, Group>;
@@ -39,9 +40,36 @@ pub struct Offset {
     pub leader_epoch: i32,
     /// The client's own text.
     pub metadata: String,
+    /// What a share group has finished above `offset`.
+    #[serde(default, skip_serializing_if = "Finished::is_unknown")]
+    pub finished: Finished,
+}
+
+impl Offset {
+    /// The committed offset of a consumer group.
+    pub fn committed(offset: i64, leader_epoch: i32, metadata: String) -> Offset {
+        Offset { offset, leader_epoch, metadata, finished: Finished::Unknown }
+    }
+
+    /// The start offset of a share group.
+    pub(crate) fn of_queue(offset: i64, finished: Finished) -> Offset {
+        Offset { offset, leader_epoch: -1, metadata: String::new(), finished }
+    }
+
+    /// Whether writing this would leave `stored` as it is.
+    pub(crate) fn is_stored_as(&self, stored: &Offset) -> bool {
+        self.offset == stored.offset
+            && self.leader_epoch == stored.leader_epoch
+            && self.metadata == stored.metadata
+            && self.finished.kept() == stored.finished.kept()
+    }
 }
 
 impl Group {
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = &Offset> {
+        self.topics.values().flat_map(BTreeMap::values)
+    }
+
     pub(crate) fn get(&self, topic: &str, index: i32) -> Option<&Offset> {
         self.topics.get(topic)?.get(&index)
     }
@@ -49,8 +77,27 @@ impl Group {
     fn add(&mut self, topic: &str, index: i32, offset: i64, leader_epoch: i32, metadata: Option<StrBytes>) {
         if offset >= 0 {
             let metadata = metadata.unwrap_or_default().to_string();
-            self.topics.entry(topic.to_owned()).or_default().insert(index, Offset { offset, leader_epoch, metadata });
+            self.topics.entry(topic.to_owned()).or_default().insert(index, Offset::committed(offset, leader_epoch, metadata));
         }
+    }
+
+    /// Its offsets, in pieces of at most [`WRITE_BYTES_MAX`].
+    fn pieces(&self, name: &str) -> Vec<Group> {
+        let mut pieces = Vec::new();
+        let mut room = 0;
+        for (topic, offsets) in &self.topics {
+            for (index, at) in offsets {
+                let bytes = OFFSET_BYTES + name.len() + topic.len() + at.metadata.len() + size_of_val(at.finished.kept());
+                if bytes > room {
+                    pieces.push(Group { is_share: self.is_share, topics: BTreeMap::new() });
+                    room = WRITE_BYTES_MAX;
+                }
+                room = room.saturating_sub(bytes);
+                let piece = pieces.last_mut().expect("the first offset finds no room, and begins a piece");
+                piece.topics.entry(topic.clone()).or_default().insert(*index, at.clone());
+            }
+        }
+        pieces
     }
 }
 
@@ -65,24 +112,49 @@ pub(crate) fn retain(groups: &mut Groups, mut keep: impl FnMut(&str, &str, i32, 
     });
 }
 
-/// The offsets of all groups in the wanted topics.
+/// The offsets from which all groups continue in a copy of the wanted topics.
 pub(crate) fn read(cluster: &mut Cluster, is_wanted: impl Fn(&str) -> bool) -> Result<Groups, ClientError> {
+    read_with(cluster, &is_wanted, queues::to_copy)
+}
+
+/// The offsets of all groups in the wanted topics, as the cluster stores them.
+pub(crate) fn stored(cluster: &mut Cluster, is_wanted: impl Fn(&str) -> bool) -> Result<Groups, ClientError> {
+    read_with(cluster, &is_wanted, queues::stored)
+}
+
+fn read_with(
+    cluster: &mut Cluster,
+    is_wanted: &dyn Fn(&str) -> bool,
+    read_queues: fn(&mut Cluster, &queues::Asked<'_>) -> Result<Groups, ClientError>,
+) -> Result<Groups, ClientError> {
     let mut groups = cluster.retry(|cluster| {
-        let before = coordinators(cluster)?;
-        let (mut groups, mut listed) = (Groups::new(), cluster.list_groups()?);
-        if coordinators(cluster)? != before {
-            return Err(ClientError::kafka(ErrorCode::NotCoordinator.code(), Some("they keep moving"), "the group coordinators".into()));
-        }
+        let mut groups = Groups::new();
+        let mut listed = list(cluster)?;
         listed.sort_by_key(|group| (group.coordinator, group.kind == "share"));
         for alike in listed.chunk_by(|a, b| (a.coordinator, a.kind == "share") == (b.coordinator, b.kind == "share")) {
             let (to, names) = (To::Node(alike[0].coordinator), Vec::from_iter(alike.iter().map(|group| GroupId(text(&group.group)))));
-            let read = if alike[0].kind == "share" { read_shared } else { read_committed };
-            names.chunks(AT_ONCE).try_for_each(|some| read(cluster, &to, some, &mut groups))?;
+            if alike[0].kind == "share" {
+                for names in names.chunks(queues::GROUPS_AT_ONCE) {
+                    groups.extend(read_queues(cluster, &queues::Asked { coordinator: to.clone(), names, is_wanted })?);
+                }
+            } else {
+                names.chunks(AT_ONCE).try_for_each(|some| read_committed(cluster, &to, some, &mut groups))?;
+            }
         }
         Ok(groups)
     })?;
     retain(&mut groups, |_, topic, _, _| is_wanted(topic));
     Ok(groups)
+}
+
+/// All groups. The error is retriable if some may be missing.
+pub(crate) fn list(cluster: &mut Cluster) -> Result<Vec<Listed>, ClientError> {
+    let before = coordinators(cluster)?;
+    let listed = cluster.list_groups()?;
+    if coordinators(cluster)? != before {
+        return Err(ClientError::kafka(ErrorCode::NotCoordinator.code(), Some("they keep moving"), "the group coordinators".into()));
+    }
+    Ok(listed)
 }
 
 /// The leaders of the offsets topic with their epochs. Nobody lists the groups of a partition that has none, or that moves meanwhile.
@@ -96,14 +168,14 @@ fn coordinators(cluster: &mut Cluster) -> Result<Vec<(i32, i32)>, ClientError> {
 }
 
 /// A group or topic that was deleted since the listing has no offsets.
-fn check_read(code: i16, group: &str) -> Result<(), ClientError> {
+pub(crate) fn check_read(code: i16, group: &str) -> Result<(), ClientError> {
     match ErrorCode::from_code(code) {
         ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition => Ok(()),
         _ => ClientError::check(code, None, || format!("offsets of group '{group}'")),
     }
 }
 
-fn read_committed(cluster: &mut Cluster, to: &To, names: &[GroupId], groups: &mut Groups) -> Result<(), ClientError> {
+pub(crate) fn read_committed(cluster: &mut Cluster, to: &To, names: &[GroupId], groups: &mut Groups) -> Result<(), ClientError> {
     // The two shapes of the response have equal fields and different types.
     macro_rules! take {
         ($name:expr, $found:expr) => {
@@ -131,22 +203,6 @@ fn read_committed(cluster: &mut Cluster, to: &To, names: &[GroupId], groups: &mu
     Ok(())
 }
 
-fn read_shared(cluster: &mut Cluster, to: &To, names: &[GroupId], groups: &mut Groups) -> Result<(), ClientError> {
-    let asked = names.iter().map(|name| DescribeShareGroupOffsetsRequestGroup::default().with_group_id(name.clone()).with_topics(None));
-    for found in cluster.call(to, |_| DescribeShareGroupOffsetsRequest::default().with_groups(asked.collect()))?.groups {
-        check_read(found.error_code, &found.group_id)?;
-        let mut group = Group { is_share: true, ..Group::default() };
-        for topic in found.topics {
-            for p in topic.partitions {
-                check_read(p.error_code, &found.group_id)?;
-                group.add(&topic.topic_name, p.partition_index, p.start_offset, -1, None);
-            }
-        }
-        groups.insert(found.group_id.to_string(), group);
-    }
-    Ok(())
-}
-
 /// Sets these offsets and leaves all others. The groups must have no members.
 pub(crate) fn write(cluster: &mut Cluster, groups: &Groups) -> Result<(), ClientError> {
     groups.iter().try_for_each(|(name, group)| write_one(cluster, name, group))
@@ -154,23 +210,13 @@ pub(crate) fn write(cluster: &mut Cluster, groups: &Groups) -> Result<(), Client
 
 /// The same for one group.
 pub(crate) fn write_one(cluster: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientError> {
+    let write = if group.is_share { queues::write } else { write_committed };
+    group.pieces(name).iter().try_for_each(|piece| write(cluster, name, piece))
+}
+
+fn write_committed(cluster: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientError> {
     let (to, id) = (To::Coordinator(name.to_owned()), GroupId(text(name)));
     let check = |code| ClientError::check(code, None, || format!("cannot set the offsets of group '{name}'"));
-    if group.is_share {
-        let partition = |(index, at): (&i32, &Offset)| {
-            AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*index).with_start_offset(at.offset)
-        };
-        let topics = group.topics.iter().map(|(topic, offsets)| {
-            let partitions = offsets.iter().map(partition).collect();
-            AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(topic)).with_partitions(partitions)
-        });
-        let request = AlterShareGroupOffsetsRequest::default().with_group_id(id).with_topics(topics.collect());
-        return cluster.retry(|cluster| {
-            let answer = cluster.call(&to, |_| request.clone())?;
-            check(answer.error_code)?;
-            answer.responses.iter().flat_map(|topic| &topic.partitions).try_for_each(|p| check(p.error_code))
-        });
-    }
     let partition = |(index, at): (&i32, &Offset)| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(*index)
@@ -183,4 +229,18 @@ pub(crate) fn write_one(cluster: &mut Cluster, name: &str, group: &Group) -> Res
     });
     let request = OffsetCommitRequest::default().with_group_id(id).with_generation_id_or_member_epoch(-1).with_topics(topics.collect());
     cluster.ask(&to, |_| request.clone(), |answer| answer.topics.iter().flat_map(|t| &t.partitions).try_for_each(|p| check(p.error_code)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_that_were_committed_one_by_one_are_written_in_pieces_that_fit_a_batch() {
+        let offsets = (0..1_000).map(|index| (index, Offset::committed(7, -1, "m".repeat(4_000))));
+        let group = Group { is_share: false, topics: [("t".to_owned(), offsets.collect())].into() };
+        let pieces = group.pieces("g");
+        assert!(pieces.iter().all(|piece| piece.offsets().count() * 4_000 <= WRITE_BYTES_MAX));
+        assert!(pieces.iter().flat_map(|piece| &piece.topics["t"]).eq(&group.topics["t"]));
+    }
 }

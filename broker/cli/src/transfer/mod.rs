@@ -6,14 +6,18 @@
 //! | `import` | sending batches to the leaders of closed topics |
 //! | `settings` | the effective settings of topics |
 //! | `groups` | the offsets of consumer groups and share groups |
+//! | `queues` | the requests for those of share groups |
+//! | `finished` | the jobs that a share group has finished above its start offset |
 //! | `rules` | ACLs, quotas and the settings of groups |
 //! | `rule_changes` | how two sets of them differ, in a line for each change |
 //! | `meter` | the progress line |
 
 pub(crate) mod checks;
+pub(crate) mod finished;
 pub(crate) mod groups;
 pub(crate) mod import;
 pub(crate) mod meter;
+pub(crate) mod queues;
 pub(crate) mod rule_changes;
 pub(crate) mod rules;
 pub(crate) mod settings;
@@ -23,7 +27,7 @@ pub(crate) const RESTORE_SOURCE: &str = "backup ";
 /// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.
 const UNUSED_NAME: &str = "-coreline-unused-name";
 /// Topics, groups or other names in one request.
-const AT_ONCE: usize = 200;
+pub(crate) const AT_ONCE: usize = 200;
 
 /// What happens to entries that only the target has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use coreline_metadata::planted::planted;
 use coreline_wire::ids::Offset;
+use coreline_wire::message::describe_share_group_offsets::FINISHED_RANGES_MAX;
 use coreline_wire::message::share::Acquired;
 
 use super::delivery::{Delivery, Holder, Run, State};
@@ -58,7 +59,7 @@ impl Delivery {
     /// The first offset from `floor` on that can be acquired, if the log has it. `None` if too many records are in flight.
     pub fn next(&self, floor: Offset) -> Option<Offset> {
         let available = self.runs_from(floor).iter().find(|run| run.state == State::Available).map(|run| run.first.max(floor));
-        available.or_else(|| Some(self.end().max(floor)).filter(|offset| *offset < self.window_end()))
+        Some(available.unwrap_or(self.end().max(floor))).filter(|offset| *offset < self.window_end())
     }
 
     /// Locks records for a session. `batches` is everything that the log has from `from` to the end of the last one.
@@ -147,11 +148,15 @@ impl Delivery {
 
     /// No acquisition starts at this offset or after it.
     fn window_end(&self) -> Offset {
-        self.end().max(self.start + i64::from(self.rules.locks_max).min(IN_FLIGHT_MAX))
+        // After a shrink, finished runs can lie far ahead. The offsets before them must not all be in flight at once.
+        self.end().max(self.start + i64::from(self.rules.locks_max)).min(self.start + IN_FLIGHT_MAX)
     }
 }
 
 /// Most offsets in flight, however large the batch that crosses the group's limit is.
 const IN_FLIGHT_MAX: i64 = 20_000;
 
-const _: () = assert!(IN_FLIGHT_MAX as usize * RANGE_BYTES < 1 << 19, "a snapshot with a range for each record fits into one batch");
+const _: () = assert!(
+    (IN_FLIGHT_MAX as usize + FINISHED_RANGES_MAX) * RANGE_BYTES < 1 << 19,
+    "a snapshot with a range for each record in flight, and all that a reset can add, fits into one batch"
+);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coreline_wire::decode::{DecodeError, DecodeErrorKind, Decoder};
 use coreline_wire::encode::Sink;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::message::describe_share_group_offsets::{FINISHED_RANGES_MAX, FinishedRange};
 use coreline_wire::primitive::{put_array, put_string};
 use coreline_wire::{TopicId, TopicPartition, tagged_field};
 use serde::{Deserialize, Serialize};
@@ -120,6 +121,34 @@ impl Snapshot {
     /// The state before any delivery.
     pub fn at(start: Offset) -> Snapshot {
         Snapshot { start, log_epoch: LeaderEpoch::NONE, ranges: Vec::new() }
+    }
+
+    /// The state before any delivery, in which these offsets are finished already. `None` unless they ascend from `start`.
+    pub fn with_finished(start: Offset, finished: &[FinishedRange]) -> Option<Snapshot> {
+        if finished.len() > FINISHED_RANGES_MAX || start < Offset::ZERO && !finished.is_empty() {
+            return None;
+        }
+        let mut snapshot = Snapshot::at(start);
+        for range in finished {
+            let floor = snapshot.ranges.last().map_or(start, |before| before.end);
+            if range.first < floor.get() || range.end <= range.first {
+                return None;
+            }
+            snapshot.ranges.push(StoredRange { first: range.first.into(), end: range.end.into(), state: Stored::Archived, deliveries: 1 });
+        }
+        Some(snapshot)
+    }
+
+    /// The finished offsets above the start offset. Neighbors are joined.
+    pub fn finished_ranges(&self) -> Vec<FinishedRange> {
+        let mut all: Vec<FinishedRange> = Vec::new();
+        for range in self.finished() {
+            match all.last_mut() {
+                Some(last) if last.end == range.first.get() => last.end = range.end.get(),
+                _ => all.push(FinishedRange { first: range.first.get(), end: range.end.get() }),
+            }
+        }
+        all
     }
 
     /// The number of offsets in `from..to` that are still to be finished.

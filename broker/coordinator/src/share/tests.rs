@@ -7,6 +7,7 @@ use coreline_metadata::planted::bugs::{Bug, PLANTED};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::message::describe_share_group_offsets::FinishedRange;
 use coreline_wire::message::share::{ACCEPT, Acknowledgement, GAP, REJECT, RELEASE, RENEW};
 
 use super::acknowledge::Verdicts;
@@ -274,5 +275,36 @@ fn only_the_newest_write_of_the_last_loader_counts() {
     ] {
         let outcome = decide(known.as_ref(), step.clone(), 0).inspect(|value| known.clone_from(value));
         assert_eq!(outcome.map(|value| value.map(|value| value.snapshot.start.get())), start, "{step:?}");
+    }
+}
+
+#[test]
+fn jobs_before_a_finished_range_far_ahead_are_delivered_with_a_bounded_number_in_flight() {
+    let finished = [FinishedRange { first: 50_000, end: 90_000 }];
+    let snapshot = Snapshot::with_finished(Offset::ZERO, &finished).unwrap();
+    assert_eq!(snapshot.finished_ranges(), finished);
+    let rules = Rules { lock_ms: 1_000, deliveries_max: 5, locks_max: 2_000, may_renew: true, has_dead_letters: false };
+    let mut delivery = Delivery::load(&snapshot, Offset::MAX, rules);
+    let log =
+        Vec::from_iter((0..100).map(|n| Extent { offsets: offset(n * 1_000)..offset(n * 1_000 + 1_000), bytes: 0..1, is_void: false }));
+    let mut delivered = 0;
+    while delivery.start() < offset(100_000) {
+        let mut budget = Budget { records: i64::MAX / 2, bytes: i64::MAX, range_records: 500, is_exact: true, is_used: false };
+        let acquired = delivery.acquire(Holder(1), delivery.start(), &log, &mut budget, 0);
+        let in_flight: i64 = acquired.iter().map(|range| range.last_offset + 1 - range.first_offset).sum();
+        assert!((1..=20_000).contains(&in_flight), "{in_flight} from {}", delivery.start());
+        assert_eq!(delivery.next(Offset::ZERO), None);
+        delivered += in_flight;
+        let ranges = acquired.iter().map(|range| (range.first_offset.into()..(range.last_offset + 1).into(), ()));
+        delivery.edit(ranges, |run, (), _| run.state = super::delivery::State::Acknowledged);
+    }
+    assert_eq!(delivered, 60_000);
+}
+
+#[test]
+fn finished_ranges_must_ascend_from_a_start_offset() {
+    let range = |first, end| FinishedRange { first, end };
+    for (start, ranges) in [(5, vec![range(4, 9)]), (5, vec![range(7, 7)]), (5, vec![range(7, 9), range(8, 11)]), (-1, vec![range(7, 9)])] {
+        assert_eq!(Snapshot::with_finished(Offset::new(start), &ranges), None, "{ranges:?}");
     }
 }

@@ -5,17 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::Offset;
+use coreline_wire::message::describe_share_group_offsets::FinishedRange;
 use coreline_wire::{TopicId, TopicPartition};
 use futures_util::{StreamExt, stream};
 
 use super::calls::{self, Backoff, Done, Errand};
 use super::starts;
 use crate::coordinator::share::origin::{Origin, Start};
-use crate::coordinator::share::record::{Key, Snapshot, Value};
+use crate::coordinator::share::record::{Key, Snapshot, Stamp, Value};
 use crate::coordinator::share::state::{Response, Step};
 use crate::metadata::MetadataImage;
 use crate::runtime::clock;
@@ -27,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) const CALLS_AT_ONCE: usize = 256;
 
 /// How far a group has come in a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
     /// All records below it are finished.
     pub start_offset: i64,
@@ -35,6 +37,8 @@ pub struct Progress {
     pub leader_epoch: i32,
     /// Offsets of the log that are not finished; -1 if the partition's leader does not answer.
     pub lag: i64,
+    /// The offsets above the start offset that are finished.
+    pub finished: Vec<FinishedRange>,
 }
 
 /// All partitions of a topic. A group that knows the topic has a claim to each, also to those added since its last heartbeat.
@@ -85,6 +89,7 @@ async fn progress(
         start_offset: snapshot.start.get(),
         leader_epoch: stored.as_ref().map_or(0, |value| value.stamp.leader_epoch.get().max(0)),
         lag: log.map_or(-1, |log| snapshot.lag(log.start, log.end)),
+        finished: snapshot.finished_ranges(),
     })
 }
 
@@ -96,9 +101,27 @@ pub(super) async fn log_range(shard: &Rc<Shard>, id: TopicPartition, deadline: I
     }
 }
 
-/// Lets the group start anew at these offsets. A negative one leaves the choice to `share.auto.offset.reset`.
-pub async fn reset(shard: &Rc<Shard>, group: &str, starts: &[(TopicPartition, Offset)]) -> Vec<ErrorCode> {
-    change(shard, group, starts.iter().map(|(id, start)| (*id, Step::Reset(*start))).collect()).await
+/// Lets the group start anew in these states. A negative start offset leaves the choice to `share.auto.offset.reset`.
+pub async fn reset(shard: &Rc<Shard>, group: &str, starts: &[(TopicPartition, Arc<Snapshot>)]) -> Vec<ErrorCode> {
+    let deadline = time::now() + PATIENCE;
+    let outcomes = stream::iter(starts).map(|(id, snapshot)| reset_one(shard, Key::new(group, *id), snapshot, deadline));
+    outcomes.buffered(CALLS_AT_ONCE).map(|outcome| outcome.err().unwrap_or(ErrorCode::None)).collect().await
+}
+
+/// Finished offsets take a write of their own, because a coordinator of an earlier release has no step that resets with them.
+async fn reset_one(shard: &Rc<Shard>, key: Key, snapshot: &Arc<Snapshot>, deadline: Instant) -> Response {
+    persist(shard, key.clone(), Step::Reset(snapshot.start), deadline).await?;
+    if snapshot.ranges.is_empty() {
+        return Ok(None);
+    }
+    let stored = persist(shard, key.clone(), Step::Read, deadline).await?.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    // As a leader does, it raises the sequence with its write.
+    let stamp = Stamp { sequence: stored.stamp.sequence + 1, ..stored.stamp };
+    match persist(shard, key, Step::Write(stamp, Arc::clone(snapshot)), deadline).await {
+        // An earlier try of the reset has arrived late. The client repeats its request.
+        Err(ErrorCode::FencedStateEpoch | ErrorCode::FencedLeaderEpoch) => Err(ErrorCode::CoordinatorNotAvailable),
+        outcome => outcome,
+    }
 }
 
 /// Removes the group's state of these partitions, if it has any, and its origins in their topics.

@@ -46,7 +46,7 @@ pub(super) fn all() -> Vec<Case> {
     };
     let offsets = |n: Names| {
         let topics = Some(vec![NamedPartitions { topic: n.topic.into(), partitions: vec![0] }]);
-        DescribeShareGroupOffsetsRequest { groups: vec![AskedGroup { group_id: n.group.into(), topics }] }
+        DescribeShareGroupOffsetsRequest { groups: vec![AskedGroup { group_id: n.group.into(), topics, wants_finished: false }] }
     };
     let delete = |n: Names, _| {
         let topic = with!(DeleteShareGroupOffsetsRequestTopic { topic_name: s(n.topic) });

@@ -146,7 +146,7 @@ async fn import(machines: &mut Machines, logs: &mut [Log], waits: bool) -> Vec<G
             let shown = |(header, ..): &&(BatchHeader, _, _)| !header.attributes.is_control();
             let level = log.batches.iter().rfind(shown).map_or(log.start, |(header, ..)| header.next_offset()) + i64::from(partition == 0);
             let offset = if name == GROUPS[0] { level } else { level.min(log.start + machines.rng.below(12) as i64) };
-            (partition, Offset { offset, leader_epoch: log.epoch, metadata: String::new() })
+            (partition, Offset::committed(offset, log.epoch, String::new()))
         });
         let group = GroupOffsets { name: name.into(), is_share: false, offsets: offsets.collect() };
         machines.persist(async |machines| machines.commit(group.clone()).await).await;
@@ -254,6 +254,29 @@ async fn shrink(machines: &mut Machines, old: Vec<Log>, groups: &[GroupOffsets],
     machines.persist(async |machines| checked(machines.call(1, 2, grow.clone(), None).await?.results[0].error_code)).await;
     new.resize(PARTITIONS as usize, Log::default());
     source::check(machines, &new).await;
+    refuse_shrink(machines, new).await;
+}
+
+/// The growth lets a key have two partitions. A second shrink finds that only when the topic is closed, and opens it again.
+async fn refuse_shrink(machines: &mut Machines, mut logs: Vec<Log>) {
+    // Partition 0 has this key already.
+    let again = lone_record(-1, "new");
+    let last = logs.last_mut().unwrap();
+    assert_eq!(machines.persist(async |machines| machines.produce(PARTITIONS - 1, again.clone()).await).await, last.end);
+    last.visible.push((last.end, BatchHeader::parse(&again).unwrap().max_timestamp, "new".into()));
+    last.end += 1;
+    // A weak durability class flushes in the background.
+    clock::sleep(Duration::from_secs(5)).await;
+    machines.steps.clear();
+    let mut shrink = command(1, true);
+    let refused = async |machines: &mut Machines| match shrink.prepare(machines).await.unwrap_err() {
+        Fault::Lasting(why) if why.starts_with("1 key has records in two partitions that are merged ('new' in partitions 0 and 3)") => {
+            Ok(())
+        }
+        other => Err(other),
+    };
+    machines.persist(refused).await;
+    check_rest(machines, &logs).await;
 }
 
 /// The topic is open with these logs, and nothing is left of another.

@@ -227,9 +227,11 @@ impl Site for Machines {
             let node = self.coordinator(name, 0).await?;
             let answer = self.call(node, 5, OffsetFetchRequest::default().with_group_id(text(name)).with_topics(None), None).await?;
             checked(answer.error_code)?;
-            let offsets = answer.topics.into_iter().flat_map(|topic| topic.partitions).map(|p| {
-                (p.partition_index, Offset { offset: p.committed_offset, leader_epoch: p.committed_leader_epoch, metadata: String::new() })
-            });
+            let offsets = answer
+                .topics
+                .into_iter()
+                .flat_map(|topic| topic.partitions)
+                .map(|p| (p.partition_index, Offset::committed(p.committed_offset, p.committed_leader_epoch, String::new())));
             all.push(GroupOffsets { name: name.into(), is_share: false, offsets: offsets.collect() });
         }
         Ok(all)

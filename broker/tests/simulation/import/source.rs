@@ -44,7 +44,7 @@ impl Log {
             for delta in [0, 1, 3] {
                 let (offset, at_ms) = (log.end + i64::from(delta), time::now_ms() - rng.below(1_000) as i64);
                 let value = if kind == 3 { OUTDATED.to_owned() } else { format!("{name} {partition} {offset}") };
-                batch.push_at(delta, at_ms, Some(value.as_bytes()), Some(value.as_bytes()), &[]);
+                batch.push_at(delta, at_ms, Some(format!("{partition} {value}").as_bytes()), Some(value.as_bytes()), &[]);
                 log.visible.extend((kind % 2 == 0).then_some((offset, at_ms, value)));
             }
             log.push(&batch.build().unwrap(), kind == 3);
