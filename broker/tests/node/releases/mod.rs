@@ -3,6 +3,7 @@
 //! Each folder of `testdata/releases/` is a release: `*.surface` lists what it offered, `NAME.tar.zst` is a data directory that it left
 //! behind, and `NAME.state.zst` everything in it. `docs/internals/testing.md` says how to add a release.
 
+mod backup;
 mod nodes;
 mod package;
 mod state;
@@ -51,7 +52,11 @@ fn nothing_that_a_release_had_is_gone() {
 }
 
 /// Nothing of a fixture may be over because of its age, and nothing is to be compacted before it is read.
-const AGELESS: [&str; 8] = [
+const AGELESS: [&str; 12] = [
+    "--set",
+    "group.streams.session.timeout.ms=3600000",
+    "--set",
+    "group.streams.max.session.timeout.ms=3600000",
     "--set",
     "log.retention.ms=-1",
     "--set",
@@ -72,11 +77,21 @@ fn data_that_a_release_wrote_is_read_whole() {
             let data = dir();
             state::unpack(&archive, data.path());
             let expected = std::path::PathBuf::from(format!("{name}.state.zst"));
+            let memory = nodes::lay_out_memory(data.path());
+            let memory_dir = format!("journal.memory.dir={}", memory.path().display());
             // Once as it was left behind, and once as today's program leaves it.
+            let mut rounds = Vec::new();
+            let mut jobs = String::new();
             for shards in ["2", "1"] {
-                let (brokers, login) = nodes::start(data.path(), &[&["--shards", shards], &AGELESS[..]].concat());
-                let found = state::of(&brokers[0], &login);
+                let (brokers, login) = nodes::start(data.path(), &[&["--shards", shards, "--set", &memory_dir], &AGELESS[..]].concat());
+                rounds.push((shards, state::of(&brokers[0], &login)));
+                if shards == "1" {
+                    jobs = state::finish_jobs(&brokers[0]);
+                }
                 brokers.into_iter().for_each(Broker::stop);
+            }
+            for (shards, found) in rounds {
+                let found = found + &jobs;
                 if !expected.exists() && std::env::var_os("CORELINE_WRITE_RELEASE").is_some() {
                     state::write(&expected, &found);
                 }
@@ -86,7 +101,7 @@ fn data_that_a_release_wrote_is_read_whole() {
             }
         }
     }
-    assert!(seen >= 6, "each release has left three archives");
+    assert!(seen >= 8, "the releases have left eight archives");
 }
 
 #[test]

@@ -1,11 +1,15 @@
-//! Starts brokers on an unpacked archive: one on a data directory, or a cluster on the folders `node-1`, `node-2` and so on.
+//! Starts brokers on an unpacked archive: one on a data directory or on the folders `disk-1`, `disk-2` and so on, or a cluster on the
+//! folders `node-1`, `node-2` and so on.
 
-use std::path::Path;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use coreline_testkit::Broker;
 use coreline_testkit::broker::chosen;
 use coreline_testkit::probe::free_port;
+use tempfile::TempDir;
 
 use crate::CORELINE;
 
@@ -14,11 +18,31 @@ pub(crate) fn program() -> Command {
     Command::new(chosen(CORELINE))
 }
 
+/// The folders `KIND-1`, `KIND-2` and so on.
+fn numbered(data: &Path, kind: &str) -> Vec<PathBuf> {
+    (1..).map(|number| data.join(format!("{kind}-{number}"))).take_while(|folder| folder.is_dir()).collect()
+}
+
+/// Makes a `journal.memory.dir` with the shared memory that the killed broker has left. The archive has that of `disk-1/journal/ID/` as
+/// the file `memory/disk-1/journal/ID`, because its true name depends on where it is unpacked.
+pub(crate) fn lay_out_memory(data: &Path) -> TempDir {
+    let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+    for disk in numbered(&data.join("memory"), "disk") {
+        for left in fs::read_dir(disk.join("journal")).unwrap().map(Result::unwrap) {
+            let journal = fs::metadata(data.join(disk.file_name().unwrap()).join("journal").join(left.file_name())).unwrap();
+            let name = format!("coreline-{}-{:x}-{:x}", left.file_name().display(), journal.dev(), journal.ino());
+            fs::copy(left.path(), memory.path().join(name)).unwrap();
+        }
+    }
+    memory
+}
+
 /// Starts all brokers, and returns them with the address of a listener that asks for a login.
 pub(crate) fn start(data: &Path, args: &[&str]) -> (Vec<Broker>, String) {
-    let mut folders: Vec<_> = (1..).map(|node| data.join(format!("node-{node}"))).take_while(|folder| folder.is_dir()).collect();
+    let mut folders = numbered(data, "node");
+    let disks = numbered(data, "disk");
     if folders.is_empty() {
-        folders.push(data.to_owned());
+        folders.push(disks.first().map_or(data, PathBuf::as_path).to_owned());
     }
     let mut free = std::iter::repeat_with(|| format!("127.0.0.1:{}", free_port()));
     let [plain, login, between]: [Vec<String>; 3] = std::array::from_fn(|_| free.by_ref().take(folders.len()).collect());
@@ -26,6 +50,7 @@ pub(crate) fn start(data: &Path, args: &[&str]) -> (Vec<Broker>, String) {
         let mut command = program();
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).env("NO_COLOR", "1");
         command.args(["serve", "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(&folders[node]).args(args);
+        command.args(disks.iter().skip(1).flat_map(|disk| [Path::new("--data-dir"), disk]));
         command.args(["--listen", &format!("PLAINTEXT://{},SASL_PLAINTEXT://{}", plain[node], login[node])]);
         if folders.len() > 1 {
             command.args(["--cluster-listen", &between[node], "--join", &between.join(","), "--set", "insecure.listeners=CLUSTER"]);

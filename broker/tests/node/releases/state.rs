@@ -61,7 +61,7 @@ pub(crate) fn differences(expected: &str, found: &str) -> Option<String> {
 }
 
 /// The answer of a command in JSON: one value, or one per line.
-fn ask(broker: &Broker, args: &[&str]) -> Vec<Value> {
+pub(crate) fn ask(broker: &Broker, args: &[&str]) -> Vec<Value> {
     let output = program().args(args).arg("--json").env("CORELINE_BROKERS", broker.addr.to_string()).output().unwrap();
     assert!(output.status.success(), "{args:?}: {}\n{}", String::from_utf8_lossy(&output.stderr), broker.log.text());
     let values = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>().map(Result::unwrap);
@@ -118,7 +118,23 @@ fn access(broker: &Broker, login: &str) -> Vec<String> {
     lines
 }
 
-/// Everything.
+/// Does the jobs that share groups have not finished, and lists them. This changes the state, so it comes last.
+pub(crate) fn finish_jobs(broker: &Broker) -> String {
+    let mut lines = Vec::new();
+    for group in ask(broker, &["group", "list"]).iter().filter(|group| group["type"] == "share") {
+        let name = text(&group["group"]);
+        let described = &ask(broker, &["group", "describe", name])[0];
+        let unfinished = described["total_lag"].to_string();
+        // The archives have one topic for each share group.
+        let topic = text(&described["partitions"][0]["topic"]);
+        let jobs = ask(broker, &["consume", topic, "--share", "-g", name, "-n", &unfinished, "--timeout-ms", "60000"]);
+        lines.extend(jobs.iter().map(|job| line(&format!("unfinished {name} {topic}"), job, &["partition", "offset", "value"]) + "\n"));
+    }
+    lines.sort_unstable();
+    lines.concat()
+}
+
+/// Everything else.
 pub(crate) fn of(broker: &Broker, login: &str) -> String {
     ask(broker, &["cluster", "health", "--wait"]);
     let mut lines = vec![line("cluster", &ask(broker, &["cluster", "info"])[0], &["cluster_id"])];
@@ -151,6 +167,10 @@ pub(crate) fn of(broker: &Broker, login: &str) -> String {
         lines.push(line("group", &group, &["group", "type"]));
         let offsets = ask(broker, &["offsets", "get", "-g", name]);
         lines.extend(offsets.iter().map(|offset| line(&format!("offset {name}"), offset, &["topic", "partition", "offset", "metadata"])));
+        if group["type"] == "streams" {
+            let members = ask(broker, &["group", "members", name]);
+            lines.extend(members.iter().map(|member| line(&format!("member {name}"), member, &["member", "process", "active", "standby"])));
+        }
         lines.extend(settings(&format!("setting group {name}"), &ask(broker, &["config", "list", "group", name]), "group"));
     }
     lines.extend(settings("setting broker", &ask(broker, &["config", "list", "broker", "1"]), "broker"));
