@@ -1,4 +1,6 @@
 //! A file with direct I/O through the ring. An operation that has been polled runs to its end, also if its future is dropped.
+//!
+//! EAGAIN and EINTR are no verdict of the disk, so the operation is submitted again. Only a future that is awaited does that.
 
 #![allow(unsafe_code)]
 
@@ -11,6 +13,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use glommio::io::DmaBuffer;
 use io_uring::types::{Fd, FsyncFlags};
@@ -21,7 +24,14 @@ use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use crate::operation::Operation;
 use crate::pool::spawn_blocking;
 use crate::reactor::Reactor;
-use crate::ring::Kind;
+use crate::ring::{Held, Kind};
+use crate::timer::sleep;
+
+/// Most times that one operation is submitted. With the pauses that is about a minute; then its error counts.
+const ATTEMPTS_MAX: u32 = 600;
+/// The pause after the second refusal. It doubles up to the longest.
+const PAUSE_MIN: Duration = Duration::from_micros(100);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Lets the kernel start up to so many threads for this executor's operations on files.
 pub fn allow_kernel_workers(most: u32) {
@@ -48,7 +58,7 @@ impl DirectFile {
         let path = Rc::new(CString::new(path.as_os_str().as_bytes())?);
         let entry = opcode::OpenAt::new(Fd(libc::AT_FDCWD), path.as_ptr()).flags((flags | OFlag::O_CLOEXEC).bits()).mode(mode).build();
         // SAFETY: the path is held.
-        let fd = unsafe { Operation::start(Kind::Open, entry, [Some(path), None]) }.await.result()?;
+        let fd = unsafe { until_answered(Kind::Open, entry, [Some(path), None]) }.await?;
         // SAFETY: the result is a new descriptor that has no other owner.
         let file = unsafe { File::from_raw_fd(fd as RawFd) };
         // Not a flag of the open: a tmpfs refuses it before Linux 6.6, and has no cache to bypass.
@@ -64,7 +74,7 @@ impl DirectFile {
         let entry = opcode::Read::new(self.number(), buffer.as_mut_ptr(), length(len)?).offset(position).build();
         let buffer = Rc::new(buffer);
         // SAFETY: the buffer is held, its bytes do not move with it, and nobody looks at them before the read has completed.
-        let read = unsafe { self.start(entry, Some(buffer.clone())) }.await.result()?;
+        let read = unsafe { self.run(entry, Some(buffer.clone())) }.await?;
         let mut buffer = Rc::into_inner(buffer).expect("a complete operation holds nothing");
         buffer.trim_to_size(read);
         Ok(buffer)
@@ -74,7 +84,7 @@ impl DirectFile {
     pub async fn write_at(&self, buffer: Rc<DmaBuffer>, position: u64) -> io::Result<usize> {
         let entry = opcode::Write::new(self.number(), buffer.as_ptr(), length(buffer.len())?).offset(position).build();
         // SAFETY: the buffer is held, and cannot be changed while it is shared.
-        unsafe { self.start(entry, Some(buffer)) }.await.result()
+        unsafe { self.run(entry, Some(buffer)) }.await
     }
 
     /// Writes up to 1,024 parts as one, and returns the number of bytes written.
@@ -83,21 +93,21 @@ impl DirectFile {
         let vectors: Vec<libc::iovec> = owner.parts().into_iter().map(vector).collect();
         let entry = opcode::Writev::new(self.number(), vectors.as_ptr(), length(vectors.len())?).offset(position).build();
         // SAFETY: the vectors are held, and so is the owner. It stays shared, so what was borrowed from it stays valid.
-        unsafe { self.start(entry, Some(Rc::new((vectors, owner)))) }.await.result()
+        unsafe { self.run(entry, Some(Rc::new((vectors, owner)))) }.await
     }
 
     /// Flushes the completed writes to the device (`fdatasync`).
     pub async fn sync_data(&self) -> io::Result<()> {
         let entry = opcode::Fsync::new(self.number()).flags(FsyncFlags::DATASYNC).build();
         // SAFETY: the entry names no memory.
-        unsafe { self.start(entry, None) }.await.result().map(drop)
+        unsafe { self.run(entry, None) }.await.map(drop)
     }
 
     /// Reserves space for the first `len` bytes. Size and content stay as they are.
     pub async fn reserve(&self, len: u64) -> io::Result<()> {
         let entry = opcode::Fallocate::new(self.number(), len).mode(libc::FALLOC_FL_KEEP_SIZE).build();
         // SAFETY: the entry names no memory.
-        unsafe { self.start(entry, None) }.await.result().map(drop)
+        unsafe { self.run(entry, None) }.await.map(drop)
     }
 
     /// The size in bytes. The inode of an open file is in memory, so this does not wait for the device.
@@ -117,15 +127,42 @@ impl DirectFile {
 
     /// # Safety
     /// The entry names this file, and no memory but that of `memory`.
-    unsafe fn start(&self, entry: squeue::Entry, memory: Option<Rc<dyn Any>>) -> Operation {
+    unsafe fn run(&self, entry: squeue::Entry, memory: Option<Rc<dyn Any>>) -> impl Future<Output = io::Result<usize>> {
         // SAFETY: both are held.
-        unsafe { Operation::start(Kind::File, entry, [Some(self.0.clone()), memory]) }
+        unsafe { until_answered(Kind::File, entry, [Some(self.0.clone()), memory]) }
     }
 }
 
 impl AsFd for DirectFile {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.0.as_fd()
+    }
+}
+
+/// Submits an operation until the kernel has done it or has failed at it.
+///
+/// # Safety
+/// As for `Ring::start`.
+async unsafe fn until_answered(kind: Kind, entry: squeue::Entry, held: Held) -> io::Result<usize> {
+    let mut attempts = 0;
+    loop {
+        // SAFETY: the caller has made the same promise, and each attempt holds the memory itself.
+        let result = unsafe { Operation::start(kind, entry.clone(), held.clone()) }.await.result();
+        attempts += 1;
+        match result.as_ref().err().and_then(|error| pause_before_next(error, attempts)) {
+            Some(pause) => sleep(pause).await,
+            None => return result,
+        }
+    }
+}
+
+/// How long to wait before another attempt; `None` if the error counts. Any other error of a flush may have lost data, and is final.
+pub(crate) fn pause_before_next(error: &io::Error, attempts: u32) -> Option<Duration> {
+    let is_passing = matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EINTR));
+    match attempts {
+        _ if !is_passing || attempts >= ATTEMPTS_MAX => None,
+        ..=1 => Some(Duration::ZERO),
+        _ => Some(PAUSE_MIN.saturating_mul(2u32.saturating_pow(attempts - 2)).min(PAUSE_MAX)),
     }
 }
 

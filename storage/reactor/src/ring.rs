@@ -117,6 +117,9 @@ pub(crate) struct Ring {
     pub(crate) buffers: Option<SocketBuffers>,
     #[cfg(test)]
     pub(crate) calls: usize,
+    /// Errors that the next operations on files end with, without being submitted.
+    #[cfg(test)]
+    pub(crate) refusals: VecDeque<i32>,
 }
 
 /// Locked memory of a ring: its entries, its two queues with their heads, and the list of provided buffers.
@@ -147,6 +150,8 @@ impl Ring {
             buffers,
             #[cfg(test)]
             calls: 0,
+            #[cfg(test)]
+            refusals: VecDeque::new(),
         };
         ring.listen_to_bell();
         // The kernel's own limit is the size of the thread's first ring, and glommio probes with one of a single entry.
@@ -168,6 +173,12 @@ impl Ring {
     /// # Safety
     /// `held` or this ring's buffers keep the entry's descriptor and memory valid. Only an entry that opens a file has `Kind::Open`.
     pub(crate) unsafe fn start(&mut self, kind: Kind, entry: squeue::Entry, held: Held) -> usize {
+        #[cfg(test)]
+        if kind.is_on_file()
+            && let Some(error) = self.refusals.pop_front()
+        {
+            return self.operations.insert(InFlight { kind, held, state: State::Complete(Outcome { result: -error, buffer: None }) });
+        }
         let key = self.operations.insert(InFlight { kind, held, state: State::Awaited(None) });
         self.queued.push_back(entry.user_data(key as u64));
         self.has_file_operations |= kind.is_on_file();

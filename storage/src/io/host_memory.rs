@@ -33,7 +33,10 @@ impl HostMemory {
             // A limit may be on any group above. A container may see its own group at the root.
             for group in Path::new(group.trim_start_matches('/')).ancestors() {
                 let value = |file: &str, name| number(&read(&Path::new(root).join(group).join(file)), name);
-                if let Some(limit) = limits.iter().filter_map(|file| value(file, "")).min().filter(|limit| *limit < host_total) {
+                // In version 1, only this line shows a limit on a group that is above all that a container can see.
+                let inherited = value("memory.stat", "hierarchical_memory_limit ");
+                let lowest = limits.iter().filter_map(|file| value(file, "")).chain(inherited).min();
+                if let Some(limit) = lowest.filter(|limit| *limit < host_total) {
                     let used = value(usage, "").unwrap_or(limit).saturating_sub(value("memory.stat", cache).unwrap_or(0));
                     (total, available) = (total.min(limit), available.min(limit.saturating_sub(used)));
                 }
@@ -61,6 +64,17 @@ mod tests {
         let read = |path: &Path| host.iter().chain(files).find(|(end, _)| path.ends_with(end)).map_or("", |(_, text)| text).to_owned();
         let memory = HostMemory::of(read);
         (memory.total, memory.available)
+    }
+
+    #[test]
+    fn a_limit_above_the_visible_groups_counts() {
+        let unlimited = "9223372036854771712";
+        for (own, inherited, total) in [(unlimited, "600", 600), ("500", "500", 500), ("900", "600", 600), (unlimited, unlimited, 102_400)]
+        {
+            let stat = format!("cache 70\nhierarchical_memsw_limit 9\nhierarchical_memory_limit {inherited}\ntotal_inactive_file 50\n");
+            let files = [("memory/memory.limit_in_bytes", own), ("memory/memory.usage_in_bytes", "200"), ("memory/memory.stat", &stat)];
+            assert_eq!(seen("4:memory:/ecs/task/container", &files), (total, (total - 150).min(51_200)), "{own}, {inherited}");
+        }
     }
 
     #[test]

@@ -31,6 +31,7 @@ mod lost_cpu;
 mod memory_files;
 pub mod offline;
 pub mod page_cache;
+mod partial;
 mod place;
 pub mod poison;
 pub mod priority;

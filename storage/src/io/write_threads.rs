@@ -239,15 +239,20 @@ fn write(job: &Job) -> Result<Written, Errno> {
     let bytes = loop {
         match pwrite(job.file, job.bytes, job.position) {
             Err(Errno::EINTR) => {}
+            // The shard writes what is left through the ring, which waits between its attempts.
+            Err(Errno::EAGAIN) => break 0,
             other => break other?,
         }
     };
     let began = Instant::now();
     let sync = job.sync && bytes == job.bytes.len();
-    if sync {
-        fdatasync(job.file)?;
-    }
-    Ok(Written { bytes, flush: sync.then(|| began.elapsed()) })
+    let flush = match sync.then(|| fdatasync(job.file)) {
+        Some(Ok(())) => Some(began.elapsed()),
+        // The shard flushes if the thread has not.
+        None | Some(Err(Errno::EINTR | Errno::EAGAIN)) => None,
+        Some(Err(error)) => return Err(error),
+    };
+    Ok(Written { bytes, flush })
 }
 
 #[cfg(test)]

@@ -62,6 +62,41 @@ fn errors_keep_their_numbers() {
 }
 
 #[test]
+fn each_operation_is_submitted_again_after_eagain_and_eintr_but_not_after_an_error_of_the_disk() {
+    fn refuse(errors: &[i32]) {
+        let reactor = Reactor::current();
+        let refusals = &mut reactor.ring.borrow_mut().refusals;
+        assert!(refusals.is_empty(), "the operation before has not met all its refusals");
+        refusals.extend(errors);
+    }
+    on_each_kernel(async |_| {
+        let passing = [libc::EAGAIN, libc::EINTR, libc::EAGAIN, libc::EAGAIN];
+        let dir = tempfile::tempdir().unwrap();
+        refuse(&passing);
+        let file = create(&dir.path().join("file")).await.unwrap();
+        refuse(&passing);
+        file.reserve(1 << 20).await.unwrap();
+        refuse(&passing);
+        assert_eq!(file.write_at(Rc::new(block(1)), 0).await.unwrap(), BLOCK);
+        refuse(&passing);
+        assert_eq!(file.write_parts_at(Rc::new([block(2), block(3)]), BLOCK as u64).await.unwrap(), 2 * BLOCK);
+        refuse(&passing);
+        file.sync_data().await.unwrap();
+        refuse(&passing);
+        assert_eq!(file.read_at(0, 3 * BLOCK).await.unwrap().as_bytes(), [[1; BLOCK], [2; BLOCK], [3; BLOCK]].concat());
+        refuse(&[libc::EAGAIN, libc::EIO]);
+        assert_eq!(file.sync_data().await.unwrap_err().raw_os_error(), Some(libc::EIO));
+    });
+}
+
+#[test]
+fn a_device_that_refuses_for_a_minute_has_failed() {
+    let error = std::io::Error::from_raw_os_error(libc::EAGAIN);
+    let waited: Duration = (1..100_000).map_while(|attempts| crate::file::pause_before_next(&error, attempts)).sum();
+    assert!((50..70).contains(&waited.as_secs()), "{waited:?}");
+}
+
+#[test]
 fn a_dropped_write_keeps_its_buffer_and_file_until_it_has_completed() {
     on_each_kernel(async |_| {
         let dir = tempfile::tempdir().unwrap();

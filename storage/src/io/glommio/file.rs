@@ -14,7 +14,7 @@ use futures_util::StreamExt;
 use super::{FileInner, GlommioFile, READ_BYTES_MAX, READS_AT_ONCE};
 use crate::io::in_flight::Work;
 use crate::io::write_threads::Written;
-use crate::io::{Chunk, DiskFile, Gathered, IoError, IoOp, IoResult, Piece, block_sums, descriptors};
+use crate::io::{Chunk, DiskFile, Gathered, IoError, IoOp, IoResult, Piece, block_sums, descriptors, partial};
 
 impl FileInner {
     fn error(&self, op: IoOp, position: Option<u64>, source: io::Error) -> IoError {
@@ -38,22 +38,39 @@ impl FileInner {
     }
 
     /// What is left of a write that ended after `done` bytes.
-    async fn write_rest(&self, all: &[u8], position: u64, mut done: usize) -> IoResult<u64> {
-        let len = all.len();
-        let wrap = |at: usize, e: io::Error| self.error(IoOp::Write, Some(position + at as u64), e);
+    async fn write_rest(&self, all: &[u8], position: u64, done: usize) -> IoResult<u64> {
         // Short writes are rare (a nearly full device, a signal), so the rest may be copied.
-        while done < len {
-            let alignment = self.disk.probe.alignment;
-            let from = done - done % alignment;
-            let mut rest = coreline_reactor::allocate_dma_buffer(len - from);
+        let write = async |from: usize| {
+            let mut rest = coreline_reactor::allocate_dma_buffer(all.len() - from);
             rest.as_bytes_mut().copy_from_slice(&all[from..]);
-            let written = self.file.write_at(Rc::new(rest), position + from as u64).await.map_err(|e| wrap(from, e))?;
-            if from + written <= done {
-                return Err(wrap(done, io::Error::from(io::ErrorKind::WriteZero)));
-            }
-            done = from + written;
+            self.file.write_at(Rc::new(rest), position + from as u64).await
+        };
+        let finished = partial::write_on(done..all.len(), self.disk.probe.alignment, write).await;
+        finished.map_err(|failed| self.error(IoOp::Write, Some(position + failed.at as u64), failed.error))?;
+        Ok(all.len() as u64)
+    }
+
+    /// Reads an aligned range. The result is shorter only at the end of the file.
+    async fn read_piece(&self, position: u64, len: usize) -> io::Result<DmaBuffer> {
+        let first = self.file.read_at(position, len).await?;
+        if first.len() == len {
+            return Ok(first);
         }
-        Ok(len as u64)
+        // The size tells the end of the file from a read that has stopped early, as at the end of an extent.
+        let existing = || Ok(usize::try_from(self.file.size()?.saturating_sub(position)).map_or(len, |rest| rest.min(len)));
+        if first.len() >= existing()? {
+            return Ok(first);
+        }
+        let mut whole = coreline_reactor::allocate_dma_buffer(len);
+        whole.as_bytes_mut()[..first.len()].copy_from_slice(first.as_bytes());
+        let read = async |from: usize| {
+            let rest = self.file.read_at(position + from as u64, len - from).await?;
+            whole.as_bytes_mut()[from..from + rest.len()].copy_from_slice(rest.as_bytes());
+            Ok(rest.len())
+        };
+        let done = partial::read_on(first.len(), self.disk.probe.alignment, existing, read).await?;
+        whole.trim_to_size(done);
+        Ok(whole)
     }
 
     async fn read_some(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
@@ -63,7 +80,7 @@ impl FileInner {
         let mut bytes = Vec::with_capacity(len.min(READS_AT_ONCE * READ_BYTES_MAX));
         let pieces = (start..end).step_by(READ_BYTES_MAX).map(async |at| {
             let want = READ_BYTES_MAX.min((end - at) as usize);
-            (at, want, self.file.read_at(at, want).await)
+            (at, want, self.read_piece(at, want).await)
         });
         let mut reads = std::pin::pin!(futures_util::stream::iter(pieces).buffered(READS_AT_ONCE));
         while let Some((at, want, read)) = reads.next().await {
