@@ -5,10 +5,11 @@
 use aes::{Aes128, Aes192, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
-use der::asn1::AnyRef;
-use der::{Decode, Encode};
+use der::asn1::{AnyRef, ObjectIdentifier, OctetString};
+use der::{Decode, Encode, Sequence};
 use des::{Des, TdesEde2, TdesEde3};
 use md5::{Digest, Md5};
+use pkcs5::pbes2;
 use pkcs12::kdf::{Pkcs12KeyType, derive_key};
 use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 use rc2::Rc2;
@@ -20,6 +21,26 @@ use super::store::{Unopened, utf16};
 
 /// Most rounds of hashing a password: a damaged count must not hold up a start for an hour.
 const ROUNDS_MAX: i32 = 10_000_000;
+
+/// RFC 8018, B.1.2.
+const HMAC_WITH_SHA_512_224: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.2.12");
+const HMAC_WITH_SHA_512_256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.2.13");
+
+/// RFC 8018, A.4.
+#[derive(Sequence)]
+struct Pbes2 {
+    derivation: AlgorithmIdentifierOwned,
+    encryption: AlgorithmIdentifierOwned,
+}
+
+/// RFC 8018, A.2, with a hash other than the default.
+#[derive(Sequence)]
+struct Pbkdf2 {
+    salt: OctetString,
+    iterations: i32,
+    key_bytes: Option<u16>,
+    hash: AlgorithmIdentifierOwned,
+}
 
 /// Takes key, initial vector and data.
 type Cipher = fn(&[u8], &[u8], &[u8]) -> Result<Vec<u8>, Unopened>;
@@ -46,8 +67,10 @@ pub(super) fn decrypt(scheme: &AlgorithmIdentifierOwned, data: &[u8], password: 
             let both = (1..rounds(iterations)?).fold(first, |hash, _| Md5::digest(hash));
             return cbc::<Des>(&both[..8], &both[8..], data);
         }
-        pkcs5::pbes2::PBES2_OID => {
-            let scheme = pkcs5::EncryptionScheme::from_der(&scheme.to_der()?).map_err(|_| unsupported())?;
+        pbes2::PBES2_OID => {
+            let Ok(scheme) = pkcs5::EncryptionScheme::from_der(&scheme.to_der()?) else {
+                return with_cut_sha512(scheme, data, password).unwrap_or_else(|| Err(unsupported()));
+            };
             scheme.pbes2().and_then(|own| own.kdf.pbkdf2()).map(|kdf| rounds(kdf.iteration_count.cast_signed())).transpose()?;
             return plausible(scheme.decrypt(password, data).ok());
         }
@@ -57,6 +80,29 @@ pub(super) fn decrypt(scheme: &AlgorithmIdentifierOwned, data: &[u8], password: 
     let iterations = rounds(iterations)?;
     let derive = |what, len| derive_key::<Sha1>(&terminated(password), salt.as_bytes(), what, iterations, len);
     cipher(&derive(Pkcs12KeyType::EncryptionKey, key_bytes)?, &derive(Pkcs12KeyType::Iv, 8)?, data)
+}
+
+/// PBES2 with AES and a key from SHA-512/224 or SHA-512/256, which `pkcs5` lacks. `None` for any other scheme.
+fn with_cut_sha512(scheme: &AlgorithmIdentifierOwned, data: &[u8], password: &str) -> Option<Result<Vec<u8>, Unopened>> {
+    let Pbes2 { derivation, encryption } = scheme.parameters.as_ref()?.decode_as().ok()?;
+    let Pbkdf2 { salt, iterations, hash, .. } = derivation.parameters.filter(|_| derivation.oid == pbes2::PBKDF2_OID)?.decode_as().ok()?;
+    let derive = match hash.oid {
+        HMAC_WITH_SHA_512_224 => pbkdf2::pbkdf2_hmac::<sha2::Sha512_224>,
+        HMAC_WITH_SHA_512_256 => pbkdf2::pbkdf2_hmac::<sha2::Sha512_256>,
+        _ => return None,
+    };
+    let (cipher, key_bytes): (Cipher, _) = match encryption.oid {
+        pbes2::AES_128_CBC_OID => (cbc::<Aes128>, 16),
+        pbes2::AES_192_CBC_OID => (cbc::<Aes192>, 24),
+        pbes2::AES_256_CBC_OID => (cbc::<Aes256>, 32),
+        _ => return None,
+    };
+    let vector: OctetString = encryption.parameters?.decode_as().ok()?;
+    Some(rounds(iterations).and_then(|rounds| {
+        let mut key = vec![0; key_bytes];
+        derive(password.as_bytes(), salt.as_bytes(), rounds.cast_unsigned(), &mut key);
+        cipher(&key, vector.as_bytes(), data)
+    }))
 }
 
 /// Decrypts a PEM block with the header `DEK-Info: CIPHER,VECTOR`.

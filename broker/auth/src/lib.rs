@@ -3,6 +3,7 @@
 pub mod certificate;
 mod chain;
 mod encrypted;
+mod identity;
 mod jks;
 mod p12;
 mod p521;
@@ -47,7 +48,9 @@ pub fn client_config(trust: Trust, identity: Option<Arc<CertifiedKey>>) -> Resul
 pub fn system_trust() -> Result<Trust, String> {
     let bundle = || SYSTEM_BUNDLES.into_iter().find(|path| std::path::Path::new(path).exists()).map(str::to_owned);
     let path = std::env::var("SSL_CERT_FILE").ok().filter(|path| !path.is_empty()).or_else(bundle);
-    Trust::new(&Pem::read(&path.ok_or("this system has no bundle of certificate authorities")?)?)
+    Trust::new(&Pem::read(
+        &path.ok_or("this system has no bundle of certificate authorities (install ca-certificates, or set SSL_CERT_FILE)")?,
+    )?)
 }
 
 /// A failed handshake in an operator's words; `other` is the other end, such as "the client".

@@ -1,12 +1,14 @@
 //! Collects the keys and certificates of a PKCS12 store (RFC 7292), which the `pkcs12` crate decodes. Pure.
 
-use aws_lc_rs::hmac;
 use cms::content_info::ContentInfo;
 use cms::encrypted_data::EncryptedData;
 use der::asn1::{AnyRef, ObjectIdentifier, OctetString};
 use der::oid::db::rfc5911::{ID_DATA, ID_ENCRYPTED_DATA};
 use der::oid::db::rfc5912::{ID_SHA_1, ID_SHA_224, ID_SHA_256, ID_SHA_384, ID_SHA_512};
 use der::{Decode, EncodingRules};
+use pbkdf2::hmac::digest::block_api::BlockSizeUser;
+use pbkdf2::hmac::digest::{Digest, FixedOutputReset};
+use pbkdf2::hmac::{KeyInit, Mac, SimpleHmac};
 use pkcs12::kdf::{Pkcs12KeyType, derive_key};
 use pkcs12::pfx::Pfx;
 use pkcs12::safe_bag::SafeBag;
@@ -20,6 +22,9 @@ use super::store::{Store, Unopened};
 const OF_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.21");
 /// The attribute of one that `keytool` has imported as trusted.
 const TRUSTED: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113894.746875.1.1");
+/// SHA-512 cut to 224 and to 256 bits.
+const ID_SHA_512_224: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.5");
+const ID_SHA_512_256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.6");
 
 /// Without a password the store's checksum is not checked, as in Java.
 pub(super) fn read(bytes: &[u8], password: Option<&str>, key_password: &str) -> Result<Store, Unopened> {
@@ -66,16 +71,22 @@ fn content(part: &ContentInfo, password: &str) -> Result<Vec<u8>, Unopened> {
 }
 
 fn verify(mac: &MacData, parts: &[u8], password: &str) -> Result<(), Unopened> {
-    type Derive = fn(&[u8], &[u8], Pkcs12KeyType, i32, usize) -> der::Result<Vec<u8>>;
-    let (derive, algorithm): (Derive, _) = match mac.mac.algorithm.oid {
-        ID_SHA_1 => (derive_key::<sha1::Sha1>, hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY),
-        ID_SHA_224 => (derive_key::<sha2::Sha224>, hmac::HMAC_SHA224),
-        ID_SHA_256 => (derive_key::<sha2::Sha256>, hmac::HMAC_SHA256),
-        ID_SHA_384 => (derive_key::<sha2::Sha384>, hmac::HMAC_SHA384),
-        ID_SHA_512 => (derive_key::<sha2::Sha512>, hmac::HMAC_SHA512),
-        other => return Err(Unopened::Unsupported(other.to_string())),
-    };
-    let (rounds, len) = (encrypted::rounds(mac.iterations)?, algorithm.digest_algorithm().output_len());
-    let key = derive(&encrypted::terminated(password), mac.mac_salt.as_bytes(), Pkcs12KeyType::Mac, rounds, len)?;
-    hmac::verify(&hmac::Key::new(algorithm, &key), parts, mac.mac.digest.as_bytes()).map_err(|_| Unopened::Password)
+    match mac.mac.algorithm.oid {
+        ID_SHA_1 => verify_with::<sha1::Sha1>(mac, parts, password),
+        ID_SHA_224 => verify_with::<sha2::Sha224>(mac, parts, password),
+        ID_SHA_256 => verify_with::<sha2::Sha256>(mac, parts, password),
+        ID_SHA_384 => verify_with::<sha2::Sha384>(mac, parts, password),
+        ID_SHA_512 => verify_with::<sha2::Sha512>(mac, parts, password),
+        ID_SHA_512_224 => verify_with::<sha2::Sha512_224>(mac, parts, password),
+        ID_SHA_512_256 => verify_with::<sha2::Sha512_256>(mac, parts, password),
+        other => Err(Unopened::Unsupported(other.to_string())),
+    }
+}
+
+fn verify_with<D: Digest + FixedOutputReset + BlockSizeUser>(mac: &MacData, parts: &[u8], password: &str) -> Result<(), Unopened> {
+    let rounds = encrypted::rounds(mac.iterations)?;
+    let key_bytes = <D as Digest>::output_size();
+    let key = derive_key::<D>(&encrypted::terminated(password), mac.mac_salt.as_bytes(), Pkcs12KeyType::Mac, rounds, key_bytes)?;
+    let keyed = SimpleHmac::<D>::new_from_slice(&key).map_err(|_| Unopened::Damaged)?;
+    keyed.chain_update(parts).verify_slice(mac.mac.digest.as_bytes()).map_err(|_| Unopened::Password)
 }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 
 use super::certificate::Certificate;
 use super::store::{Store, Unopened};
-use super::{encrypted, jks, p12};
+use super::{encrypted, identity, jks, p12};
 
 /// Largest file. A system's bundle of authorities has a quarter of a megabyte.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -67,29 +67,35 @@ impl Pem {
         self.some(store.trusted.unwrap_or(store.certificates))
     }
 
-    /// Its first usable private key with the certificates of `chain`, the key's own one first.
+    /// [`Pem::identity_at`] the present time.
     pub fn identity(&self, chain: &Pem) -> Result<Arc<CertifiedKey>, String> {
+        self.identity_at(chain, i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX))
+    }
+
+    /// One of its private keys with the certificates of `chain`, the key's own one first. It is the first key whose certificates are
+    /// valid at `now`, in seconds since 1970, or else the first usable one.
+    pub fn identity_at(&self, chain: &Pem, now: i64) -> Result<Arc<CertifiedKey>, String> {
         let (place, store) = (&self.place, self.open("ssl.keystore.password")?);
+        // In PEM with one key, the operator has put the chain together.
+        let is_collection = store.trusted.is_some() || store.keys.len() > 1;
         let pair = |key: Result<_, _>| {
             let key = key.map_err(|why| self.explain(&why, "the key in ", "ssl.key.password", self.key_password.is_some()))?;
             let key = super::provider().key_provider.load_private_key(key);
             let key = key
                 .map_err(|_| format!("the key in {place} cannot be used: take RSA of 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519"))?;
-            let mut certificates = if chain == self { self.some(store.certificates.clone()) } else { chain.certificates() }?;
-            let public = key.public_key();
-            let fits = |der: &CertificateDer<'_>| Certificate::parse(der).is_some_and(|own| Some(own.key_info) == public.as_deref());
-            let own = certificates
-                .iter()
-                .position(fits)
-                .ok_or_else(|| format!("no certificate in {} belongs to the key in {place}", chain.place))?;
-            certificates[..=own].rotate_right(1);
-            if store.trusted.is_some() {
-                keep_chain(&mut certificates);
+            let all = if chain == self { self.some(store.certificates.clone()) } else { chain.certificates() }?;
+            let certificates = key.public_key().and_then(|public| identity::own_first(all, &public, now));
+            let mut certificates =
+                certificates.ok_or_else(|| format!("no certificate in {} belongs to the key in {place}", chain.place))?;
+            if is_collection {
+                identity::keep_chain(&mut certificates, now);
             }
             Ok(Arc::new(CertifiedKey::new(certificates, Arc::clone(&key))))
         };
         let none = || Err(format!("{place} has no private key (BEGIN PRIVATE KEY); a keystore has the key and the certificates"));
-        store.keys.into_iter().map(pair).min_by_key(Result::is_err).unwrap_or_else(none)
+        let rank =
+            |found: &Result<Arc<CertifiedKey>, String>| (found.is_err(), found.as_ref().ok().map(|own| identity::validity(&own.cert, now)));
+        store.keys.into_iter().map(pair).min_by_key(rank).unwrap_or_else(none)
     }
 
     fn some(&self, found: Vec<CertificateDer<'static>>) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -159,16 +165,4 @@ fn blocks(text: &str, password: &str) -> Option<Store> {
         }
     }
     Some(store)
-}
-
-/// Keeps the first certificate and its issuers, in their order: a store may hold many that have nothing to do with it.
-fn keep_chain(certificates: &mut Vec<CertificateDer<'static>>) {
-    let mut len = 1;
-    while let Some(last) = Certificate::parse(&certificates[len - 1]).filter(|last| last.issuer != last.subject)
-        && let Some(at) = certificates[len..].iter().position(|der| Certificate::parse(der).is_some_and(|next| next.subject == last.issuer))
-    {
-        certificates[len..=len + at].rotate_right(1);
-        len += 1;
-    }
-    certificates.truncate(len);
 }

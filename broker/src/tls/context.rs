@@ -176,7 +176,9 @@ impl TlsContext {
         let Current { loaded: old, refusal: logged } = self.current().clone();
         let fresh = Texts::read(&self.sources).and_then(|texts| {
             if texts == old.texts {
-                return Ok(Arc::clone(&old));
+                // The store may have had the renewal of a certificate that has expired since it was chosen.
+                let renewed = (old.days_left(time::now_ms()) < 0.0).then(|| Loaded::new(&self.sources, texts).ok()).flatten();
+                return Ok(renewed.filter(|renewed| renewed.chain != old.chain).map_or_else(|| Arc::clone(&old), Arc::new));
             }
             let fresh = Loaded::new(&self.sources, texts)?;
             fresh.may_follow(&old, time::now_ms() / 1000)?;
@@ -213,7 +215,7 @@ impl Texts {
 
 impl Loaded {
     fn new(sources: &Sources, texts: Texts) -> Result<Loaded, String> {
-        let identity = texts.key.identity(texts.chain.as_ref().unwrap_or(&texts.key))?;
+        let identity = texts.key.identity_at(texts.chain.as_ref().unwrap_or(&texts.key), time::now_ms() / 1000)?;
         let mut trust = texts.truststore.as_ref().map(Trust::new).transpose()?;
         let mut client = None;
         if let Some(trust) = &mut trust {

@@ -20,6 +20,7 @@ mod nodes;
 mod oauth;
 mod pieces;
 mod provider;
+mod renewals;
 mod rights;
 mod sasl_clients;
 mod server;

@@ -52,6 +52,10 @@ fn what_openssl_writes_opens_with_its_password_alone() {
         (export, ""),
         (export, "-legacy"),
         (export, "-legacy -keypbe PBE-SHA1-2DES -certpbe PBE-SHA1-RC2-128 -macalg sha512"),
+        ("pkcs8 -topk8 -in own.key", "-v2 aes256 -v2prf hmacWithSHA512-256"),
+        ("pkcs8 -topk8 -in own.key", "-v2 aes128 -v2prf hmacWithSHA512-224"),
+        (export, "-macalg sha512-256"),
+        (export, "-macalg sha512-224"),
         (export, "-certpbe NONE -iter 1"),
     ] {
         let certificates = if command == export { "/dev/null" } else { "own.crt ca.pem" };
