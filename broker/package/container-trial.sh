@@ -61,7 +61,13 @@ single() {
 
 echo "== the image, with $(podman --version)"
 podman import --quiet --change ENV=PATH=/usr/sbin:/usr/bin:/sbin:/bin "$work/base.tar" localhost/base
-podman build --quiet --network none -t localhost/coreline -f Containerfile --target ready --build-arg BASE=localhost/base "$work/ready"
+# The trial has no network to install authorities from, so it takes those of the host.
+cp "$work/base.tar" "$work/authorities.tar"
+tar -C / -rf "$work/authorities.tar" ./etc/ssl/certs/ca-certificates.crt ./usr/share/doc/ca-certificates/copyright
+podman import --quiet --change ENV=PATH=/usr/sbin:/usr/bin:/sbin:/bin "$work/authorities.tar" localhost/authorities
+podman build --quiet --network none -t localhost/coreline -f Containerfile --target ready --build-arg BASE=localhost/base \
+  --build-arg AUTHORITIES=localhost/authorities "$work/ready"
+expect 'BEGIN CERTIFICATE' podman run --rm --entrypoint cat localhost/coreline /etc/ssl/certs/ca-certificates.crt
 
 echo "== a start without the profile, or with a wrong variable, names the cause"
 expect 'seccomp.json| ready shards' podman run --rm --timeout 20 localhost/coreline

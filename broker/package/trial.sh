@@ -79,6 +79,7 @@ cp "$new" "$root/new.deb"
 echo "== installed"
 run apt-get install -qq --no-install-recommends /old.deb
 run dpkg -L coreline | grep -vE '/man1/|/$' | head -40
+run test -s /etc/ssl/certs/ca-certificates.crt
 run id coreline
 run ls -ld /var/lib/coreline
 run systemd-analyze verify coreline.service

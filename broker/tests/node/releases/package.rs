@@ -45,3 +45,14 @@ fn the_unit_outlasts_outages_and_unknown_system_calls() {
         assert!(section.lines().any(|line| line == setting), "{setting}");
     }
 }
+
+#[test]
+fn the_package_and_both_images_bring_certificate_authorities() {
+    let depends = include_str!("../../../package/build.sh").lines().find(|line| line.starts_with("Depends: ")).unwrap();
+    assert!(depends.split(", ").any(|package| package == "ca-certificates"), "{depends}");
+    let stages: Vec<&str> = include_str!("../../../package/Containerfile").split("\nFROM ").collect();
+    let settings = stages.iter().find(|stage| stage.starts_with("${BASE} AS settings\n")).unwrap();
+    assert!(settings.contains("COPY --from=authorities /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/\n"));
+    let with_program = stages.iter().filter(|stage| stage.contains("coreline --version"));
+    assert_eq!(with_program.map(|stage| stage.starts_with("settings")).collect::<Vec<_>>(), [true, true]);
+}
