@@ -15,14 +15,17 @@ use coreline_storage::config::DurabilityClass;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
+use super::addresses::MOVED_KEY;
 use super::changes::Changes;
 use super::decision::Decision;
+use super::former::FORMER_KEY;
 use super::registration::highest_epoch;
 use super::replica_state::Nodes;
 use crate::api::{ApiError, ConfigAlteration};
 
 /// The settings of a node that hold its own reports. No client changes them.
-const REPORTED_KEYS: [&str; 5] = [FULL_KEY, DAMAGED_KEY, LAYOUT_KEY, Hindrance::Blocked.key(), Hindrance::Offline.key()];
+const REPORTED_KEYS: [&str; 7] =
+    [FULL_KEY, DAMAGED_KEY, LAYOUT_KEY, FORMER_KEY, MOVED_KEY, Hindrance::Blocked.key(), Hindrance::Offline.key()];
 
 /// Returns one result per resource. A refused resource does not affect the others.
 pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], validate_only: bool) -> Decision<Vec<Result<(), ApiError>>> {

@@ -6,6 +6,9 @@
 //! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `reassign` and `maintain` change partitions. They all do so
 //! through `changes`, by the rules of `replica_state`.
 
+#[cfg(test)]
+mod address_tests;
+pub mod addresses;
 pub mod api;
 pub mod broker;
 mod changes;
@@ -23,6 +26,7 @@ mod disk_tests;
 mod disks;
 pub mod election;
 pub mod features;
+mod former;
 pub mod import;
 mod isr;
 pub mod limits;
@@ -54,3 +58,4 @@ pub use api::{
 };
 pub use client::{ControllerClient, ControllerTransport};
 pub use decision::{ConfigValidator, ControllerLimits, Randomness};
+pub use registration::ousted_member;

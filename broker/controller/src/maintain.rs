@@ -35,6 +35,7 @@ pub(super) fn maintain(
         avoid_bad_disks(&mut changes);
         move_replicas(&mut changes, &leaving, limits);
         records = changes.into_records();
+        records.extend(super::former::forget_settled(image));
         let votes =
             |id: BrokerId| image.broker(id).and_then(|broker| broker.node.as_ref()).is_some_and(|node| voters.contains(&node.member));
         for id in leaving.into_iter().filter(|id| !votes(*id)) {

@@ -135,8 +135,10 @@ fn an_empty_disk_takes_over_a_dead_node_but_none_of_its_partitions() {
     world.fence(2);
     world.fence(1);
     assert_eq!((world.start(new), state(&world)), (Ok(1), (-1, vec![], vec![2])));
-    assert!(world.start(old).is_err_and(|error| error.message.is_some_and(|why| why.contains("has replaced this one as node 1"))));
+    let answer = world.decide(&ControllerRequest::RegisterNode(old.clone())).answer;
+    assert!(matches!(answer, ControllerResponse::NodeRegistered(Ok(_))), "the old disk need not wait for node 2: {answer:?}");
     world.submit(&ControllerRequest::ElectLeaders { kind: ElectionType::Unclean, topics: None });
+    assert!(world.start(old).is_err_and(|error| error.message.is_some_and(|why| why.contains("has replaced this one as node 1"))));
     assert_eq!(state(&world), (3, vec![3], vec![]), "an outdated replica is better than an empty one");
     assert_eq!(world.partition("t").unclean_epoch, world.partition("t").leader_epoch);
 }

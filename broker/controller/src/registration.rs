@@ -7,7 +7,7 @@
 //! | is a restored copy, or calls a replica damaged | may lack records |
 //! | is a copy from its last run | may lack records; where none is eligible, the best log leads once all replicas are back |
 //! | replaces a lost one | are empty |
-//! | returns after another one had its place | may lack records; it leads again where it led last and nobody has since |
+//! | returns after another one had its place | count as before where nobody has led since; the others may lack records |
 //!
 //! A registration ends the node's previous run: it leaves every ISR, and what it led gets a new leader epoch. Only replicas that have all
 //! records stay eligible as leaders.
@@ -30,12 +30,12 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 use super::broker::found_cluster;
 use super::changes::Changes;
 use super::decision::{ControllerLimits, Decision, Env};
-use super::disks;
 use super::replica_state::Nodes;
+use super::{addresses, disks, former, returning};
 use crate::api::{ApiError, NodeRegistration};
 
 /// In a directory's mark: a copy of any age will do.
-const ANY_EPOCH: i64 = -2;
+pub(super) const ANY_EPOCH: i64 = -2;
 
 /// Registers a node and answers with its id and broker epoch.
 pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut Env<'_>) -> Decision<Result<(BrokerId, i64), ApiError>> {
@@ -57,6 +57,7 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
         let mut image = image.clone();
         replay_batch(&mut image, &mut MetadataDelta::default(), &records);
         records.extend(end_previous_run(&image, previous, node));
+        records.extend(former::note_replacement(&image, previous, node.facts.directory));
         // The files may have been repaired. The new broker epoch voids what leaders know of the node.
         records.extend(disks::set(&image, id, DAMAGED_KEY, None));
     }
@@ -64,9 +65,17 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
         records.extend(disks::set(image, id, LAYOUT_KEY, choose_layout(image, &records, id, node).setting(node.incarnation)));
     }
     let epoch = (highest_epoch(image) + 1).max(image.position.index as i64 + 1);
+    records.extend(previous.and_then(|previous| addresses::note_move(image, previous, &node.facts.address, epoch)));
     let (endpoints, rack, facts) = (node.endpoints.clone(), node.rack.clone(), Box::new(node.facts.clone()));
     records.push(MetadataRecord::RegisterNode { id, incarnation: node.incarnation, epoch, endpoints, rack, facts });
     Decision { records, answer: Ok((id, epoch)) }
+}
+
+/// The member id of the metadata log that this registration would put out of the cluster, because its directory takes its place back.
+pub fn ousted_member(image: &MetadataImage, node: &NodeRegistration) -> Option<u64> {
+    let id = identify(image, node).ok().filter(|_| node.last_epoch >= 0)?;
+    let successor = image.broker(id)?.node.as_ref()?;
+    (successor.directory != node.facts.directory).then_some(successor.member)
 }
 
 /// The layout of a new run. `records` come before its registration, and may found the cluster.
@@ -121,7 +130,7 @@ fn identify(image: &MetadataImage, node: &NodeRegistration) -> Result<BrokerId, 
         }
         // At the same address it is a volume that was not mounted.
         Some(known) if node.last_epoch >= 0 && known.node.as_ref().is_none_or(|now| now.address != node.facts.address) => {
-            super::returning::decide(image, known, [ANY_EPOCH, node.last_epoch].map(|epoch| directory_mark(node.facts.directory, epoch)))
+            returning::decide(image, known, node)
         }
         Some(known) if !known.fenced => {
             let message = format!("node {id} still runs with another data directory; this one takes its place when it has stopped");
@@ -167,7 +176,7 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
     let nodes = Nodes::of(image).without(id);
     let mut changes = Changes::new(image, &nodes);
     // Any copy of the only replica is better than none. Among several, only the directory as it was last seen is known to be the best.
-    let marks = [ANY_EPOCH, node.last_epoch].map(|epoch| directory_mark(node.facts.directory, epoch));
+    let marks = returning::marks(node);
     let counts_on_it = |partition: &PartitionImage| {
         partition.isr.contains(&id)
             || partition.elr.contains(&id)
@@ -201,5 +210,8 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
             state.now.last_leader = holder;
         }
     });
+    for partition in returning::complete_replicas(image, id, node) {
+        changes.edit(partition, |state| state.trust_again(id));
+    }
     changes.into_records()
 }

@@ -3,6 +3,7 @@
 //! They keep one promise: every member of the ISR and the ELR has all records below the high watermark. It holds because a leader moves
 //! the high watermark only while the ISR has at least min ISR members. A leader from outside both sets is noted as an unclean election.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coreline_wire::ids::{BrokerId, TopicPartition};
@@ -20,6 +21,8 @@ pub(super) struct Nodes {
     /// The nodes that lead only if no other can.
     drained: Vec<BrokerId>,
     pub(super) disks: Disks,
+    /// The replicas that are empty, because their records are in a directory that their node no longer has.
+    left_behind: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
 /// How well a replica can lead, the best first.
@@ -35,7 +38,12 @@ impl Nodes {
     pub(super) fn of(image: &MetadataImage) -> Nodes {
         let active = image.brokers().filter(|broker| broker.is_active()).map(|broker| (broker.id, broker.directory_epochs.first));
         let drained = image.brokers().map(|broker| broker.id).filter(|id| image.is_drained(*id));
-        Nodes { active: active.collect(), drained: drained.collect(), disks: Disks::of(image) }
+        Nodes {
+            active: active.collect(),
+            drained: drained.collect(),
+            disks: Disks::of(image),
+            left_behind: super::former::left_behind(image),
+        }
     }
 
     pub(super) fn without(mut self, id: BrokerId) -> Nodes {
@@ -126,6 +134,12 @@ impl<'a> ReplicaState<'a> {
         self.now.elr = select(&self.now.elr, |member| member != id);
     }
 
+    /// Puts a replica back into the ELR of a partition that has had no leader since the replica left it.
+    pub(super) fn trust_again(&mut self, id: BrokerId) {
+        assert_eq!(self.now.leader, BrokerId::NONE, "the high watermark of {} may have moved without node {id}", self.id);
+        self.now.elr = select(&self.now.replicas, |member| member == id || self.now.elr.contains(&member));
+    }
+
     fn best(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
         self.nodes.best(self.id, &self.now, candidates)
     }
@@ -157,7 +171,9 @@ impl<'a> ReplicaState<'a> {
         let last = last.or(self.now.copy_holder().filter(|id| can_compare || unclean && self.nodes.can_lead(self.id, *id)));
         // The lengths of the logs are unknown here. A replica that is being added, or is on a newer disk, probably has less.
         let active = self.now.replicas.iter().copied().filter(|id| unclean && self.nodes.can_lead(self.id, *id));
-        if let Some(id) = last.or_else(|| active.min_by_key(|id| (self.now.adding.contains(id), self.nodes.first_epoch(*id)))) {
+        let is_empty = |id: BrokerId| self.nodes.left_behind.contains(&(id, self.id));
+        let best_guess = || active.min_by_key(|id| (is_empty(*id), self.now.adding.contains(id), self.nodes.first_epoch(*id)));
+        if let Some(id) = last.or_else(best_guess) {
             (self.now.isr, self.now.elr, self.unclean) = (Arc::from([id]), Arc::default(), true);
             self.lead(id);
         }

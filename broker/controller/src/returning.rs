@@ -1,21 +1,38 @@
-//! Decides on a data directory that returns at a new address after another one has become its node. Pure.
+//! Decides on a data directory that returns after another one has become its node. Pure.
 //!
 //! The other one may be its successor on purpose, or a new machine that happened to get its address. The directory gets its place back
-//! if a partition waits for its records, and is never advised to be emptied while one might.
+//! if a partition waits for its records, and is never advised to be emptied while one might. It never waits for a node that is down,
+//! which may be gone for good. The quorum's leader sees to it that the successor's vote is not missed.
 
-use coreline_metadata::{BrokerImage, MetadataImage};
+use std::collections::BTreeSet;
+
+use coreline_metadata::config::promise::Promise;
+use coreline_metadata::partition::directory_mark;
+use coreline_metadata::{BrokerImage, MetadataImage, PartitionImage};
+use coreline_storage::config::DurabilityClass;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::BrokerId;
+use coreline_wire::ids::{BrokerId, TopicPartition};
 
-use super::api::ApiError;
+use super::api::{ApiError, NodeRegistration};
+use super::former;
+use super::registration::ANY_EPOCH;
 
-/// `marks` are the values of `last_leader` that stand for the returning directory. The node repeats its request after a
+/// The values of `last_leader` that stand for the directory of this registration.
+pub(super) fn marks(node: &NodeRegistration) -> [BrokerId; 2] {
+    [ANY_EPOCH, node.last_epoch].map(|epoch| directory_mark(node.facts.directory, epoch))
+}
+
+/// Decides on one that comes from another address than its successor has. The node repeats its request after a
 /// `DuplicateBrokerRegistration`, and ends after any other error.
-pub(super) fn decide(image: &MetadataImage, successor: &BrokerImage, marks: [BrokerId; 2]) -> Result<BrokerId, ApiError> {
-    let (id, address) = (successor.id, successor.node.as_ref().map_or("another address", |now| &now.address));
+pub(super) fn decide(image: &MetadataImage, successor: &BrokerImage, node: &NodeRegistration) -> Result<BrokerId, ApiError> {
+    let id = successor.id;
+    let address = successor.node.as_ref().map_or("another address", |now| &now.address);
     let refuse = |code, rest: String| Err(ApiError::new(code, format!("another data directory has replaced this one as node {id}{rest}")));
     let held = || image.partitions().filter(|(_, partition)| partition.replicas.contains(&id));
-    if !held().any(|(_, partition)| marks.contains(&partition.last_leader)) {
+    let marks = marks(node);
+    let kept = former::find(image, id, node.facts.directory).map(|former| former.replicas).unwrap_or_default();
+    let is_awaited = kept.iter().any(|replica| replica.was_eligible) || held().any(|(_, now)| marks.contains(&now.last_leader));
+    if !is_awaited && kept.is_empty() {
         let way_back = format!("To go back to this directory, stop node {id} and start it at {address} with this one");
         let may_be_needed = held().any(|(_, partition)| partition.leader == BrokerId::NONE || partition.unclean_epoch.get() >= 0);
         let other_way = match may_be_needed {
@@ -24,19 +41,49 @@ pub(super) fn decide(image: &MetadataImage, successor: &BrokerImage, marks: [Bro
         };
         return refuse(ErrorCode::InvalidRequest, format!(". {way_back}. {other_way}"));
     }
-    // A successor that runs is ended by this registration, which must cost neither records nor the majority.
-    let down = image.brokers().find(|other| other.id != id && !other.is_active());
-    let only_there = held().find(|(_, partition)| *partition.isr == [id] && partition.elr.is_empty());
-    let condition = match (down, only_there) {
-        _ if successor.fenced => return Ok(id),
+    if successor.fenced {
+        return Ok(id);
+    }
+    // A successor that runs is ended by this registration, which must cost no records.
+    let name = |tp: TopicPartition| format!("{}:{}", image.topic_name(tp.topic).map_or("", |name| name), tp.partition);
+    let is_only_there = |now: &PartitionImage| *now.isr == [id] && !now.elr.iter().any(|other| image.is_active(*other));
+    let mut only_there = held().filter(|(_, now)| is_only_there(now));
+    let kept: BTreeSet<TopicPartition> = kept.iter().map(|replica| replica.partition).collect();
+    // Two directories that each have the better part of a partition without a leader would put each other out in turn.
+    let contested = held().find(|(tp, now)| !is_awaited && now.leader == BrokerId::NONE && !kept.contains(tp));
+    let condition = match (only_there.next(), contested) {
         (None, None) => return Ok(id),
-        (Some(down), _) => format!("node {} runs again", down.id),
-        (None, Some((tp, _))) => {
-            let topic = image.topic_name(tp.topic).map_or("", |name| name);
-            format!("{topic}:{}, which only {address} has, is on another node (`coreline cluster move`)", tp.partition)
+        (Some((tp, _)), _) => {
+            let more = Some(only_there.count()).filter(|more| *more > 0).map(|more| format!(", and so are {more} more such partitions"));
+            format!("{}, which only {address} has, is on another node (`coreline cluster move`){}", name(tp), more.unwrap_or_default())
+        }
+        (None, Some((tp, _))) => format!("{}, of which {address} may have more, has a leader", name(tp)),
+    };
+    let reason = if is_awaited { "only this one has all records" } else { "this one has records of partitions without a leader" };
+    refuse(ErrorCode::DuplicateBrokerRegistration, format!(", but {reason}. It takes its place back when {condition}"))
+}
+
+/// The partitions of which a returning directory still has every acknowledged record, as it had when it was replaced.
+pub(super) fn complete_replicas(image: &MetadataImage, id: BrokerId, node: &NodeRegistration) -> Vec<TopicPartition> {
+    let Some(former) = former::find(image, id, node.facts.directory) else { return Vec::new() };
+    let damaged: BTreeSet<TopicPartition> = node.damaged.iter().copied().collect();
+    // It is a copy, or it has run since in a way that the list does not know.
+    if damaged.contains(&NodeRegistration::COPY) || !(former.served..=former.epoch).contains(&node.last_epoch) {
+        return Vec::new();
+    }
+    let is_same_boot = node.facts.boot_id != [0; 16] && node.facts.boot_id == former.boot_id;
+    let has_survived = |partition: &TopicPartition| {
+        let Some(topic) = image.topic_name(partition.topic) else { return false };
+        let had_weaker_class = image.former_durability.get(&partition.topic).is_some_and(|weaker| former.epoch <= weaker.until_epoch);
+        match Promise::of(image, topic).class {
+            _ if had_weaker_class => node.clean,
+            DurabilityClass::Durable => true,
+            DurabilityClass::Replicated => node.clean || is_same_boot,
+            DurabilityClass::Memory => node.clean,
         }
     };
-    refuse(ErrorCode::DuplicateBrokerRegistration, format!(", but only this one has all records. It takes its place back when {condition}"))
+    let eligible = former.replicas.iter().filter(|replica| replica.was_eligible).map(|replica| replica.partition);
+    eligible.filter(|partition| !damaged.contains(partition)).filter(has_survived).collect()
 }
 
 #[cfg(test)]

@@ -104,9 +104,11 @@ impl<D: Disk> Node<D> {
         self.registering.borrow().get(address).is_some_and(|latest| Rc::ptr_eq(latest, call))
     }
 
-    async fn admit(&self, leader: &Member<D>, node: NodeRegistration, old_log: Option<u64>, call: &Rc<()>) -> Admission {
+    async fn admit(&self, leader: &Member<D>, mut node: NodeRegistration, old_log: Option<u64>, call: &Rc<()>) -> Admission {
         let own = self.peers.identity().get();
         let later = |why: &str| Admission::Later(why.to_owned());
+        // Held until the registration is in the log.
+        let mut _turn = None;
         if node.incarnation != own.incarnation {
             // This also keeps out a registration that has outlived its process.
             match self.dial(&node.facts.address, Purpose::Control).await {
@@ -119,6 +121,10 @@ impl<D: Disk> Node<D> {
             }
             if !leader.quorum.is_up_to_date().await || !leader.quorum.image().is_cluster() {
                 return later("the leader of the metadata quorum is starting");
+            }
+            match self.prepare_succession(leader, &mut node).await {
+                Ok(turn) => _turn = turn,
+                Err(why) => return Admission::Later(why),
             }
             // The process may have ended or asked again during these waits. This registration must not follow the later one, and end it.
             if !self.is_registering(&node.facts.address, call) {

@@ -123,6 +123,7 @@ impl<D: Disk> Node<D> {
             else {
                 continue;
             };
+            let Some(_turn) = self.take_turn() else { continue };
             if let (Ok(()), MemberChange::Voters(voters)) = (member.quorum.change(&status, change.clone()).await, change) {
                 let nodes = voters.iter().filter_map(|voter| Some(node_of(&image, *voter)?.id.get()));
                 let nodes: BTreeSet<i32> = nodes.collect();

@@ -2,11 +2,12 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `founding`, `admission`, `sessions`, `voters`, `lease`, `readiness` | the decisions, pure |
+//! | `founding`, `admission`, `vacancy`, `sessions`, `voters`, `lease`, `readiness` | the decisions, pure |
 //! | `joining`, `ran_alone`, `node_file`, `further_dirs` | the start: finding the cluster, registering, and what the disks remember |
 //! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
 //! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
 //! | `answering`, `leading`, `reach` | replies to other nodes; what the quorum's leader does by itself |
+//! | `succession` | what the leader does before one data directory takes the place of another |
 //! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
 //! | `forwarding`, `living`, `describing` | requests to the controller; heartbeats and the controlled stop; state of the quorum |
 //!
@@ -35,6 +36,8 @@ mod ran_alone;
 mod reach;
 mod readiness;
 mod sessions;
+mod succession;
+mod vacancy;
 mod voters;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -99,6 +102,8 @@ pub struct Node<D: Disk> {
     sessions: RefCell<Sessions>,
     /// By address: the latest call to register that is being answered.
     registering: RefCell<BTreeMap<String, Rc<()>>>,
+    /// Whoever changes the quorum's members, or gives a directory the place of another, holds a clone. See `Node::take_turn`.
+    turn: Rc<()>,
     /// Connections to the leader that no request uses.
     idle: RefCell<Vec<Link>>,
     /// Each request that waits for the leader holds a clone.
@@ -136,6 +141,7 @@ impl<D: Disk> Node<D> {
             room: OnceCell::new(),
             sessions: RefCell::default(),
             registering: RefCell::default(),
+            turn: Rc::default(),
             idle: RefCell::default(),
             forwarded: Rc::default(),
             closed: Watermark::new(0),

@@ -68,6 +68,31 @@ pub(super) fn next_change(status: &QuorumStatus, nodes: &[Candidate], wanted: us
     (chosen != *voters && is_majority(status, &chosen)).then_some(MemberChange::Voters(chosen))
 }
 
+/// What has to happen before a member's log closes for good.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Relief {
+    /// The other voters are a majority.
+    Needless,
+    /// These become the voters, while the member's vote still counts.
+    Voters(BTreeSet<u64>),
+    /// Nothing can be done at the moment.
+    NotYet,
+}
+
+/// Decides how the quorum keeps a majority without `leaving`. A voter that is down may never return, so it loses its vote with it. As
+/// always, there are three voters again as soon as three nodes can vote.
+pub(super) fn relief(status: &QuorumStatus, nodes: &[Candidate], leaving: u64) -> Relief {
+    let [voters] = &status.voters[..] else { return Relief::NotYet };
+    // A process that has just ended is fenced before its silence is long enough to notice.
+    let is_there = |node: &&Candidate| (node.active || Some(node.member) == status.leader) && is_present(status, node.member);
+    let others: Vec<Candidate> = nodes.iter().filter(|node| node.member != leaving).filter(is_there).cloned().collect();
+    if !voters.contains(&leaving) || 2 * others.iter().filter(|node| voters.contains(&node.member)).count() > voters.len() {
+        return Relief::Needless;
+    }
+    let chosen = [VOTERS, 1].into_iter().find_map(|count| choose(status, voters, &others, count));
+    chosen.map_or(Relief::NotYet, Relief::Voters)
+}
+
 /// So many voters, if there are as many: the leader, then by turns from the racks, where those that vote already go first.
 fn choose(status: &QuorumStatus, voters: &BTreeSet<u64>, nodes: &[Candidate], count: usize) -> Option<BTreeSet<u64>> {
     let is_able = |node: &&Candidate| node.stays && (voters.contains(&node.member) || node.active && is_caught_up(status, node.member));
@@ -191,6 +216,26 @@ mod tests {
             nodes[0].stays = false;
             assert_eq!(next_change(&status(&[1, 2, 3], members), &nodes), expected);
         }
+    }
+
+    #[test]
+    fn a_voter_is_put_out_only_when_the_others_are_a_majority() {
+        let without = |voters: &[u64], members: &[u64], down: &[u64], leaving: u64| {
+            let mut status = status(voters, members);
+            status.progress.retain(|member, _| !down.contains(member));
+            relief(&status, &nodes(members), leaving)
+        };
+        assert_eq!(without(&[1, 2, 3], &[1, 2, 3], &[], 3), Relief::Needless);
+        assert_eq!(without(&[1, 2, 3], &[1, 2, 3, 4], &[2], 4), Relief::Needless, "it has no vote");
+        assert_eq!(without(&[1, 2, 3], &[1, 2, 3], &[2], 3), Relief::Voters([1].into()));
+        assert_eq!(without(&[1, 2, 3], &[1, 2, 3], &[2], 1), Relief::Voters([3].into()), "it leads");
+        assert_eq!(without(&[1, 2, 3], &[1, 2, 3, 4, 5], &[2], 3), Relief::Voters([1, 4, 5].into()));
+        assert_eq!(without(&[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5], &[2], 3), Relief::Needless);
+        assert_eq!(without(&[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5], &[2, 4], 3), Relief::Voters([1].into()));
+        assert_eq!(without(&[1], &[1, 2], &[2], 1), Relief::NotYet);
+        let mut just_fenced = nodes(&[1, 2, 3]);
+        just_fenced[1].active = false;
+        assert_eq!(relief(&status(&[1, 2, 3], &[1, 2, 3]), &just_fenced, 3), Relief::Voters([1].into()));
     }
 
     #[test]

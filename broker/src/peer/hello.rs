@@ -85,6 +85,8 @@ impl Hello {
         let (here, there) = (&self.address, &other.address);
         let both_belong = !self.cluster_id.is_empty() && !other.cluster_id.is_empty();
         let other_process = self.incarnation != other.incarnation;
+        // Two data directories that have both been this node: the controller decides between them, and may be one of them.
+        let is_succession = other.purpose == Purpose::Control && both_belong && self.broker_epoch >= 0 && other.broker_epoch >= 0;
         if self.versions.0 > other.versions.1 || other.versions.0 > self.versions.1 {
             let ((a, b), (c, d)) = (self.versions, other.versions);
             Err(format!(
@@ -95,7 +97,7 @@ impl Hello {
             Err(format!("{here} belongs to cluster {ours}, {there} to cluster {theirs}: check --join and --data-dir of both"))
         } else if other_process && self.directory == other.directory {
             Err(format!("{here} and {there} run on copies of one data directory: stop one and start it on an empty directory"))
-        } else if other_process && self.node_id != BrokerId::NONE && self.node_id == other.node_id {
+        } else if other_process && self.node_id != BrokerId::NONE && self.node_id == other.node_id && !is_succession {
             Err(format!("{here} and {there} both have node id {}: start the new one without --node-id", self.node_id))
         } else if other.purpose != Purpose::Control && !both_belong {
             Err(format!("{} has not joined a cluster yet", if self.cluster_id.is_empty() { here } else { there }))
@@ -116,6 +118,14 @@ mod tests {
 
     fn node(id: u8) -> Hello {
         Hello { cluster_id: "c".into(), node_id: BrokerId::new(id.into()), ..Hello::new(format!("n{id}:9093"), [id; 16], 2) }
+    }
+
+    #[test]
+    fn a_replaced_directory_may_ask_its_successor_but_not_copy_from_it() {
+        let successor = Hello { broker_epoch: 9, ..node(1) };
+        let replaced = Hello { node_id: successor.node_id, broker_epoch: 4, ..node(2) };
+        assert_eq!(successor.accepts(&replaced), Ok(()));
+        assert!(successor.accepts(&Hello { purpose: Purpose::Replica, ..replaced }).is_err());
     }
 
     #[test]

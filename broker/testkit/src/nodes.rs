@@ -129,6 +129,13 @@ impl Cluster {
         self.nodes[node].join = others.iter().map(|other| self.nodes[*other].cluster_listen.clone()).collect();
     }
 
+    /// Gives each of two nodes that are down the addresses of the other. `--join` lists keep their addresses.
+    pub fn swap_addresses(&mut self, one: usize, other: usize) {
+        let [one, other] = self.nodes.get_disjoint_mut([one, other]).unwrap();
+        assert!(one.process.is_none() && other.process.is_none(), "a node is running");
+        std::mem::swap(one, other);
+    }
+
     /// Starts a node's process and does not wait for it. Nodes have different numbers of shards.
     pub fn spawn(&mut self, node: usize) {
         let Node { listen, cluster_listen, admin_listen, join, process } = &self.nodes[node];

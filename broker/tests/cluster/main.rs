@@ -11,6 +11,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod actor;
+mod addresses;
 mod backup;
 mod commands;
 mod committed;
