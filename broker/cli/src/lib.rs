@@ -74,6 +74,7 @@ mod transaction;
 mod transfer;
 mod user;
 
+pub use client::metadata::LEDGER_PREFIX;
 pub use coreline_auth::{self as tls, scram};
 pub use coreline_text::{nearest, properties};
 

@@ -58,8 +58,8 @@ pub struct Remote {
 /// The options that select a second cluster, from which a command reads.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Source {
-    /// Bootstrap brokers of the source.
-    #[arg(long, value_name = "HOST:PORT,...", required_unless_present = "from_profile", help_heading = "Source")]
+    /// Bootstrap brokers of the source [default: bootstrap.servers of --from-config].
+    #[arg(long, value_name = "HOST:PORT,...", required_unless_present_any = ["from_profile", "from_config", "from_property"], help_heading = "Source")]
     from: Option<String>,
     /// A client.properties file for the source.
     #[arg(long, value_name = "FILE", help_heading = "Source")]
@@ -92,7 +92,12 @@ impl Source {
             login: from_user,
             ..Remote::default()
         };
-        remote.settings(&remote.client_config()?, &Environment::default(), profile::load)
+        let config = remote.client_config()?;
+        // The current profile and localhost are defaults for the target.
+        if remote.brokers.is_none() && remote.profile.is_none() && config.text(Key::Brokers).is_none() {
+            return Err(Failure::Usage("its settings have no bootstrap.servers; add that, or --from HOST:PORT".into()));
+        }
+        remote.settings(&config, &Environment::default(), profile::load)
     }
 
     /// Advice about a connection, with the names of these options.

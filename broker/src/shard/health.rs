@@ -206,6 +206,8 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
         }
     }
     facts.state.partitions = sorted.into_values().collect();
+    // The ledger of a migration stays closed between its waves, and no client waits for it.
+    facts.closed.retain(|name, _| !name.starts_with(coreline_cli::LEDGER_PREFIX));
 }
 
 fn label(image: &MetadataImage, tp: TopicPartition) -> Option<String> {

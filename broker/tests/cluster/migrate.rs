@@ -16,18 +16,18 @@ use tempfile::TempDir;
 
 use crate::CORELINE;
 
-const CUTOVER: &str = "--cutover --quiet-time 200ms --watch 0";
+pub(crate) const CUTOVER: &str = "--cutover --quiet-time 200ms --watch 0";
 const SMALL: &str = "--shards 1 --set journal.file.bytes=1048576 --set offsets.topic.num.partitions=1 \
     --set transaction.state.log.num.partitions=1 --set group.initial.rebalance.delay.ms=0";
 
 /// A single broker.
-struct Side {
-    broker: Broker,
+pub(crate) struct Side {
+    pub(crate) broker: Broker,
     home: TempDir,
 }
 
 impl Side {
-    fn start(options: &str) -> Side {
+    pub(crate) fn start(options: &str) -> Side {
         Side::start_in(dir(), options)
     }
 
@@ -36,33 +36,33 @@ impl Side {
         Side { broker: Broker::start(CORELINE, &home.path().join("data"), &options), home }
     }
 
-    fn feed(&self, line: &str, input: &str) -> Ran {
+    pub(crate) fn feed(&self, line: &str, input: &str) -> Ran {
         cli::run(CORELINE, self.broker.addr, &Vec::from_iter(line.split_whitespace()), input)
     }
 
     #[track_caller]
-    fn ok(&self, line: &str) -> String {
+    pub(crate) fn ok(&self, line: &str) -> String {
         self.feed(line, "").ok()
     }
 
-    fn migrate(&self, source: &Side, options: &str) -> Ran {
+    pub(crate) fn migrate(&self, source: &Side, options: &str) -> Ran {
         self.feed(&format!("migrate --from {} {options}", source.broker.addr), "")
     }
 
     /// Starts a migration from here whose output goes to [`Side::said`].
-    fn leave_for(&self, target: impl std::fmt::Display, options: &str) -> Ended {
+    pub(crate) fn leave_for(&self, target: impl std::fmt::Display, options: &str) -> Ended {
         let line = format!("migrate --from {} {options}", self.broker.addr);
         let log = File::create(self.home.path().join("said")).unwrap();
         Ended::logging_to(&mut cli::command(CORELINE, target, &Vec::from_iter(line.split_whitespace())), log).unwrap()
     }
 
     #[track_caller]
-    fn said(&self, part: &str) {
+    pub(crate) fn said(&self, part: &str) {
         until(|| fs::read_to_string(self.home.path().join("said")).unwrap(), |said| said.contains(part));
     }
 
     /// Opens a transaction with one record in partition 0 of `t`.
-    fn transaction(&self, value: &str) -> Transactor {
+    pub(crate) fn transaction(&self, value: &str) -> Transactor {
         let sockets = Sockets::new();
         sockets.addresses.lock().unwrap().push(self.broker.addr.to_string());
         let mut transactor = Transactor::start(&sockets, value, true, 300_000).unwrap();
@@ -72,7 +72,7 @@ impl Side {
 }
 
 #[track_caller]
-fn until(look: impl Fn() -> String, is_so: impl Fn(&str) -> bool) {
+pub(crate) fn until(look: impl Fn() -> String, is_so: impl Fn(&str) -> bool) {
     let began = Instant::now();
     while !is_so(&look()) {
         assert!(began.elapsed() < PATIENCE, "it stays at: {}", look());
@@ -84,7 +84,7 @@ fn code(command: &mut Ended) -> Option<i32> {
     command.wait(PATIENCE).unwrap().expect("the command ends").code()
 }
 
-fn numbers(count: usize) -> String {
+pub(crate) fn numbers(count: usize) -> String {
     (0..count).map(|number| format!("{number}\n")).collect()
 }
 

@@ -1,7 +1,7 @@
 //! Fetches batches as they are stored, for copies: with markers and aborted records, up to the high watermark, and never decompressed.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_wire::ErrorCode;
@@ -11,14 +11,18 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ApiKey, FetchRequest};
 use uuid::Uuid;
 
+use super::backoff::Backoff;
 use super::cluster::Lane;
 use super::connection::Sent;
 use super::{ClientError, Cluster, Partition, To, topic_name};
+use crate::out::harmless;
 
 /// Most bytes of one response. A larger batch is returned alone (KIP-74).
 pub(crate) const RESPONSE_BYTES: usize = 8 << 20;
 /// [`Cluster::read_batches`] asks no further leader once it has this much.
 const READ_BYTES: usize = 32 << 20;
+/// Longest wait for records that a leader has and does not return at once. Before 3.8, Kafka cancels a read of tiered storage after it.
+const PATIENCE_MAX: Duration = Duration::from_secs(10);
 /// The first version of Fetch that names topics by id (KIP-516).
 const BY_ID_VERSION: i16 = 13;
 /// Position of the format's number, which is the same in all formats.
@@ -53,8 +57,10 @@ pub(crate) struct Chunk {
     /// Where to continue. It is behind the batches' end only if there are none, and no record is left below the high watermark.
     pub(crate) next_offset: i64,
     pub(crate) log_start: i64,
+    /// Negative if the leader did not tell.
     pub(crate) high_watermark: i64,
-    /// UNSUPPORTED_FOR_MESSAGE_FORMAT stands for the formats 0 and 1, INVALID_RECORD for bytes that are no batch.
+    /// UNSUPPORTED_FOR_MESSAGE_FORMAT stands for the formats 0 and 1, INVALID_RECORD for bytes that are no batch, and OFFSET_NOT_AVAILABLE
+    /// also for records that the leader does not return.
     pub(crate) error: ErrorCode,
 }
 
@@ -62,7 +68,15 @@ impl Chunk {
     /// Its error, with the place.
     pub(crate) fn check(&self) -> Result<(), ClientError> {
         let (topic, index) = &self.partition;
-        ClientError::check(self.error.code(), None, || format!("cannot fetch topic '{topic}' partition {index} at offset {}", self.offset))
+        let why = "the leader returns no records although its log goes on; its storage may be slow, and a gap ends with the next record";
+        let hint = (self.error == ErrorCode::OffsetNotAvailable && self.offset < self.high_watermark).then_some(why);
+        ClientError::check(self.error.code(), hint, || format!("cannot fetch topic '{topic}' partition {index} at offset {}", self.offset))
+    }
+
+    /// Whether it has no batch, although it does not show the end of the log. AutoMQ answers a late read with a high watermark of -1.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        let is_at_end = (0..=self.offset).contains(&self.high_watermark);
+        self.error == ErrorCode::None && self.batches.is_empty() && !is_at_end
     }
 }
 
@@ -72,7 +86,16 @@ pub(crate) struct Asked {
     node: i32,
     sent: Sent,
     wait: Duration,
+    bytes: usize,
     positions: Vec<Position>,
+}
+
+/// The response to a fetch, as it came.
+struct Answer<T> {
+    chunks: Vec<Chunk>,
+    positions: Vec<Position>,
+    is_throttled: bool,
+    admitted: T,
 }
 
 impl Cluster {
@@ -106,11 +129,75 @@ impl Cluster {
         let by_id = has_ids && positions.iter().all(|position| !position.topic_id.is_nil());
         let version = if by_id { BY_ID_VERSION } else { connection.version::<FetchRequest>()? };
         let sent = connection.send_in(version, &request(&positions, bytes, wait, version));
-        Ok(Asked { node, sent: self.after(node, Lane::Long, sent)?, wait, positions })
+        Ok(Asked { node, sent: self.after(node, Lane::Long, sent)?, wait, bytes, positions })
     }
 
     /// Waits for the response. `admit` gets its size before it is read, and may wait for memory.
     pub(crate) fn take_batches<T>(&mut self, asked: Asked, admit: impl FnOnce(usize) -> T) -> Result<(Vec<Chunk>, T), ClientError> {
+        let node = asked.node;
+        // A second answer is not admitted, so it is kept small.
+        let bytes = asked.bytes.min(RESPONSE_BYTES / 4);
+        let Answer { mut chunks, positions, is_throttled, admitted } = self.receive_chunks(asked, admit)?;
+        // The first partition that has a batch gets it whatever its size. Those after it may be empty for lack of room.
+        let first = chunks.iter_mut().take_while(|chunk| chunk.batches.is_empty() && !is_throttled).find(|chunk| chunk.is_unanswered());
+        if let Some(chunk) = first
+            && let Some(position) = positions.iter().find(|position| position.partition == chunk.partition)
+        {
+            *chunk = self.insist(node, position, bytes)?;
+            self.pass_gap(node, position, chunk)?;
+        }
+        Ok((chunks, admitted))
+    }
+
+    /// Fetches one partition and gives its leader time, but draws no conclusion from an empty answer: for a check of a copy.
+    pub(crate) fn read_patiently(&mut self, position: &Position) -> Result<Chunk, ClientError> {
+        let node = self.by_leader(std::slice::from_ref(&position.partition))?.into_keys().next().unwrap_or(-1);
+        self.insist(node, position, RESPONSE_BYTES)
+    }
+
+    /// How long a leader gets to return records that it has. An operation's time limit allows for further tries.
+    pub(crate) fn patience(&self) -> Duration {
+        (self.timeout() / 3).min(PATIENCE_MAX)
+    }
+
+    /// Asks for one partition until its leader returns a batch, or [`Cluster::patience`] is over.
+    fn insist(&mut self, node: i32, position: &Position, bytes: usize) -> Result<Chunk, ClientError> {
+        let deadline = Instant::now() + self.patience();
+        let mut backoff = Backoff::until(deadline);
+        loop {
+            let chunk = self.fetch_alone(node, position, bytes, deadline.saturating_duration_since(Instant::now()))?;
+            if !chunk.is_unanswered() || !self.pause(&mut backoff)? {
+                return Ok(chunk);
+            }
+        }
+    }
+
+    /// One fetch of one partition. The empty answer of a leader that throttles tells nothing, so it has no high watermark.
+    pub(super) fn fetch_alone(&mut self, node: i32, position: &Position, bytes: usize, wait: Duration) -> Result<Chunk, ClientError> {
+        let asked = self.ask_batches(node, vec![position.clone()], bytes, wait)?;
+        let mut answer = self.receive_chunks(asked, |_| ())?;
+        let nothing = || chunk(position.partition.clone(), position.offset, PartitionData::default().with_high_watermark(-1));
+        let is_told = |chunk: &Chunk| !answer.is_throttled || !chunk.is_unanswered();
+        Ok(answer.chunks.pop().filter(is_told).unwrap_or_else(nothing))
+    }
+
+    /// Moves a chunk that has stayed empty to the end of the log if that is a gap, and otherwise gives it a retriable error.
+    fn pass_gap(&mut self, node: i32, position: &Position, chunk: &mut Chunk) -> Result<(), ClientError> {
+        if !chunk.is_unanswered() {
+            return Ok(());
+        }
+        if chunk.high_watermark < 0 || !self.is_gap(node, position)? {
+            chunk.error = ErrorCode::OffsetNotAvailable;
+            return Ok(());
+        }
+        let (topic, index) = &chunk.partition;
+        let offsets = format!("offsets {} to {}", chunk.offset, chunk.high_watermark - 1);
+        note!("topic '{}' partition {index}: {offsets} are skipped, because compaction has left no record there", harmless(topic));
+        chunk.next_offset = chunk.high_watermark;
+        Ok(())
+    }
+
+    fn receive_chunks<T>(&mut self, asked: Asked, admit: impl FnOnce(usize) -> T) -> Result<Answer<T>, ClientError> {
         let (node, wait) = (asked.node, asked.wait + self.settings.answer);
         let size = self.connection(node, Lane::Long)?.announced("Fetch", wait);
         let admitted = admit(self.after(node, Lane::Long, size)?);
@@ -126,34 +213,7 @@ impl Cluster {
                 chunks.extend(offsets.get(&partition).copied().map(|offset| chunk(partition, offset, data)));
             }
         }
-        // The first partition that has a batch gets it whatever its size. Those after it may be empty for lack of room.
-        for chunk in chunks.iter_mut().take_while(|chunk| chunk.batches.is_empty() && answer.throttle_time_ms == 0) {
-            if chunk.error == ErrorCode::None && chunk.offset < chunk.high_watermark {
-                self.pass_gap(node, chunk)?;
-            }
-        }
-        Ok((chunks, admitted))
-    }
-
-    /// Compaction can leave nothing between an offset and the end. One empty response does not prove that, since a broker that throttles
-    /// or waits for tiered storage gives one too. So the partition is asked for alone, twice, with time to answer.
-    fn pass_gap(&mut self, node: i32, chunk: &mut Chunk) -> Result<(), ClientError> {
-        let position = [Position::new(chunk.partition.clone(), chunk.offset)];
-        for _ in 0..2 {
-            let answer = self.call(&To::Node(node), |version| request(&position, 1, Duration::from_millis(200), version))?;
-            let data = answer.responses.first().and_then(|topic| topic.partitions.first()).filter(|_| answer.throttle_time_ms == 0);
-            let is_empty = |data: &PartitionData| data.error_code == 0 && data.records.as_ref().is_none_or(Bytes::is_empty);
-            if !data.is_some_and(|data| is_empty(data) && data.high_watermark >= chunk.high_watermark) {
-                return Ok(());
-            }
-        }
-        // Only compaction leaves gaps, and compacted topics are never in tiered storage.
-        let resource = crate::config::rows::Resource::Topic(chunk.partition.0.clone());
-        let tiered = crate::config::rows::describe(self, &resource, Some(&["remote.storage.enable".to_owned()]))?;
-        if tiered.iter().all(|row| row.value.as_deref() != Some("true")) {
-            chunk.next_offset = chunk.high_watermark;
-        }
-        Ok(())
+        Ok(Answer { chunks, positions: asked.positions, is_throttled: answer.throttle_time_ms > 0, admitted })
     }
 }
 

@@ -11,6 +11,9 @@ use super::backoff::Backoff;
 use super::cluster::Leader;
 use super::{ClientError, Cluster, Partition, To, address, topic_name};
 
+/// How the name of the topic begins in which `coreline migrate` keeps its marks between waves. It has no records, and counts as internal.
+pub const LEDGER_PREFIX: &str = "__coreline-migration-";
+
 /// How long the metadata of one broker may lag behind another's.
 const BEHIND_MAX: Duration = Duration::from_millis(500);
 
@@ -200,7 +203,7 @@ fn read(answer: MetadataResponse) -> Metadata {
             Topic {
                 name: t.name.as_ref().map_or(String::new(), |n| n.to_string()),
                 id: t.topic_id,
-                internal: t.is_internal,
+                internal: t.is_internal || t.name.as_ref().is_some_and(|name| name.starts_with(LEDGER_PREFIX)),
                 error: ErrorCode::from_code(t.error_code),
                 partitions,
             }

@@ -15,7 +15,7 @@
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
 //! | `partitioner`, `produce` | assigning records to partitions, sending batches to leaders |
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
-//! | `batches` | fetching batches as they are stored, for copies |
+//! | `batches`, `gaps` | fetching batches as they are stored, for copies; telling a gap from a slow leader |
 //! | `host`, `peek` | a client inside a broker: its bound on memory, and its small fetches |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |
@@ -33,6 +33,7 @@ pub(crate) mod dialogue;
 mod error;
 pub(crate) mod fetch;
 pub(crate) mod flexible;
+mod gaps;
 pub(crate) mod group_survey;
 pub(crate) mod groups;
 pub(crate) mod host;

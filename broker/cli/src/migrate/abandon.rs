@@ -6,7 +6,9 @@ use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::control::EndTransactionMarker;
 
-use super::memo::{self, MARKS_MAX, Memo};
+use super::ledger::Ledger;
+use super::memo::{self, Memo};
+use super::rule_plan;
 use super::survey::{self, LABEL, Selection, address};
 use super::trouble::{Outcome, Place, Trouble};
 use super::{MigrateArgs, conclude, count, cutover, fence, named, plan};
@@ -14,10 +16,10 @@ use crate::client::metadata::Topics;
 use crate::client::{Cluster, Settings};
 use crate::failure::Failure;
 use crate::now_ms;
-use crate::out::Out;
+use crate::out::{Out, harmless};
 use crate::transfer::import::Importer;
-use crate::transfer::rules::{self, Rules};
-use crate::transfer::{Mode, checks};
+use crate::transfer::rule_changes::{self, RuleChange};
+use crate::transfer::{checks, rules};
 
 pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, target: &mut Cluster, out: &mut Out) -> Outcome<()> {
     let source = Cluster::connect(from.clone()).and_then(|mut source| Ok((source.briefly(|s| s.metadata(Topics::All))?, source)));
@@ -30,7 +32,9 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
             None
         }
     };
-    let mut all = target.import_control(&Control::List).on_target()?.topics;
+    let metadata = target.retry(|target| target.metadata(Topics::All)).on_target()?;
+    let closed = target.import_control(&Control::List).on_target()?.topics;
+    let mut all = closed.clone();
     all.retain(|topic| topic.state.source.starts_with(LABEL));
     let addresses = BTreeSet::from_iter(all.iter().map(|topic| format!("; there is one from {}", Memo::of(topic).from.join(","))));
     let by_id = source.as_ref().map(|(metadata, _)| survey::label(metadata));
@@ -40,7 +44,10 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
     let label = all.iter().find(is_named).map(|topic| topic.state.source.clone());
     all.retain(|topic| Some(&topic.state.source) == label.as_ref());
     let (chosen, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|topic| selection.has(&topic.name));
-    if chosen.is_empty() {
+    let mut ledger = Ledger::new(label.as_ref().or(by_id.as_ref()).map_or("", String::as_str), &metadata, &closed);
+    let is_last = others.is_empty() && ledger.open_topics.is_empty();
+    // A cancel may have ended between the last copy and the rules.
+    if chosen.is_empty() && !(args.cancel && is_last && ledger.exists()) {
         let hint = if label.is_some() { " that has these topics".to_owned() } else { String::from_iter(addresses) };
         return Err(Trouble::failed(format!("the target has no unfinished migration from {}{hint}", from.brokers.join(","))));
     }
@@ -48,12 +55,24 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
     checks::rights(target, "the target", checks::TO_WRITE, Some(&names))?;
     let topics = count(names.len(), "topic");
     if args.cancel {
+        let removed = if is_last { copied_rules(target, &ledger)? } else { Vec::new() };
+        let kept = match others.is_empty() {
+            true => "no ACL, quota or group setting is removed, because the target serves other topics",
+            false => "no ACL, quota or group setting is removed, because other topics are still being copied",
+        };
+        let mut lines = Vec::from_iter(removed.iter().map(|change| format!("{} {change}", if args.dry_run { "would" } else { "will" })));
+        lines.extend((!is_last).then(|| kept.to_owned()));
         if args.dry_run {
-            return conclude(out, "would be deleted", &names, &format!("would delete the copies of {}", names.join(", ")));
+            return show_cancel(out, &names, &removed, &lines);
         }
-        // In this order, so that no cutover that is running finishes without its fence.
-        cancel(target, &chosen, &others)?;
-        source.map_or(Ok(()), |(_, mut source)| fence::lift_acls(&mut source, &names))?;
+        lines.iter().for_each(|line| note!("{}", harmless(line)));
+        // In this order, so that no cutover that is running finishes without its fence, and no record is readable without its rules.
+        cancel(target, &chosen, &mut ledger)?;
+        source.map_or(Ok(()), |(_, mut source)| fence::lift_leftovers(&mut source, &names))?;
+        if is_last {
+            rules::apply(target, &removed, false).on_target()?;
+            ledger.delete(target)?;
+        }
         return conclude(out, "deleted", &names, &format!("deleted the copy of {topics}"));
     }
     if source.is_none() && chosen.iter().all(|topic| Memo::of(topic).protection != memo::protection(from)) {
@@ -61,7 +80,7 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
             "nothing was changed, because the source may be running: give it the TLS and login options of the copy",
         ));
     }
-    let brokers = target.retry(|target| target.metadata(Topics::None)).on_target()?.brokers;
+    let brokers = metadata.brokers;
     let answering = source.map(|(metadata, _)| metadata).filter(|metadata| metadata.brokers != brokers && by_id == label);
     let whole = answering.filter(|metadata| survey::out_of_sync(metadata, |name| names.iter().any(|one| one == name)).is_none());
     if whole.is_some_and(|metadata| chosen.iter().any(|copy| metadata.topic(&copy.name).map(survey::id_of) == Some(copy.id))) {
@@ -72,29 +91,38 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
         return conclude(out, "would be opened", &names, &format!("would open {}", names.join(", ")));
     }
     conclude(out, "open", &names, &format!("the target now serves {topics}; what was not copied is lost"))?;
-    cutover::switch(args)
+    cutover::switch(args)?;
+    if selection.is_all() { ledger.delete(target) } else { Ok(()) }
 }
 
-/// The rules go with the last topic. A command that is running goes on if these topics were stopped.
-fn cancel(target: &mut Cluster, chosen: &[ClosedTopic], others: &[ClosedTopic]) -> Outcome<()> {
-    let mut added = BTreeSet::from_iter(chosen.iter().flat_map(|topic| Memo::of(topic).rules));
-    for other in others {
-        let mut memo = Memo::of(other);
-        let moved = Vec::from_iter(std::iter::from_fn(|| added.pop_first()).take(MARKS_MAX.saturating_sub(memo.rules.len())));
-        if !moved.is_empty() {
-            memo.rules.extend(moved);
-            target.import_control(&Control::Note { run: other.state.run, notes: vec![(other.id, memo.note())] }).on_target()?;
-        }
+/// The removal of the rules that the migration has brought.
+fn copied_rules(target: &mut Cluster, ledger: &Ledger) -> Outcome<Vec<RuleChange>> {
+    let present = rule_changes::entries(&rules::read(target).on_target()?);
+    Ok(rule_plan::for_cancel(&present, &ledger.marks(true)?))
+}
+
+fn show_cancel(out: &mut Out, names: &[String], removed: &[RuleChange], lines: &[String]) -> Outcome<()> {
+    if out.json {
+        out.value(&serde_json::json!({ "status": "would be deleted", "topics": names, "rule_changes": removed }))?;
+    } else {
+        lines.iter().try_for_each(|line| out.line(line))?;
+        out.line(&format!("would delete the copies of {}", if names.is_empty() { "no topic".to_owned() } else { names.join(", ") }))?;
+    }
+    Ok(out.flush()?)
+}
+
+/// Deletes the copies. A command that is running goes on if these topics were stopped.
+fn cancel(target: &mut Cluster, chosen: &[ClosedTopic], ledger: &mut Ledger) -> Outcome<()> {
+    // The marks of an earlier release would go with the notes of the copies.
+    if ledger.exists() || chosen.iter().any(|copy| !Memo::of(copy).rules.is_empty()) {
+        ledger.take(target)?;
+        let mut marks = ledger.marks(true)?;
+        chosen.iter().for_each(|copy| marks.remove_moved(&copy.name));
+        ledger.save(target, &marks)?;
     }
     for some in chosen.chunk_by(|a, b| a.state.run == b.state.run) {
-        target
-            .import_control(&Control::Cancel { run: some[0].state.run, topics: some.iter().map(|topic| topic.id).collect() })
-            .on_target()?;
-    }
-    if others.is_empty() {
-        let mut present = rules::read(target).on_target()?;
-        memo::retain(&mut present, |mark| added.contains(&mark));
-        rules::change(target, present, &Rules { acls: Some(BTreeSet::new()), ..Rules::default() }, Mode::Mirror, false).on_target()?;
+        let topics = some.iter().map(|topic| topic.id).collect();
+        target.import_control(&Control::Cancel { run: some[0].state.run, topics }).on_target()?;
     }
     Ok(())
 }
@@ -102,6 +130,12 @@ fn cancel(target: &mut Cluster, chosen: &[ClosedTopic], others: &[ClosedTopic]) 
 fn open(args: &MigrateArgs, target: &mut Cluster, topics: &[ClosedTopic]) -> Outcome<()> {
     if let Some(why) = plan::unprotected(args, topics.iter().any(|topic| Memo::of(topic).has_rights), target)? {
         return Err(Trouble::failed(why));
+    }
+    for topic in topics.iter().filter(|topic| Memo::of(topic).has_doubts == Some(true)) {
+        note!(
+            "warning: topic '{}' was copied across a gap and not compared, so keys that the source deleted may have values",
+            harmless(&topic.name)
+        );
     }
     // A new run, so that no command that still follows appends behind the markers.
     let same = topics.iter().map(|topic| NewTopic {

@@ -68,7 +68,7 @@ impl Board {
     }
 
     fn led_by(&self, node: i32) -> impl Iterator<Item = (&Partition, &Track)> {
-        self.tracks.iter().filter(move |(_, track)| track.leader == node && track.stopped.is_none())
+        self.tracks.iter().filter(move |(_, track)| track.leader == node && track.stopped.is_none() && track.lacks_marker_of.is_none())
     }
 
     /// A broker whose connection broke may come back with another log.
@@ -225,10 +225,10 @@ impl Worker<'_> {
     fn is_still_there(&mut self, partition: &Partition, copy: LogState, epoch_end: i64) -> Outcome<bool> {
         let mut offset = epoch_end.min(copy.end - 1).max(copy.start);
         while offset < copy.end {
-            let ours = first_batch(self.shared, &mut self.target, partition, offset).on_target()?;
+            let ours = first_batch(Some(self.shared), &mut self.target, partition, offset).on_target()?;
             let ours = ours.ok_or_else(|| Trouble::Passing(format!("target: {} has no batch at offset {offset}", named(partition))))?;
             if ours.record_count > 0 {
-                let theirs = first_batch(self.shared, &mut self.source, partition, offset).on_source()?;
+                let theirs = first_batch(Some(self.shared), &mut self.source, partition, offset).on_source()?;
                 let is_there = theirs.filter(|theirs| theirs.base_offset < ours.next_offset()).map(|theirs| is_same(&theirs, &ours));
                 // Otherwise retention or compaction may have removed it.
                 if !is_there.unwrap_or(epoch_end >= copy.end) {
@@ -252,6 +252,7 @@ impl Worker<'_> {
         let answer = self.source.take_batches(asked, |bytes| shared.hold(bytes * COPIES_OF_A_RESPONSE));
         let (chunks, _held) = answer.inspect_err(|_| shared.board().distrust(node)).on_source()?;
         let (mut taken, mut parts, mut lost, mut outcome) = (Vec::new(), Vec::new(), BTreeMap::new(), Ok(()));
+        let mut unproven = Vec::new();
         let (mut board, now_ms) = (shared.board(), now_ms());
         for chunk in chunks {
             let track = board.tracks.get_mut(&chunk.partition).filter(|track| track.leader_epoch == epochs[&chunk.partition]);
@@ -262,12 +263,22 @@ impl Worker<'_> {
                     parts.push(part);
                     taken.push(chunk);
                 }
+                Step::AppendIfMarkersStay(part) => unproven.push((chunk, part)),
                 Step::Locate => _ = lost.insert(chunk.partition, chunk.offset),
-                Step::Reroute => outcome = Err(Trouble::Passing(format!("source: {}: {}", named(&chunk.partition), chunk.error))),
+                Step::Reroute => outcome = chunk.check().map_err(|error| Trouble::Passing(format!("source: {error}"))),
                 Step::Stop(why) => track.stopped = Some(why),
             }
         }
         drop(board);
+        for (chunk, part) in unproven {
+            match self.transaction_without_marker(&chunk.partition)? {
+                None => {
+                    parts.push(part);
+                    taken.push(chunk);
+                }
+                offset => shared.board().tracks.get_mut(&chunk.partition).into_iter().for_each(|track| track.lacks_marker_of = offset),
+            }
+        }
         let bytes = parts.iter().map(|part| part.batches.len()).sum();
         self.keep_rate(bytes);
         let is_behind = bytes >= RESPONSE_BYTES / 8 || taken.iter().any(|chunk| chunk.next_offset < chunk.high_watermark);
@@ -283,11 +294,25 @@ impl Worker<'_> {
         appended.and(self.locate(&lost)).and(outcome)
     }
 
+    /// The first offset of a transaction that is open in the copy, and whose marker may be gone from the source. The copy would end it by
+    /// the producer's next marker, and so could commit aborted records. Compaction keeps a marker as long as any batch of its transaction.
+    fn transaction_without_marker(&mut self, partition: &Partition) -> Outcome<Option<i64>> {
+        // The connections are about to carry other fetches.
+        self.ahead.clear();
+        for open in self.target.retry(|target| target.open_transactions(std::slice::from_ref(partition))).on_target()? {
+            let theirs = first_batch(None, &mut self.source, partition, open.first_offset).on_source()?;
+            if !theirs.is_some_and(|batch| batch.base_offset <= open.first_offset && batch.producer_id == open.producer_id) {
+                return Ok(Some(open.first_offset));
+            }
+        }
+        Ok(None)
+    }
+
     /// Sends a fetch that continues behind the chunks that are about to be appended.
     fn ask(&mut self, node: i32, pending: &[Chunk], wait: Duration) -> Outcome<Option<Fetch>> {
         let pending = BTreeMap::from_iter(pending.iter().map(|chunk| (&chunk.partition, chunk.next_offset)));
         let board = self.shared.board();
-        let mut led = Vec::from_iter(board.led_by(node));
+        let mut led = Vec::from_iter(board.led_by(node).filter(|(_, track)| !track.is_held_back()));
         led.sort_by_key(|(_, track)| track.served_ms);
         let positions = Vec::from_iter(led.into_iter().filter_map(|(partition, track)| {
             let (offset, topic_id) = (*pending.get(partition).unwrap_or(&track.position()?), Uuid::from_bytes(track.address.topic.0));
@@ -349,13 +374,24 @@ impl Worker<'_> {
     }
 }
 
-/// The batch at an offset or after it; `None` if the offset is out of range or at the end.
-fn first_batch(shared: &Shared, cluster: &mut Cluster, partition: &Partition, offset: i64) -> Result<Option<BatchHeader>, ClientError> {
+/// The batch at an offset or after it; `None` if the offset is out of range or at the end. A thread that holds bytes already passes no
+/// `shared`, because it could wait for itself.
+fn first_batch(
+    shared: Option<&Shared>,
+    cluster: &mut Cluster,
+    partition: &Partition,
+    offset: i64,
+) -> Result<Option<BatchHeader>, ClientError> {
+    let admit = |bytes| shared.map(|shared| shared.hold(bytes));
     cluster.retry(|cluster| {
         let node = cluster.by_leader(std::slice::from_ref(partition))?.into_keys().next().unwrap_or(-1);
         let asked = cluster.ask_batches(node, vec![Position::new(partition.clone(), offset)], 1, Duration::ZERO)?;
-        let (chunks, _held) = cluster.take_batches(asked, |bytes| shared.hold(bytes))?;
+        let (chunks, _held) = cluster.take_batches(asked, admit)?;
         chunks.iter().filter(|chunk| chunk.error.is_retriable()).try_for_each(Chunk::check)?;
+        // A leader that throttles returns nothing, which does not say that the batch is gone.
+        if chunks.iter().any(|chunk| chunk.is_unanswered() && chunk.next_offset == offset) {
+            return Err(ClientError::kafka(ErrorCode::OffsetNotAvailable.code(), None, format!("{} at offset {offset}", named(partition))));
+        }
         Ok(chunks.first().and_then(|chunk| BatchHeader::parse(&chunk.batches).ok()))
     })
 }

@@ -10,6 +10,7 @@ use kafka_protocol::messages::ListTransactionsRequest;
 
 use super::copier::epoch_ends;
 use super::follow::{Migration, TICK};
+use super::ledger::Ledger;
 use super::survey::{Clusters, Offsets, Survey, id_of, offsets, partitions};
 use super::trouble::{Outcome, Place, Trouble};
 use super::verify::Verifier;
@@ -68,7 +69,22 @@ pub(super) fn run(migration: Migration<'_>, out: &mut Out) -> Outcome<()> {
     drop(copier);
     let (topics, seconds) = (count(survey.copied.len(), "topic"), began.elapsed().as_secs_f32());
     let printed = conclude(out, "open", &survey.names(), &format!("cut over in {seconds:.1} s: the target now serves {topics}"));
-    switch(args).and(watch(&mut clusters, &standing.ends, args.watch)).and(printed)
+    let switched = switch(args);
+    drop_ledger(&mut clusters, &mut survey.ledger.clone());
+    switched.and(watch(&mut clusters, &standing.ends, args.watch)).and(printed)
+}
+
+/// A cutover of all topics ends the migration, so no wave needs its marks any more.
+fn drop_ledger(clusters: &mut Clusters, ledger: &mut Ledger) {
+    if !clusters.selection.is_all() {
+        return;
+    }
+    if let Err(trouble) = ledger.delete(&mut clusters.target) {
+        note!(
+            "the marks of the migration stay until the same command is run again: {}",
+            Failure::from(trouble).sentence().unwrap_or_default()
+        );
+    }
 }
 
 impl Cutover<'_> {
@@ -148,7 +164,9 @@ impl Cutover<'_> {
         migration.announce(&migration.survey.copied.clone())?;
         migration.write_groups(self.standing.groups.clone(), true)?;
         migration.sync_settings()?;
-        migration.sync_rules()?;
+        if let Some(why) = migration.sync_rules(true)?.exposure(migration.args) {
+            return Err(Trouble::failed(why));
+        }
         let has_rights = plan::enforces_rights(&mut migration.clusters.source).on_source()?;
         if let Some(why) = plan::unprotected(migration.args, has_rights, &mut migration.clusters.target)? {
             return Err(Trouble::failed(why));
@@ -291,11 +309,15 @@ fn late_writes(clusters: &mut Clusters, ends: &Offsets) -> Outcome<Vec<String>> 
 /// Finishes for a command that ended after it had opened the topics. The copy ends where the target's own leader epochs begin.
 pub(super) fn after_the_fact(args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey, out: &mut Out) -> Outcome<()> {
     let names = Vec::from_iter(survey.opened.iter().map(|topic| topic.name.clone()));
-    conclude(out, "open", &names, &format!("already cut over: the target serves {}", count(names.len(), "topic")))?;
+    let served = [&names[..], &survey.replaced].concat();
+    conclude(out, "open", &served, &format!("already cut over: the target serves {}", count(served.len(), "topic")))?;
     if args.dry_run {
         return Ok(());
     }
     switch(args)?;
+    if args.cutover {
+        drop_ledger(clusters, &mut survey.ledger.clone());
+    }
     let epochs = survey.opened.iter().flat_map(|topic| &topic.partitions).map(|p| p.leader_epoch);
     let epochs = BTreeMap::from_iter(partitions(&survey.opened).into_iter().zip(epochs));
     let ends = clusters.target.retry(|target| {

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use coreline_wire::message::import::{Begin, Control, Producers, Run};
+use coreline_wire::message::import::{Begin, Producers, Run};
 
 use super::copier::Copier;
 use super::memo::Memo;
 use super::mirror::Mirror;
-use super::survey::{Clusters, Survey, address, id_of, offsets, partitions, start_over};
+use super::survey::{Clusters, Survey, address, offsets, partitions, start_over};
 use super::track::Track;
 use super::trouble::{Outcome, Place, Trouble};
-use super::verify::Verifier;
 use super::{MigrateArgs, fence, named, pause, plan};
 use crate::client::Partition;
 use crate::client::metadata::Topic;
@@ -23,8 +22,6 @@ use crate::transfer::meter::Meter;
 
 /// Time between two looks at the board.
 pub(super) const TICK: Duration = Duration::from_millis(100);
-/// How often one command copies a topic anew because the source's compaction was faster.
-const TRIES_MAX: u32 = 3;
 /// A command that is meant to end gives up after so many `--timeout`s with errors and without progress.
 const TIMEOUTS_MAX: u32 = 10;
 /// Most sentences that are remembered in order to print each once.
@@ -35,7 +32,7 @@ const CHORES: [(u64, fn(&mut Migration<'_>) -> Outcome<()>); 6] = [
     (1, |migration| migration.sync_topics()),
     (30, |migration| migration.measure()),
     (5, |migration| migration.sync_settings()),
-    (5, |migration| migration.sync_rules()),
+    (5, |migration| migration.sync_rules(false).map(drop)),
     (2, |migration| migration.sync_groups()),
     (1, |migration| migration.settle_doubts()),
 ];
@@ -58,18 +55,20 @@ pub(super) struct Migration<'a> {
     due: [Instant; CHORES.len()],
     /// The first and the last error since the last progress.
     outage: Option<(Instant, Instant)>,
-    done_bytes: u64,
-    tries: BTreeMap<String, u32>,
+    /// The sum of the copy's log ends at the last look.
+    copied_offsets: i64,
+    /// How often each topic was copied anew.
+    pub(super) tries: BTreeMap<String, u32>,
     said: BTreeSet<String>,
 }
 
 impl<'a> Migration<'a> {
     /// Takes the topics over from any earlier command, and starts to copy.
-    pub(super) fn begin(args: &'a MigrateArgs, mut clusters: Clusters, survey: Survey) -> Outcome<Migration<'a>> {
+    pub(super) fn begin(args: &'a MigrateArgs, mut clusters: Clusters, survey: Survey, had_imports: bool) -> Outcome<Migration<'a>> {
         let mut migration = Migration {
             args,
             producers: plan::producers(&mut clusters.source)?,
-            mirror: Mirror::new(&mut clusters, &survey)?,
+            mirror: Mirror::new(&mut clusters, had_imports)?,
             clusters,
             survey,
             run: 0,
@@ -79,14 +78,14 @@ impl<'a> Migration<'a> {
             extents: BTreeMap::new(),
             due: [Instant::now(); CHORES.len()],
             outage: None,
-            done_bytes: 0,
+            copied_offsets: 0,
             tries: BTreeMap::new(),
             said: BTreeSet::new(),
         };
         migration.copier.board().rate = args.rate;
         migration.persist(Migration::sync_topics)?;
         if !args.cutover {
-            fence::lift_acls(&mut migration.clusters.source, &migration.survey.names())?;
+            fence::lift_leftovers(&mut migration.clusters.source, &migration.survey.names())?;
         }
         Ok(migration)
     }
@@ -228,7 +227,7 @@ impl<'a> Migration<'a> {
         self.copier.board().tracks.iter().any(|(partition, track)| partition.0 == topic && track.stopped.is_some())
     }
 
-    fn forget(&mut self, topic: &str) {
+    pub(super) fn forget(&mut self, topic: &str) {
         self.copier.halt();
         self.copier.board().tracks.retain(|partition, _| partition.0 != topic);
         self.epochs.remove(topic);
@@ -237,25 +236,23 @@ impl<'a> Migration<'a> {
     /// Creates these topics on the target, or brings their partitions and leader epochs and the producer ids up to date.
     pub(super) fn announce(&mut self, topics: &[Topic]) -> Outcome<()> {
         let mut settings = self.settings_of(&Vec::from_iter(topics.iter().map(|topic| topic.name.clone())))?;
-        let (mut new, mut graces) = (Vec::new(), Vec::new());
-        for (topic, (values, grace_ms)) in topics.iter().filter_map(|topic| Some((topic, settings.remove(&topic.name)?))) {
+        let mut new = Vec::new();
+        for (topic, values) in topics.iter().filter_map(|topic| Some((topic, settings.remove(&topic.name)?))) {
             new.push(plan::new_topic(self.args, &self.survey, topic, values));
-            graces.push(grace_ms);
         }
         let (run, source) = (Some(self.run).filter(|run| *run > 0), self.survey.label.clone());
         let request = Begin { run, source, producers: self.producers, topics: new.clone(), validate_only: false };
         let begun = plan::begin(&mut self.clusters.target, request)?;
         self.run = self.run.max(begun.run);
         let mut board = self.copier.board();
-        for ((topic, grace_ms), copy) in new.into_iter().zip(graces).zip(begun.topics) {
+        for (topic, copy) in new.into_iter().zip(begun.topics) {
             let partitions_before = self.survey.closed.get(&topic.name).map_or(0, |copy| copy.leaders.len() as i32);
-            let noted_ms = Memo::of(&copy).complete_ms;
+            // An earlier command may have had doubts.
+            let had_doubts = Memo::of(&copy).has_doubts != Some(false);
             for index in 0..topic.leader_epochs.len() as i32 {
-                let complete_ms = if index < partitions_before { noted_ms } else { now_ms() };
-                let track = Track { address: address(copy.id, index), leader: -1, complete_ms, grace_ms, ..Track::default() };
-                // An earlier command may have had doubts.
-                let doubts = u64::from(index < partitions_before && track.is_overdue(now_ms()));
-                board.tracks.entry((topic.name.clone(), index)).or_insert(Track { doubts, ..track });
+                let doubts = u64::from(index < partitions_before && had_doubts);
+                let track = Track { address: address(copy.id, index), leader: -1, doubts, ..Track::default() };
+                board.tracks.entry((topic.name.clone(), index)).or_insert(track);
             }
             self.epochs.insert(topic.name.clone(), topic.leader_epochs);
             self.survey.closed.insert(topic.name, copy);
@@ -263,37 +260,9 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
-    /// Compares the partitions that may have missed a tombstone or marker, and copies their topics anew if they have.
-    pub(super) fn settle_doubts(&mut self) -> Outcome<()> {
-        let is_ripe = |track: &Track| track.doubts > 0 && track.stopped.is_none() && track.caught_up_ms > 0;
-        let ripe = Vec::from_iter(self.copier.board().tracks.iter().filter(|(_, t)| is_ripe(t)).map(|(p, t)| (p.clone(), t.doubts)));
-        for of_topic in ripe.chunk_by(|a, b| a.0.0 == b.0.0) {
-            let (name, partitions) = (&of_topic[0].0.0, Vec::from_iter(of_topic.iter().map(|(partition, _)| partition.clone())));
-            let Some(id) = self.survey.copied.iter().find(|topic| topic.name == *name).map(id_of) else { continue };
-            let difference = Verifier::default().compare(&mut self.clusters, &partitions)?.pop();
-            let tries = self.tries.entry(name.clone()).or_default();
-            if let Some(why) = difference.as_ref().filter(|_| *tries < TRIES_MAX) {
-                *tries += 1;
-                self.say_once(format!("{why}; the source compacted it faster than it was copied, so the topic is copied again"));
-                self.forget(name);
-                self.clusters.target.import_control(&Control::Cancel { run: self.run, topics: vec![id] }).on_target()?;
-                return self.sync_topics();
-            }
-            let mut board = self.copier.board();
-            for (partition, doubts) in of_topic {
-                let Some(track) = board.tracks.get_mut(partition) else { continue };
-                match difference {
-                    Some(_) => track.stopped = Some("the source removes tombstones too early; raise its delete.retention.ms".into()),
-                    None => track.doubts -= doubts,
-                }
-            }
-        }
-        Ok(())
-    }
-
     fn measure(&mut self) -> Outcome<()> {
         let (source, partitions) = (&mut self.clusters.source, partitions(&self.survey.copied));
-        let sizes = checks::sizes(source).on_source()?.partitions;
+        let sizes = checks::sizes_if_told(source).on_source()?.unwrap_or_default().partitions;
         let starts = offsets(source, &partitions, EARLIEST, false).on_source()?;
         let ends = offsets(source, &partitions, LATEST, false).on_source()?;
         self.extents = partitions.iter().map(|p| (p.clone(), (sizes.get(p).copied().unwrap_or(0), starts[p], ends[p]))).collect();
@@ -302,19 +271,29 @@ impl<'a> Migration<'a> {
 
     fn show_progress(&mut self) {
         let (mut done, mut total, mut is_known) = (0, 0, true);
+        let mut offsets_left = 0_i64;
+        let mut copied_offsets = 0_i64;
         for (partition, track) in self.copier.board().tracks.iter().filter(|(_, track)| track.stopped.is_none()) {
             let (bytes, start, end) = self.extents.get(partition).copied().unwrap_or_default();
-            let left = (end - track.copy.unwrap_or_default().end.max(start)).max(0) as f64 / (end - start).max(1) as f64;
+            let behind = (end - track.copy.unwrap_or_default().end.max(start)).max(0);
+            let left = behind as f64 / (end - start).max(1) as f64;
+            offsets_left = offsets_left.saturating_add(behind);
+            copied_offsets = copied_offsets.saturating_add(track.copy.unwrap_or_default().end);
             (done, total) = (done + (bytes as f64 * (1.0 - left)) as u64, total + bytes);
             is_known &= track.copy.is_some() || track.leader < 0;
         }
-        if std::mem::replace(&mut self.done_bytes, done) < done && is_known {
+        if copied_offsets > self.copied_offsets && is_known {
             self.outage = None;
         }
+        self.copied_offsets = copied_offsets;
         let (caught_up_ms, obstacles) = (self.caught_up_ms(), self.obstacles().len());
         match (now_ms() - caught_up_ms) / 1000 {
             _ if caught_up_ms == 0 && self.extents.is_empty() => {}
             _ if caught_up_ms == 0 && !is_known => self.meter.say("waiting for the target's leaders"),
+            // Records in tiered storage have no size, and some sources tell none at all.
+            _ if caught_up_ms == 0 && done >= total && offsets_left > 0 => {
+                self.meter.say(&format!("{offsets_left} offsets are left to copy"))
+            }
             _ if caught_up_ms == 0 => self.meter.show(done, total),
             0 if obstacles > 0 => self.meter.say("following the source, except for what is named above"),
             0 => self.meter.say("caught up: following the source, less than 1 s behind"),

@@ -1,20 +1,10 @@
 //! `Memo`: what a migration remembers in the note of a closed topic, as JSON.
 
-use std::collections::BTreeSet;
-
-use coreline_wire::message::import::{ClosedTopic, TEXT_BYTES_MAX};
-use coreline_wire::record::crc32c::crc32c;
+use coreline_wire::message::import::ClosedTopic;
 use serde::{Deserialize, Serialize};
 
+use super::marks::Mark;
 use crate::client::Settings;
-use crate::transfer::rules::Rules;
-
-/// Most marks in one note; each takes up to 21 bytes. Further ones go into the notes of further topics.
-pub(super) const MARKS_MAX: usize = 10_000;
-const _: () = assert!(MARKS_MAX * 21 + (32 << 10) < TEXT_BYTES_MAX);
-
-/// Stands for an ACL, or for a quota or group setting with any value.
-pub(super) type Mark = u64;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,9 +16,9 @@ pub(super) struct Memo {
     pub(super) protection: (bool, bool),
     /// Whether the source enforces ACLs.
     pub(super) has_rights: bool,
-    /// For a compacted topic, the earliest `Track::complete_ms` of its partitions.
-    pub(super) complete_ms: i64,
-    /// Rules that the migration has added to the target. It removes no others.
+    /// Whether the copy may have passed a gap that no comparison has settled. Earlier releases did not tell.
+    pub(super) has_doubts: Option<bool>,
+    /// Rules that an earlier release has added to the target. They become the first marks of the ledger.
     pub(super) rules: Vec<Mark>,
 }
 
@@ -45,23 +35,4 @@ impl Memo {
 /// See [`Memo::protection`].
 pub(super) fn protection(from: &Settings) -> (bool, bool) {
     (from.security.tls.is_some(), from.security.sasl.is_some())
-}
-
-/// Keeps the rules for whose marks `keep` holds.
-pub(super) fn retain(rules: &mut Rules, mut keep: impl FnMut(Mark) -> bool) {
-    rules.acls.iter_mut().for_each(|acls| acls.retain(|acl| keep(mark(acl))));
-    rules.quotas.retain(|quota| keep(mark(&(&quota.entity, &quota.name))));
-    rules.group_settings.iter_mut().for_each(|(group, values)| values.retain(|name, _| keep(mark(&(group, name)))));
-}
-
-pub(super) fn marks(rules: &Rules) -> BTreeSet<Mark> {
-    let mut all = BTreeSet::new();
-    retain(&mut rules.clone(), |mark| all.insert(mark));
-    all
-}
-
-/// Two checksums with different polynomials, which stay the same from release to release.
-fn mark(rule: &impl Serialize) -> Mark {
-    let bytes = serde_json::to_vec(rule).expect("a rule is plain data");
-    (u64::from(crc32c(&bytes)) << 32) | u64::from(crc32fast::hash(&bytes))
 }

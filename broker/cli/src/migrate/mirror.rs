@@ -5,34 +5,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
 
 use super::follow::Migration;
-use super::memo::{self, MARKS_MAX, Mark, Memo};
-use super::survey::{Clusters, Survey};
+use super::memo::{self, Memo};
+use super::plan;
+use super::rule_sync::{Outlook, Wave};
+use super::survey::Clusters;
 use super::trouble::{Outcome, Place, Trouble};
-use super::{MigrateArgs, fence, plan};
 use crate::client::{ClientError, Cluster};
-use crate::transfer::Mode;
+use crate::out::harmless;
 use crate::transfer::groups::{self, Group, Groups};
-use crate::transfer::rules::{self, Rules};
 use crate::transfer::settings::{self, Defaults, Values};
-
-/// Shortest time between two notes that differ only in their time. Each is an entry of the metadata log.
-const NOTE_INTERVAL_MS: i64 = 10_000;
 
 /// What is remembered between two rounds.
 pub(super) struct Mirror {
     defaults: Defaults,
-    /// See [`Memo::rules`].
-    added: BTreeSet<Mark>,
+    /// See [`Wave::had_imports`].
+    had_imports: bool,
+    /// The differences between the rules of both clusters that were named in the last round.
+    differences: BTreeSet<String>,
     pub(super) has_rights: bool,
     /// Why the target refused offsets in the last round.
     pub(super) refused: Vec<String>,
 }
 
 impl Mirror {
-    pub(super) fn new(clusters: &mut Clusters, survey: &Survey) -> Outcome<Mirror> {
+    pub(super) fn new(clusters: &mut Clusters, had_imports: bool) -> Outcome<Mirror> {
         Ok(Mirror {
             defaults: Defaults::of(&mut clusters.target).on_target()?,
-            added: survey.closed.values().flat_map(|topic| Memo::of(topic).rules).collect(),
+            had_imports,
+            differences: BTreeSet::new(),
             has_rights: plan::enforces_rights(&mut clusters.source).on_source()?,
             refused: Vec::new(),
         })
@@ -43,18 +43,17 @@ impl Migration<'_> {
     pub(super) fn sync_all(&mut self) -> Outcome<()> {
         self.sync_groups()?;
         self.sync_settings()?;
-        self.sync_rules()
+        self.sync_rules(false)?;
+        self.save_memos()
     }
 
-    /// For each topic what it sets on the target, and its `Track::grace_ms`.
-    pub(super) fn settings_of(&mut self, topics: &[String]) -> Outcome<BTreeMap<String, (Values, Option<i64>)>> {
+    /// For each topic what it sets on the target.
+    pub(super) fn settings_of(&mut self, topics: &[String]) -> Outcome<BTreeMap<String, Values>> {
         let mut all = BTreeMap::new();
         for (topic, settings) in settings::read(&mut self.clusters.source, topics).on_source()? {
             let fitted = self.mirror.defaults.for_target(&mut self.clusters.target, &settings).on_target()?;
             fitted.unsupported.iter().for_each(|what| self.say_once(format!("not supported by the target: the topic setting {what}")));
-            // Half of it, because the source counts from the start of a compaction, by its own clock.
-            let grace_ms = settings.get("delete.retention.ms").and_then(|ms| ms.parse::<i64>().ok()).unwrap_or(0) / 2;
-            all.insert(topic, (fitted.values, settings.is_compacted().then_some(grace_ms)));
+            all.insert(topic, fitted.values);
         }
         Ok(all)
     }
@@ -63,11 +62,8 @@ impl Migration<'_> {
         let (names, defaults) = (self.survey.names(), Defaults::of(&mut self.clusters.target).on_target()?);
         self.mirror.defaults.values = defaults.values;
         let wanted = self.settings_of(&names)?;
-        for (partition, track) in &mut self.copier.board().tracks {
-            track.grace_ms = wanted.get(&partition.0).and_then(|(_, grace_ms)| *grace_ms).into_iter().chain(track.grace_ms).min();
-        }
         for (topic, mut present) in settings::read(&mut self.clusters.target, &names).on_target()? {
-            let Some((values, _)) = wanted.get(&topic) else { continue };
+            let Some(values) = wanted.get(&topic) else { continue };
             // Kafka has no such setting, so it is the operator's.
             present.topic.retain(|name, _| name != "durability.class" || values.contains_key(name));
             settings::apply(&mut self.clusters.target, &topic, &present.topic, values).on_target()?;
@@ -75,39 +71,59 @@ impl Migration<'_> {
         Ok(())
     }
 
-    pub(super) fn sync_rules(&mut self) -> Outcome<()> {
-        let wanted = rules_of(self.args, &mut self.clusters.source)?;
-        let mut present = rules::read(&mut self.clusters.target).on_target()?;
-        let (wants, has) = (memo::marks(&wanted), memo::marks(&present));
-        self.mirror.added.retain(|mark| has.contains(mark));
-        self.mirror.added.extend(wants.difference(&has));
-        self.save_memos()?;
-        memo::retain(&mut present, |mark| wants.contains(&mark) || self.mirror.added.contains(&mark));
-        let unsupported = rules::change(&mut self.clusters.target, present, &wanted, Mode::Mirror, false).on_target()?;
-        unsupported.iter().for_each(|what| self.say_once(format!("not supported by the target: {what}")));
-        Ok(())
+    /// Names each change before it is made, and each difference that stays.
+    pub(super) fn sync_rules(&mut self, is_opening: bool) -> Outcome<Outlook> {
+        // Another command may have changed the ledger, opened topics or cancelled these.
+        self.sync_topics()?;
+        let wave = Wave { args: self.args, had_imports: self.mirror.had_imports, is_opening };
+        let outlook = wave.sync(&mut self.clusters, &self.survey, |plan| {
+            self.meter.end();
+            plan.changes.iter().for_each(|change| note!("will {}", harmless(&change.to_string())));
+        })?;
+        // If the ledger is missing from now on, somebody has deleted it.
+        self.mirror.had_imports |= self.survey.ledger.exists();
+        let differences = BTreeSet::from_iter(outlook.differences());
+        for difference in differences.difference(&self.mirror.differences) {
+            self.meter.end();
+            note!("{}", harmless(difference));
+        }
+        self.mirror.differences = differences;
+        outlook.unsupported.iter().for_each(|what| self.say_once(format!("not supported by the target: {what}")));
+        Ok(outlook)
     }
 
-    /// Writes the notes that are out of date.
+    /// Writes the notes that are out of date, and lets the copy pass gaps where the note tells of its doubts.
     pub(super) fn save_memos(&mut self) -> Outcome<()> {
-        let (mut marks, mut notes, board) = (self.mirror.added.iter().copied(), Vec::new(), self.copier.board());
+        let mut notes = Vec::new();
+        let mut doubted = BTreeSet::new();
+        let mut board = self.copier.board();
         for (name, copy) in self.survey.closed.iter().filter(|(name, _)| self.epochs.contains_key(*name)) {
-            let (old, tracks) = (Memo::of(copy), board.tracks.range((name.clone(), 0)..(name.clone(), i32::MAX)));
-            let earliest = tracks.filter_map(|(_, track)| Some((track.complete_ms, track.grace_ms?))).min();
-            let later = earliest.filter(|(complete_ms, grace_ms)| complete_ms - old.complete_ms > (grace_ms / 10).max(NOTE_INTERVAL_MS));
+            let mut tracks = Vec::from_iter(board.tracks.range_mut((name.clone(), 0)..(name.clone(), i32::MAX)).map(|(_, track)| track));
+            let has_doubts = tracks.iter().any(|track| track.doubts > 0);
+            // The listed note may come from a node that lags, so a new doubt is written whatever it says.
+            let is_news = tracks.iter().any(|track| track.is_held_back());
+            if has_doubts {
+                doubted.insert(name);
+            } else {
+                tracks.iter_mut().for_each(|track| track.is_doubt_noted = false);
+            }
+            let old = Memo::of(copy);
             let new = Memo {
                 from: self.clusters.from.brokers.clone(),
                 protection: memo::protection(&self.clusters.from),
                 has_rights: self.mirror.has_rights,
-                complete_ms: later.map_or(old.complete_ms, |(complete_ms, _)| complete_ms),
-                rules: marks.by_ref().take(MARKS_MAX).collect(),
+                has_doubts: Some(has_doubts),
+                rules: old.rules.clone(),
             };
-            notes.extend((new != old).then(|| (copy.id, new.note())));
+            notes.extend((is_news || new != old).then(|| (copy.id, new.note())));
         }
         drop(board);
         let longest = notes.iter().map(|(_, note)| note.len()).max().unwrap_or(1);
         for some in notes.chunks((REQUEST_BYTES_MAX / 8 / longest).max(1)) {
             self.clusters.target.import_control(&Control::Note { run: self.run, notes: some.to_vec() }).on_target()?;
+        }
+        for (partition, track) in self.copier.board().tracks.iter_mut().filter(|(_, track)| track.doubts > 0) {
+            track.is_doubt_noted |= doubted.contains(&partition.0);
         }
         Ok(())
     }
@@ -164,12 +180,6 @@ impl Migration<'_> {
         }
         Ok(())
     }
-}
-
-/// The source's rules that are to be copied.
-pub(super) fn rules_of(args: &MigrateArgs, source: &mut Cluster) -> Outcome<Rules> {
-    let rules = rules::read(source).on_source()?;
-    Ok(Rules { acls: rules.acls.filter(|_| !args.without_acls).map(fence::without_fence), ..rules })
 }
 
 /// Removes these offsets of a group; a share group loses all that it has in their topics.

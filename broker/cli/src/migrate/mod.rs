@@ -1,15 +1,18 @@
 //! `coreline migrate`: copies another cluster into closed topics, follows it, and opens the topics at the cutover.
 //!
-//! The command keeps no file. Its progress is the target's log ends, and what else it must remember is in the notes of the closed topics.
+//! The command keeps no file. Its progress is the target's log ends, and what else it must remember is in the notes of closed topics.
 //!
 //! | file | owns |
 //! |---|---|
 //! | `survey` | which topics the two clusters have, and what is to be done with each |
-//! | `plan` | the checks before the first change, and `--dry-run` |
+//! | `plan`, `obstacles` | the checks before the first change, and `--dry-run` |
 //! | `track`, `copier` | the decisions about one partition; the threads that copy batches |
 //! | `follow` | keeping topics and partitions up with the source |
-//! | `mirror` | the same for settings, group offsets, ACLs and quotas |
-//! | `memo` | the notes |
+//! | `mirror` | the same for settings and group offsets |
+//! | `doubts` | what follows when the copy has passed a gap |
+//! | `rule_plan`, `rule_sync` | which ACLs, quotas and group settings change; reading and changing them |
+//! | `memo` | the note of each copy |
+//! | `marks`, `ledger` | what is remembered from wave to wave; the topic that keeps it |
 //! | `cutover`, `fence` | the steps of the cutover; shutting out the source's clients |
 //! | `verify` | comparing the records of both clusters |
 //! | `abandon` | `--cancel` and `--source-lost` |
@@ -18,11 +21,17 @@
 mod abandon;
 mod copier;
 mod cutover;
+mod doubts;
 mod fence;
 mod follow;
+mod ledger;
+mod marks;
 mod memo;
 mod mirror;
+mod obstacles;
 mod plan;
+mod rule_plan;
+mod rule_sync;
 mod survey;
 mod track;
 mod trouble;
@@ -39,7 +48,7 @@ use self::trouble::{Outcome, Place, Trouble};
 use crate::client::{Cluster, Partition, Settings};
 use crate::failure::Failure;
 use crate::moment::parse_duration;
-use crate::out::Out;
+use crate::out::{Out, harmless};
 use crate::remote::{Remote, Session, Source};
 
 const CUTOVER: &str = "Cutover";
@@ -82,6 +91,9 @@ pub struct MigrateArgs {
     /// How to stop the source's producers [default: you stop them].
     #[arg(long, value_name = "HOW", requires = "cutover", help_heading = CUTOVER)]
     fence: Option<FenceKind>,
+    /// Cut over even if the target has kept a right to these topics that the source does not give.
+    #[arg(long, help_heading = CUTOVER)]
+    keep_rights: bool,
     /// Shell command that cuts the clients off from the source, but not this host.
     #[arg(long, value_name = "COMMAND", requires = "cutover", help_heading = CUTOVER)]
     fence_command: Option<String>,
@@ -145,17 +157,21 @@ fn carry_out(args: &MigrateArgs, selection: Selection, from: Settings, mut targe
     plan::check_rights(args, &mut clusters, is_reading)?;
     let survey = clusters.survey()?;
     clusters.selection.check(&survey)?;
+    for name in &survey.replaced {
+        note!("topic '{}' is left alone: it was cut over, and the target has shrunk it or made it anew since", harmless(name));
+    }
     if is_reading {
         return verify::run(&mut clusters, &survey, out);
     }
     if survey.copied.is_empty() && survey.refused.is_empty() {
         return cutover::after_the_fact(args, &mut clusters, &survey, out);
     }
-    plan::check_and_show(args, &mut clusters, &survey, out)?;
+    let had_imports = survey.ledger.probe(&mut clusters.target)?;
+    plan::check_and_show(args, &mut clusters, &survey, had_imports, out)?;
     if args.dry_run {
         return Ok(());
     }
-    let mut migration = Migration::begin(args, clusters, survey)?;
+    let mut migration = Migration::begin(args, clusters, survey, had_imports)?;
     if args.cutover {
         return cutover::run(migration, out);
     }

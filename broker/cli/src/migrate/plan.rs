@@ -8,17 +8,19 @@ use coreline_wire::message::import::{Begin, Control, Imports, NewTopic, Producer
 use kafka_protocol::messages::{InitProducerIdRequest, ListTransactionsRequest};
 use serde::Serialize;
 
+use super::rule_sync::{Outlook, Wave};
 use super::survey::{Clusters, Survey, id_of, partitions};
 use super::trouble::{Outcome, Place, Trouble};
-use super::{MigrateArgs, count, mirror};
+use super::{MigrateArgs, count, fence, obstacles};
 use crate::acl::rights;
 use crate::client::metadata::{Topic, Topics};
 use crate::client::{ClientError, Cluster, To};
 use crate::moment::show_bytes;
 use crate::out::{Out, Row, harmless};
 use crate::transfer::checks::{self, Sizes};
+use crate::transfer::rule_changes::RuleChange;
 use crate::transfer::settings::{self, Defaults, Values};
-use crate::transfer::{Mode, groups, rules};
+use crate::transfer::{groups, rules};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
 const PRODUCER_ID_SPREAD: i64 = 1_000_000;
@@ -31,6 +33,9 @@ struct Plan {
     groups: usize,
     acls: usize,
     quotas: usize,
+    rule_changes: Vec<RuleChange>,
+    /// Where the target's rules stay different from the source's, and why.
+    rule_differences: Vec<String>,
     /// Still to be written, with all replicas.
     needed_bytes: u64,
     free_bytes: u64,
@@ -75,18 +80,44 @@ pub(super) fn check_rights(args: &MigrateArgs, clusters: &mut Clusters, is_readi
 }
 
 /// Prints the plan, or without `--dry-run` its summary, and fails if it cannot be carried out.
-pub(super) fn check_and_show(args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey, out: &mut Out) -> Outcome<()> {
-    let sizes = [checks::sizes(&mut clusters.source).on_source()?, checks::sizes(&mut clusters.target).on_target()?];
-    let mut plan = Plan { free_bytes: sizes[1].free.values().sum(), ..Plan::default() };
+pub(super) fn check_and_show(
+    args: &MigrateArgs,
+    clusters: &mut Clusters,
+    survey: &Survey,
+    had_imports: bool,
+    out: &mut Out,
+) -> Outcome<()> {
+    let mut plan = Plan::default();
+    let source_sizes = checks::sizes_if_told(&mut clusters.source).on_source()?;
+    if source_sizes.is_none() {
+        plan.warnings.push("the source does not tell the sizes of its topics, so the target's disk space is not checked".into());
+    }
+    let sizes = [source_sizes.unwrap_or_default(), checks::sizes(&mut clusters.target).on_target()?];
+    plan.free_bytes = sizes[1].free.values().sum();
     let topics = plan.add_topics(args, clusters, survey, &sizes)?;
-    plan.add_others(args, clusters, survey)?;
+    let outlook = Wave { args, had_imports, is_opening: args.cutover }.look(clusters, survey, &survey.ledger)?;
+    let groups = groups::read(&mut clusters.source, |topic| survey.copies(topic)).on_source()?;
+    plan.groups = groups.len();
+    plan.add_others(args, clusters, survey, &outlook)?;
     // A copy that has begun goes on with its other topics.
     let is_strict = survey.closed.is_empty() || survey.copied.is_empty() || args.dry_run || args.cutover;
-    let mut refusals = Vec::from_iter(survey.refused.values().filter(|_| is_strict).cloned());
-    let unprotected = unprotected(args, enforces_rights(&mut clusters.source).on_source()?, &mut clusters.target)?;
-    if args.cutover { &mut refusals } else { &mut plan.warnings }.extend(unprotected);
-    if args.fence.is_some() && !enforces_rights(&mut clusters.source).on_source()? {
-        refusals.push("--fence acl needs a source that enforces ACLs; use --fence-command, or stop the clients".into());
+    let mut refusals = Vec::new();
+    if is_strict {
+        refusals.extend(survey.refused.values().cloned());
+        refusals.extend(obstacles::of_copies(clusters, survey)?);
+    }
+    // A command that follows can wait for a group. One that is meant to end would fail after all its work.
+    let of_groups = obstacles::of_groups(clusters, survey, &groups)?;
+    if args.cutover || args.once || args.dry_run { &mut refusals } else { &mut plan.warnings }.extend(of_groups);
+    let source_enforces = enforces_rights(&mut clusters.source).on_source()?;
+    let unprotected = unprotected(args, source_enforces, &mut clusters.target)?;
+    if args.cutover { &mut refusals } else { &mut plan.warnings }.extend(unprotected.into_iter().chain(outlook.exposure(args)));
+    if args.fence.is_some() {
+        refusals.extend(fence::obstacle(&mut clusters.source, &clusters.from, &survey.names())?);
+    }
+    // The run that follows names them otherwise.
+    if !args.dry_run && !refusals.is_empty() {
+        plan.rule_differences.iter().for_each(|difference| note!("{}", harmless(difference)));
     }
     plan.show(args.dry_run, out)?;
     if !refusals.is_empty() {
@@ -128,14 +159,17 @@ impl Plan {
         Ok(topics)
     }
 
-    fn add_others(&mut self, args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
+    fn add_others(&mut self, args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey, outlook: &Outlook) -> Outcome<()> {
         let Clusters { source, target, .. } = clusters;
-        let rules = mirror::rules_of(args, source)?;
-        self.unsupported.extend(rules::write(target, &rules, Mode::Add, true).on_target()?);
-        (self.acls, self.quotas) = (rules.acls.iter().flatten().count(), rules.quotas.len());
-        self.groups = groups::read(source, |topic| survey.copies(topic)).on_source()?.len();
+        let rules = &outlook.source;
+        self.acls = rules.acls.iter().flatten().count();
+        self.quotas = rules.quotas.len();
+        self.rule_changes = outlook.plan.changes.clone();
+        self.rule_differences = outlook.differences();
+        self.unsupported.extend(outlook.unsupported.iter().cloned());
+        self.warnings.extend(outlook.warnings.iter().cloned());
         let users = |cluster| match crate::user::describe(cluster, None) {
-            Err(ClientError::Unsupported { .. }) => Ok(BTreeSet::new()),
+            Err(error) if rules::is_withheld(&error) => Ok(BTreeSet::new()),
             users => users.map(|users| BTreeSet::from_iter(users.into_iter().map(|user| user.name))),
         };
         let mut known = users(source).on_source()?;
@@ -171,6 +205,8 @@ impl Plan {
             (true, false) => {
                 out.table(&self.topics)?;
                 lines.extend(self.unsupported.iter().map(|what| format!("not supported by the target: {what}")));
+                lines.extend(self.rule_changes.iter().map(|change| format!("would {change}")));
+                lines.extend(self.rule_differences.iter().cloned());
                 lines.iter().try_for_each(|line| out.line(line))?;
             }
         }
@@ -179,7 +215,17 @@ impl Plan {
 }
 
 pub(super) fn enforces_rights(cluster: &mut Cluster) -> Result<bool, ClientError> {
-    Ok(rules::acls(cluster)?.is_some() && cluster.retry(rights::Rules::settings)?.mode != "report")
+    match rules::acls(cluster) {
+        Ok(None) => return Ok(false),
+        Err(error) if !rules::is_not_offered(&error) => return Err(error),
+        // An authorizer that does not list its rules has some all the same.
+        _ => {}
+    }
+    match cluster.retry(rights::Rules::settings) {
+        // Only Coreline has a mode that enforces nothing, and it tells its settings.
+        Err(error) if rules::is_withheld(&error) => Ok(true),
+        settings => Ok(settings?.mode != "report"),
+    }
 }
 
 /// Says so if a cutover would show everybody what the source protects.

@@ -6,6 +6,7 @@ use coreline_wire::ErrorCode;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::message::import::{ClosedTopic, Control};
 
+use super::ledger::Ledger;
 use super::named;
 use super::trouble::{Outcome, Place, Trouble};
 use crate::client::metadata::{Metadata, Topic, Topics};
@@ -15,6 +16,9 @@ use crate::pattern::Pattern;
 
 /// The closed topics of a migration name their source by this and its cluster id.
 pub(super) const LABEL: &str = "migration from cluster ";
+
+/// Kafka keeps the state of tiered storage here, and does not mark it as internal.
+const TIERING_TOPIC: &str = "__remote_log_metadata";
 
 /// The topics that the user has chosen.
 pub(super) struct Selection {
@@ -31,9 +35,18 @@ impl Selection {
         (self.only.is_empty() || self.only.iter().any(|one| one.fits(topic))) && !self.except.iter().any(|one| one.fits(topic))
     }
 
+    pub(super) fn is_all(&self) -> bool {
+        self.only.is_empty() && self.except.is_empty()
+    }
+
+    fn names(&self, topic: &str) -> bool {
+        self.only.iter().any(|one| one.text() == topic)
+    }
+
     /// Fails for a name that is most likely mistyped.
     pub(super) fn check(&self, survey: &Survey) -> Outcome<()> {
-        let names = survey.copied.iter().chain(&survey.opened).map(|topic| &topic.name).chain(survey.refused.keys());
+        let names =
+            survey.copied.iter().chain(&survey.opened).map(|topic| &topic.name).chain(survey.refused.keys()).chain(&survey.replaced);
         match self.only.iter().find(|pattern| !names.clone().any(|name| pattern.fits(name))) {
             Some(pattern) => Err(Trouble::failed(format!("the source has no topic '{}' to copy", pattern.text()))),
             None if names.count() == 0 => Err(Trouble::failed("the source has no topic to copy")),
@@ -60,7 +73,7 @@ impl Clusters {
             return Err(Trouble::failed(format!("--from and --brokers lead to the same broker, {}:{}", both.host, both.port)));
         }
         let closed = self.target.import_control(&Control::List).on_target()?.topics;
-        Ok(Survey::new(source, target, closed, &self.selection))
+        Survey::new(source, target, closed, &self.selection)
     }
 
     /// Fails after Ctrl-C.
@@ -79,25 +92,43 @@ pub(super) struct Survey {
     pub(super) copied: Vec<Topic>,
     /// Those whose cutover is done.
     pub(super) opened: Vec<Topic>,
+    /// Those whose cutover is done, and in whose place the target has another topic by now.
+    pub(super) replaced: Vec<String>,
     /// Those that cannot be copied, with the reason.
     pub(super) refused: BTreeMap<String, String>,
     /// The target's closed topics from this source.
     pub(super) closed: BTreeMap<String, ClosedTopic>,
+    pub(super) ledger: Ledger,
 }
 
 impl Survey {
-    fn new(source: Metadata, target: Metadata, closed: Vec<ClosedTopic>, selection: &Selection) -> Survey {
+    fn new(source: Metadata, target: Metadata, closed: Vec<ClosedTopic>, selection: &Selection) -> Outcome<Survey> {
         let mut survey = Survey { label: label(&source), ..Survey::default() };
+        survey.ledger = Ledger::new(&survey.label, &target, &closed);
+        let marks = survey.ledger.stored()?.unwrap_or_default();
         let mut closed = BTreeMap::from_iter(closed.into_iter().map(|topic| (topic.name.clone(), topic)));
         let ids = BTreeMap::from_iter(target.topics.iter().map(|topic| (&topic.name, topic.id)));
         for topic in source.topics.iter().filter(|topic| !topic.internal && selection.has(&topic.name)) {
             let name = &topic.name;
+            if name == TIERING_TOPIC && !selection.names(name) && !closed.contains_key(name) {
+                continue;
+            }
+            // A shrink closes the topic for a while, and gives it a new id.
+            let is_replaced = ids.get(name).is_some_and(|id| *id != topic.id || closed.contains_key(name));
+            if is_replaced && survey.ledger.open_topics.contains(name) && marks.has_moved(topic) {
+                survey.replaced.push(name.clone());
+                continue;
+            }
             let why = match (closed.get(name), ids.get(name)) {
                 _ if topic.error != ErrorCode::None || topic.partitions.is_empty() => format!("the source answers {}", topic.error),
                 _ if topic.id.is_nil() => "it has no topic id; raise the source's inter.broker.protocol.version to 3.0".to_owned(),
-                (Some(copy), _) if copy.state.source != survey.label => format!("the target is filling it by {}", copy.state.source),
+                (Some(copy), _) if copy.state.source != survey.label => {
+                    format!("the target has closed it for {}; add --exclude {name}", copy.state.source)
+                }
                 (Some(copy), _) if copy.id != id_of(topic) => format!("the source has deleted and created it again; {}", start_over(name)),
-                (None, Some(id)) if *id != topic.id => format!("the target has a topic of this name; delete it, or add --exclude {name}"),
+                (None, Some(id)) if *id != topic.id => {
+                    format!("the target serves a topic of this name, which may be in use; add --exclude {name}")
+                }
                 (None, Some(_)) => {
                     survey.opened.push(topic.clone());
                     continue;
@@ -116,7 +147,7 @@ impl Survey {
                 format!("the source no longer lists topic '{name}'; if it was deleted, run this command with --cancel --topic {name}");
             survey.refused.insert(name.clone(), why);
         }
-        Survey { source, target, closed, ..survey }
+        Ok(Survey { source, target, closed, ..survey })
     }
 
     /// The names of the copied topics, sorted.

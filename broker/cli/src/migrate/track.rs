@@ -1,5 +1,7 @@
 //! `Track`: how far one partition is copied, and what is to be done with the source's next answer. No I/O.
 
+use std::ops::Range;
+
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::TopicPartition;
 use coreline_wire::message::import::{LogState, Part};
@@ -22,12 +24,12 @@ pub(super) struct Track {
     pub(super) first_offset: i64,
     /// The copy has all that the source had at this time; 0 if this command has not seen that yet.
     pub(super) caught_up_ms: i64,
-    /// Each tombstone or marker that the copy needs and lacks was still on the source at this time.
-    pub(super) complete_ms: i64,
-    /// How long the source is trusted to keep them from then on; `None` if it does not compact.
-    pub(super) grace_ms: Option<i64>,
-    /// Counts the fetches that may have missed one. A comparison settles them.
+    /// Counts the fetches whose gaps may have held a tombstone. A comparison settles them.
     pub(super) doubts: u64,
+    /// The topic's note tells of the doubts, so they outlast this command. Until then no gap is passed.
+    pub(super) is_doubt_noted: bool,
+    /// The first offset of an open transaction whose marker the source may have removed. The copy cannot go on from here.
+    pub(super) lacks_marker_of: Option<i64>,
     /// When it last got batches. Those that have waited longest come first in a fetch.
     pub(super) served_ms: i64,
     /// Why the copy cannot go on.
@@ -41,6 +43,8 @@ pub(super) enum Step {
     /// It has nothing new.
     Rest,
     Append(Part),
+    /// The same once it is certain that no gap of the chunk held the marker of a transaction that is open in the copy.
+    AppendIfMarkersStay(Part),
     /// Ask where the source's log starts and ends.
     Locate,
     /// Ask who leads.
@@ -68,6 +72,10 @@ impl Track {
             ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownServerError => return Step::Reroute,
             code => return Step::Stop(format!("the source answers {code} at offset {}", chunk.offset)),
         }
+        // An empty answer without a high watermark tells nothing about the log.
+        if chunk.batches.is_empty() && chunk.high_watermark < 0 {
+            return Step::Rest;
+        }
         if BatchHeader::parse(&chunk.batches).is_ok_and(|first| first.base_offset < copy.end) {
             return Step::Stop(truncated(copy.end));
         }
@@ -79,14 +87,26 @@ impl Track {
         if chunk.batches.is_empty() && chunk.next_offset < chunk.high_watermark {
             return Step::Rest;
         }
-        if copy.end == 0 {
-            self.complete_ms = asked_ms;
-        } else if self.is_overdue(now_ms) && has_gaps(chunk) {
-            self.doubts += 1;
+        // Nothing that was removed ahead of the first fetch can concern a record of the copy.
+        let passes_gap = copy.end > 0 && has_gaps(chunk);
+        self.doubts += u64::from(passes_gap);
+        if passes_gap && !self.is_doubt_noted {
+            return Step::Rest;
         }
         self.served_ms = now_ms;
-        let (batches, fill_to, log_start) = (chunk.batches.clone(), chunk.next_offset, chunk.log_start.max(0));
-        Step::Append(Part { partition: self.address, expected_end: Some(copy.end), batches, fill_to, log_start })
+        let part = Part {
+            partition: self.address,
+            expected_end: Some(copy.end),
+            batches: chunk.batches.clone(),
+            fill_to: chunk.next_offset,
+            log_start: chunk.log_start.max(0),
+        };
+        if passes_gap && copy.last_stable < copy.end { Step::AppendIfMarkersStay(part) } else { Step::Append(part) }
+    }
+
+    /// Whether the copy waits for its doubts to be noted.
+    pub(super) fn is_held_back(&self) -> bool {
+        self.doubts > 0 && !self.is_doubt_noted
     }
 
     /// Takes the target's answer to the append of a chunk that was fetched in `leader_epoch`.
@@ -98,9 +118,8 @@ impl Track {
     }
 
     fn reached(&mut self, chunk: &Chunk, asked_ms: i64) {
-        if chunk.next_offset >= chunk.high_watermark {
+        if (0..=chunk.next_offset).contains(&chunk.high_watermark) {
             self.caught_up_ms = asked_ms;
-            self.complete_ms = if self.doubts == 0 { asked_ms } else { self.complete_ms };
         }
     }
 
@@ -108,18 +127,18 @@ impl Track {
     pub(super) fn located(&mut self, offset: i64, start: i64, end: i64) {
         match self.copy.filter(|_| self.position() == Some(offset)) {
             Some(LogState { end: 0, .. }) => self.first_offset = start,
-            Some(_) if offset < start => {
-                self.stopped = Some(format!("the source deleted offsets {offset} to {} before they were copied", start - 1));
-            }
-            Some(_) if offset > end => self.stopped = Some(truncated(end)),
-            _ => {}
+            Some(_) => self.stopped = lost_records(offset, start..end),
+            None => {}
         }
     }
+}
 
-    /// Whether the source may have removed a tombstone or marker that the copy needs.
-    pub(super) fn is_overdue(&self, now_ms: i64) -> bool {
-        self.grace_ms.is_some_and(|grace_ms| now_ms - self.complete_ms >= grace_ms)
+/// Why a source with these offsets cannot continue a copy that ends at `offset`.
+pub(super) fn lost_records(offset: i64, source: Range<i64>) -> Option<String> {
+    if offset < source.start {
+        return Some(format!("the source deleted offsets {offset} to {} before they were copied", source.start - 1));
     }
+    (offset > source.end).then(|| truncated(source.end))
 }
 
 pub(super) fn truncated(offset: i64) -> String {
@@ -146,7 +165,7 @@ mod tests {
     use super::*;
 
     fn track(end: i64) -> Track {
-        Track { copy: Some(LogState { end, ..LogState::default() }), checked_in: Some(0), grace_ms: Some(100), ..Track::default() }
+        Track { copy: Some(LogState { end, last_stable: end, ..LogState::default() }), checked_in: Some(0), ..Track::default() }
     }
 
     /// A batch of two records at `base`, if any, in a log that ends at 20.
@@ -188,12 +207,37 @@ mod tests {
     }
 
     #[test]
-    fn only_a_gap_that_is_seen_late_can_hide_a_tombstone() {
-        for (end, now_ms, doubts, complete_ms) in [(18, 500, 0, 500), (10, 99, 0, 99), (10, 500, 1, 0)] {
-            let (mut track, chunk) = (track(end), chunk(end, Some(18)));
-            assert!(matches!(track.fetched(&chunk, now_ms, now_ms), Step::Append(_)));
-            track.appended(LogState { is_applied: true, end: 20, ..LogState::default() }, &chunk, 0, now_ms);
-            assert_eq!((track.doubts, track.complete_ms, track.caught_up_ms), (doubts, complete_ms, now_ms));
+    fn every_gap_behind_copied_records_is_doubted_and_waits_for_its_note() {
+        for (end, doubts) in [(18, 0), (0, 0), (10, 1), (17, 1)] {
+            let mut track = track(end);
+            let chunk = chunk(end, Some(18));
+            let step = track.fetched(&chunk, 5, 5);
+            assert_eq!(track.doubts, doubts);
+            assert_eq!(step == Step::Rest, doubts > 0);
+            assert_eq!(track.is_held_back(), doubts > 0);
+            track.is_doubt_noted = true;
+            assert!(matches!(track.fetched(&chunk, 5, 5), Step::Append(_)));
+            track.appended(LogState { is_applied: true, end: 20, ..LogState::default() }, &chunk, 0, 5);
+            assert_eq!(track.caught_up_ms, 5);
+        }
+    }
+
+    #[test]
+    fn a_gap_in_an_open_transaction_needs_proof_of_its_marker() {
+        let copy = Some(LogState { end: 10, last_stable: 8, ..LogState::default() });
+        let mut track = Track { copy, is_doubt_noted: true, ..track(10) };
+        assert!(matches!(track.fetched(&chunk(10, Some(10)), 1, 1), Step::Append(_)));
+        assert!(matches!(track.fetched(&chunk(10, Some(11)), 1, 1), Step::AppendIfMarkersStay(_)));
+    }
+
+    #[test]
+    fn an_answer_without_a_high_watermark_never_ends_the_copy() {
+        for end in [0, 10] {
+            let mut track = track(end);
+            assert_eq!(track.fetched(&Chunk { high_watermark: -1, log_start: -1, ..chunk(end, None) }, 1, 1), Step::Rest);
+            let full = Chunk { high_watermark: -1, ..chunk(end, Some(end)) };
+            track.appended(LogState { is_applied: true, end: end + 2, ..LogState::default() }, &full, 0, 1);
+            assert_eq!(track.caught_up_ms, 0);
         }
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! In a compacted topic either side may have removed records since. Those that both have must be equal, and each key of the others must
 //! have the same last committed value on both sides. Keys are held as hashes; if they are too many, they are taken in several passes.
+//!
+//! The copy may skip the end of a log where the source returns nothing. The comparison does not rely on that: it asks again, consults the
+//! source's time index by what it has read itself, and names such offsets as not compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -11,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_wire::ErrorCode;
+use coreline_wire::message::import::{Control, Purpose};
 use coreline_wire::record::{BatchHeader, Batches, validate};
 
 use super::survey::{Clusters, Offsets, Survey, offsets, partitions};
@@ -55,8 +59,11 @@ pub(super) fn run(clusters: &mut Clusters, survey: &Survey, out: &mut Out) -> Ou
     let (compared, bytes) = (count(verifier.reached.len(), "partition"), show_bytes(verifier.bytes as i64));
     let compacted =
         if verifier.keys > 0 { format!(", and the last values of {}", count(verifier.keys, "compacted key")) } else { String::new() };
+    let unread: i64 = verifier.unread.values().map(|offsets| offsets.end - offsets.start).sum();
+    let unread =
+        if unread > 0 { format!("; {} without records could not be compared", count(unread as usize, "offset")) } else { String::new() };
     let names = Vec::from_iter(topics.into_iter().map(|topic| topic.name));
-    conclude(out, "verified", &names, &format!("verified {compared}: {bytes} are equal{compacted}"))
+    conclude(out, "verified", &names, &format!("verified {compared}: {bytes} are equal{compacted}{unread}"))
 }
 
 fn verdict(differences: Vec<String>) -> Outcome<()> {
@@ -70,6 +77,17 @@ pub(super) struct Verifier {
     reached: Offsets,
     bytes: u64,
     keys: usize,
+    /// The ends of logs at which the source has returned nothing.
+    unread: BTreeMap<Partition, Range<i64>>,
+}
+
+/// What compaction can have done to a partition.
+#[derive(Clone, Copy)]
+struct Compacted {
+    /// The source's last stable offset.
+    stable: i64,
+    /// Whether the target compacts too. A closed topic does not, so it must have all that the source has.
+    is_open: bool,
 }
 
 impl Verifier {
@@ -82,7 +100,10 @@ impl Verifier {
     pub(super) fn compare(&mut self, clusters: &mut Clusters, partitions: &[Partition]) -> Outcome<Vec<String>> {
         let names = Vec::from_iter(BTreeSet::from_iter(partitions.iter().map(|partition| partition.0.clone())));
         let settings = settings::read(&mut clusters.source, &names).on_source()?;
-        let sizes = checks::sizes(&mut clusters.source).on_source()?.partitions;
+        let sizes = checks::sizes_if_told(&mut clusters.source).on_source()?.unwrap_or_default().partitions;
+        let mut closed = clusters.target.import_control(&Control::List).on_target()?.topics;
+        closed.retain(|topic| matches!(topic.state.purpose, Purpose::Import { .. }));
+        let closed = BTreeSet::from_iter(closed.into_iter().map(|topic| topic.name));
         let stable = offsets(&mut clusters.source, partitions, LATEST, true).on_source()?;
         let ends = offsets(&mut clusters.source, partitions, LATEST, false).on_source()?;
         await_copy(clusters, &ends)?;
@@ -100,7 +121,8 @@ impl Verifier {
                 Some(format!("the target starts at offset {start_here}, the source at {start}"))
             } else {
                 let mut show = |bytes| meter.show(bytes, total);
-                self.compare_one(clusters, partition, range, settings.is_compacted().then_some(stable[partition]), &mut show)?
+                let compacted = Compacted { stable: stable[partition], is_open: !closed.contains(&partition.0) };
+                self.compare_one(clusters, partition, range, settings.is_compacted().then_some(compacted), &mut show)?
             };
             match difference {
                 Some(why) => differences.push(format!("{}: {why}", named(partition))),
@@ -110,13 +132,12 @@ impl Verifier {
         Ok(differences)
     }
 
-    /// `stable` is the last stable offset if the topic is compacted.
     fn compare_one(
         &mut self,
         clusters: &mut Clusters,
         partition: &Partition,
         range: Range<i64>,
-        stable: Option<i64>,
+        compacted: Option<Compacted>,
         show: &mut dyn FnMut(u64),
     ) -> Outcome<Difference> {
         let (mut leftovers, bytes_before) = (Leftovers::new(KEYS_MAX), self.bytes);
@@ -126,6 +147,12 @@ impl Verifier {
             loop {
                 clusters.go_on()?;
                 both(clusters, |side, cluster| readers[side].fill(cluster))?;
+                if readers[0].is_silent {
+                    self.pass_silence(clusters, &mut readers[0], compacted.is_some())?;
+                }
+                if readers[1].is_silent {
+                    return Err(readers[1].silence("target"));
+                }
                 let Some(offset) = readers.iter().filter_map(|reader| Some(reader.head.as_ref()?.0.base_offset)).min() else { break };
                 let pair = readers.each_mut().map(|reader| reader.head.take_if(|(header, _)| header.base_offset == offset));
                 let start = readers[0].log_start.max(readers[1].log_start);
@@ -141,7 +168,9 @@ impl Verifier {
                     }
                     // It fills a gap, or was deleted meanwhile.
                     _ if pair.iter().flatten().all(|(header, _)| header.record_count == 0 || header.next_offset() <= start) => None,
-                    _ if stable.is_some() => leftovers.take_unequal(&pair).err(),
+                    _ if compacted.is_some_and(|compacted| compacted.is_open || !lacks_records(&pair)) => {
+                        leftovers.take_unequal(&pair).err()
+                    }
                     [Some(_), Some(_)] => Some("differs".to_owned()),
                     [theirs, _] => Some(format!("is only on the {}", SIDES[usize::from(theirs.is_none())])),
                 };
@@ -150,7 +179,8 @@ impl Verifier {
                 }
             }
             self.keys += leftovers.last.len();
-            if let Some(offset) = leftovers.compare_keys(clusters, partition, stable.unwrap_or(0))? {
+            let stable = compacted.map_or(0, |compacted| compacted.stable);
+            if let Some(offset) = leftovers.compare_keys(clusters, partition, stable, self.unread.get(partition))? {
                 return Ok(Some(format!("the key of offset {offset} does not have the same last value on both sides")));
             }
             if !leftovers.next_pass() {
@@ -158,6 +188,27 @@ impl Verifier {
             }
         }
     }
+
+    /// Ends the source's reader, whose fetch has returned nothing. Fails unless compaction explains that.
+    fn pass_silence(&mut self, clusters: &mut Clusters, reader: &mut Reader<'_>, is_compacted: bool) -> Outcome<()> {
+        let later = clusters.source.record_by_time(reader.partition, reader.newest_ms.saturating_add(1)).on_source()?;
+        if !is_compacted || later.is_some_and(|offset| offset >= reader.unread.start) {
+            return Err(reader.silence("source"));
+        }
+        if self.unread.insert(reader.partition.clone(), reader.unread.clone()).is_none() {
+            let offsets = format!("offsets {} to {}", reader.unread.start, reader.unread.end - 1);
+            note!("{}: {offsets} are not compared, because the source returns no record for them", harmless(&named(reader.partition)));
+        }
+        reader.unread.start = reader.unread.end;
+        reader.is_silent = false;
+        Ok(())
+    }
+}
+
+/// Whether the target has fewer records at an offset than the source.
+fn lacks_records(pair: &[Option<Batch>; 2]) -> bool {
+    let [theirs, ours] = pair.each_ref().map(|batch| batch.as_ref().map_or(0, |(header, _)| header.record_count));
+    ours < theirs
 }
 
 fn both<T>(clusters: &mut Clusters, mut ask: impl FnMut(usize, &mut Cluster) -> Result<T, ClientError>) -> Outcome<[T; 2]> {
@@ -187,6 +238,9 @@ fn may_have_expired(clusters: &mut Clusters, partition: &Partition, offset: i64,
     let limit = |name| settings.get(name).and_then(|value| value.parse::<i64>().ok()).filter(|value| *value >= 0);
     let mut reader = Reader::new(partition, offset..offset + 1);
     reader.fill(&mut clusters.source).on_source()?;
+    if reader.is_silent {
+        return Err(reader.silence("source"));
+    }
     let is_old = |(header, _): Batch| limit("retention.ms").is_some_and(|ms| now_ms().saturating_sub(header.max_timestamp) > ms);
     Ok(reader.head.is_none_or(is_old) || limit("retention.bytes").is_some())
 }
@@ -198,19 +252,26 @@ struct Reader<'a> {
     fetched: Batches,
     head: Option<Batch>,
     log_start: i64,
+    /// The greatest timestamp so far.
+    newest_ms: i64,
+    /// The leader has returned nothing for the unread offsets, although it was given time.
+    is_silent: bool,
 }
 
 impl<'a> Reader<'a> {
     fn new(partition: &'a Partition, unread: Range<i64>) -> Reader<'a> {
-        Reader { partition, unread, fetched: Batches::new(Bytes::new()), head: None, log_start: 0 }
+        Reader { partition, unread, fetched: Batches::new(Bytes::new()), head: None, log_start: 0, newest_ms: -1, is_silent: false }
     }
 
     /// Puts the next batch into `head`, if there is one.
     fn fill(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
         while self.head.is_none() {
             match self.fetched.next() {
-                Some(Ok((header, raw))) if header.base_offset < self.unread.end => self.head = Some((header, raw.bytes().clone())),
-                _ if self.unread.is_empty() => break,
+                Some(Ok((header, raw))) if header.base_offset < self.unread.end => {
+                    self.newest_ms = self.newest_ms.max(header.max_timestamp);
+                    self.head = Some((header, raw.bytes().clone()));
+                }
+                _ if self.unread.is_empty() || self.is_silent => break,
                 _ => cluster.retry(|cluster| self.fetch(cluster))?,
             }
         }
@@ -219,17 +280,23 @@ impl<'a> Reader<'a> {
 
     fn fetch(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
         let offset = self.unread.start;
-        for chunk in cluster.read_batches(&[Position::new(self.partition.clone(), offset)])? {
-            if chunk.error == ErrorCode::OffsetOutOfRange {
-                self.log_start = offsets(cluster, std::slice::from_ref(self.partition), EARLIEST, false)?[self.partition];
-            }
-            if self.log_start <= offset {
-                chunk.check()?;
-            }
-            (self.unread.start, self.fetched) = (chunk.next_offset.max(self.log_start), Batches::new(chunk.batches));
+        let chunk = cluster.read_patiently(&Position::new(self.partition.clone(), offset))?;
+        if chunk.error == ErrorCode::OffsetOutOfRange {
+            self.log_start = offsets(cluster, std::slice::from_ref(self.partition), EARLIEST, false)?[self.partition];
         }
-        let code = if self.unread.start > offset { ErrorCode::None } else { ErrorCode::OffsetNotAvailable };
+        if self.log_start <= offset {
+            chunk.check()?;
+        }
+        self.is_silent = chunk.is_unanswered() && chunk.high_watermark >= self.unread.end;
+        self.unread.start = chunk.next_offset.max(self.log_start);
+        self.fetched = Batches::new(chunk.batches);
+        let code = if self.unread.start > offset || self.is_silent { ErrorCode::None } else { ErrorCode::OffsetNotAvailable };
         ClientError::check(code.code(), None, || format!("{} at offset {offset}", named(self.partition)))
+    }
+
+    fn silence(&self, side: &str) -> Trouble {
+        let offsets = format!("offsets {} to {}", self.unread.start, self.unread.end - 1);
+        Trouble::Passing(format!("the {side} returns no records for {offsets} of {}, so they cannot be compared", named(self.partition)))
     }
 }
 
@@ -317,7 +384,14 @@ impl Leftovers {
     }
 
     /// An offset that is the last of its key on one side only. Keys that were written again from `stable` on are left out.
-    fn compare_keys(&mut self, clusters: &mut Clusters, partition: &Partition, stable: i64) -> Outcome<Option<i64>> {
+    /// The source is known to return nothing for the `unread` offsets.
+    fn compare_keys(
+        &mut self,
+        clusters: &mut Clusters,
+        partition: &Partition,
+        stable: i64,
+        unread: Option<&Range<i64>>,
+    ) -> Outcome<Option<i64>> {
         if self.last.is_empty() {
             return Ok(None);
         }
@@ -325,11 +399,13 @@ impl Leftovers {
             offsets(cluster, std::slice::from_ref(partition), time, true).map(|found| found[partition])
         });
         let starts = both(clusters, |side, cluster| {
-            let mut fetcher = Fetcher::new(Reading { committed: true, wait: Duration::ZERO, out_of_range: OutOfRange::Earliest });
+            let mut fetcher = Fetcher::new(Reading { committed: true, wait: cluster.patience(), out_of_range: OutOfRange::Earliest });
             fetcher.assign([(partition.clone(), at(cluster, EARLIEST)?)].into());
             // A record that a compaction removes during the first round has its successor in the second.
             for _ in 0..2 {
                 let end = at(cluster, LATEST)?;
+                let end = unread.filter(|unread| side == 0 && unread.contains(&(end - 1))).map_or(end, |unread| unread.start);
+                let mut moved_at = Instant::now();
                 while let Some(position) = Some(fetcher.positions()[partition]).filter(|at| *at < end && !stop.is_raised()) {
                     let polled = fetcher.poll(cluster, |record| {
                         match record.key.map(|key| self.hasher.hash_one(key)) {
@@ -342,10 +418,13 @@ impl Leftovers {
                         Ok::<_, Infallible>(Want::More)
                     });
                     polled.map_err(|PollError::Client(error)| error)?;
-                    if fetcher.positions()[partition] == position {
-                        let gap =
-                            cluster.read_batches(&[Position::new(partition.clone(), position)])?.pop().filter(|c| c.batches.is_empty());
-                        fetcher.assign([(partition.clone(), gap.map_or(position, |chunk| chunk.next_offset))].into());
+                    if fetcher.positions()[partition] > position {
+                        moved_at = Instant::now();
+                    } else if moved_at.elapsed() > cluster.timeout() {
+                        let what = format!("{} at offset {position}", named(partition));
+                        return Err(ClientError::kafka(ErrorCode::OffsetNotAvailable.code(), Some("the leader returns no records"), what));
+                    } else {
+                        pause(Duration::from_millis(20));
                     }
                 }
             }

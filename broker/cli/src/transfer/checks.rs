@@ -55,7 +55,10 @@ pub(crate) fn rights(cluster: &mut Cluster, place: &str, needed: &[Right], topic
     let acls = match rules::acls(cluster) {
         Ok(None) => return Ok(()),
         Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => BTreeSet::new(),
-        acls => acls?.unwrap_or_default(),
+        // The rights are tried all the same, on the names that are known.
+        Err(error) if rules::is_not_offered(&error) => BTreeSet::new(),
+        Err(error) => return Err(Failure::Failed(format!("cannot check the user's rights on {place}: {error}"))),
+        Ok(Some(acls)) => acls,
     };
     let mut missing = Vec::new();
     for &(resource, operation) in needed {
@@ -159,6 +162,14 @@ pub(crate) fn sizes(cluster: &mut Cluster) -> Result<Sizes, ClientError> {
         }
         Ok(sizes)
     })
+}
+
+/// The same for a cluster that is only read, whose sizes serve estimates. `None` if it does not tell them, as some managed services do.
+pub(crate) fn sizes_if_told(cluster: &mut Cluster) -> Result<Option<Sizes>, ClientError> {
+    match sizes(cluster) {
+        Err(error) if rules::is_withheld(&error) => Ok(None),
+        sizes => sizes.map(Some),
+    }
 }
 
 /// The free bytes above the default of `log.dir.free.min.bytes`, below which a node refuses the records of all topics.

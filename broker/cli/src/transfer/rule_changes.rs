@@ -70,14 +70,16 @@ pub(crate) fn rules_of(entries: Entries) -> Rules {
     for (rule, value) in entries {
         match rule {
             Rule::Acl(acl) => _ = acls.insert(acl),
-            Rule::Quota { entity, name } => {
-                let value = value.parse().expect("the value of a quota was printed from a number");
-                rules.quotas.push(Quota { entity, name, value });
-            }
+            Rule::Quota { entity, name } => rules.quotas.push(Quota { entity, name, value: quota_value(&value) }),
             Rule::GroupSetting { group, name } => _ = rules.group_settings.entry(group).or_default().insert(name, value),
         }
     }
     Rules { acls: Some(acls), ..rules }
+}
+
+/// The number behind the value of a quota in [`Entries`].
+pub(super) fn quota_value(value: &str) -> f64 {
+    value.parse().expect("the value of a quota was printed from a number")
 }
 
 impl fmt::Display for Rule {

@@ -9,7 +9,8 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, DescribeClientQuotasRequest, DescribeConfigsRequest};
 use serde::{Deserialize, Serialize};
 
-use super::settings::{Values, changes, refusal};
+use super::rule_changes::{self, Rule, RuleChange};
+use super::settings::{Values, refusal};
 use super::{AT_ONCE, Mode};
 use crate::acl::rights;
 use crate::client::{ClientError, Cluster, To, text};
@@ -49,7 +50,19 @@ pub(crate) fn acls(cluster: &mut Cluster) -> Result<Option<BTreeSet<Acl>>, Clien
     }
 }
 
-fn quotas(cluster: &mut Cluster) -> Result<Vec<Quota>, ClientError> {
+/// Whether a cluster does not offer a listing at all. Authorizers that keep their rules elsewhere, such as Ranger's, throw an exception.
+pub(crate) fn is_not_offered(error: &ClientError) -> bool {
+    let codes = [ErrorCode::UnknownServerError, ErrorCode::UnsupportedVersion];
+    matches!(error, ClientError::Unsupported { .. }) || matches!(error, ClientError::Kafka { code, .. } if codes.contains(code))
+}
+
+/// The same, or it refuses the listing, as a managed service may do for every user.
+pub(crate) fn is_withheld(error: &ClientError) -> bool {
+    let codes = [ErrorCode::ClusterAuthorizationFailed, ErrorCode::PolicyViolation, ErrorCode::InvalidRequest];
+    is_not_offered(error) || matches!(error, ClientError::Kafka { code, .. } if codes.contains(code))
+}
+
+pub(crate) fn quotas(cluster: &mut Cluster) -> Result<Vec<Quota>, ClientError> {
     let mut quotas = Vec::new();
     let entries = cluster.retry(|cluster| {
         let answer = cluster.call(&To::Any, |_| DescribeClientQuotasRequest::default())?;
@@ -67,7 +80,7 @@ fn quotas(cluster: &mut Cluster) -> Result<Vec<Quota>, ClientError> {
     Ok(quotas)
 }
 
-fn group_settings(cluster: &mut Cluster) -> Result<BTreeMap<String, Values>, ClientError> {
+pub(crate) fn group_settings(cluster: &mut Cluster) -> Result<BTreeMap<String, Values>, ClientError> {
     let apis = cluster.about(&To::Any)?.api_keys;
     let has = |key: ApiKey, version| apis.iter().any(|api| api.api_key == key as i16 && api.max_version >= version);
     // Groups have settings since Kafka 4.0, which cannot list those that have any.
@@ -100,37 +113,51 @@ pub(crate) fn write(cluster: &mut Cluster, wanted: &Rules, mode: Mode, dry_run: 
 
 /// The same, as if the cluster had only the `present` rules.
 pub(crate) fn change(cluster: &mut Cluster, present: Rules, wanted: &Rules, mode: Mode, dry_run: bool) -> Result<Vec<String>, ClientError> {
-    let mut unsupported = Vec::new();
-    let [has, wants] = [&present, wanted].map(|rules| BTreeMap::from_iter(rules.quotas.iter().map(|q| ((&q.entity, &q.name), q.value))));
-    let set = wanted.quotas.iter().filter(|quota| has.get(&(&quota.entity, &quota.name)) != Some(&quota.value));
-    let unset = present.quotas.iter().filter(|quota| mode == Mode::Mirror && !wants.contains_key(&(&quota.entity, &quota.name)));
-    for (quota, remove) in set.map(|quota| (quota, false)).chain(unset.map(|quota| (quota, true))) {
-        let refused = refusal(alter_quota(cluster, quota, remove, dry_run))?;
-        let entity = Vec::from_iter(quota.entity.iter().map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("(default)"))));
-        unsupported.extend(refused.map(|why| format!("the quota {} of {} ({why})", quota.name, entity.join(","))));
-    }
-    for group in present.group_settings.keys().chain(wanted.group_settings.keys()).collect::<BTreeSet<_>>() {
-        let [has, wants] = [&present, wanted].map(|rules| rules.group_settings.get(group).cloned().unwrap_or_default());
-        let (resource, mut changes) = (Resource::Group(group.clone()), changes(&has, &wants));
-        changes.retain(|(_, value)| value.is_some() || mode == Mode::Mirror);
-        if !changes.is_empty() && refusal(rows::alter(cluster, &resource, &changes, dry_run))?.is_some() {
-            for change in changes.chunks(1) {
-                let refused = refusal(rows::alter(cluster, &resource, change, dry_run))?;
-                unsupported.extend(refused.map(|why| format!("the setting {} of {resource} ({why})", change[0].0)));
+    let refused = apply(cluster, &rule_changes::between(&present, wanted, mode), dry_run)?;
+    Ok(refused.into_values().chain(without_authorization(&present, wanted)).collect())
+}
+
+/// Says so if ACLs are wanted on a cluster that cannot have any.
+pub(crate) fn without_authorization(present: &Rules, wanted: &Rules) -> Option<String> {
+    let acls = wanted.acls.as_ref().filter(|acls| present.acls.is_none() && !acls.is_empty())?;
+    Some(format!("{} ACLs (authorization is off)", acls.len()))
+}
+
+/// Makes these changes, or with `dry_run` only asks the cluster. Returns a sentence for each rule that it does not support.
+pub(crate) fn apply(cluster: &mut Cluster, changes: &[RuleChange], dry_run: bool) -> Result<BTreeMap<Rule, String>, ClientError> {
+    let mut unsupported = BTreeMap::new();
+    let mut refuse = |rule: Rule, why: Option<String>| unsupported.extend(why.map(|why| (rule.clone(), format!("{rule} ({why})"))));
+    let mut by_group = BTreeMap::<&String, Vec<rows::Change>>::new();
+    let mut new_acls = Vec::new();
+    let mut old_acls = Vec::new();
+    for change in changes {
+        match &change.rule {
+            Rule::Acl(acl) if change.after.is_some() => new_acls.push(acl.clone()),
+            Rule::Acl(acl) => old_acls.push(acl.clone()),
+            Rule::GroupSetting { group, name } => by_group.entry(group).or_default().push((name.clone(), change.after.clone())),
+            Rule::Quota { entity, name } => {
+                let value = change.after.as_deref().map_or(0.0, rule_changes::quota_value);
+                let quota = Quota { entity: entity.clone(), name: name.clone(), value };
+                refuse(change.rule.clone(), refusal(alter_quota(cluster, &quota, change.after.is_none(), dry_run))?);
             }
         }
     }
-    match (&present.acls, &wanted.acls) {
-        (None, Some(wants)) if !wants.is_empty() => unsupported.push(format!("{} ACLs (authorization is off)", wants.len())),
-        (Some(has), Some(wants)) if !dry_run => {
-            // In this order nobody has a right in between that neither set gives.
-            let [mut new, mut old] = [wants.difference(has), has.difference(wants)].map(|acls| Vec::from_iter(acls.cloned()));
-            new.sort_by_key(|acl| acl.permission == Permission::Allow);
-            old.sort_by_key(|acl| acl.permission == Permission::Deny);
-            rights::create(cluster, &new)?;
-            rights::delete(cluster, if mode == Mode::Mirror { &old } else { &[] })?;
+    for (group, settings) in by_group {
+        let resource = Resource::Group(group.clone());
+        // Settings may depend on one another, so they are tried together first.
+        if refusal(rows::alter(cluster, &resource, &settings, dry_run))?.is_some() {
+            for setting in settings.chunks(1) {
+                let rule = Rule::GroupSetting { group: group.clone(), name: setting[0].0.clone() };
+                refuse(rule, refusal(rows::alter(cluster, &resource, setting, dry_run))?);
+            }
         }
-        _ => {}
+    }
+    if !dry_run {
+        // In this order nobody has a right in between that neither set gives.
+        new_acls.sort_by_key(|acl| acl.permission == Permission::Allow);
+        old_acls.sort_by_key(|acl| acl.permission == Permission::Deny);
+        rights::create(cluster, &new_acls)?;
+        rights::delete(cluster, &old_acls)?;
     }
     Ok(unsupported)
 }

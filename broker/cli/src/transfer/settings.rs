@@ -15,6 +15,10 @@ use crate::config::rows::{self, Change, Resource};
 const OF_PLACEMENT: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 /// A topic without them would lose records.
 const VITAL: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
+/// Before Kafka 3.6 this one setting limited timestamps in both directions. Until 4.0 it counts where its successors set no limit.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMITS: [&str; 2] = ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
+const UNLIMITED: &str = "9223372036854775807";
 /// Most verdicts of the target that are remembered.
 const VERDICTS_MAX: usize = 10_000;
 
@@ -37,6 +41,21 @@ impl Settings {
 
     pub(crate) fn is_compacted(&self) -> bool {
         self.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+    }
+
+    /// The same behaviour in the names of today. A limit that a cluster does not list is one that it does not have.
+    fn in_present_names(&self) -> Settings {
+        let mut new = self.clone();
+        for name in TIMESTAMP_LIMITS.into_iter().filter(|name| self.get(name).is_none_or(|limit| limit == UNLIMITED)) {
+            match self.get(TIMESTAMP_DIFFERENCE).filter(|limit| *limit != UNLIMITED) {
+                Some(limit) => _ = new.topic.insert(name.to_owned(), limit.to_owned()),
+                None => _ = new.default.insert(name.to_owned(), UNLIMITED.to_owned()),
+            }
+        }
+        for values in [&mut new.topic, &mut new.broker, &mut new.default] {
+            values.remove(TIMESTAMP_DIFFERENCE);
+        }
+        new
     }
 
     /// What the topic has to set where these are the defaults.
@@ -89,7 +108,7 @@ impl Defaults {
 
     /// What a topic with these settings sets on the target. Changes nothing.
     pub(crate) fn for_target(&mut self, target: &mut Cluster, settings: &Settings) -> Result<Fitted, ClientError> {
-        let wanted = settings.beyond(&self.values);
+        let wanted = settings.in_present_names().beyond(&self.values);
         if let Some(known) = self.verdicts.get(&wanted) {
             return Ok(known.clone());
         }
@@ -149,7 +168,7 @@ pub(crate) fn apply(target: &mut Cluster, topic: &str, present: &Values, wanted:
 }
 
 /// The changes that turn `present` into `wanted`.
-pub(super) fn changes(present: &Values, wanted: &Values) -> Vec<Change> {
+fn changes(present: &Values, wanted: &Values) -> Vec<Change> {
     let set = wanted.iter().filter(|(name, value)| present.get(*name) != Some(value));
     let unset = present.keys().filter(|name| !wanted.contains_key(*name)).map(|name| (name.clone(), None));
     set.map(|(name, value)| (name.clone(), Some(value.clone()))).chain(unset).collect()
@@ -158,6 +177,26 @@ pub(super) fn changes(present: &Values, wanted: &Values) -> Vec<Change> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_limits_of_timestamps_stay_what_they_were_in_every_release_of_kafka() {
+        let values = |text: &str| {
+            let pairs = text.split_whitespace().map(|pair| crate::key_value(pair).unwrap());
+            pairs.map(|(name, value)| (format!("message.timestamp.{name}.max.ms"), value.replace("none", UNLIMITED))).collect::<Values>()
+        };
+        for (topic, broker, default, expected) in [
+            ("", "", "", "after=none"),
+            ("", "", "difference=none", "after=none"),
+            ("difference=5", "", "", "before=5 after=5"),
+            ("", "difference=7", "", "before=7 after=7"),
+            ("difference=none", "", "", "after=none"),
+            ("after=9", "difference=7", "before=none", "before=7 after=9"),
+            ("", "", "before=none after=3600000", ""),
+        ] {
+            let settings = Settings { topic: values(topic), broker: values(broker), default: values(default) };
+            assert_eq!(settings.in_present_names().beyond(&values("before=none after=3600000")), values(expected), "{settings:?}");
+        }
+    }
 
     #[test]
     fn a_topic_sets_what_the_targets_defaults_would_change() {

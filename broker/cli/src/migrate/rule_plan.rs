@@ -1,0 +1,288 @@
+//! `RulePlan`: which ACLs, quotas and group settings a wave or a cancel changes on the target, and which differences stay. No I/O.
+//!
+//! Each rule is compared with the state on which both clusters last agreed. A change on the source is carried over. A change on the target
+//! stays, and so does every rule of a topic, group or transactional id that the target serves already.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Bound;
+
+use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+
+use super::marks::{Agreed, Digest, Marks, Origin, digest, mark_of};
+use crate::transfer::rule_changes::{Entries, Rule, RuleChange};
+
+type Names = BTreeSet<String>;
+
+/// The rules of both clusters.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sides {
+    pub(super) source: Entries,
+    pub(super) target: Entries,
+    /// Kinds of rules that one side does not list. Neither of the two maps has any of them.
+    pub(super) unlisted: Vec<Kind>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Acl,
+    Quota,
+    GroupSetting,
+}
+
+impl Kind {
+    pub(super) fn of(rule: &Rule) -> Kind {
+        match rule {
+            Rule::Acl(_) => Kind::Acl,
+            Rule::Quota { .. } => Kind::Quota,
+            Rule::GroupSetting { .. } => Kind::GroupSetting,
+        }
+    }
+}
+
+/// What the target serves already, and what is on its way there.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scope {
+    /// Whether some of the open topics may come from an earlier wave.
+    pub(super) has_cut_over: bool,
+    pub(super) open_topics: Names,
+    pub(super) live_groups: Names,
+    pub(super) live_transactional_ids: Names,
+    /// The copies of all waves that are still closed, or about to be made.
+    pub(super) coming_topics: Names,
+    /// The groups that have offsets in the topics of this wave.
+    pub(super) coming_groups: Names,
+    /// The topics of this wave.
+    pub(super) wave: Names,
+}
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub(super) struct RulePlan {
+    pub(super) changes: Vec<RuleChange>,
+    pub(super) kept: Vec<Kept>,
+    /// To be stored before the changes are made.
+    pub(super) marks: Marks,
+}
+
+/// A change that would make the target equal to the source, and is not made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Kept {
+    change: RuleChange,
+    reason: Reason,
+    /// It gives a right to a topic of this wave that the source may have taken away.
+    pub(super) blocks_cutover: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reason {
+    ChangedOnTarget,
+    OwnValue,
+    NotCopied,
+    Unclear,
+    Live,
+}
+
+pub(super) fn for_wave(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
+    let plan = compare(sides, marks, scope);
+    // A prefix or wildcard that also covers open topics is left out. The coming topics get that rule by name instead.
+    let mut by_name = Entries::new();
+    for kept in plan.kept.iter().filter(|kept| matches!(kept.reason, Reason::Live | Reason::Unclear) && kept.change.after.is_some()) {
+        let Some(acl) = topic_acl(&kept.change.rule).filter(|acl| is_pattern(acl)) else { continue };
+        let named = |topic: &String| Rule::Acl(Acl { pattern: PatternType::Literal, name: topic.clone(), ..acl.clone() });
+        let of_earlier_waves = covered(acl, &scope.open_topics).map(named).filter(|rule| sides.target.contains_key(rule));
+        by_name.extend(covered(acl, &scope.coming_topics).map(named).chain(of_earlier_waves).map(|rule| (rule, String::new())));
+    }
+    if by_name.is_empty() {
+        return plan;
+    }
+    let mut sides = sides.clone();
+    sides.source.extend(by_name);
+    compare(&sides, marks, scope)
+}
+
+/// The rules that go with the last copy: those that the migration wrote, and nobody has changed since.
+pub(super) fn for_cancel(target: &Entries, marks: &Marks) -> Vec<RuleChange> {
+    let is_copied = |rule: &Rule, value: &str| {
+        let value = Some(digest(value));
+        settled(marks.rules.get(&mark_of(rule)).copied(), value) == Some(Agreed { origin: Origin::Copied, value })
+    };
+    let copied = target.iter().filter(|(rule, value)| is_copied(rule, value));
+    copied.map(|(rule, value)| RuleChange { rule: rule.clone(), before: Some(value.clone()), after: None }).collect()
+}
+
+fn compare(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
+    let mut plan = RulePlan { marks: marks.clone(), ..RulePlan::default() };
+    // A mark does not tell the kind of its rule, so those of vanished rules can go only when all kinds are listed.
+    if sides.unlisted.is_empty() {
+        plan.marks.rules.clear();
+    }
+    plan.marks.lacks_acls &= sides.unlisted.contains(&Kind::Acl);
+    plan.marks.lacks_others &= sides.unlisted.contains(&Kind::Quota) && sides.unlisted.contains(&Kind::GroupSetting);
+    let administrators = administrators(&sides.target);
+    for rule in sides.source.keys().chain(sides.target.keys()).collect::<BTreeSet<_>>() {
+        let change = RuleChange { rule: rule.clone(), before: sides.target.get(rule).cloned(), after: sides.source.get(rule).cloned() };
+        let mark = mark_of(rule);
+        let is_unmarked = if Kind::of(rule) == Kind::Acl { marks.lacks_acls } else { marks.lacks_others };
+        let verdict = judge(&change, marks.rules.get(&mark).copied(), is_unmarked, scope);
+        match verdict.agreed {
+            Some(agreed) => _ = plan.marks.rules.insert(mark, agreed),
+            None => _ = plan.marks.rules.remove(&mark),
+        }
+        match verdict.action {
+            Action::Nothing => {}
+            Action::Change => plan.changes.push(change),
+            Action::Keep(reason) => {
+                // An administrator can give itself any right, so its rules expose nothing.
+                let grant = topic_acl(rule).filter(|acl| acl.permission == Permission::Allow && !administrators.contains(&*acl.principal));
+                let blocks_cutover = change.after.is_none() && grant.is_some_and(|acl| covers_any(acl, &scope.wave));
+                plan.kept.push(Kept { change, reason, blocks_cutover });
+            }
+        }
+    }
+    plan
+}
+
+struct Verdict {
+    action: Action,
+    agreed: Option<Agreed>,
+}
+
+enum Action {
+    Nothing,
+    Change,
+    Keep(Reason),
+}
+
+/// Decides about one rule. `change` leads from the target's state to the source's, which may be equal.
+fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, scope: &Scope) -> Verdict {
+    let source = change.after.as_deref().map(digest);
+    let target = change.before.as_deref().map(digest);
+    let mut agreed = settled(stored, target);
+    if is_unmarked {
+        // Nobody knows which side was changed, so the assumption is the one that changes nothing.
+        agreed = Some(match (agreed, target) {
+            (Some(agreed), _) => Agreed { value: source.or(agreed.value), ..agreed },
+            (None, Some(_)) => Agreed { origin: Origin::Found, value: source.or(target) },
+            (None, None) => Agreed { origin: Origin::Unclear, value: None },
+        });
+    }
+    let origin = agreed.map(|agreed| agreed.origin);
+    if source == target {
+        let origin = origin.filter(|origin| *origin == Origin::Copied).unwrap_or(Origin::Found);
+        return Verdict { action: Action::Nothing, agreed: Some(Agreed { origin, value: source }) };
+    }
+    let last = agreed.and_then(|agreed| agreed.value);
+    if source.is_none() && target != last {
+        // The operator has added it, or given it a value of its own.
+        return Verdict { action: Action::Nothing, agreed: None };
+    }
+    let reason = match origin {
+        None if target.is_some() => Reason::OwnValue,
+        _ if target != last => Reason::ChangedOnTarget,
+        Some(Origin::Found) => Reason::NotCopied,
+        _ if scope.is_live(change) => Reason::Live,
+        Some(Origin::Unclear) if !scope.is_only_for_coming(&change.rule) => Reason::Unclear,
+        _ => return Verdict { action: Action::Change, agreed: Some(Agreed { origin: Origin::Writing, value: target }) },
+    };
+    Verdict { action: Action::Keep(reason), agreed }
+}
+
+/// Whether it was written or not, a rule that was about to be written has the migration's value now.
+fn settled(stored: Option<Agreed>, target: Option<Digest>) -> Option<Agreed> {
+    match stored {
+        Some(Agreed { origin: Origin::Writing, .. }) => target.map(|_| Agreed { origin: Origin::Copied, value: target }),
+        other => other,
+    }
+}
+
+impl Scope {
+    /// Whether the change concerns what the target serves already.
+    fn is_live(&self, change: &RuleChange) -> bool {
+        let acl = match &change.rule {
+            Rule::Acl(acl) => acl,
+            Rule::GroupSetting { group, .. } => return self.live_groups.contains(group),
+            Rule::Quota { .. } => return false,
+        };
+        // A group or transactional id may span waves, and its further clients need their rights.
+        let is_new_grant = acl.permission == Permission::Allow && change.after.is_some();
+        match acl.resource {
+            // The first wave brings the source's prefixes and wildcards whole, for the topics that are yet to be created.
+            ResourceType::Topic => (self.has_cut_over || !is_pattern(acl)) && covers_any(acl, &self.open_topics),
+            ResourceType::Group => !is_new_grant && covers_any(acl, &self.live_groups),
+            ResourceType::TransactionalId => !is_new_grant && covers_any(acl, &self.live_transactional_ids),
+            _ => false,
+        }
+    }
+
+    /// Whether the rule is needed for what is on its way, and concerns no group that is here. Open topics were looked at before.
+    fn is_only_for_coming(&self, rule: &Rule) -> bool {
+        match rule {
+            Rule::Acl(acl) if acl.resource == ResourceType::Topic => covers_any(acl, &self.coming_topics),
+            Rule::Acl(acl) if acl.resource == ResourceType::Group => {
+                covers_any(acl, &self.coming_groups) && !covers_any(acl, &self.live_groups)
+            }
+            Rule::GroupSetting { group, .. } => self.coming_groups.contains(group),
+            _ => false,
+        }
+    }
+}
+
+fn topic_acl(rule: &Rule) -> Option<&Acl> {
+    match rule {
+        Rule::Acl(acl) if acl.resource == ResourceType::Topic => Some(acl),
+        _ => None,
+    }
+}
+
+fn is_pattern(acl: &Acl) -> bool {
+    acl.pattern == PatternType::Prefixed || acl.name == WILDCARD
+}
+
+/// The names that an ACL covers follow one another in a sorted set.
+fn covered<'a>(acl: &'a Acl, names: &'a Names) -> impl Iterator<Item = &'a String> {
+    let is_wildcard = acl.pattern == PatternType::Literal && acl.name == WILDCARD;
+    let first = if is_wildcard { Bound::Unbounded } else { Bound::Included(acl.name.as_str()) };
+    names.range::<str, _>((first, Bound::Unbounded)).take_while(|name| acl.covers(name))
+}
+
+fn covers_any(acl: &Acl, names: &Names) -> bool {
+    covered(acl, names).next().is_some()
+}
+
+/// The principals that may change the rules.
+fn administrators(rules: &Entries) -> BTreeSet<&str> {
+    let mut all = BTreeSet::new();
+    for rule in rules.keys() {
+        if let Rule::Acl(Acl { resource: ResourceType::Cluster, permission: Permission::Allow, operation, principal, .. }) = rule
+            && matches!(operation, Operation::All | Operation::Alter)
+        {
+            all.insert(principal.as_str());
+        }
+    }
+    all
+}
+
+impl fmt::Display for Kept {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rule = &self.change.rule;
+        match (&self.change.before, &self.change.after) {
+            (Some(target), Some(source)) => write!(f, "{rule} stays at {target}, and is {source} on the source")?,
+            (Some(_), None) => write!(f, "{rule} stays, although the source does not have it")?,
+            (None, _) => write!(f, "{rule} is not copied")?,
+        }
+        f.write_str(match self.reason {
+            Reason::ChangedOnTarget if self.change.before.is_none() => ": it was removed on the target",
+            Reason::ChangedOnTarget => ": it may have been changed on the target",
+            Reason::OwnValue => ": the target has a value of its own",
+            Reason::NotCopied => ": it may be the target's own",
+            Reason::Unclear => ": an earlier wave left no marks, so it may have been removed on the target",
+            Reason::Live => ": it concerns what the target serves already",
+        })
+    }
+}
+
+#[cfg(test)]
+#[path = "rule_plan_tests.rs"]
+mod tests;
