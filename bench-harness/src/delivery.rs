@@ -64,6 +64,8 @@ pub struct Checker {
     pub corrupt: u64,
     /// Records of other runs.
     pub foreign: u64,
+    /// Records of aborted transactions that a reader of committed records got.
+    pub aborted: u64,
     /// Records in gaps that were dropped because there were too many.
     forgotten: u64,
     overflowed: bool,
@@ -87,6 +89,7 @@ impl Checker {
             reordered: 0,
             corrupt: 0,
             foreign: 0,
+            aborted: 0,
             forgotten: 0,
             overflowed: false,
             is_ordered: true,
@@ -166,6 +169,7 @@ impl Checker {
         self.reordered += other.reordered;
         self.corrupt += other.corrupt;
         self.foreign += other.foreign;
+        self.aborted += other.aborted;
         self.forgotten += other.forgotten;
         self.overflowed |= other.overflowed;
     }
@@ -189,6 +193,7 @@ impl Checker {
             reordered: self.reordered,
             corrupt: self.corrupt,
             foreign: self.foreign,
+            aborted: self.aborted,
             overflowed: self.overflowed,
             duplicates_expected,
             expected,

@@ -136,7 +136,9 @@ pub fn comparable(run: &RunResult) -> Vec<Named> {
     }
     // A figure that ends in a number is one of several, and there is also their median.
     let single = |name: &str| name.rsplit_once('.').is_none_or(|(_, end)| !end.chars().all(|c| c.is_ascii_digit()));
-    for (name, value) in run.figures.iter().filter(|(name, _)| single(name)) {
+    // These follow from the load, so neither more nor less is better.
+    let is_given = |name: &str| ["transactions.committed", "transactions.aborted", "backlog.mb"].contains(&name);
+    for (name, value) in run.figures.iter().filter(|(name, _)| single(name) && !is_given(name)) {
         let better = if name.contains("per_s") || name == SHARE_OF_CAP { Better::Higher } else { Better::Lower };
         add(name.clone(), "", *value, better);
     }

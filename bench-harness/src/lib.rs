@@ -6,6 +6,7 @@
 //! | [`run`] | one run: set-up, phases, verdict |
 //! | [`client`] | the protocol from the client's side |
 //! | [`load`] | producers and readers on load threads |
+//! | [`value_pool`] | values from files, of mixed sizes or partly random |
 //! | [`schedule`], [`payload`], [`delivery`], [`steady`], [`quiet`] | due times, delivery check, steady state, windows without steal |
 //! | [`result`](mod@result), [`latency`], [`merge`] | the result of a run; histograms; the sum of several load hosts |
 //! | [`target`] | the interface of a server under test |
@@ -52,3 +53,4 @@ pub mod steady;
 pub mod target;
 mod tool;
 pub mod units;
+pub mod value_pool;

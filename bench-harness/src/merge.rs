@@ -36,7 +36,9 @@ pub fn merge(parts: &[Part]) -> Result<RunResult, String> {
     let mut errors = BTreeMap::new();
     own().flat_map(|own| &own.errors).for_each(|(kind, count)| *errors.entry(kind.clone()).or_default() += count);
     let (mut settings, mut overrides) = (first.settings.clone(), first.overrides.clone());
-    for key in SUMMED {
+    // Producers that are counted per topic grow with the topics.
+    let is_per_topic = first.settings.get("producers.per_topic").is_some_and(|flag| flag == "true");
+    for key in SUMMED.into_iter().filter(|key| !(is_per_topic && *key == "producers.count")) {
         let sum: Option<f64> = own().map(|own| own.settings.get(key)?.parse::<f64>().ok()).sum();
         if let Some(sum) = sum.filter(|sum| *sum > 0.0) {
             settings.insert(key.to_owned(), sum.to_string());
@@ -50,6 +52,7 @@ pub fn merge(parts: &[Part]) -> Result<RunResult, String> {
         title: format!("{}; from each of {} load hosts", first.title, parts.len()),
         settings,
         overrides,
+        unused: first.unused.clone(),
         started_unix_ms: from_unix_ms,
         target: first.target.clone(),
         durability: first.durability.clone(),

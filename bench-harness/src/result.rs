@@ -29,6 +29,9 @@ pub struct RunResult {
     pub settings: BTreeMap<String, String>,
     /// Changes by the command line: key and value.
     pub overrides: BTreeMap<String, String>,
+    /// What a workload, a driver or the file of `-F` has and the run did not use as written, each with its place and the reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unused: Vec<String>,
     /// When the run started, milliseconds since 1970.
     pub started_unix_ms: i64,
     /// When second 0 of the time line began, by the same clock. Not in a merged result.
@@ -272,6 +275,9 @@ pub struct ConsumerDelivery {
     pub corrupt: u64,
     /// Records of other runs, not counted otherwise.
     pub foreign: u64,
+    /// Records of aborted transactions that it got although it reads only committed ones.
+    #[serde(default)]
+    pub aborted: u64,
     /// True if there were too many gaps to remember all: `lost` and `reordered` are then lower bounds.
     pub overflowed: bool,
     /// True when repeats are expected here (group consumers that rebalance, producers without idempotence that retry).

@@ -1,4 +1,4 @@
-//! `Secured`: a running server that is reached as a `client.properties` says.
+//! `Secured`: a running server that is reached as a `client.properties` or a driver file says.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -7,6 +7,7 @@ use coreline_cli::access::Protection;
 
 use crate::client::access::Access;
 use crate::error::BenchError;
+use crate::scenario::driver_protection;
 use crate::target::{Address, Target};
 
 /// An address with TLS or SASL.
@@ -20,7 +21,11 @@ pub struct Secured {
 impl Secured {
     /// Reads the settings, and warns of unknown ones.
     pub(super) fn prepare(address: &str, config: &Path) -> Result<Secured, BenchError> {
-        let (protection, warning) = Protection::read(config).map_err(BenchError::Config)?;
+        let read = match driver_protection(config) {
+            Some(protection) => protection.map(|protection| (protection, None)),
+            None => Protection::read(config),
+        };
+        let (protection, warning) = read.map_err(BenchError::Config)?;
         if let Some(warning) = warning {
             let _ = writeln!(io::stderr(), "coreline-bench: {warning}");
         }

@@ -110,13 +110,16 @@ impl Arguments {
     }
 
     pub(super) fn check(&self) -> Result<Checked, BenchError> {
-        let scenario = self.scenario.load(&self.server)?;
+        let targets = [spec(&self.a)?, spec(&self.b)?];
+        let mut scenario = self.scenario.load(&self.server, &targets)?;
+        if self.load_levels.is_some() || self.objective.is_some() {
+            scenario.title = scenario.heading_without_rate();
+        }
         if !(1..=PAIRS_MAX).contains(&self.pairs) || self.noise_pairs > PAIRS_MAX {
             return Err(BenchError::Config(format!("--pairs {}: must be 1 to {PAIRS_MAX}", self.pairs)));
         }
         let levels = self.load_levels.as_deref().map_or(Ok(Vec::new()), compare::parse_levels);
         let levels = levels.map_err(|why| BenchError::Config(format!("--load-levels: {why}")))?;
-        let targets = [spec(&self.a)?, spec(&self.b)?];
         self.server.check(&[&targets[0], &targets[1]])?;
         let plan = Plan {
             pairs: self.pairs,

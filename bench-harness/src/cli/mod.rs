@@ -23,7 +23,7 @@ use crate::adapter::{Server, Spec, Surroundings, supervise};
 use crate::disk::{self, Disk, Layout};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_OK};
 use crate::interrupt::Flag;
-use crate::scenario::{self, Overrides, Scenario};
+use crate::scenario::{self, ClientFiles, Named, Overrides, Scenario};
 use crate::session::Around;
 use crate::{cost, cpus, units};
 
@@ -66,6 +66,8 @@ enum Command {
         #[arg(long)]
         keys: bool,
     },
+    /// Prints a scenario or a workload as a TOML file to start from.
+    Show(ShowArguments),
     /// Prints the facts about this host as JSON, or how exactly it keeps a schedule.
     Host(HostArguments),
     /// Prints the JSON Schema of all JSON output.
@@ -140,7 +142,7 @@ struct SuperviseArguments {
 /// The scenario and its changes.
 #[derive(Args)]
 struct ScenarioArguments {
-    /// Name of a built-in scenario, or a TOML file.
+    /// Name of a built-in scenario, a TOML file, or a workload file of OpenMessaging Benchmark.
     scenario: String,
     /// Duration of the measured phase: seconds, or with a unit such as 90s, 1m30s or 2h.
     #[arg(long, value_name = "TIME", value_parser = units::seconds)]
@@ -157,21 +159,62 @@ struct ScenarioArguments {
 }
 
 impl ScenarioArguments {
-    fn load(&self, server: &ServerArguments) -> Result<Scenario, BenchError> {
-        let overrides = Overrides { duration_s: self.duration, warmup_s: self.warmup, rate: self.rate.clone(), set: self.set.clone() };
-        let mut scenario = scenario::load(&self.scenario, &overrides)?;
+    fn overrides(&self) -> Overrides {
+        Overrides { duration_s: self.duration, warmup_s: self.warmup, rate: self.rate.clone(), set: self.set.clone() }
+    }
+
+    /// `targets` are those that the command line names.
+    fn load(&self, server: &ServerArguments, targets: &[Spec]) -> Result<Scenario, BenchError> {
+        let target = match targets {
+            [] => Named::Nothing,
+            _ if targets.iter().any(|target| matches!(target, Spec::Address(_))) => Named::Address,
+            _ => Named::Other,
+        };
+        let files = ClientFiles { driver: server.driver.clone(), properties: server.command_config.clone(), target };
+        let mut scenario = scenario::load_with(&self.scenario, &self.overrides(), &files)?;
+        if scenario.tool.is_some() && server.driver.is_some() {
+            return Err(BenchError::Config(format!("--driver: {} runs a stock client, which takes its settings from -F", scenario.name)));
+        }
+        for line in &scenario.unused {
+            let _ = writeln!(io::stderr(), "coreline-bench: not used: {line}");
+        }
         scenario.tool.iter_mut().for_each(|tool| tool.libs.clone_from(&server.kafka_libs));
         cpus::check(&scenario.generator.cpus).map_err(|error| BenchError::host("generator.cpus", error))?;
         Ok(scenario)
     }
 }
 
+#[derive(Args)]
+struct ShowArguments {
+    #[command(flatten)]
+    scenario: ScenarioArguments,
+    /// A driver file of OpenMessaging Benchmark, as for `run`.
+    #[arg(long, value_name = "FILE")]
+    driver: Option<PathBuf>,
+    /// A client.properties, as for `run`.
+    #[arg(long, short = 'F', value_name = "FILE")]
+    command_config: Option<PathBuf>,
+}
+
+fn show(arguments: ShowArguments) -> Result<u8, BenchError> {
+    let files = ClientFiles { driver: arguments.driver, properties: arguments.command_config, target: Named::Nothing };
+    print(&scenario::show(&arguments.scenario.scenario, &arguments.scenario.overrides(), &files)?)
+}
+
+/// The target that the command line names, or else the brokers of a driver or of `-F`, or else a Coreline of its own.
+fn target_of<'a>(named: Option<&'a str>, scenario: &'a Scenario) -> &'a str {
+    named.or(scenario.brokers.as_deref()).unwrap_or("coreline")
+}
+
 /// Options for servers.
 #[derive(Args, Clone, PartialEq)]
 struct ServerArguments {
-    /// A client.properties with the TLS and SASL settings for targets HOST:PORT. Its other settings are not used.
+    /// A client.properties: its brokers, TLS and SASL, and the settings of producers and consumers. The run lists those that it ignores.
     #[arg(long, short = 'F', value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// A Kafka driver file of OpenMessaging Benchmark: the same, and the replicas and settings of the topics.
+    #[arg(long, value_name = "FILE")]
+    driver: Option<PathBuf>,
     /// Directory with Apache Kafka's jars for the target `kafka` and the Java clients [default: download with Maven].
     #[arg(long, value_name = "DIR")]
     kafka_libs: Option<PathBuf>,
@@ -258,7 +301,9 @@ impl ServerArguments {
         match () {
             () if self.server_memory.is_some() && elsewhere > 0 => refuse("--server-memory: not possible for a running server"),
             () if self.server_cpus.is_some() && elsewhere > 0 => refuse("--server-cpus: not possible for a running server"),
-            () if self.command_config.is_some() && elsewhere == 0 => refuse("-F is for a running server: name it as the target HOST:PORT"),
+            () if elsewhere == 0 && self.command_config.as_deref().is_some_and(scenario::has_protection) => {
+                refuse("-F is for a running server: name it as the target HOST:PORT")
+            }
             () if self.admin.is_some() && elsewhere != 1 => {
                 refuse("--admin is for one target HOST:PORT; not needed for a server that this program starts")
             }
@@ -269,7 +314,9 @@ impl ServerArguments {
     }
 
     fn prepare(&self, target: &Spec, disk: Option<&Disk>, flag: &Flag) -> Result<Server, BenchError> {
-        let target = match (target.clone(), self.command_config.clone()) {
+        // A file that only changes the load must not hide the driver's TLS and SASL.
+        let properties = self.command_config.clone().filter(|path| self.driver.is_none() || scenario::has_protection(path));
+        let target = match (target.clone(), properties.or_else(|| self.driver.clone())) {
             (Spec::Address(address), Some(config)) => Spec::Secured { address, config },
             (target, _) => target,
         };
@@ -300,6 +347,7 @@ pub fn main() -> ExitCode {
         Command::Floor { listen } => floor(&listen),
         Command::List { keys: false } => list(),
         Command::List { keys: true } => print(&scenario::key_table()),
+        Command::Show(arguments) => show(arguments),
         Command::Host(arguments) => host(&arguments),
         Command::Schema => print(SCHEMA),
         Command::Completions { shell } => print(&manual::completions(definition(), shell)),

@@ -23,8 +23,8 @@ pub(super) struct Arguments {
     #[command(flatten)]
     scenario: ScenarioArguments,
     /// The server: `coreline[:PATH]`, `kafka[:DIR]`, `floor`, `cmd:COMMAND` or `HOST:PORT`; see README.md.
-    #[arg(long, default_value = "coreline")]
-    target: String,
+    #[arg(long)]
+    target: Option<String>,
     /// Repeats the load on a server that stores nothing, and shows how many times worse the target is.
     #[arg(long)]
     floor: bool,
@@ -92,9 +92,10 @@ pub(super) fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
-    let scenario = arguments.scenario.load(&arguments.server)?;
+    let scenario = arguments.scenario.load(&arguments.server, arguments.target.as_deref().map(spec).transpose()?.as_slice())?;
+    let named = super::target_of(arguments.target.as_deref(), &scenario).to_owned();
     arguments.outputs.check()?;
-    let target = spec(&arguments.target)?;
+    let target = spec(&named)?;
     arguments.server.check(&[&target])?;
     if (arguments.floor || target == Spec::Floor) && (scenario.restart.is_some() || scenario.start_up.is_some()) {
         return Err(BenchError::Config(format!("{} restarts the server, and the floor forgets its topics", scenario.name)));
@@ -105,7 +106,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     // Read now, so that it delays neither the measurement nor the end.
     let _ = probe::own_sha256();
     let mut live = Live::new(arguments.server.quiet);
-    live.line(&format!("{}: {}\ntarget {}", scenario.name, scenario.title, arguments.target));
+    live.line(&format!("{}: {}\ntarget {}", scenario.name, scenario.title, named));
     let mut server = None;
     let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
         session::run_fresh(&scenario, server.insert(prepared), &arguments.server.around(), &flag, &mut |event| live.show(&event))

@@ -22,8 +22,8 @@ pub(super) struct Arguments {
     #[arg(long)]
     objective: String,
     /// The server, as for `run`.
-    #[arg(long, default_value = "coreline")]
-    target: String,
+    #[arg(long)]
+    target: Option<String>,
     /// Exit with 1 if the rate is below this, records per second.
     #[arg(long, value_name = "RATE", value_parser = units::rate)]
     at_least: Option<f64>,
@@ -51,7 +51,9 @@ const TRIAL_S: u32 = 10;
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let objective = Objective::parse(&arguments.objective).map_err(|error| BenchError::Config(error.to_string()))?;
-    let scenario = arguments.scenario.load(&arguments.server)?;
+    let mut scenario = arguments.scenario.load(&arguments.server, arguments.target.as_deref().map(spec).transpose()?.as_slice())?;
+    let named = super::target_of(arguments.target.as_deref(), &scenario).to_owned();
+    scenario.title = scenario.heading_without_rate();
     let plan = Plan {
         floor: arguments.min_rate,
         ceiling: arguments.max_rate,
@@ -60,7 +62,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     };
     slo::check(&scenario, &objective, &plan)?;
     check_writable(&[&arguments.json])?;
-    let target = spec(&arguments.target)?;
+    let target = spec(&named)?;
     arguments.server.check(&[&target])?;
     // A search loads the target up to its limit.
     warn_of_sharing(&target, false);
@@ -69,7 +71,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     // Read now, so that it delays neither the measurement nor the end.
     let _ = probe::own_sha256();
     let live = std::cell::RefCell::new(Live::new(arguments.server.quiet));
-    live.borrow_mut().line(&format!("{}: {}\ntarget {}, objective {}", scenario.name, scenario.title, arguments.target, objective.text));
+    live.borrow_mut().line(&format!("{}: {}\ntarget {}, objective {}", scenario.name, scenario.title, named, objective.text));
     let mut server = None;
     let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
         let server = server.insert(prepared);

@@ -49,7 +49,7 @@ pub struct Admin {
     login: Option<Box<Login>>,
     versions: Versions,
     correlation: i32,
-    flag: Flag,
+    pub(super) flag: Flag,
     /// Longest wait for an answer.
     patience: Duration,
 }
@@ -103,7 +103,7 @@ fn bad(what: impl Into<String>) -> io::Error {
     io::Error::other(what.into())
 }
 
-fn check(what: &str, code: i16) -> io::Result<()> {
+pub(super) fn check(what: &str, code: i16) -> io::Result<()> {
     let name = ErrorCode::from_code(code).name();
     let kind = if name.ends_with("AUTHORIZATION_FAILED") { ErrorKind::PermissionDenied } else { ErrorKind::Other };
     if code == 0 { Ok(()) } else { Err(io::Error::new(kind, format!("{what}: {name}"))) }
@@ -177,7 +177,7 @@ impl Admin {
         self.versions.of(api).ok_or_else(|| bad(format!("no common version of {}", api.name())))
     }
 
-    fn call<R: Request>(&mut self, api: ApiKey, request: &R) -> io::Result<R::Response> {
+    pub(super) fn call<R: Request>(&mut self, api: ApiKey, request: &R) -> io::Result<R::Response> {
         self.call_at(self.version(api)?, request)
     }
 
@@ -304,6 +304,7 @@ impl Admin {
             topics: topics.to_vec(),
             ids: vec![TopicId::ZERO; topics.len()],
             partitions,
+            counts: before.counts.clone(),
             leaders: vec![None; topics.len() * partitions as usize],
             versions: self.versions.clone(),
             tls: self.tls.clone(),
@@ -328,7 +329,8 @@ impl Admin {
                 check(&format!("describing topic {}", topics[at]), topic.error_code)?;
             }
             next.ids[at] = TopicId(*topic.topic_id.as_bytes());
-            for p in topic.partitions.iter().filter(|p| (0..partitions as i32).contains(&p.partition_index)) {
+            let known = 0..next.partitions_of(at) as i32;
+            for p in topic.partitions.iter().filter(|p| known.contains(&p.partition_index)) {
                 next.leaders[at * partitions as usize + p.partition_index as usize] =
                     next.nodes.iter().position(|n| n.id == *p.leader_id).map(|i| i as u16);
             }
@@ -336,7 +338,8 @@ impl Admin {
         if next.ids.iter().any(TopicId::is_zero) {
             next.versions = next.versions.by_name();
         }
-        Ok(next.leaders.iter().all(Option::is_some).then_some(next))
+        let is_led = (0..next.count()).all(|number| next.leader(number).is_some() || !next.exists(number));
+        Ok(is_led.then_some(next))
     }
 
     /// The address of a group's coordinator.

@@ -33,6 +33,8 @@ pub struct Ask<'a> {
     pub max_bytes: i32,
     /// Most bytes of a partition.
     pub partition_max_bytes: i32,
+    /// Whether only committed records are wanted.
+    pub read_committed: bool,
     /// Session id and epoch; (0, -1) for none.
     pub session: (i32, i32),
     /// Partitions to ask for or to change, ascending.
@@ -53,7 +55,7 @@ pub fn write(out: &mut Vec<u8>, ask: &Ask<'_>, topology: &Topology, offset: impl
     out.i32(ask.max_wait_ms);
     out.i32(ask.min_bytes);
     out.i32(ask.max_bytes);
-    out.i8(0);
+    out.i8(ask.read_committed.into());
     if v >= SESSIONS_FROM {
         out.i32(ask.session.0);
         out.i32(ask.session.1);
@@ -131,6 +133,33 @@ pub struct Part<'a> {
     pub error: i16,
     /// Batches; the last one may be incomplete.
     pub records: &'a [u8],
+    /// The aborted transactions among them, for a reader of committed records.
+    pub aborted: AbortedList<'a>,
+}
+
+/// The aborted transactions of a partition, as the response has them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AbortedList<'a> {
+    bytes: &'a [u8],
+    flexible: bool,
+}
+
+/// An aborted transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Aborted {
+    pub(crate) producer_id: i64,
+    pub(crate) first_offset: i64,
+}
+
+impl AbortedList<'_> {
+    pub(crate) fn each(self) -> impl Iterator<Item = Aborted> {
+        let mut d = Decoder::new(self.bytes);
+        std::iter::from_fn(move || {
+            let aborted = Aborted { producer_id: d.i64().ok()?, first_offset: d.i64().ok()? };
+            skip_tags(&mut d, self.flexible).ok()?;
+            Some(aborted)
+        })
+    }
 }
 
 /// Reads a response (without size and correlation id) and calls a function for each partition.
@@ -148,17 +177,20 @@ pub fn read<'a>(body: &'a [u8], version: i16, mut each: impl FnMut(Part<'a>)) ->
         for _ in 0..count(&mut d, flexible)? {
             let (partition, error) = (d.i32()?, d.i16()?);
             d.bytes(if version >= 5 { 24 } else { 16 })?; // high watermark, last stable offset, log start offset
-            for _ in 0..count(&mut d, flexible)? {
-                d.bytes(16)?; // an aborted transaction
+            let transactions = count(&mut d, flexible)?;
+            let rest = d.rest();
+            for _ in 0..transactions {
+                d.bytes(16)?; // producer id, first offset
                 skip_tags(&mut d, flexible)?;
             }
+            let aborted = AbortedList { bytes: &rest[..rest.len() - d.remaining()], flexible };
             if version >= 11 {
                 d.i32()?; // preferred replica
             }
             let len = count(&mut d, flexible)?;
             let records = d.bytes(len)?;
             skip_tags(&mut d, flexible)?; // diverging epoch, the new leader
-            each(Part { topic, partition, error, records });
+            each(Part { topic, partition, error, records, aborted });
         }
         skip_tags(&mut d, flexible)?;
     }
@@ -188,6 +220,7 @@ mod tests {
                 min_bytes: 1,
                 max_bytes: 100,
                 partition_max_bytes: 10,
+                read_committed: false,
                 session: (9, 2),
                 partitions: &[1, 2, 6],
                 forgotten: &[3],

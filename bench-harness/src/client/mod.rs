@@ -3,6 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `admin` | set-up and tear-down over one blocking connection |
+//! | `coordinators` | the part of it that concerns transactional ids, groups and topics that exist already |
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
 //! | `access`, `login` | what a server with TLS or SASL needs; logging in |
@@ -13,6 +14,7 @@
 pub mod access;
 pub mod admin;
 pub mod connection;
+mod coordinators;
 pub mod fetch;
 mod login;
 pub mod poll;

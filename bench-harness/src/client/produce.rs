@@ -19,10 +19,15 @@ const FLEXIBLE_FROM: i16 = 9;
 
 /// Appends a request's head up to the first topic: size (filled in by [`finish`]), header, transactional id, acks, timeout, topic count.
 pub fn head(out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeout_ms: i32, topics: usize) {
+    head_of(None, out, version, correlation, acks, timeout_ms, topics);
+}
+
+/// The same for a producer that may have a transactional id.
+pub(crate) fn head_of(id: Option<&str>, out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeout_ms: i32, topics: usize) {
     out.i32(0);
     encode_request(out, ApiKey::Produce, version, correlation, Some(CLIENT_ID));
     let flexible = version >= FLEXIBLE_FROM;
-    put_nullable_string(out, None, flexible);
+    put_nullable_string(out, id, flexible);
     out.i16(acks);
     out.i32(timeout_ms);
     put_array(out, topics, flexible);

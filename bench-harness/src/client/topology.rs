@@ -38,8 +38,10 @@ pub struct Topology {
     pub topics: Vec<String>,
     /// Their ids, in the same order; zero if the server has none.
     pub ids: Vec<TopicId>,
-    /// Partitions of each topic.
+    /// Partitions of each topic; of the largest, if they differ.
     pub partitions: u32,
+    /// Partitions of each topic where they may differ, otherwise empty. The numbers that a smaller topic leaves have no leader.
+    pub counts: Vec<u32>,
     /// Index into `nodes` of each partition's leader.
     pub leaders: Vec<Option<u16>>,
     /// How often it was replaced in this run.
@@ -63,6 +65,16 @@ impl Topology {
         self.topics.len() as u32 * self.partitions
     }
 
+    /// Partitions of a topic, by its index.
+    pub fn partitions_of(&self, topic: usize) -> u32 {
+        self.counts.get(topic).copied().unwrap_or(self.partitions)
+    }
+
+    /// Whether a number stands for a partition.
+    pub fn exists(&self, number: PartitionNumber) -> bool {
+        self.counts.is_empty() || number % self.partitions < self.partitions_of(self.split(number).0)
+    }
+
     /// Topic index and partition of a number.
     pub fn split(&self, number: PartitionNumber) -> (usize, i32) {
         ((number / self.partitions) as usize, (number % self.partitions) as i32)
@@ -81,7 +93,7 @@ impl Topology {
             TopicRef::Id(id) => self.ids.get(i).is_some_and(|known| *known == id),
         };
         let index = if is(hint) { hint } else { (0..self.topics.len()).find(|i| is(*i))? };
-        Some(index as u32 * self.partitions + partition)
+        (partition < self.partitions_of(index)).then_some(index as u32 * self.partitions + partition)
     }
 
     /// The leader's index of a partition.

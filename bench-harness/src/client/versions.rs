@@ -2,8 +2,8 @@
 
 use coreline_wire::ApiKey;
 
-/// API and the versions this client speaks. Group members are those of the classic protocol, in the last versions that are not flexible.
-const SPOKEN: [(ApiKey, i16, i16); 17] = [
+/// API and the versions this client speaks. Those of classic groups and of transactions end before the flexible ones.
+const SPOKEN: [(ApiKey, i16, i16); 21] = [
     (ApiKey::Produce, 3, 13),
     (ApiKey::Fetch, 4, 18),
     (ApiKey::ListOffsets, 1, 7),
@@ -20,6 +20,10 @@ const SPOKEN: [(ApiKey, i16, i16); 17] = [
     (ApiKey::InitProducerId, 0, 4),
     (ApiKey::IncrementalAlterConfigs, 0, 1),
     (ApiKey::ShareFetch, 1, 2),
+    (ApiKey::ConsumerGroupHeartbeat, 0, 1),
+    (ApiKey::DeleteGroups, 0, 2),
+    (ApiKey::AddPartitionsToTxn, 0, 2),
+    (ApiKey::EndTxn, 0, 2),
     (ApiKey::ApiVersions, 0, 0),
 ];
 

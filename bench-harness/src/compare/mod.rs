@@ -416,7 +416,7 @@ impl InTurns<'_> {
             // A preload that drops caches restarts the server.
             let preload = scenario.preload.filter(|preload| !preload.drop_caches || scenario.is_counted());
             let preload = preload.map(|preload| Preload { drop_caches: false, ..preload });
-            let load = Scenario { warmup_s: 0, warmup_max_s: 0, duration_s, preload, ..scenario.clone() };
+            let load = Scenario { warmup_s: 0, warmup_max_s: 0, duration_s, preload, backlog: None, ..scenario.clone() };
             let result = session::measure(&load, server, &Around { probe: None, ..Around::default() }, self.flag, self.progress)?;
             interrupt::check(self.flag)?;
             if let Some(why) = result.target.died {

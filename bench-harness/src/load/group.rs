@@ -1,9 +1,10 @@
-//! `Membership`: a classic consumer group's member: join, sync, heartbeat, offset commit, leave; eager, assignment by range over member
-//! ids.
+//! `Membership`: a consumer group's member with its offsets, and the classic protocol: join, sync, heartbeat, leave; eager, assignment by
+//! range over member ids. `group_heartbeat.rs` has the new protocol.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 
+use super::group_heartbeat::{self, Heartbeats};
 use super::link::Link;
 use super::reader::ReaderSet;
 use super::shared::Context;
@@ -30,14 +32,12 @@ use crate::clock::now_ns;
 
 /// Nanoseconds between heartbeats.
 const HEARTBEAT_NS: u64 = 1_000_000_000;
-/// Nanoseconds between offset commits.
-const COMMIT_NS: u64 = 1_000_000_000;
 /// Nanoseconds to wait after an error of the group.
-const BACKOFF_NS: u64 = 100_000_000;
+pub(super) const BACKOFF_NS: u64 = 100_000_000;
 
 /// The state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+pub(super) enum State {
     /// Absent until it is called back.
     Away,
     /// Will join as soon as possible.
@@ -55,25 +55,31 @@ pub struct Membership {
     address: SocketAddr,
     /// How many nodes after that at `address` it has gone on, because one was down or not the coordinator.
     hops: usize,
-    group: String,
-    state: State,
-    member_id: StrBytes,
-    generation: i32,
-    in_flight: VecDeque<(i32, ApiKey)>,
+    pub(super) group: String,
+    pub(super) state: State,
+    pub(super) member_id: StrBytes,
+    pub(super) generation: i32,
+    pub(super) in_flight: VecDeque<(i32, ApiKey)>,
     /// Not before this time: after an error, or the next heartbeat.
-    at_ns: u64,
+    pub(super) at_ns: u64,
     commit_at_ns: u64,
-    /// Start offset of partitions without a committed offset.
+    /// Whether it has read records since its last commit.
+    pub(super) has_news: bool,
+    /// The topics that it subscribes to, by index.
+    topics: Range<usize>,
+    /// With the new consumer protocol.
+    pub(super) heartbeats: Option<Heartbeats>,
+    /// Start offset of the partitions of these topics, for those without a committed offset.
     first_offsets: Vec<i64>,
     /// Number of its rebalances.
     pub rebalances: u64,
 }
 
-fn text(s: &str) -> StrBytes {
+pub(super) fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_string())
 }
 
-fn malformed(e: impl std::fmt::Display) -> io::Error {
+pub(super) fn malformed(e: impl std::fmt::Display) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, e.to_string())
 }
 
@@ -91,8 +97,30 @@ impl Membership {
             in_flight: VecDeque::new(),
             at_ns: 0,
             commit_at_ns: 0,
+            has_news: false,
+            topics: 0..usize::MAX,
+            heartbeats: None,
             first_offsets,
             rebalances: 0,
+        }
+    }
+
+    /// Subscribes to one topic instead of all; the first offsets are then those of this topic.
+    pub(super) fn subscribe_to(&mut self, topic: usize) {
+        self.topics = topic..topic + 1;
+    }
+
+    /// The indices of its topics.
+    pub(super) fn topics(&self, topology: &Topology) -> Range<usize> {
+        self.topics.start..self.topics.end.min(topology.topics.len())
+    }
+
+    /// The version of an API. Members of the new protocol must commit with one that knows their epochs.
+    fn version(&self, api: ApiKey, topology: &Topology) -> Option<i16> {
+        if api == ApiKey::OffsetCommit && self.heartbeats.is_some() {
+            Some(group_heartbeat::COMMIT_VERSION)
+        } else {
+            topology.versions.of(api)
         }
     }
 
@@ -108,8 +136,8 @@ impl Membership {
         }
     }
 
-    fn send<R: Encodable + HeaderVersion>(&mut self, api: ApiKey, request: &R, c: &Context<'_>) -> io::Result<()> {
-        let version = c.topology.versions.of(api).ok_or_else(|| malformed(api.name()))?;
+    pub(super) fn send<R: Encodable + HeaderVersion>(&mut self, api: ApiKey, request: &R, c: &Context<'_>) -> io::Result<()> {
+        let version = self.version(api, c.topology).ok_or_else(|| malformed(api.name()))?;
         let Some(connection) = self.link.ready() else { return Err(ErrorKind::NotConnected.into()) };
         let correlation = connection.next_correlation();
         connection.send(&encode(api.code(), version, correlation, request)?)?;
@@ -132,11 +160,12 @@ impl Membership {
         }
         let due = c.now >= group.at_ns;
         let done = match group.state {
+            _ if group.heartbeats.is_some() => group_heartbeat::beat_if_due(set, m, c),
             State::Outside if due && group.in_flight.is_empty() => {
                 group.state = State::Settling;
                 let mut subscription = Vec::new();
                 subscription.i16(0);
-                put_topics(&mut subscription, &c.topology.topics, |_, _| {});
+                put_topics(&mut subscription, &c.topology.topics[group.topics(c.topology)], |_, _| {});
                 subscription.i32(-1);
                 let protocol = JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(Bytes::from(subscription));
                 let request = JoinGroupRequest::default()
@@ -154,12 +183,11 @@ impl Membership {
                     .with_group_id(GroupId(text(&group.group)))
                     .with_generation_id(group.generation)
                     .with_member_id(group.member_id.clone());
-                let beat = group.send(ApiKey::Heartbeat, &request, c);
-                if c.now >= group.commit_at_ns { beat.and_then(|()| Self::commit(set, m, c)) } else { beat }
+                group.send(ApiKey::Heartbeat, &request, c)
             }
             _ => Ok(()),
         };
-        if done.is_err() {
+        if done.and_then(|()| Self::commit_if_due(set, m, c)).is_err() {
             Self::disconnect(set, m, "disconnect", c);
         }
         set.members[m]
@@ -168,11 +196,19 @@ impl Membership {
             .map_or(u64::MAX, |g| if g.state == State::Settling { u64::MAX } else { g.at_ns.max(c.now + 1_000_000) })
     }
 
+    /// Commits after the interval, or without one after new records; one commit at a time.
+    fn commit_if_due(set: &mut ReaderSet, m: usize, c: &mut Context<'_>) -> io::Result<()> {
+        let Some(group) = set.members[m].group.as_ref().filter(|group| group.is_stable()) else { return Ok(()) };
+        let is_due = if set.config.commit_ms == 0 { group.has_news } else { c.now >= group.commit_at_ns };
+        if is_due && group.in_flight.iter().all(|(_, api)| *api != ApiKey::OffsetCommit) { Self::commit(set, m, c) } else { Ok(()) }
+    }
+
     /// Commits the offsets of a member's partitions.
-    fn commit(set: &mut ReaderSet, m: usize, c: &mut Context<'_>) -> io::Result<()> {
+    pub(super) fn commit(set: &mut ReaderSet, m: usize, c: &mut Context<'_>) -> io::Result<()> {
         let member = &mut set.members[m];
         let Some(group) = &mut member.group else { return Ok(()) };
-        group.commit_at_ns = c.now + COMMIT_NS;
+        group.commit_at_ns = c.now + u64::from(set.config.commit_ms) * 1_000_000;
+        group.has_news = false;
         let topic_of = |n: &PartitionNumber| c.topology.split(*n).0;
         let topics: Vec<_> = member
             .assigned
@@ -204,6 +240,7 @@ impl Membership {
             return;
         }
         let done = Self::commit(set, m, c).and_then(|()| match &mut set.members[m].group {
+            Some(group) if group.heartbeats.is_some() => group_heartbeat::leave(group, c),
             Some(group) => {
                 let id = std::mem::take(&mut group.member_id);
                 let request = LeaveGroupRequest::default().with_group_id(GroupId(text(&group.group))).with_member_id(id);
@@ -232,7 +269,7 @@ impl Membership {
         }
     }
 
-    fn disconnect(set: &mut ReaderSet, m: usize, kind: &'static str, c: &mut Context<'_>) {
+    pub(super) fn disconnect(set: &mut ReaderSet, m: usize, kind: &'static str, c: &mut Context<'_>) {
         if let Some(group) = &mut set.members[m].group {
             group.link.close(kind, c);
             group.hops += 1;
@@ -280,9 +317,15 @@ impl Membership {
     }
 
     fn on_answer(set: &mut ReaderSet, m: usize, api: ApiKey, mut body: Bytes, c: &mut Context<'_>) -> io::Result<()> {
-        let v = c.topology.versions.of(api).unwrap_or(0);
         let Some(group) = &mut set.members[m].group else { return Ok(()) };
+        let v = group.version(api, c.topology).unwrap_or(0);
+        if api == ApiKey::ConsumerGroupHeartbeat || api == ApiKey::OffsetCommit && v == group_heartbeat::COMMIT_VERSION {
+            let mut header = Decoder::new(&body);
+            coreline_wire::tagged_field::skip(&mut header).map_err(malformed)?;
+            body = body.slice(header.position()..);
+        }
         match api {
+            ApiKey::ConsumerGroupHeartbeat => group_heartbeat::on_answer(set, m, body, v, c)?,
             ApiKey::JoinGroup => {
                 let answer = JoinGroupResponse::decode(&mut body, v).map_err(malformed)?;
                 match ErrorCode::from_code(answer.error_code) {
@@ -291,7 +334,7 @@ impl Membership {
                         group.generation = answer.generation_id;
                         let assignments = if answer.leader == answer.member_id {
                             let ids: Vec<StrBytes> = answer.members.iter().map(|m| m.member_id.clone()).collect();
-                            assign_ranges(ids, c.topology)
+                            assign_ranges(ids, group.topics(c.topology), c.topology)
                         } else {
                             Vec::new()
                         };
@@ -317,8 +360,8 @@ impl Membership {
                     ErrorCode::None => {
                         let assigned = read_assignment(&answer.assignment, c.topology)?;
                         // The committed offsets are requested before reading begins.
+                        group.ask_offsets(&assigned, c)?;
                         set.members[m].assigned = assigned;
-                        Self::ask_offsets(set, m, c)?;
                     }
                     code => Self::on_error(set, m, code, c),
                 }
@@ -327,18 +370,25 @@ impl Membership {
                 let answer = OffsetFetchResponse::decode(&mut body, v).map_err(malformed)?;
                 match ErrorCode::from_code(answer.error_code) {
                     ErrorCode::None => {
+                        let first_number = group.topics.start * c.topology.partitions as usize;
                         for topic in &answer.topics {
                             for p in &topic.partitions {
-                                let Some(n) = c.topology.number(TopicRef::Name(topic.name.as_bytes()), p.partition_index, 0) else {
-                                    continue;
-                                };
-                                let first = group.first_offsets[n as usize];
-                                set.positions[n as usize] = if p.committed_offset >= 0 { p.committed_offset } else { first };
+                                let name = TopicRef::Name(topic.name.as_bytes());
+                                let Some(n) = c.topology.number(name, p.partition_index, group.topics.start) else { continue };
+                                let first = (n as usize).checked_sub(first_number).and_then(|at| group.first_offsets.get(at));
+                                let first = *first.ok_or_else(|| malformed("an offset of another topic"))?;
+                                let position = if p.committed_offset >= 0 { p.committed_offset } else { first };
+                                set.has_gone_back |= position < set.positions[n as usize];
+                                set.positions[n as usize] = position;
                             }
+                        }
+                        group.commit_at_ns = c.now + u64::from(set.config.commit_ms) * 1_000_000;
+                        if group.heartbeats.is_some() {
+                            group_heartbeat::take_over(set, m, c);
+                            return Ok(());
                         }
                         group.state = State::Stable;
                         group.at_ns = c.now + HEARTBEAT_NS;
-                        group.commit_at_ns = c.now + COMMIT_NS;
                         let assigned = std::mem::take(&mut set.members[m].assigned);
                         set.assign(m, assigned, c);
                     }
@@ -355,7 +405,13 @@ impl Membership {
                 let answer = OffsetCommitResponse::decode(&mut body, v).map_err(malformed)?;
                 let codes = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| ErrorCode::from_code(p.error_code));
                 // A commit may fail during a rebalance; the records are then read again and counted as duplicates.
-                let benign = [ErrorCode::None, ErrorCode::RebalanceInProgress, ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId];
+                let benign = [
+                    ErrorCode::None,
+                    ErrorCode::RebalanceInProgress,
+                    ErrorCode::IllegalGeneration,
+                    ErrorCode::UnknownMemberId,
+                    ErrorCode::StaleMemberEpoch,
+                ];
                 codes.filter(|code| !benign.contains(code)).for_each(|code| c.cells.error(code.name()));
             }
             _ => {}
@@ -363,12 +419,13 @@ impl Membership {
         Ok(())
     }
 
-    fn on_error(set: &mut ReaderSet, m: usize, code: ErrorCode, c: &mut Context<'_>) {
+    pub(super) fn on_error(set: &mut ReaderSet, m: usize, code: ErrorCode, c: &mut Context<'_>) {
         match code {
             // Normal for a group member.
             ErrorCode::RebalanceInProgress => Self::rejoin(set, m, true, c),
-            ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => Self::rejoin(set, m, false, c),
+            ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::FencedMemberEpoch => Self::rejoin(set, m, false, c),
             ErrorCode::NotCoordinator if c.topology.nodes.len() > 1 => Self::disconnect(set, m, "", c),
+            ErrorCode::CoordinatorNotAvailable if c.topology.nodes.len() > 1 => Self::disconnect(set, m, code.name(), c),
             code => {
                 c.cells.error(code.name());
                 Self::rejoin(set, m, true, c);
@@ -379,17 +436,16 @@ impl Membership {
         }
     }
 
-    fn ask_offsets(set: &mut ReaderSet, m: usize, c: &mut Context<'_>) -> io::Result<()> {
-        let member = &mut set.members[m];
-        let Some(group) = &mut member.group else { return Ok(()) };
+    /// Requests the committed offsets of these partitions, which ascend.
+    pub(super) fn ask_offsets(&mut self, partitions: &[PartitionNumber], c: &Context<'_>) -> io::Result<()> {
         let topic_of = |n: &PartitionNumber| c.topology.split(*n).0;
-        let topics = member.assigned.chunk_by(|a, b| topic_of(a) == topic_of(b)).map(|run| {
+        let topics = partitions.chunk_by(|a, b| topic_of(a) == topic_of(b)).map(|run| {
             OffsetFetchRequestTopic::default()
                 .with_name(TopicName(text(&c.topology.topics[topic_of(&run[0])])))
                 .with_partition_indexes(run.iter().map(|n| c.topology.split(*n).1).collect())
         });
-        let request = OffsetFetchRequest::default().with_group_id(GroupId(text(&group.group))).with_topics(Some(topics.collect()));
-        group.send(ApiKey::OffsetFetch, &request, c)
+        let request = OffsetFetchRequest::default().with_group_id(GroupId(text(&self.group))).with_topics(Some(topics.collect()));
+        self.send(ApiKey::OffsetFetch, &request, c)
     }
 }
 
@@ -403,14 +459,16 @@ fn put_topics(out: &mut Vec<u8>, topics: &[String], rest: impl Fn(&mut Vec<u8>, 
 }
 
 /// Assigns ranges of each topic's partitions to the members, sorted by id.
-fn assign_ranges(mut ids: Vec<StrBytes>, topology: &Topology) -> Vec<SyncGroupRequestAssignment> {
+fn assign_ranges(mut ids: Vec<StrBytes>, topics: Range<usize>, topology: &Topology) -> Vec<SyncGroupRequestAssignment> {
     ids.sort_by(|a, b| a.as_str().cmp(b.as_str()));
     let count = ids.len() as u32;
     let of = |(i, id): (usize, &StrBytes)| {
-        let (from, to) = (i as u32 * topology.partitions / count, (i as u32 + 1) * topology.partitions / count);
         let mut out = Vec::new();
         out.i16(0);
-        put_topics(&mut out, &topology.topics, |out, _| {
+        put_topics(&mut out, &topology.topics[topics.clone()], |out, at| {
+            let partitions = topology.partitions_of(topics.start + at);
+            let from = i as u32 * partitions / count;
+            let to = (i as u32 + 1) * partitions / count;
             out.i32((to - from) as i32);
             (from..to).for_each(|p| out.i32(p as i32));
         });
@@ -454,8 +512,10 @@ mod tests {
         let topology = Topology { topics: vec!["a".into(), "b".into()], partitions: 7, ..Default::default() };
         for members in 1..10 {
             let ids = (0..members).map(|i| text(&format!("m{i}"))).collect();
-            let mut all: Vec<_> =
-                assign_ranges(ids, &topology).iter().flat_map(|a| read_assignment(&a.assignment, &topology).expect("sound")).collect();
+            let mut all: Vec<_> = assign_ranges(ids, 0..2, &topology)
+                .iter()
+                .flat_map(|a| read_assignment(&a.assignment, &topology).expect("sound"))
+                .collect();
             all.sort_unstable();
             assert_eq!(all, (0..14).collect::<Vec<_>>());
         }

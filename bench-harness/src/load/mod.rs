@@ -4,14 +4,20 @@
 //! |---|---|
 //! | `worker` | a load thread: its poll, timers and actors |
 //! | `producer`, `producer_request`, `producer_answer`, `template` | producers: batches, requests, responses, batch template |
+//! | `partitioner`, `keys`, `transaction` | the partition and the key of each record; the transactions of a producer |
 //! | `reader`, `records`, `group`, `share` | readers: fetch loop; check of records; group membership; share groups |
+//! | `group_heartbeat`, `isolation` | the new consumer protocol; what a reader of committed records skips |
 //! | `link`, `idle` | reconnecting connections; idle connections |
 //! | `cells`, `shared` | measurements of a thread; shared state |
 
 pub mod cells;
 pub mod group;
+mod group_heartbeat;
 pub mod idle;
+mod isolation;
+mod keys;
 pub mod link;
+mod partitioner;
 pub mod producer;
 mod producer_answer;
 mod producer_request;
@@ -20,4 +26,5 @@ mod records;
 mod share;
 pub mod shared;
 pub mod template;
+mod transaction;
 pub mod worker;

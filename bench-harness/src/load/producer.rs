@@ -11,9 +11,11 @@ use std::sync::atomic::Ordering;
 use coreline_wire::ErrorCode;
 
 use super::link::Link;
+use super::partitioner::Streams;
 use super::producer_answer;
 use super::shared::Context;
-use super::template::Intended;
+use super::template::{Extent, Intended};
+use super::transaction::{Share, Transaction};
 use crate::client::topology::PartitionNumber;
 use crate::delivery::Sent;
 use crate::result::Metric;
@@ -35,19 +37,21 @@ pub struct Producer {
     pub wake_ns: u64,
     noticed: Option<Pacer>,
     pub(super) taken: Option<Pacer>,
-    records_left: u64,
-    pub(super) streams: Vec<Stream>,
+    pub(super) records_left: u64,
+    pub(super) streams: Streams,
     pub(super) lanes: Vec<Lane>,
     /// Pending records: in batches being built, ready, in flight or waiting for a retry.
     pub(super) buffered: u64,
-    turn: u32,
+    pub(super) turn: PartitionNumber,
     round: u64,
-    random: u64,
+    pub(super) random: u64,
+    pub(super) keys_drawn: u64,
     pool: Vec<Batch>,
     pub(super) lists: Vec<Vec<Batch>>,
     pub(super) id: (i64, i16),
     pub(super) id_generation: u32,
     pub(super) needs_id: bool,
+    pub(super) transaction: Option<Transaction>,
     closing: bool,
     topology_version: u64,
 }
@@ -56,7 +60,8 @@ pub struct Producer {
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     pub(super) sent: Sent,
-    building: Option<Batch>,
+    pub(super) building: Option<Batch>,
+    pub(super) share: Share,
     /// The sequence number that is 0 for the server, and its producer id.
     pub(super) sequence_base: (u64, u32),
     /// The last request with a batch of it, by [`Producer::round`].
@@ -68,7 +73,9 @@ pub(super) struct Stream {
 pub(super) struct Batch {
     pub(super) partition: PartitionNumber,
     pub(super) first: u64,
-    pub(super) count: u64,
+    pub(super) extent: Extent,
+    /// The number of each record's key, if the keys chose the partition.
+    pub(super) keys: Vec<u32>,
     pub(super) intended: Intended,
     pub(super) opened_ns: u64,
     pub(super) attempts: u32,
@@ -79,8 +86,8 @@ pub(super) struct Batch {
 pub(super) struct Lane {
     pub(super) link: Link,
     /// Batches being built, in the order of sending.
-    order: VecDeque<(PartitionNumber, u64, u64)>,
-    ready: VecDeque<Batch>,
+    pub(super) order: VecDeque<(PartitionNumber, u64, u64)>,
+    pub(super) ready: VecDeque<Batch>,
     pub(super) retry: VecDeque<Batch>,
     pub(super) in_flight: VecDeque<InFlight>,
     /// When it was last unblocked.
@@ -106,21 +113,29 @@ impl Producer {
             noticed: Pacer::new(load, index, p.count),
             taken: Pacer::new(load, index, p.count),
             records_left: records_max,
-            streams: (0..partitions).map(|_| Stream::default()).collect(),
+            streams: Streams { first: 0, first_number: index * partitions, all: (0..partitions).map(|_| Stream::default()).collect() },
             lanes: Vec::new(),
             buffered: 0,
             // Producers begin on different partitions, spread over all of them; otherwise they would all use the same one at a time.
             turn: (u64::from(index) * u64::from(partitions.max(1)) / u64::from(p.count.max(1))) as u32,
             round: 0,
             random: 0x2545_f491_4f6c_dd1d ^ (u64::from(index) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            keys_drawn: u64::from(index) * u64::from(p.keys) / u64::from(p.count.max(1)),
             pool: Vec::new(),
             lists: Vec::new(),
             id,
             id_generation: 0,
             needs_id: false,
+            transaction: None,
             closing: false,
             topology_version: 0,
         }
+    }
+
+    /// Lets its partitions begin at this one.
+    pub(super) fn begin_at(&mut self, first: PartitionNumber) {
+        self.streams.first = first;
+        self.turn += first;
     }
 
     /// Gives it a connection per broker.
@@ -138,7 +153,7 @@ impl Producer {
 
     /// Whether every record is sent and acknowledged and none is due.
     pub fn is_idle(&self) -> bool {
-        self.closing && self.buffered == 0
+        self.closing && self.buffered == 0 && self.transaction.as_ref().is_none_or(|open| open.is_empty() && !self.needs_id)
     }
 
     /// Does everything that is possible now.
@@ -147,6 +162,9 @@ impl Producer {
         let end = c.shared.end_ns.load(Ordering::Relaxed);
         self.take_due(end, c);
         self.closing = self.records_left == 0 || c.now >= end;
+        if let Some(transaction) = &mut self.transaction {
+            transaction.close_if_due(c.now, self.closing);
+        }
         for lane in 0..self.lanes.len() {
             let link = &mut self.lanes[lane].link;
             let has_failed_over = || c.topology.changes > 0 && !c.topology.leaders.contains(&Some(lane as u16));
@@ -155,6 +173,9 @@ impl Producer {
             }
             link.open_to(&c.topology.nodes[lane], c);
             self.send_lane(lane, c);
+        }
+        if self.transaction.is_some() {
+            self.pump_transaction(c);
         }
         self.wake_ns = self.next_wake(end, c);
     }
@@ -175,7 +196,7 @@ impl Producer {
         let p = &c.plan.scenario.producers;
         let record = u64::from(p.value_bytes + p.key_bytes);
         while let Some(at) = self.taken.as_ref().map(Pacer::peek).filter(|at| *at <= due) {
-            if (self.buffered + 1) * record > p.buffer_bytes || self.records_left == 0 {
+            if (self.buffered + 1) * record > p.buffer_bytes || self.room() == 0 {
                 return;
             }
             if let Some(taken) = &mut self.taken {
@@ -188,56 +209,26 @@ impl Producer {
     /// Adds one record to the batch of its partition.
     fn append(&mut self, intended_ns: u64, c: &mut Context<'_>) {
         let p = &c.plan.scenario.producers;
-        let partition = self.choose(c);
+        let place = self.choose(c);
+        let partition = place.partition;
         self.records_left -= 1;
         self.buffered += 1;
         let Some(lane) = c.topology.leader(partition).map(usize::from) else { return };
-        let stream = &mut self.streams[partition as usize];
-        if stream.building.is_none() {
+        self.enlist(partition, 1, c.now);
+        let number = self.streams.number(partition);
+        let stream = &mut self.streams[partition];
+        let batch = stream.building.get_or_insert_with(|| {
             let linger = if self.taken.is_some() { (p.linger_ms * 1e6) as u64 } else { 0 };
-            let batch = new_batch(&mut self.pool, partition, stream.sent.assigned, intended_ns);
-            self.lanes[lane].order.push_back((partition, batch.first, intended_ns + linger));
-            stream.building = Some(batch);
-        }
+            self.lanes[lane].order.push_back((partition, stream.sent.assigned, intended_ns + linger));
+            new_batch(&mut self.pool, partition, stream.sent.assigned, intended_ns)
+        });
         stream.sent.assigned += 1;
-        let full = match &mut stream.building {
-            Some(batch) => {
-                batch.intended.each.push(intended_ns);
-                batch.count += 1;
-                batch.count as usize == c.template.records_max()
-            }
-            None => false,
-        };
-        if full {
+        batch.intended.each.push(intended_ns);
+        batch.keys.extend(place.key);
+        c.template.grow(&mut batch.extent, number, batch.first, 1);
+        if batch.extent.is_full {
             self.lanes[lane].ready.extend(stream.building.take());
-            self.turn_sticky(p);
-        }
-    }
-
-    fn turn_sticky(&mut self, p: &Producers) {
-        if p.partitioner == Partitioner::Sticky {
-            self.turn = (self.turn + 1) % self.streams.len() as u32;
-        }
-    }
-
-    fn choose(&mut self, c: &Context<'_>) -> PartitionNumber {
-        let all = self.streams.len() as u32;
-        match c.plan.scenario.producers.partitioner {
-            Partitioner::Sticky => self.turn,
-            Partitioner::RoundRobin => {
-                self.turn = (self.turn + 1) % all;
-                self.turn
-            }
-            Partitioner::Keyed => {
-                // xorshift64: the same records in every run.
-                self.random ^= self.random << 13;
-                self.random ^= self.random >> 7;
-                self.random ^= self.random << 17;
-                let keys = &c.plan.partition_of_key;
-                let key = keys[(self.random % keys.len() as u64) as usize];
-                let topic = (self.random >> 40) as u32 % c.plan.scenario.topic.count;
-                topic * c.plan.scenario.topic.partitions + key
-            }
+            self.turn_sticky(c);
         }
     }
 
@@ -255,7 +246,7 @@ impl Producer {
                 return;
             }
             if self.needs_id {
-                if self.lanes.iter().all(|l| l.in_flight.is_empty()) {
+                if self.transaction.is_none() && self.lanes.iter().all(|l| l.in_flight.is_empty()) {
                     producer_answer::ask_for_id(self, lane, c);
                 }
                 return;
@@ -273,7 +264,7 @@ impl Producer {
                 self.take_at_will(lane, c);
             }
             let mut batches = self.lists.pop().unwrap_or_default();
-            self.gather(lane, c, &mut batches);
+            self.gather(lane, &mut batches);
             if batches.is_empty() {
                 self.lists.push(batches);
                 return;
@@ -284,15 +275,16 @@ impl Producer {
 
     /// Closes batches after their linger time.
     fn seal_expired(&mut self, lane: usize, c: &mut Context<'_>) {
+        let is_flushing = self.closing || self.transaction.as_ref().is_some_and(Transaction::is_closed);
         while let Some((partition, first, deadline)) = self.lanes[lane].order.front().copied() {
-            let building = &mut self.streams[partition as usize].building;
+            let building = &mut self.streams[partition].building;
             if building.as_ref().is_some_and(|b| b.first == first) {
-                if deadline > c.now && !self.closing {
+                if deadline > c.now && !is_flushing {
                     return;
                 }
                 let batch = building.take();
                 self.lanes[lane].ready.extend(batch);
-                self.turn_sticky(&c.plan.scenario.producers);
+                self.turn_sticky(c);
             }
             self.lanes[lane].order.pop_front();
         }
@@ -301,54 +293,60 @@ impl Producer {
     /// Without a rate: creates a full batch of records, due now, for partitions of this lane.
     fn take_at_will(&mut self, lane: usize, c: &mut Context<'_>) {
         let p = &c.plan.scenario.producers;
-        let count = (c.template.records_max() as u64).min(self.records_left);
         if p.partitioner != Partitioner::Sticky {
+            // Records for the other lanes would pile up without end if this one never got any.
+            let is_buffer_full = self.buffered * u64::from(p.value_bytes + p.key_bytes) >= p.buffer_bytes;
+            if is_buffer_full || !self.writes_through(lane, c) {
+                return;
+            }
+            let count = (c.template.records_max() as u64).min(self.room());
             (0..count).for_each(|_| self.append(c.now, c));
             c.cells.counts.scheduled += count;
             self.seal_expired(lane, c);
             return;
         }
         let mut bytes = 0;
-        for _ in 0..self.streams.len() {
-            self.turn_sticky(p);
-            if c.topology.leader(self.turn).map(usize::from) != Some(lane) {
+        for _ in self.streams.partitions() {
+            if self.room() == 0 {
+                return;
+            }
+            let turn_before = self.turn;
+            self.next_turn(c);
+            let partition = self.turn;
+            if c.topology.leader(partition).map(usize::from) != Some(lane) {
                 continue;
             }
-            let count = (c.template.records_max() as u64).min(self.records_left);
-            if count == 0 {
-                return;
-            }
-            bytes += c.template.batch_bytes(count as usize);
-            if bytes > c.template.batch_bytes(count as usize) && bytes > REQUEST_BYTES_GOOD {
+            let first = self.streams[partition].sent.assigned;
+            let mut extent = Extent::default();
+            c.template.grow(&mut extent, self.streams.number(partition), first, self.room());
+            bytes += extent.bytes;
+            if bytes > extent.bytes && bytes > REQUEST_BYTES_GOOD {
                 // It is first next time.
-                self.turn = self.turn.checked_sub(1).unwrap_or(self.streams.len() as u32 - 1);
+                self.turn = turn_before;
                 return;
             }
-            let sent = &mut self.streams[self.turn as usize].sent;
-            let mut batch = new_batch(&mut self.pool, self.turn, sent.assigned, c.now);
-            batch.count = count;
-            sent.assigned += count;
-            self.records_left -= count;
-            self.buffered += count;
-            c.cells.counts.scheduled += count;
-            self.lanes[lane].ready.push_back(batch);
+            self.enlist(partition, extent.records, c.now);
+            self.streams[partition].sent.assigned += extent.records;
+            self.records_left -= extent.records;
+            self.buffered += extent.records;
+            c.cells.counts.scheduled += extent.records;
+            self.lanes[lane].ready.push_back(Batch { extent, ..new_batch(&mut self.pool, partition, first, c.now) });
         }
     }
 
     /// Selects the batches of the next request: of different partitions, full ones up to [`REQUEST_BYTES_GOOD`].
-    fn gather(&mut self, lane: usize, c: &Context<'_>, batches: &mut Vec<Batch>) {
+    fn gather(&mut self, lane: usize, batches: &mut Vec<Batch>) {
         self.round += 1;
         let ready = &mut self.lanes[lane].ready;
         let mut bytes = 0;
         while let Some(next) = ready.front() {
-            let size = c.template.batch_bytes(next.count as usize);
-            let gathered = &mut self.streams[next.partition as usize].gathered;
-            let full = next.count as usize == c.template.records_max();
-            let bound = if full { REQUEST_BYTES_GOOD } else { REQUEST_BYTES_MAX };
-            if *gathered == self.round || (bytes > 0 && bytes + size > bound) {
+            let size = next.extent.bytes;
+            let stream = &mut self.streams[next.partition];
+            let bound = if next.extent.is_full { REQUEST_BYTES_GOOD } else { REQUEST_BYTES_MAX };
+            if stream.gathered == self.round || stream.share == Share::Wanted || (bytes > 0 && bytes + size > bound) {
                 return;
             }
-            *gathered = self.round;
+            stream.gathered = self.round;
             bytes += size;
             batches.extend(ready.pop_front());
         }
@@ -362,7 +360,7 @@ impl Producer {
                 c.cells.counts.produce_requests += 1;
                 for batch in &mut batches {
                     if batch.attempts == 0 {
-                        c.cells.counts.sent += batch.count;
+                        c.cells.counts.sent += batch.extent.records;
                     }
                     batch.attempts += 1;
                 }
@@ -382,16 +380,15 @@ impl Producer {
 
     /// Counts batches as acknowledged; `sent_ns` is `None` with acks=0.
     pub(super) fn acked(&mut self, batches: &mut Vec<Batch>, sent_ns: Option<u64>, c: &mut Context<'_>) {
-        let p = &c.plan.scenario.producers;
         for batch in batches.drain(..) {
-            c.cells.counts.acked += batch.count;
-            c.cells.counts.acked_bytes += batch.count * u64::from(p.value_bytes + p.key_bytes);
-            self.buffered -= batch.count;
+            c.cells.counts.acked += batch.extent.records;
+            c.cells.counts.acked_bytes += batch.extent.payload_bytes;
+            self.buffered -= batch.extent.records;
             if let Some(sent_ns) = sent_ns {
                 if batch.intended.each.is_empty() {
                     let same = batch.intended.same;
-                    c.cells.record(Metric::ProduceResponse, same, c.now.saturating_sub(same), batch.count);
-                    c.cells.record(Metric::ProduceService, same, c.now.saturating_sub(sent_ns), batch.count);
+                    c.cells.record(Metric::ProduceResponse, same, c.now.saturating_sub(same), batch.extent.records);
+                    c.cells.record(Metric::ProduceService, same, c.now.saturating_sub(sent_ns), batch.extent.records);
                 } else {
                     for intended in &batch.intended.each {
                         c.cells.record(Metric::ProduceResponse, *intended, c.now.saturating_sub(*intended), 1);
@@ -407,9 +404,13 @@ impl Producer {
 
     /// Gives a batch up.
     pub(super) fn failed(&mut self, batch: Batch, c: &mut Context<'_>) {
-        self.streams[batch.partition as usize].sent.not_acked((batch.first, batch.first + batch.count));
-        self.buffered -= batch.count;
-        c.cells.counts.failed += batch.count;
+        self.buffered -= batch.extent.records;
+        if self.transaction.is_some() {
+            debug_assert!(self.needs_id, "the whole transaction is given up and counted");
+            return;
+        }
+        self.streams[batch.partition].sent.not_acked((batch.first, batch.first + batch.extent.records));
+        c.cells.counts.failed += batch.extent.records;
     }
 
     /// Queues a batch to be sent again, or gives it up.
@@ -437,6 +438,7 @@ impl Producer {
     pub fn check_timeouts(&mut self, c: &mut Context<'_>) {
         let p = &c.plan.scenario.producers;
         let timeout = u64::from(p.request_timeout_ms) * 1_000_000;
+        self.check_coordinator_timeout(timeout, c);
         for lane in 0..self.lanes.len() {
             if self.lanes[lane].in_flight.front().is_some_and(|r| c.now.saturating_sub(r.sent_ns) > timeout) {
                 self.disconnect(lane, "timeout", c);
@@ -447,15 +449,21 @@ impl Producer {
         }
     }
 
-    /// A lane's socket is writable.
+    /// A socket is writable: of a lane, or (after all lanes) of the connection to the transaction coordinator.
     pub fn on_writable(&mut self, lane: usize, c: &mut Context<'_>) {
+        if lane == self.lanes.len() {
+            return self.on_coordinator_writable(c);
+        }
         if self.lanes[lane].link.on_writable().is_err() {
             self.disconnect(lane, "disconnect", c);
         }
     }
 
-    /// A lane's socket is readable.
+    /// One of these sockets is readable.
     pub fn on_readable(&mut self, lane: usize, c: &mut Context<'_>) {
+        if lane == self.lanes.len() {
+            return self.on_coordinator_readable(c);
+        }
         if let Err(error) = producer_answer::read(self, lane, c) {
             self.disconnect(lane, if error.kind() == io::ErrorKind::InvalidData { "malformed" } else { "disconnect" }, c);
         }
@@ -482,6 +490,7 @@ impl Producer {
     /// The next deadline.
     fn next_wake(&self, end: u64, c: &Context<'_>) -> u64 {
         let links = self.lanes.iter().map(|l| l.link.wake_ns()).min().unwrap_or(NEVER);
+        let links = self.transaction.as_ref().map_or(links, |open| links.min(open.wake_ns(c.now)));
         if c.now < c.shared.start_ns() {
             return links.min(c.shared.start_ns());
         }
@@ -491,12 +500,10 @@ impl Producer {
         let next = match &self.taken {
             Some(taken) if self.lanes.iter().any(|l| !l.blocked) && !self.closing => {
                 let p = &c.plan.scenario.producers;
-                let linger = (p.linger_ms * 1e6) as u64;
-                let building = match p.partitioner {
-                    Partitioner::Sticky => self.streams[self.turn as usize].building.as_ref().map_or(0, |b| b.count),
-                    _ => 0,
-                };
-                let missing = (c.template.records_max() as u64).saturating_sub(building + 1);
+                // Any record may bring a new partition into a transaction, or close it.
+                let linger = if self.transaction.is_some() { 0 } else { (p.linger_ms * 1e6) as u64 };
+                let building = self.streams[self.turn].building.as_ref().filter(|_| p.partitioner == Partitioner::Sticky);
+                let missing = c.template.records_until_full(&building.map(|batch| batch.extent).unwrap_or_default()).saturating_sub(1);
                 let full = taken.eta(missing);
                 let next = taken.peek().saturating_add(linger).min(full).saturating_add(c.shared.start_ns());
                 if next >= end { end } else { next }
@@ -508,15 +515,15 @@ impl Producer {
 
     /// The records of all streams at the end, and the number of records without a response, which count as not acknowledged.
     pub fn finish(mut self) -> (u32, Vec<Sent>, u64) {
-        let unanswered = self.buffered;
+        let unanswered = if self.transaction.is_some() { self.give_transaction_up() } else { self.buffered };
         let lanes = std::mem::take(&mut self.lanes);
         let open =
             lanes.into_iter().flat_map(|l| l.ready.into_iter().chain(l.retry).chain(l.in_flight.into_iter().flat_map(|r| r.batches)));
-        let building: Vec<Batch> = self.streams.iter_mut().filter_map(|s| s.building.take()).collect();
+        let building: Vec<Batch> = self.streams.all.iter_mut().filter_map(|s| s.building.take()).collect();
         for batch in open.chain(building) {
-            self.streams[batch.partition as usize].sent.not_acked((batch.first, batch.first + batch.count));
+            self.streams[batch.partition].sent.not_acked((batch.first, batch.first + batch.extent.records));
         }
-        let mut sent: Vec<Sent> = self.streams.into_iter().map(|s| s.sent).collect();
+        let mut sent: Vec<Sent> = self.streams.all.into_iter().map(|s| s.sent).collect();
         sent.iter_mut().for_each(Sent::settle);
         (self.index, sent, unanswered)
     }
@@ -526,7 +533,8 @@ fn new_batch(pool: &mut Vec<Batch>, partition: PartitionNumber, first: u64, inte
     let mut batch = pool.pop().unwrap_or_default();
     batch.intended.each.clear();
     batch.intended.same = intended_ns;
-    Batch { partition, first, count: 0, opened_ns: intended_ns, attempts: 0, intended: batch.intended }
+    batch.keys.clear();
+    Batch { partition, first, extent: Extent::default(), opened_ns: intended_ns, attempts: 0, ..batch }
 }
 
 /// Whether an error code means that the leader has changed.

@@ -39,11 +39,12 @@ pub(super) fn read(producer: &mut Producer, lane: usize, c: &mut Context<'_>) ->
                 on_id(producer, body, c)?;
                 continue;
             }
-            let version = c.topology.versions.of(ApiKey::Produce).unwrap_or(3);
+            let version = c.produce_version();
             c.answers.clear();
             let answers = &mut *c.answers;
             let topology = c.topology;
-            produce::read(body, version, |a| answers.push((topology.number(a.topic, a.partition, 0), a.error)))
+            let hint = topology.split(producer.streams.first).0;
+            produce::read(body, version, |a| answers.push((topology.number(a.topic, a.partition, hint), a.error)))
                 .map_err(|e| bad(&e.to_string()))?;
             if let Some(request) = producer.lanes[lane].in_flight.pop_front() {
                 on_answer(producer, lane, request, c);

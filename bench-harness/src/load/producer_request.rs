@@ -3,8 +3,6 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use coreline_wire::ApiKey;
-
 use super::producer::{Batch, Producer};
 use super::shared::Context;
 use super::template::{Fill, HEAD_ROOM};
@@ -16,7 +14,7 @@ impl Producer {
     /// Writes the request to the socket and returns its correlation id.
     pub(super) fn write(&mut self, lane: usize, batches: &mut [Batch], c: &mut Context<'_>) -> io::Result<i32> {
         let p = &c.plan.scenario.producers;
-        let version = c.topology.versions.of(ApiKey::Produce).unwrap_or(3);
+        let version = c.produce_version();
         let Some(connection) = self.lanes[lane].link.ready() else { return Err(io::ErrorKind::NotConnected.into()) };
         let correlation = connection.next_correlation();
         // Batches of one topic are grouped.
@@ -25,38 +23,45 @@ impl Producer {
         let request = &mut *c.request;
         request.clear();
         let topics = batches.chunk_by(|a, b| topic_of(a) == topic_of(b)).count();
-        produce::head(request, version, correlation, p.acks.code(), p.request_timeout_ms as i32, topics);
+        let transaction = self.transaction.as_ref();
+        let run_id = if transaction.is_some_and(|open| open.is_doomed()) { c.plan.aborted_id() } else { c.plan.run_id };
+        let id = transaction.map(|open| open.id.as_str());
+        produce::head_of(id, request, version, correlation, p.acks.code(), p.request_timeout_ms as i32, topics);
         let timestamp_ms = unix_ms();
         for run in batches.chunk_by(|a, b| topic_of(a) == topic_of(b)) {
             let topic = topic_of(&run[0]);
             produce::topic(request, version, &c.topology.topics[topic], c.topology.id(topic), run.len());
             for batch in run {
                 let index = c.topology.split(batch.partition).1;
-                let stream = &mut self.streams[batch.partition as usize];
+                let stream = &mut self.streams[batch.partition];
                 if stream.sequence_base.1 != self.id_generation {
                     stream.sequence_base = (batch.first, self.id_generation);
                 }
                 let sequence = (batch.first.wrapping_sub(stream.sequence_base.0) & 0x7fff_ffff) as i32;
                 c.template.fill(&Fill {
-                    records: batch.count as usize,
-                    run: c.plan.run_id,
-                    stream: self.index * c.topology.count() + batch.partition,
+                    records: batch.extent.records as usize,
+                    run: run_id,
+                    stream: self.streams.number(batch.partition),
                     first_sequence: batch.first,
                     intended: &batch.intended,
                     sent_ns: c.now,
                     timestamp_ms,
                     producer: if p.idempotent { (self.id.0, self.id.1, sequence) } else { (-1, -1, -1) },
-                    keys: &c.plan.keys_of[index as usize],
+                    keys: if batch.keys.is_empty() { &c.plan.keys_of[index as usize] } else { &c.plan.keys.bytes },
+                    chosen_keys: &batch.keys,
                 });
-                let bytes = c.template.batch(batch.count as usize).len();
+                let bytes = c.template.batch(batch.extent.records as usize).len();
                 produce::partition(request, version, index, bytes);
                 if batches.len() == 1 && request.len() <= HEAD_ROOM {
                     // A single batch stays where it was built; the head is written in front of it.
                     let tail = produce::tail_bytes(version);
                     produce::finish(request, bytes + tail);
-                    return c.template.framed(batch.count as usize, request, tail, |whole| connection.send(whole)).map(|()| correlation);
+                    return c
+                        .template
+                        .framed(batch.extent.records as usize, request, tail, |whole| connection.send(whole))
+                        .map(|()| correlation);
                 }
-                request.extend_from_slice(c.template.batch(batch.count as usize));
+                request.extend_from_slice(c.template.batch(batch.extent.records as usize));
                 produce::end(request, version);
             }
             produce::end(request, version);
@@ -74,8 +79,7 @@ impl Producer {
         let linger = (c.plan.scenario.producers.linger_ms * 1e6) as u64;
         for batch in batches.iter().filter(|b| b.attempts == 0) {
             let last = batch.intended.each.last().copied().unwrap_or(batch.intended.same);
-            let full = batch.count as usize == c.template.records_max();
-            let should = if full { last.min(batch.opened_ns + linger) } else { batch.opened_ns + linger };
+            let should = if batch.extent.is_full { last.min(batch.opened_ns + linger) } else { batch.opened_ns + linger };
             let end = c.shared.end_ns.load(Ordering::Relaxed);
             let could = should.min(end).max(self.lanes[lane].free_since_ns);
             let late = c.now.saturating_sub(could);

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicNam
 use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 
 use super::group::Membership;
+use super::isolation::Isolation;
 use super::link::Link;
 use super::producer::is_leadership;
 use super::records::Taker;
@@ -22,13 +23,15 @@ use crate::client::topology::{PartitionNumber, TopicRef};
 use crate::clock::now_ns;
 use crate::delivery::{Checker, Sent};
 use crate::result::ConsumerDelivery;
-use crate::scenario::Consumers;
+use crate::scenario::{Assignment, Consumers};
 use crate::schedule::NEVER;
 
 /// Nanoseconds to wait after an error of a partition.
 const BACKOFF_NS: u64 = 50_000_000;
 /// Nanoseconds after the fetch's wait time until a response counts as missing.
 const ANSWER_NS: u64 = 30_000_000_000;
+/// Most members for which an event or a timer of one looks at all. In a larger set the others wait for the thread's tick.
+const MEMBERS_AT_ONCE: usize = 32;
 
 /// Consumers that share the partitions.
 #[derive(Debug)]
@@ -41,6 +44,9 @@ pub struct ReaderSet {
     pub wake_ns: u64,
     pub(super) config: Consumers,
     checker: Checker,
+    isolation: Isolation,
+    /// Whether a member went back to an earlier offset, as after a rebalance; only that explains duplicates of a group.
+    pub(super) has_gone_back: bool,
     /// Next offset by partition.
     pub(super) positions: Vec<i64>,
     pub(super) members: Vec<Member>,
@@ -139,6 +145,8 @@ impl ReaderSet {
             wake_ns: 0,
             config: config.clone(),
             checker: Checker::new(streams),
+            isolation: Isolation::default(),
+            has_gone_back: false,
             positions,
             members: Vec::new(),
             share: None,
@@ -177,7 +185,13 @@ impl ReaderSet {
         self.config.start_at_s > 0
             || (self.started
                 && self.share.as_ref().is_none_or(ShareGroup::is_stable)
+                && self.members.chunks(self.config.members as usize).all(super::group_heartbeat::has_settled)
                 && self.members.iter().all(|m| m.group.as_ref().is_none_or(Membership::is_stable)))
+    }
+
+    /// Lets all members leave their groups.
+    pub(super) fn leave_groups(&mut self, c: &mut Context<'_>) {
+        (0..self.members.len()).for_each(|m| Membership::leave(self, m, c));
     }
 
     /// Whether its latency is measured.
@@ -217,19 +231,32 @@ impl ReaderSet {
             (0..self.members.len()).for_each(|m| self.spread(m, c));
         }
         self.churn(c);
-        let mut wake = self.share.as_mut().map_or(self.churn_at_ns, |share| share.pump(c));
-        for m in 0..self.members.len() {
-            wake = wake.min(Membership::pump(self, m, c));
-            for lane in 0..self.members[m].lanes.len() {
-                self.fetch(m, lane, c);
-                let l = &self.members[m].lanes[lane];
-                if !l.parts.is_empty() {
-                    wake = wake.min(l.link.wake_ns());
-                    wake = if l.backoff_ns > c.now { wake.min(l.backoff_ns) } else { wake };
-                }
+        let wake = self.share.as_mut().map_or(self.churn_at_ns, |share| share.pump(c));
+        let members = (0..self.members.len()).map(|m| self.pump_member(m, c)).min().unwrap_or(NEVER);
+        self.wake_ns = if self.members.len() > MEMBERS_AT_ONCE { wake } else { wake.min(members) };
+    }
+
+    /// Does what is possible after an event of one member.
+    pub(super) fn pump_after(&mut self, m: usize, c: &mut Context<'_>) {
+        if self.members.len() > MEMBERS_AT_ONCE {
+            self.pump_member(m, c);
+        } else {
+            self.pump(c);
+        }
+    }
+
+    /// Returns the member's next deadline.
+    fn pump_member(&mut self, m: usize, c: &mut Context<'_>) -> u64 {
+        let mut wake = Membership::pump(self, m, c);
+        for lane in 0..self.members[m].lanes.len() {
+            self.fetch(m, lane, c);
+            let l = &self.members[m].lanes[lane];
+            if !l.parts.is_empty() {
+                wake = wake.min(l.link.wake_ns());
+                wake = if l.backoff_ns > c.now { wake.min(l.backoff_ns) } else { wake };
             }
         }
-        self.wake_ns = wake;
+        wake
     }
 
     /// Without a group: assigns the partitions in turn.
@@ -287,7 +314,7 @@ impl ReaderSet {
             return;
         }
         l.link.open_to(&c.topology.nodes[lane], c);
-        if !l.link.can_write() || l.in_flight.is_some() || c.now < l.backoff_ns {
+        if !l.link.can_write() || l.in_flight.is_some() || c.now < l.backoff_ns || c.shared.holds_consumers(c.now) {
             return;
         }
         if !l.lost_place.is_empty() {
@@ -305,6 +332,7 @@ impl ReaderSet {
             min_bytes: self.config.min_bytes as i32,
             max_bytes: self.config.max_bytes as i32,
             partition_max_bytes: self.config.partition_max_bytes as i32,
+            read_committed: self.config.read_committed,
             session: if sessions { l.session } else { (0, -1) },
             partitions: if whole { &l.parts } else { &l.changed },
             forgotten: if whole { &[] } else { &l.forgotten },
@@ -351,6 +379,7 @@ impl ReaderSet {
         for topic in &answer.topics {
             for p in topic.partitions.iter().filter(|p| p.error_code == 0) {
                 if let Some(number) = c.topology.number(TopicRef::Name(topic.name.as_bytes()), p.partition_index, 0) {
+                    self.has_gone_back |= p.offset < self.positions[number as usize];
                     self.positions[number as usize] = p.offset;
                     l.lost_place.retain(|n| *n != number);
                     l.changed.push(number);
@@ -429,9 +458,12 @@ impl ReaderSet {
         c.cells.counts.fetch_responses += 1;
         let version = c.topology.versions.of(ApiKey::Fetch).unwrap_or(4);
         let before = c.cells.counts.received_bytes;
-        let (mut leaders, mut is_refused, mut hint, topology) = (false, false, 0, c.topology);
+        let (mut leaders, mut is_refused, topology) = (false, false, c.topology);
+        let mut hint = l.parts.first().map_or(0, |first| topology.split(*first).0);
+        let mut has_moved = false;
         let check_order = self.config.from_start || self.config.start_at_s == 0;
-        let mut taker = Taker { c, checker: &mut self.checker, latency: self.config.latency, check_order, end: i64::MAX };
+        let isolation = self.config.read_committed.then_some(&mut self.isolation);
+        let mut taker = Taker { c, checker: &mut self.checker, latency: self.config.latency, check_order, isolation, end: i64::MAX };
         let (positions, lost_place, changed) = (&mut self.positions, &mut l.lost_place, &mut l.changed);
         let head = fetch::read(body, version, |part| {
             let Some(number) = topology.number(part.topic, part.partition, hint) else { return };
@@ -442,9 +474,13 @@ impl ReaderSet {
             let position = &mut positions[number as usize];
             match ErrorCode::from_code(part.error) {
                 ErrorCode::None => {
+                    if let Some(isolation) = &mut taker.isolation {
+                        isolation.begin(part.aborted.each());
+                    }
                     let next = taker.take(number, *position, part.records);
                     if next != *position {
                         *position = next;
+                        has_moved = true;
                         changed.push(number);
                     }
                 }
@@ -461,6 +497,9 @@ impl ReaderSet {
         });
         let head = head.map_err(|e| bad(e.to_string()))?;
         self.bytes += c.cells.counts.received_bytes.saturating_sub(before);
+        if let Some(group) = &mut self.members[m].group {
+            group.has_news |= has_moved;
+        }
         if self.reached_ns == 0 && self.is_beyond(&self.backlog_end) {
             self.reached_ns = c.now;
         }
@@ -516,10 +555,10 @@ impl ReaderSet {
         let caught_up = ordered && ends.is_some_and(|ends| parts.iter().all(|part| part.has_reached(ends)));
         // Readers that began at the end do not read earlier records.
         let sent = if first.config.from_start { sent } else { &sent[..streams_of_run.min(sent.len())] };
-        let in_group = first.share.is_some() || parts.iter().flat_map(|part| &part.members).any(|m| m.group.is_some());
+        let reads_again = first.share.is_some() || first.has_gone_back && first.config.assignment == Assignment::Group;
         let mut checker = first.checker.clone();
         others.iter().for_each(|part| checker.join(&part.checker));
-        checker.finish(&first.name, sent, caught_up, in_group || !idempotent)
+        checker.finish(&first.name, sent, caught_up, reads_again || !idempotent)
     }
 
     /// Rebalances its members went through, all together.

@@ -4,6 +4,7 @@ use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::crc32c::crc32c;
 use coreline_wire::record::{BatchHeader, Compression, Records, compression};
 
+use super::isolation::Isolation;
 use super::shared::Context;
 use crate::client::topology::PartitionNumber;
 use crate::delivery::Checker;
@@ -24,6 +25,8 @@ pub(super) struct Taker<'a, 'c> {
     pub(super) latency: bool,
     /// Whether the order can be checked: false for a reader that began at the end during the load.
     pub(super) check_order: bool,
+    /// For a reader of committed records.
+    pub(super) isolation: Option<&'a mut Isolation>,
     /// Records from this offset on belong to another member of a share group.
     pub(super) end: i64,
 }
@@ -47,10 +50,12 @@ impl Taker<'_, '_> {
             if header.last_offset() < position {
                 continue;
             }
+            let is_aborted = self.isolation.as_mut().is_some_and(|isolation| isolation.is_aborted(&header, &batch[HEADER_BYTES..]));
+            let is_wanted = !is_aborted && !header.attributes.is_control();
             if crc32c(&batch[CHECKED_FROM..]) != header.crc {
                 self.checker.corrupt += header.record_count.max(1) as u64;
                 self.c.cells.error("corrupt");
-            } else if !header.attributes.is_control() && !self.batch(partition, position, &header, &batch[HEADER_BYTES..]) {
+            } else if is_wanted && !self.batch(partition, position, &header, &batch[HEADER_BYTES..]) {
                 self.checker.corrupt += 1;
                 self.c.cells.error("corrupt");
             }
@@ -78,8 +83,10 @@ impl Taker<'_, '_> {
     fn records(&mut self, partition: PartitionNumber, position: i64, header: &BatchHeader, payload: &[u8]) -> bool {
         let Ok(records) = Records::new(payload, header.record_count) else { return false };
         let plan = self.c.plan;
-        let (all, streams) = (self.c.topology.count(), plan.streams());
-        let value_bytes = plan.scenario.producers.value_bytes as usize;
+        let streams = plan.streams();
+        let producers = &plan.scenario.producers;
+        // A batch has one producer, so its stream is checked once.
+        let mut checked = None;
         let mut same = Same::default();
         for record in records {
             let Ok(record) = record else { return false };
@@ -96,15 +103,20 @@ impl Taker<'_, '_> {
                 0
             } else if Some(stamp.run) == plan.preload_id {
                 streams
+            } else if stamp.run == plan.aborted_id() {
+                self.checker.aborted += u64::from(self.isolation.is_some());
+                continue;
             } else {
                 self.checker.foreign += 1;
                 continue;
             };
             let stream = stamp.stream as usize;
-            if stream >= streams || stamp.stream % all != partition || value.len() != value_bytes {
+            let is_in_place = checked == Some(stream) || stream < streams && plan.partition_of(stamp.stream) == partition;
+            if !is_in_place || value.len() != producers.value_len(stamp.stream, stamp.sequence) {
                 self.checker.corrupt += 1;
                 continue;
             }
+            checked = Some(stream);
             let bytes = value.len() + record.key.map_or(0, <[u8]>::len);
             self.c.cells.counts.received += 1;
             self.c.cells.counts.received_bytes += bytes as u64;

@@ -164,7 +164,7 @@ impl ShareGroup {
             for range in partition.acquired {
                 let (first, end) = (range.first_offset, range.last_offset.saturating_add(1));
                 self.first_record_ns.get_or_insert(c.now);
-                let mut taker = Taker { c, checker, latency: self.is_timed, check_order: true, end };
+                let mut taker = Taker { c, checker, latency: self.is_timed, check_order: true, isolation: None, end };
                 taker.take(number, first, partition.records.first().map_or(&[], |records| records));
                 lane.to_accept.entry(number).or_default().push(Acknowledgement::all(first, range.last_offset, ACCEPT));
                 self.ahead.entry((number, first)).and_modify(|known| *known = end.max(*known)).or_insert(end);

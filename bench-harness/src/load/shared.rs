@@ -1,9 +1,13 @@
 //! State shared by the main thread and the load threads, and the context of a load thread's actors.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use coreline_wire::ApiKey;
+
 use super::cells::Cells;
+use super::keys::{self, Keys};
 use super::template::Template;
 use crate::client::poll::Poll;
 use crate::client::topology::{PartitionNumber, Topology};
@@ -41,8 +45,23 @@ pub struct Shared {
     pub down_ns: AtomicU64,
     /// Thread ids of the load threads.
     pub threads: Mutex<Vec<i32>>,
+    /// The consumers must not fetch in the measured phase, because a backlog is being built.
+    pub(crate) builds_backlog: AtomicBool,
+    pub(crate) transactions: TransactionCounts,
     topology: Mutex<Arc<Topology>>,
     topology_version: AtomicU64,
+}
+
+/// The transactions of all producers.
+#[derive(Debug, Default)]
+pub(crate) struct TransactionCounts {
+    pub(crate) committed: AtomicU64,
+    /// Aborted on purpose.
+    pub(crate) aborted: AtomicU64,
+    /// Given up after an error.
+    pub(crate) failed: AtomicU64,
+    /// Nanoseconds of all commits, from the request to its success.
+    pub(crate) commit_ns: AtomicU64,
 }
 
 impl Shared {
@@ -62,6 +81,8 @@ impl Shared {
             first_ack_ns: AtomicU64::new(0),
             down_ns: AtomicU64::new(0),
             threads: Mutex::default(),
+            builds_backlog: AtomicBool::new(false),
+            transactions: TransactionCounts::default(),
             topology: Mutex::new(Arc::new(topology)),
             topology_version: AtomicU64::new(0),
         }
@@ -75,6 +96,11 @@ impl Shared {
     /// Sets the start.
     pub fn start_at(&self, ns: u64) {
         self.start_ns.store(ns, Ordering::Relaxed);
+    }
+
+    /// Whether the consumers pause at this time.
+    pub(super) fn holds_consumers(&self, now: u64) -> bool {
+        self.builds_backlog.load(Ordering::Relaxed) && now >= self.measured_ns.load(Ordering::Relaxed)
     }
 
     /// The current topology and its version.
@@ -107,10 +133,12 @@ pub struct Plan {
     pub preload_id: Option<u32>,
     /// Most records of each producer; `u64::MAX`: no limit.
     pub records_max: u64,
-    /// Partition within its topic of each key.
-    pub partition_of_key: Vec<u32>,
-    /// The keys of each partition, by partition within its topic.
+    /// The keys of the keyed partitioner.
+    pub(super) keys: Keys,
+    /// For the other partitioners: the keys of each partition, by partition within its topic.
     pub keys_of: Vec<Vec<u8>>,
+    /// The coordinator of each transactional producer.
+    pub(crate) transaction_coordinators: Vec<SocketAddr>,
 }
 
 impl Plan {
@@ -123,35 +151,49 @@ impl Plan {
             run_id,
             preload_id,
             records_max,
-            partition_of_key: Vec::new(),
+            keys: Keys::default(),
+            transaction_coordinators: Vec::new(),
             keys_of: vec![Vec::new(); partitions as usize],
         };
         if p.key_bytes == 0 {
             return plan;
         }
+        if p.partitioner == Partitioner::Keyed {
+            plan.keys = Keys::new(p);
+            return plan;
+        }
         for k in 0..p.keys {
-            let mut key = format!("{:08x}", k.wrapping_mul(0x9e37_79b1)).into_bytes();
-            key.resize(p.key_bytes as usize, b'k');
-            let partition = (murmur2(&key) & 0x7fff_ffff) % partitions;
-            if p.partitioner == Partitioner::Keyed {
-                plan.keys_of[partition as usize].extend_from_slice(&key);
-                plan.partition_of_key.push(partition);
-            } else {
-                plan.keys_of[(k % partitions) as usize].extend_from_slice(&key);
-            }
+            plan.keys_of[(k % partitions) as usize].extend_from_slice(&keys::key(k, p.key_bytes));
         }
         plan
     }
 
-    /// Streams of a run: producers times partitions.
+    /// Streams of a run: producers times the partitions of each.
     pub fn streams(&self) -> usize {
         // A backlog is written by one producer if the scenario has none.
-        self.scenario.producers.count.max(self.preload_id.is_some().into()) as usize * self.scenario.topic.all_partitions() as usize
+        self.scenario.producers.count.max(self.preload_id.is_some().into()) as usize * self.scenario.partitions_per_producer() as usize
+    }
+
+    /// The first partition that a producer writes to.
+    pub(super) fn first_partition(&self, producer: u32) -> PartitionNumber {
+        let topic = &self.scenario.topic;
+        if self.scenario.producers.per_topic { producer % topic.count * topic.partitions } else { 0 }
+    }
+
+    /// The partition of a stream.
+    pub(super) fn partition_of(&self, stream: u32) -> PartitionNumber {
+        let each = self.scenario.partitions_per_producer();
+        self.first_partition(stream / each) + stream % each
+    }
+
+    /// The run id in the records of transactions that are aborted on purpose.
+    pub(super) fn aborted_id(&self) -> u32 {
+        self.run_id ^ 0x4000_0000
     }
 }
 
 /// Murmur2 as Kafka's clients use it to place keys.
-fn murmur2(data: &[u8]) -> u32 {
+pub(super) fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let mut h = 0x9747_b28c ^ data.len() as u32;
     let mut chunks = data.chunks_exact(4);
@@ -194,6 +236,14 @@ pub struct Context<'a> {
     pub plain: &'a mut Vec<u8>,
     /// Buffer for answers.
     pub answers: &'a mut Vec<(Option<PartitionNumber>, i16)>,
+}
+
+impl Context<'_> {
+    /// The version of Produce. From version 12 on, a transactional producer would promise a new epoch for each transaction (KIP-890).
+    pub(super) fn produce_version(&self) -> i16 {
+        let version = self.topology.versions.of(ApiKey::Produce).unwrap_or(3);
+        if self.plan.scenario.producers.transactions.is_some() { version.min(11) } else { version }
+    }
 }
 
 #[cfg(test)]

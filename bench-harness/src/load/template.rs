@@ -1,6 +1,9 @@
 //! `Template`: a record batch built once; sending it again patches headers and checksum in place, so that a record costs four stores.
 //!
-//! All records of a scenario have the same sizes, so the batch of the first `n` records is a prefix of the full one.
+//! Where all records have the same sizes, the batch of the first `n` records is a prefix of the full one. With a pool of values each batch
+//! is written anew into the same buffer, which costs a copy of each value.
+
+use std::sync::Arc;
 
 use coreline_wire::encode::Sink;
 use coreline_wire::record::Compression;
@@ -9,7 +12,8 @@ use coreline_wire::record::{Attributes, BatchHeader, compression};
 use coreline_wire::varint;
 
 use crate::payload::{STAMP_BYTES, Stamp};
-use crate::scenario::{Filler, Producers};
+use crate::scenario::Producers;
+use crate::value_pool::{FillerBytes, ValuePool};
 
 /// Space before the batch for the head of the request.
 pub const HEAD_ROOM: usize = 512;
@@ -46,6 +50,44 @@ pub struct Fill<'a> {
     pub producer: (i64, i16, i32),
     /// Keys to use in turn by sequence number; empty without keys.
     pub keys: &'a [u8],
+    /// For each record the number of its key in `keys`; empty to use them in turn.
+    pub chosen_keys: &'a [u32],
+}
+
+impl Fill<'_> {
+    /// The key of a record of the batch; empty if there are no keys.
+    #[inline]
+    fn key(&self, record: usize, key_bytes: usize) -> &[u8] {
+        if self.keys.is_empty() {
+            return &[];
+        }
+        let in_turn = || ((self.first_sequence + record as u64) % (self.keys.len() / key_bytes) as u64) as usize;
+        let number = self.chosen_keys.get(record).map_or_else(in_turn, |number| *number as usize);
+        &self.keys[number * key_bytes..][..key_bytes]
+    }
+
+    #[inline]
+    fn stamp(&self, record: usize) -> Stamp {
+        Stamp {
+            run: self.run,
+            stream: self.stream,
+            sequence: self.first_sequence + record as u64,
+            intended_ns: self.intended.each.get(record).copied().unwrap_or(self.intended.same),
+            sent_ns: self.sent_ns,
+        }
+    }
+}
+
+/// The size of a batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Extent {
+    pub(super) records: u64,
+    /// Of the whole batch before compression; 0 while it has no record.
+    pub(super) bytes: usize,
+    /// Of its keys and values.
+    pub(super) payload_bytes: u64,
+    /// The next record would not fit.
+    pub(super) is_full: bool,
 }
 
 /// The batch and the positions of its values.
@@ -57,7 +99,13 @@ pub struct Template {
     values: Vec<u32>,
     /// End position of each record in the batch.
     ends: Vec<u32>,
+    /// End of the batch that was filled last.
+    end: usize,
     key_bytes: usize,
+    value_bytes: usize,
+    batch_bytes_max: usize,
+    pool: Option<Arc<ValuePool>>,
+    is_transactional: bool,
     codec: Compression,
     packed: Vec<u8>,
 }
@@ -70,32 +118,25 @@ impl Template {
             buf: vec![0; HEAD_ROOM + HEADER_BYTES],
             values: Vec::new(),
             ends: Vec::new(),
+            end: 0,
             key_bytes: key,
+            value_bytes: value,
+            batch_bytes_max: p.batch_bytes as usize,
+            pool: p.pool.clone(),
+            is_transactional: p.transactions.is_some(),
             codec: p.compression,
             packed: Vec::new(),
         };
-        let mut filler = FillerBytes { state: 0x9e37_79b9_7f4a_7c15, kind: p.filler };
+        let mut filler = FillerBytes::new(p.filler);
         loop {
             let index = t.values.len() as i32;
-            let zigzag = |n: i32| varint::len_u32(varint::unzigzag_i32(n));
-            let key_len = if key == 0 { 1 } else { zigzag(key as i32) + key };
-            let body = 2 + zigzag(index) + key_len + zigzag(value as i32) + value + 1;
-            let size = t.buf.len() - HEAD_ROOM + zigzag(body as i32) + body;
+            let size = t.buf.len() - HEAD_ROOM + record_bytes(index, key, value);
             if index > 0 && size > p.batch_bytes as usize {
                 t.buf.resize(t.buf.len() + TAIL_ROOM, 0);
                 return t;
             }
             let w = &mut t.buf;
-            w.varint(body as i32);
-            w.put(&[0, 0]); // attributes, timestamp delta
-            w.varint(index);
-            if key == 0 {
-                w.varint(-1);
-            } else {
-                w.varint(key as i32);
-                w.resize(w.len() + key, 0);
-            }
-            w.varint(value as i32);
+            put_front(w, index, key, value);
             t.values.push((w.len() - HEAD_ROOM) as u32);
             w.resize(w.len() + STAMP_BYTES, 0);
             filler.append(w, value - STAMP_BYTES);
@@ -104,7 +145,7 @@ impl Template {
         }
     }
 
-    /// Most records of a batch.
+    /// Most records of a batch; with mixed sizes, of records of the mean size.
     pub fn records_max(&self) -> usize {
         self.values.len()
     }
@@ -114,37 +155,71 @@ impl Template {
         self.ends[records - 1] as usize
     }
 
-    /// Fills the batch, which [`Template::batch`] then returns.
-    pub fn fill(&mut self, f: &Fill<'_>) {
-        let end = self.ends[f.records - 1] as usize;
-        let batch = &mut self.buf[HEAD_ROOM..HEAD_ROOM + end];
-        let mut stamp =
-            Stamp { run: f.run, stream: f.stream, sequence: f.first_sequence, intended_ns: f.intended.same, sent_ns: f.sent_ns };
-        let (keys, key_bytes) = (f.keys.len().checked_div(self.key_bytes).unwrap_or(0), self.key_bytes);
+    /// Adds up to `most` records to a batch of `stream` that is not full and begins with the sequence number `first`.
+    #[inline]
+    pub(super) fn grow(&self, extent: &mut Extent, stream: u32, first: u64, most: u64) {
+        let Some(pool) = &self.pool else {
+            let records = extent.records.saturating_add(most).min(self.records_max() as u64);
+            *extent = Extent {
+                records,
+                bytes: self.batch_bytes(records as usize),
+                payload_bytes: records * (self.key_bytes + self.value_bytes) as u64,
+                is_full: records == self.records_max() as u64,
+            };
+            return;
+        };
+        let mut value = pool.value(stream, first + extent.records).len();
+        for _ in 0..most {
+            extent.bytes = extent.bytes.max(HEADER_BYTES) + record_bytes(extent.records as i32, self.key_bytes, value);
+            extent.payload_bytes += (self.key_bytes + value) as u64;
+            extent.records += 1;
+            value = pool.value(stream, first + extent.records).len();
+            extent.is_full = extent.bytes + record_bytes(extent.records as i32, self.key_bytes, value) > self.batch_bytes_max;
+            if extent.is_full {
+                return;
+            }
+        }
+    }
+
+    /// The fewest further records with which a batch can be full.
+    pub(super) fn records_until_full(&self, extent: &Extent) -> u64 {
+        let Some(pool) = &self.pool else { return (self.records_max() as u64).saturating_sub(extent.records) };
+        let room = self.batch_bytes_max.saturating_sub(extent.bytes.max(HEADER_BYTES));
+        (room / record_bytes(i32::MAX, self.key_bytes, pool.longest())) as u64
+    }
+
+    /// Writes headers and keys into the records that are there. Returns the end of the batch.
+    fn patch(&mut self, f: &Fill<'_>) -> usize {
+        let batch = &mut self.buf[HEAD_ROOM..];
         // All values are alike; the key ends where the value's length begins.
-        let value_len = (self.ends[0] - 1 - self.values[0]) as i32;
-        let key_back = varint::len_u32(varint::unzigzag_i32(value_len)) + key_bytes;
+        let key_back = varint_bytes(self.value_bytes as i32) + self.key_bytes;
         for (i, at) in self.values[..f.records].iter().enumerate() {
             let at = *at as usize;
-            if let Some(intended) = f.intended.each.get(i) {
-                stamp.intended_ns = *intended;
-            }
             if let Some(out) = batch[at..].first_chunk_mut() {
-                stamp.write(out);
+                f.stamp(i).write(out);
             }
-            if keys > 0 {
-                let (to, from) = (at - key_back, (stamp.sequence % keys as u64) as usize * key_bytes);
-                batch[to..to + key_bytes].copy_from_slice(&f.keys[from..from + key_bytes]);
+            if !f.keys.is_empty() {
+                batch[at - key_back..][..self.key_bytes].copy_from_slice(f.key(i, self.key_bytes));
             }
-            stamp.sequence += 1;
         }
+        self.ends[f.records - 1] as usize
+    }
+
+    /// Fills the batch, which [`Template::batch`] then returns.
+    pub fn fill(&mut self, f: &Fill<'_>) {
+        let end = match &self.pool {
+            Some(pool) => write_from_pool(&mut self.buf, pool, self.key_bytes, f),
+            None => self.patch(f),
+        };
+        self.end = end;
+        let batch = &mut self.buf[HEAD_ROOM..HEAD_ROOM + end];
         let header = BatchHeader {
             base_offset: 0,
             batch_length: (end - LOG_OVERHEAD_BYTES) as i32,
             partition_leader_epoch: -1,
             magic: batch::MAGIC,
             crc: 0,
-            attributes: Attributes::default().with_compression(self.codec),
+            attributes: Attributes::default().with_compression(self.codec).with_transactional(self.is_transactional),
             last_offset_delta: f.records as i32 - 1,
             base_timestamp: f.timestamp_ms,
             max_timestamp: f.timestamp_ms,
@@ -169,8 +244,9 @@ impl Template {
 
     /// The batch that was filled last, of `records` records.
     pub fn batch(&self, records: usize) -> &[u8] {
+        debug_assert!(self.pool.is_some() || self.end == self.batch_bytes(records));
         match self.codec {
-            Compression::None => &self.buf[HEAD_ROOM..HEAD_ROOM + self.ends[records - 1] as usize],
+            Compression::None => &self.buf[HEAD_ROOM..HEAD_ROOM + self.end],
             _ => &self.packed[HEAD_ROOM..],
         }
     }
@@ -178,10 +254,11 @@ impl Template {
     /// Returns the same with `head` before it and `tail` zero bytes after it, in one piece. `head` is at most [`HEAD_ROOM`] bytes,
     /// `tail` at most [`TAIL_ROOM`].
     pub fn framed<R>(&mut self, records: usize, head: &[u8], tail: usize, send: impl FnOnce(&[u8]) -> R) -> R {
+        debug_assert!(self.pool.is_some() || self.end == self.batch_bytes(records));
         let from = HEAD_ROOM - head.len();
         if self.codec == Compression::None {
             // This overwrites the next record of the full batch, which is restored later.
-            let end = HEAD_ROOM + self.ends[records - 1] as usize;
+            let end = HEAD_ROOM + self.end;
             let mut kept = [0; TAIL_ROOM];
             kept[..tail].copy_from_slice(&self.buf[end..end + tail]);
             self.buf[end..end + tail].fill(0);
@@ -199,48 +276,57 @@ impl Template {
     }
 }
 
+fn varint_bytes(number: i32) -> usize {
+    varint::len_u32(varint::unzigzag_i32(number))
+}
+
+/// Bytes of a record behind its length: attributes, timestamp delta, offset delta, key, value, number of headers.
+fn body_bytes(index: i32, key: usize, value: usize) -> usize {
+    2 + varint_bytes(index) + varint_bytes(key as i32) + key + varint_bytes(value as i32) + value + 1
+}
+
+fn record_bytes(index: i32, key: usize, value: usize) -> usize {
+    let body = body_bytes(index, key, value);
+    varint_bytes(body as i32) + body
+}
+
+/// Appends a record up to its value, with a key of zeros. Returns the position of the key.
+fn put_front(out: &mut Vec<u8>, index: i32, key: usize, value: usize) -> usize {
+    out.varint(body_bytes(index, key, value) as i32);
+    out.put(&[0, 0]); // attributes, timestamp delta
+    out.varint(index);
+    out.varint(if key == 0 { -1 } else { key as i32 });
+    let key_at = out.len();
+    out.resize(key_at + key, 0);
+    out.varint(value as i32);
+    key_at
+}
+
+/// Writes the records behind the batch's header. Returns the end of the batch.
+fn write_from_pool(buf: &mut Vec<u8>, pool: &ValuePool, key_bytes: usize, f: &Fill<'_>) -> usize {
+    buf.truncate(HEAD_ROOM + HEADER_BYTES);
+    for i in 0..f.records {
+        let stamp = f.stamp(i);
+        let value = pool.value(stamp.stream, stamp.sequence);
+        let key_at = put_front(buf, i as i32, key_bytes, value.len());
+        let key = f.key(i, key_bytes);
+        buf[key_at..][..key.len()].copy_from_slice(key);
+        let mut header = [0; STAMP_BYTES];
+        stamp.write(&mut header);
+        buf.extend_from_slice(&header);
+        buf.extend_from_slice(&value[STAMP_BYTES..]);
+        buf.varint(0);
+    }
+    let end = buf.len() - HEAD_ROOM;
+    buf.resize(buf.len() + TAIL_ROOM, 0);
+    end
+}
+
 fn seal(batch: &mut [u8], header: BatchHeader) {
     if let Some(gap) = batch.first_chunk_mut::<HEADER_BYTES>() {
         header.write(gap);
     }
     batch::patch_crc(batch);
-}
-
-/// Deterministic filler.
-struct FillerBytes {
-    state: u64,
-    kind: Filler,
-}
-
-const WORDS: [&str; 8] =
-    ["\"amount\":", "\"currency\":\"EUR\",", "\"customer\":", "{\"id\":", "null,", "true,", "\"status\":\"paid\"}", "17,"];
-
-impl FillerBytes {
-    fn next(&mut self) -> u64 {
-        // xorshift64: enough to defeat a codec.
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        self.state
-    }
-
-    fn append(&mut self, out: &mut Vec<u8>, len: usize) {
-        let end = out.len() + len;
-        while out.len() < end {
-            let left = end - out.len();
-            match self.kind {
-                Filler::Zeros => out.resize(end, 0),
-                Filler::Random => {
-                    let word = self.next().to_be_bytes();
-                    out.extend_from_slice(&word[..left.min(8)]);
-                }
-                Filler::Text => {
-                    let word = WORDS[(self.next() % 8) as usize].as_bytes();
-                    out.extend_from_slice(&word[..left.min(word.len())]);
-                }
-            }
-        }
-    }
 }
 
 #[cfg(test)]
@@ -272,6 +358,7 @@ mod tests {
                     timestamp_ms: 1_700_000_000_000,
                     producer: (4, 1, 100),
                     keys: &keys,
+                    chosen_keys: &[],
                 };
                 t.fill(&f);
                 let batch = t.batch(n).to_vec();
@@ -297,6 +384,44 @@ mod tests {
                     assert_eq!(Stamp::read(value), Some(stamp));
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_batch_of_mixed_sizes_is_as_large_as_was_reckoned_and_has_the_chosen_keys() {
+        let mut t = template(&["producers.batch_bytes=9000", "producers.value_mix=40:6,200:3,5000:1"]);
+        let keys: Vec<u8> = (0..3u8).flat_map(|k| [k; 16]).collect();
+        let mut first = 0;
+        for _ in 0..50 {
+            let mut extent = Extent::default();
+            let soonest = t.records_until_full(&extent);
+            t.grow(&mut extent, 9, first, u64::MAX);
+            assert!(extent.is_full && extent.bytes <= 9000 && extent.records >= soonest, "{extent:?}");
+            let records = extent.records as usize;
+            t.fill(&Fill {
+                records,
+                run: 7,
+                stream: 9,
+                first_sequence: first,
+                intended: &Intended::default(),
+                sent_ns: 0,
+                timestamp_ms: 1,
+                producer: (-1, -1, -1),
+                keys: &keys,
+                chosen_keys: &vec![2; records],
+            });
+            assert_eq!(t.batch(records).len(), extent.bytes);
+            let raw = RawBatch::new(bytes::Bytes::copy_from_slice(t.batch(records)));
+            let valid = raw.validate(Origin::Client { zstd_allowed: true }).expect("sound");
+            let mut payload_bytes = 0;
+            for record in Records::new(valid.payload(), records as i32).expect("fits") {
+                let record = record.expect("sound");
+                let value = record.value.expect("a value");
+                assert_eq!((record.key, Stamp::read(value).map(|stamp| stamp.sequence)), (Some(&[2; 16][..]), Some(first)));
+                payload_bytes += 16 + value.len() as u64;
+                first += 1;
+            }
+            assert_eq!(payload_bytes, extent.payload_bytes);
         }
     }
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, PoisonError};
 
 use super::cells::{Cells, Part};
 use super::group::Membership;
+use super::group_heartbeat::Heartbeats;
 use super::idle::IdleSet;
 use super::producer::Producer;
 use super::reader::ReaderSet;
@@ -19,7 +20,7 @@ use crate::client::poll::{Poll, Ready};
 use crate::clock::now_ns;
 use crate::cpus;
 use crate::delivery::Sent;
-use crate::scenario::Assignment;
+use crate::scenario::{Assignment, GroupProtocol};
 
 /// Nanoseconds between checks of the shared state.
 const TICK_NS: u64 = 20_000_000;
@@ -110,8 +111,13 @@ impl Worker {
         };
         let nodes = topology.nodes.len();
         for (index, id) in job.producers {
-            let mut producer = Producer::new(index, &s.load, &s.producers, topology.count(), plan.records_max, id);
+            let mut producer = Producer::new(index, &s.load, &s.producers, s.partitions_per_producer(), plan.records_max, id);
+            producer.begin_at(plan.first_partition(index));
             (0..nodes).for_each(|lane| producer.add_lane(worker.token(Owner::Producer(worker.producers.len(), lane))));
+            if let Some((config, coordinator)) = s.producers.transactions.zip(plan.transaction_coordinators.get(index as usize)) {
+                let token = worker.token(Owner::Producer(worker.producers.len(), nodes));
+                producer.use_transactions(transactional_id(plan.run_id, index), config, token, *coordinator, &topology);
+            }
             worker.producers.push(producer);
         }
         let streams = plan.streams() * (1 + usize::from(plan.preload_id.is_some()));
@@ -126,11 +132,24 @@ impl Worker {
                 worker.readers.push(set);
                 continue;
             }
-            for (m, number) in (part..config.members).step_by(config.threads as usize).enumerate() {
+            let groups = if config.per_topic { s.topic.count } else { 1 };
+            for (m, number) in (part..groups * config.members).step_by(config.threads as usize).enumerate() {
                 let tokens: Vec<u64> = (0..nodes).map(|lane| worker.token(Owner::Reader(at, m, lane))).collect();
                 let group = (config.assignment == Assignment::Group).then(|| job.coordinators.get(&consumers)).flatten().map(|address| {
                     let token = worker.token(Owner::Reader(at, m, nodes));
-                    Membership::new(token, *address, &group_name(plan.run_id, &config.name, copy), positions.clone())
+                    let own_topic = config.per_topic.then_some(number / config.members);
+                    let name = group_of_topic(plan.run_id, &config.name, copy, own_topic);
+                    let each = topology.partitions as usize;
+                    let first_offsets = own_topic.map_or(&positions[..], |topic| &positions[topic as usize * each..][..each]);
+                    let mut group = Membership::new(token, *address, &name, first_offsets.to_vec());
+                    if let Some(topic) = own_topic {
+                        group.subscribe_to(topic as usize);
+                    }
+                    if config.protocol == GroupProtocol::Consumer {
+                        group.heartbeats =
+                            Some(Heartbeats::new(number, group.topics(&topology).map(|topic| topology.partitions_of(topic))));
+                    }
+                    group
                 });
                 set.add_member(number, &tokens, group);
             }
@@ -198,7 +217,7 @@ impl Worker {
                         if event.readable {
                             set.on_readable(*m, *lane, &mut c);
                         }
-                        wake_reader(set, *r, &mut self.timers, &mut c);
+                        wake_reader(set, *r, Some(*m), &mut self.timers, &mut c);
                     }
                     Some(Owner::Idle(i)) => {
                         if event.writable {
@@ -223,7 +242,9 @@ impl Worker {
                     Actor::Producer(p) if self.producers[p].wake_ns == at => {
                         wake_producer(&mut self.producers[p], p, &mut self.timers, &mut c)
                     }
-                    Actor::Reader(r) if self.readers[r].wake_ns == at => wake_reader(&mut self.readers[r], r, &mut self.timers, &mut c),
+                    Actor::Reader(r) if self.readers[r].wake_ns == at => {
+                        wake_reader(&mut self.readers[r], r, None, &mut self.timers, &mut c)
+                    }
                     // The timer has changed meanwhile.
                     Actor::Producer(_) | Actor::Reader(_) => {}
                 }
@@ -232,6 +253,10 @@ impl Worker {
             if tick {
                 ticks += 1;
                 if self.shared.stop.load(Ordering::Relaxed) {
+                    if !self.plan.scenario.topic.existing.is_empty() {
+                        // Their offsets would stay with the topics, and a group can only be deleted when it is empty.
+                        self.readers.iter_mut().for_each(|set| set.leave_groups(&mut c));
+                    }
                     break;
                 }
                 let late = ticks.is_multiple_of(TIMEOUT_TICKS);
@@ -245,7 +270,7 @@ impl Worker {
                     if late {
                         set.check_timeouts(&mut c);
                     }
-                    wake_reader(set, i, &mut self.timers, &mut c);
+                    wake_reader(set, i, None, &mut self.timers, &mut c);
                 }
                 self.idle.pump(&mut c);
                 self.report_busy();
@@ -300,6 +325,17 @@ pub fn group_name(run_id: u32, consumers: &str, copy: u32) -> String {
     format!("coreline-bench-{run_id:08x}-{consumers}-{copy}")
 }
 
+/// The same, or with a topic the name of the copy's group for that topic.
+pub(crate) fn group_of_topic(run_id: u32, consumers: &str, copy: u32, topic: Option<u32>) -> String {
+    let name = group_name(run_id, consumers, copy);
+    topic.map_or_else(|| name.clone(), |topic| format!("{name}-{topic}"))
+}
+
+/// The transactional id of a producer.
+pub(crate) fn transactional_id(run_id: u32, producer: u32) -> String {
+    format!("coreline-bench-{run_id:08x}-producer-{producer}")
+}
+
 fn wake_producer(producer: &mut Producer, i: usize, timers: &mut BinaryHeap<Reverse<(u64, Actor)>>, c: &mut Context<'_>) {
     let before = producer.wake_ns;
     producer.pump(c);
@@ -309,9 +345,13 @@ fn wake_producer(producer: &mut Producer, i: usize, timers: &mut BinaryHeap<Reve
     }
 }
 
-fn wake_reader(set: &mut ReaderSet, i: usize, timers: &mut BinaryHeap<Reverse<(u64, Actor)>>, c: &mut Context<'_>) {
+/// `member` is the one that had an event.
+fn wake_reader(set: &mut ReaderSet, i: usize, member: Option<usize>, timers: &mut BinaryHeap<Reverse<(u64, Actor)>>, c: &mut Context<'_>) {
     let before = set.wake_ns;
-    set.pump(c);
+    match member {
+        Some(m) => set.pump_after(m, c),
+        None => set.pump(c),
+    }
     if set.wake_ns != before && set.wake_ns != u64::MAX {
         timers.push(Reverse((set.wake_ns, Actor::Reader(i))));
     }

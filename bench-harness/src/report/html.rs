@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::page::{escape, flat, page, pairs};
 use super::plot::{self, Line};
-use super::{metric_name, number, terminal};
+use super::{cost_rows, metric_name, number, terminal};
 use crate::objective::{percent, show_time};
 use crate::probe::host_line;
 use crate::result::{Metric, RunResult, Window};
@@ -25,8 +25,12 @@ pub fn run(result: &RunResult) -> String {
     if let Some(stages) = &result.stages {
         body.push_str(&stage_shares(stages));
     }
-    if let Some(cost) = &result.server_cost {
-        body.push_str(&section("Cost", &pairs(flat(cost))));
+    if let Some(cost) = crate::figures::server_cost(result) {
+        body.push_str(&section("Cost", &pairs(cost_rows::rows(&cost))));
+    }
+    if !result.unused.is_empty() {
+        let items: String = result.unused.iter().map(|line| format!("<li>{}</li>", escape(line))).collect();
+        body.push_str(&section("Not used as written", &format!("<ul>{items}</ul>")));
     }
     let delivery = serde_json::to_value(&result.delivery).unwrap_or_default();
     let generator = serde_json::to_value(&result.generator).unwrap_or_default();

@@ -1,6 +1,7 @@
 //! Output formats: tables for the terminal, an HTML file, JSON of OpenMessaging Benchmark, HdrHistogram logs, OpenMetrics, results over
 //! time.
 
+mod cost_rows;
 pub mod hdr;
 pub mod history;
 pub mod html;

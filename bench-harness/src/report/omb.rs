@@ -25,7 +25,9 @@ pub fn export(result: &RunResult) -> Value {
     out.insert("messageSize".into(), json!(setting("producers.value_bytes")));
     out.insert("topics".into(), json!(setting("topic.count")));
     out.insert("partitions".into(), json!(setting("topic.partitions")));
-    out.insert("producersPerTopic".into(), json!(setting("producers.count") / setting("topic.count").max(1)));
+    let is_per_topic = result.settings.get("producers.per_topic").is_some_and(|flag| flag == "true");
+    let shared_by = if is_per_topic { 1 } else { setting("topic.count").max(1) };
+    out.insert("producersPerTopic".into(), json!(setting("producers.count") / shared_by));
     out.insert("consumersPerTopic".into(), json!(consumers));
     out.insert("beginTime".into(), json!(result.started_unix_ms));
     let steps = steps(result);

@@ -29,6 +29,9 @@ pub fn run(result: &RunResult) -> String {
         let _ = writeln!(out, "            {}", settings.join(", "));
     }
     changed(&mut out, &result.overrides);
+    for line in &result.unused {
+        let _ = writeln!(out, "not used    {line}");
+    }
     if let Some(host) = &result.host {
         let _ = writeln!(out, "host        {}", host_line(host));
     }
@@ -100,7 +103,7 @@ fn quiet_line(quiet: &Quiet, cpus: &str) -> String {
     format!("without steal from {whose} ({} of {} {each}): {late}", quiet.windows, quiet.of)
 }
 
-/// Changes by the command line, which the scenario's title does not mention.
+/// Changes by the command line.
 fn changed(out: &mut String, overrides: &BTreeMap<String, String>) {
     if !overrides.is_empty() {
         let all: Vec<String> = overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();

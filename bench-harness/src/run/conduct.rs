@@ -8,6 +8,7 @@ use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use super::backlog::{BacklogWatch, Reading};
 use super::setup;
 use super::timeline::Timeline;
 use super::{Progress, SecondSeen};
@@ -32,6 +33,8 @@ const SECOND: u64 = 1_000_000_000;
 const LOOK: Duration = Duration::from_millis(50);
 /// Longest wait until readers and idle connections are connected.
 const STAND_NS: u64 = 60 * SECOND;
+/// That wait is longer by this for each consumer, because a coordinator writes down every group.
+const STAND_EACH_NS: u64 = SECOND / 10;
 /// Nanoseconds from the last preparation to the first record.
 const LEAD_NS: u64 = 100_000_000;
 
@@ -61,6 +64,7 @@ pub(super) struct Outcome {
     pub(super) notes: Vec<String>,
     /// Errors of the preload by kind: a repeated batch may be after later ones in the log.
     pub(super) preload_errors: BTreeMap<String, u64>,
+    pub(super) backlog: Option<BacklogWatch>,
 }
 
 /// Time in the drain after which the steal of the last second is counted, nanoseconds.
@@ -159,6 +163,7 @@ impl<'a> Conductor<'a> {
     /// Waits until readers and idle connections are ready, then sets the start.
     fn stand(&mut self) -> Result<(), BenchError> {
         let begun = now_ns();
+        let patience_ns = STAND_NS + STAND_EACH_NS * self.plan.scenario.consumer_count();
         while self.shared.unready.load(Ordering::Acquire) > 0 {
             self.look();
             if interrupt::is_raised(self.flag) {
@@ -167,13 +172,13 @@ impl<'a> Conductor<'a> {
             if let Some(status) = self.target.unasked_end() {
                 return Err(BenchError::target(self.target.name(), format!("the server exited ({status})")));
             }
-            if now_ns() - begun > STAND_NS || self.threads.iter().any(JoinHandle::is_finished) {
+            if now_ns() - begun > patience_ns || self.threads.iter().any(JoinHandle::is_finished) {
                 self.shared.stop.store(true, Ordering::Relaxed);
                 let hint = match self.plan.scenario.background.connections {
                     0 => String::new(),
                     n => format!(" ({n} of them idle); the server may limit its connections or open files"),
                 };
-                let why = format!("not all connections were ready after {} s{hint}", STAND_NS / SECOND);
+                let why = format!("not all connections were ready after {} s{hint}", patience_ns / SECOND);
                 return Err(BenchError::target(self.target.bootstrap(), why));
             }
         }
@@ -290,8 +295,13 @@ impl<'a> Conductor<'a> {
         let s = self.plan.scenario.clone();
         let start = self.shared.start_ns();
         let at = |second: u32| start + u64::from(second) * SECOND;
+        // A backlog that is drained earlier shortens this again.
+        let longest_s = s.backlog.map_or(s.duration_s, |backlog| backlog.longest_s.max(s.duration_s));
+        let copies = s.consumers.iter().map(|set| u64::from(set.copies)).sum();
+        self.out.backlog = s.backlog.map(|backlog| BacklogWatch::new(backlog, copies));
+        self.shared.builds_backlog.store(s.backlog.is_some(), Ordering::Relaxed);
         let set = |shared: &Shared, from: u32| {
-            shared.end_ns.store(at(from + s.duration_s), Ordering::Relaxed);
+            shared.end_ns.store(at(from + longest_s), Ordering::Relaxed);
             shared.measured_ns.store(at(from), Ordering::Relaxed);
         };
         let mut from = s.warmup_s;
@@ -322,7 +332,7 @@ impl<'a> Conductor<'a> {
                 phase.steady = steady;
             }
         }
-        let to = from + s.duration_s;
+        let mut to = from + longest_s;
         if go_on {
             self.enter("measured", from);
             self.cpu_at = own_cpu();
@@ -335,8 +345,14 @@ impl<'a> Conductor<'a> {
                     let _ = when;
                     self.restart(r)?;
                 }
+                let shown_before = self.shown;
                 go_on = self.turn();
+                if self.shown > shown_before.max(from) && self.has_just_drained(from) {
+                    to = (self.second_now() + 1).max(from + s.duration_s).min(to);
+                    self.shared.end_ns.store(at(to), Ordering::Relaxed);
+                }
             }
+            self.shared.builds_backlog.store(false, Ordering::Relaxed);
             self.out.cpu_s = own_cpu() - self.cpu_at;
             self.out.steal_s = HostCounts::read().since(&host_at, 0.0).steal_s;
             let between = |((ran, waited), (ran_at, waited_at)): (&(u64, u64), &(u64, u64))| {
@@ -357,6 +373,20 @@ impl<'a> Conductor<'a> {
             self.enter("", now.max(to));
         }
         Ok(())
+    }
+
+    /// Follows the backlog after another second of the measured phase, which began at `from`.
+    fn has_just_drained(&mut self, from: u32) -> bool {
+        let Some(watch) = self.out.backlog.as_mut().filter(|watch| !watch.is_drained()) else { return false };
+        let timeline = &self.out.timeline;
+        watch.see(Reading {
+            seconds: self.shown - from,
+            of_run: timeline.counts(0, self.shown),
+            of_measured: timeline.counts(from, self.shown),
+            of_last_second: timeline.counts(self.shown - 1, self.shown),
+        });
+        self.shared.builds_backlog.store(!watch.is_built(), Ordering::Relaxed);
+        watch.is_drained()
     }
 
     /// Waits for responses, then until the readers reach the end.

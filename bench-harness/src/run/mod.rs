@@ -1,7 +1,9 @@
 //! `run`: one run of one scenario against one target, from set-up to verdict.
 
+mod backlog;
 mod conduct;
 mod counted;
+mod lasting;
 mod setup;
 mod start_up;
 mod timeline;
@@ -9,6 +11,7 @@ mod verdict;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conduct::{Conductor, Length, Outcome, Places};
@@ -21,7 +24,7 @@ use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
 use crate::latency::Latency;
 use crate::load::reader::ReaderSet;
-use crate::load::shared::Plan;
+use crate::load::shared::{Plan, TransactionCounts};
 use crate::result::{Counts, Metric, RunResult, SCHEMA, TargetInfo};
 use crate::scenario::{Acks, Preload, Scenario, Shape};
 use crate::target::Target;
@@ -67,15 +70,15 @@ pub fn run(
 ) -> Result<RunResult, BenchError> {
     let started_unix_ms = unix_ms();
     let run_id = (now_ns() ^ (u64::from(std::process::id()) << 20)) as u32 | 1;
-    let p = &scenario.producers;
-    let sockets = u64::from(p.count) + u64::from(scenario.background.connections) + readers(scenario) * 2;
-    setup::raise_file_limit(sockets + 256)?;
+    setup::raise_file_limit(open_files(scenario, 1))?;
 
     if scenario.restart.is_some() && target.pid().is_none() {
         let why = "the scenario restarts the server: choose a target that this program starts, such as coreline or kafka";
         return Err(BenchError::target(target.bootstrap(), why));
     }
     counted::check(scenario, target)?;
+    let fitted = if scenario.topic.existing.is_empty() { None } else { Some(lasting::fit(scenario, target, flag)?) };
+    let scenario = fitted.as_ref().unwrap_or(scenario);
     let mut run = Run { scenario, target, flag, progress, run_id, found: Found::default() };
     let done = run.attempt();
     let Run { target, found, .. } = run;
@@ -83,12 +86,14 @@ pub fn run(
     // A dead server would not respond, and the data of a server started for an interrupted run is deleted anyway.
     let died = matches!(&done, Ok((outcome, ..)) if outcome.died.is_some());
     let thrown_away = interrupt::is_raised(flag) && target.pid().is_some();
+    let tidied = found.topology.as_ref().filter(|_| !died && !thrown_away).map(|topology| lasting::tidy(scenario, run_id, topology, flag));
     let cleaned = if scenario.topic.keep || died || thrown_away { Ok(()) } else { clean(target, &found.topics, flag) };
     let (mut outcome, plan, preload) = match done {
         Err(BenchError::Interrupted) => cut_short(scenario, run_id),
         done => done?,
     };
     outcome.notes.extend(found.notes);
+    outcome.notes.extend(tidied.unwrap_or_default());
     outcome.preload_errors = found.preload_errors;
     if let Err(e) = cleaned {
         outcome.notes.push(format!("the topics were not deleted: {e}"));
@@ -127,9 +132,10 @@ fn cut_short(scenario: &Scenario, run_id: u32) -> (Outcome, Plan, Vec<Sent>) {
     (Outcome { interrupted: true, ..Outcome::default() }, Plan::new(scenario, run_id, None, u64::MAX), Vec::new())
 }
 
-/// Most connections of readers.
-fn readers(scenario: &Scenario) -> u64 {
-    scenario.consumers.iter().map(|c| u64::from(c.copies) * u64::from(c.members)).sum()
+/// Most open files with so many brokers. Group members and transactional producers have one more connection, to their coordinator.
+fn open_files(scenario: &Scenario, brokers: u64) -> u64 {
+    let producers = u64::from(scenario.producers.count) * (brokers + u64::from(scenario.producers.transactions.is_some()));
+    producers + scenario.consumer_count() * (brokers + 1) + u64::from(scenario.background.connections) + 256
 }
 
 /// Deletes the topics of a run. After an interruption it does not wait long for the response.
@@ -167,6 +173,7 @@ struct Found {
     /// Topics that were created or requested.
     topics: Vec<String>,
     brokers: u32,
+    topology: Option<Topology>,
     counted: Option<counted::Counted>,
 }
 
@@ -180,11 +187,15 @@ impl Run<'_> {
         (self.progress)(Progress::SettingUp("connecting"));
         let (mut admin, address) = setup::connect(self.target, self.flag)?;
         let name = self.target.bootstrap();
+        lasting::check_apis(self.scenario, &admin, &name)?;
         (self.progress)(Progress::SettingUp("creating topics"));
         let begun = Instant::now();
         let topology = setup::create_topics(&mut admin, self.scenario, self.run_id, &mut self.found.topics, &name, self.flag)?;
         self.found.figures.insert("create_topics_s".to_string(), begun.elapsed().as_secs_f64());
         self.found.brokers = topology.nodes.len() as u32;
+        // A consumer connects only to its leaders, so fewer files may be enough.
+        let _ = setup::raise_file_limit(open_files(self.scenario, u64::from(self.found.brokers)));
+        self.found.topology = Some(topology.clone());
         self.measure(&mut admin, address, &topology)
     }
 
@@ -208,7 +219,7 @@ impl Run<'_> {
             }
         }
         let name = self.target.bootstrap();
-        let plan = Plan::new(s, self.run_id, preload_id, u64::MAX);
+        let mut plan = Plan::new(s, self.run_id, preload_id, u64::MAX);
         if let Some(tool) = &s.tool {
             self.found.counted = Some(self.tool(tool, topology)?);
         }
@@ -227,11 +238,19 @@ impl Run<'_> {
             end: setup::offsets_patiently(topology, -1, &name, self.flag)?,
             coordinators: setup::coordinators(admin, s, self.run_id, &name, self.flag)?,
         };
-        let ids = self.producer_ids(admin)?;
+        let transactional =
+            lasting::start_transactional(s, self.run_id, topology, self.flag).map_err(|e| setup::failed(&name, self.flag, e))?;
+        plan.transaction_coordinators = transactional.iter().map(|producer| producer.coordinator).collect();
+        let ids =
+            if transactional.is_empty() { self.producer_ids(admin)? } else { transactional.iter().map(|producer| producer.id).collect() };
         (self.progress)(Progress::SettingUp("starting the load"));
         let conductor = Conductor::new(plan, topology.clone(), ids, places, self.target, self.flag, self.progress)?;
         let plan = Arc::clone(&conductor.plan);
+        let shared = Arc::clone(&conductor.shared);
         let outcome = conductor.run(Length::Phases)?;
+        if s.producers.transactions.is_some() {
+            self.transaction_figures(&shared.transactions);
+        }
         self.load_figures(&outcome);
         let plan = Plan::new(&plan.scenario, plan.run_id, plan.preload_id, plan.records_max);
         Ok((outcome, plan, preloaded))
@@ -251,6 +270,7 @@ impl Run<'_> {
         let mut s = self.scenario.clone();
         (s.load.rate, s.load.shape) = (None, Shape::Constant);
         s.consumers.clear();
+        s.producers.transactions = None;
         s.background.connections = 0;
         s.producers.count = s.producers.count.max(1);
         if s.producers.acks == Acks::None {
@@ -293,10 +313,23 @@ impl Run<'_> {
         self.found.figures.extend(figures.into_iter().filter_map(|(name, s)| Some((name.to_string(), *s?))));
     }
 
+    fn transaction_figures(&mut self, counts: &TransactionCounts) {
+        let figures = &mut self.found.figures;
+        for (name, count) in [("committed", &counts.committed), ("aborted", &counts.aborted), ("failed", &counts.failed)] {
+            figures.insert(format!("transactions.{name}"), count.load(Ordering::Relaxed) as f64);
+        }
+        if let Some(mean_ns) = counts.commit_ns.load(Ordering::Relaxed).checked_div(counts.committed.load(Ordering::Relaxed)) {
+            figures.insert("transactions.mean_commit_ms".to_owned(), mean_ns as f64 / 1e6);
+        }
+    }
+
     fn load_figures(&mut self, outcome: &Outcome) {
         let mut put = |name: String, value: f64| self.found.figures.insert(name, value);
         if outcome.down_ns > 0 && outcome.first_ack_ns > 0 {
             put("restart.first_ack_s".to_string(), (outcome.first_ack_ns - outcome.down_ns) as f64 / 1e9);
+        }
+        for (name, value) in outcome.backlog.iter().flat_map(backlog::BacklogWatch::figures) {
+            put(name.to_owned(), value);
         }
         let rebalances: u64 = outcome.reports.iter().map(|r| r.rebalances).sum();
         if rebalances > 0 {
@@ -339,6 +372,7 @@ fn compose(scenario: &Scenario, plan: &Plan, outcome: &mut Outcome, preload: Vec
         title: scenario.title.clone(),
         settings: scenario.settings.clone(),
         overrides: scenario.overrides.clone(),
+        unused: scenario.unused.clone(),
         durability: verdict::durability(scenario),
         interrupted: outcome.interrupted,
         verdict,

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use coreline_wire::ErrorCode;
+
 use crate::client::admin::{Admin, resolve};
 use crate::client::topology::Topology;
 use crate::error::BenchError;
@@ -65,7 +67,7 @@ fn is_no_kafka(error: &std::io::Error, since: &mut Option<Instant>) -> bool {
 }
 
 /// Waiting mends neither a failed TLS handshake, nor a refused login, nor missing rights.
-fn is_final(error: &std::io::Error) -> bool {
+pub(super) fn is_final(error: &std::io::Error) -> bool {
     matches!(error.kind(), std::io::ErrorKind::InvalidData | std::io::ErrorKind::PermissionDenied)
 }
 
@@ -81,11 +83,17 @@ pub(super) fn create_topics(
 ) -> Result<Topology, BenchError> {
     let fail = |e: std::io::Error| failed(name, flag, e);
     let t = &scenario.topic;
-    let topics: Vec<String> = (0..t.count).map(|i| format!("coreline-bench-{run_id:08x}-{i}")).collect();
-    created.extend_from_slice(&topics);
-    admin.create_topics(&topics, t.partitions, t.replication, &t.config).map_err(|e| match e.kind() {
+    let new_count = if t.existing.is_empty() { t.count } else { 0 };
+    let new: Vec<String> = (0..new_count).map(|i| format!("coreline-bench-{run_id:08x}-{i}")).collect();
+    // Only these are ever deleted.
+    created.extend_from_slice(&new);
+    let topics = [&new[..], &t.existing].concat();
+    admin.create_topics(&new, t.partitions, t.replication, &t.config).map_err(|e| match e.kind() {
         std::io::ErrorKind::UnexpectedEof | std::io::ErrorKind::ConnectionReset => {
             failed(name, flag, format!("the server closed the connection at the first request. {}", admin.advice()))
+        }
+        _ if e.to_string().ends_with(ErrorCode::InvalidReplicationFactor.name()) => {
+            failed(name, flag, format!("{e}. For a single node add --set topic.replication=1 --set topic.config.min.insync.replicas=1"))
         }
         _ => fail(e),
     })?;
@@ -97,11 +105,11 @@ pub(super) fn create_topics(
     let begun = Instant::now();
     loop {
         let asked = Instant::now();
-        match admin.topology(&topics, t.partitions, &Topology::default()) {
+        match admin.topology(&topics, t.partitions, &Topology { counts: t.counts.clone(), ..Topology::default() }) {
             Ok(Some(topology)) => return Ok(topology),
             // With thousands of partitions the request itself costs the server time.
             Ok(None) if begun.elapsed() < LEADER_WAIT => pause(PAUSE.max(asked.elapsed() * 3), flag)?,
-            Ok(None) => return Err(BenchError::target(name, "the partitions of the new topics have no leaders")),
+            Ok(None) => return Err(BenchError::target(name, "not all partitions of the topics have leaders")),
             Err(e) => return Err(failed(name, flag, e)),
         }
     }

@@ -92,6 +92,7 @@ fn first_ack(scenario: &Scenario, topology: &Topology, address: SocketAddr, numb
         timestamp_ms: unix_ms(),
         producer: (-1, -1, -1),
         keys: &[],
+        chosen_keys: &[],
     });
     let batch = template.batch(1);
     let mut request = Vec::new();

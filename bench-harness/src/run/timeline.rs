@@ -52,6 +52,13 @@ impl Timeline {
         all
     }
 
+    /// The counts of a range of seconds.
+    pub(super) fn counts(&self, from: u32, to: u32) -> Counts {
+        let mut all = Counts::default();
+        self.seconds.range(from..to.max(from)).for_each(|(_, (counts, _))| all.add(counts));
+        all
+    }
+
     /// A metric's histogram of a range of seconds.
     pub(super) fn each(&self, metric: Metric, from: u32, to: u32) -> impl Iterator<Item = (u32, &Latency)> {
         self.seconds.range(from..to.max(from)).filter_map(move |(second, (_, latency))| Some((*second, latency.get(&metric)?)))

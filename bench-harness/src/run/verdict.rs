@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::backlog::BacklogWatch;
 use super::conduct::Outcome;
 use crate::clock::own_cpu_seconds;
 use crate::delivery::Sent;
@@ -17,7 +18,7 @@ const BUSY_SHARE: f64 = 0.95;
 
 /// The records of every stream: first those of the run, then those of the preload.
 pub(super) fn streams(plan: &Plan, outcome: &Outcome, preload: Vec<Sent>) -> (Vec<Sent>, Delivery) {
-    let all = plan.scenario.topic.all_partitions() as usize;
+    let all = plan.scenario.partitions_per_producer() as usize;
     let mut sent = vec![Sent::default(); plan.streams()];
     let mut delivery = Delivery::default();
     for (index, streams, unanswered) in outcome.reports.iter().flat_map(|r| &r.producers) {
@@ -189,9 +190,16 @@ pub(super) fn judge(
     if delivery.unanswered > 0 && p.acks != Acks::None {
         v.reasons.push(format!("{} records had no response when the run ended", delivery.unanswered));
     }
+    if !outcome.interrupted && outcome.died.is_none() {
+        v.reasons.extend(outcome.backlog.as_ref().and_then(BacklogWatch::complaint));
+    }
     for c in &delivery.consumers {
         let n = &c.name;
-        for (count, what) in [(c.lost, "acknowledged records are lost"), (c.corrupt, "records or batches are damaged")] {
+        for (count, what) in [
+            (c.lost, "acknowledged records are lost"),
+            (c.corrupt, "records or batches are damaged"),
+            (c.aborted, "records of aborted transactions were delivered"),
+        ] {
             if count > 0 {
                 v.reasons.push(format!("{n}: {count} {what}"));
             }
@@ -240,11 +248,13 @@ pub(super) fn durability(scenario: &Scenario) -> String {
         Acks::All => "acks=all: stored on all in-sync replicas, flushed as the server is configured",
     };
     let repeat = match (p.retries, p.idempotent) {
+        _ if p.transactions.is_some() => "transactions",
         (true, true) => "retries, idempotent (exactly once)",
         (true, false) => "retries, not idempotent (at least once)",
         (false, _) => "no retries (at most once)",
     };
     let settings: Vec<String> = scenario.topic.config.iter().map(|(k, v)| format!("{k}={v}")).collect();
-    let settings = if settings.is_empty() { "the server's defaults".to_string() } else { settings.join(", ") };
+    let unset = if scenario.topic.existing.is_empty() { "the server's defaults" } else { "those of the existing topics" };
+    let settings = if settings.is_empty() { unset.to_string() } else { settings.join(", ") };
     format!("{acks}; {repeat}; topic settings: {settings}")
 }

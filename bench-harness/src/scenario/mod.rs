@@ -1,19 +1,40 @@
 //! `Scenario`: one workload, parsed from TOML, with all limits checked.
 //!
-//! `parse` reads files and overrides, `settings` has the keys and their limits, `committed` the built-in scenarios.
+//! `parse` reads files and overrides, and `reader` types their values. `settings`, `values` and `extent` have the keys and their limits,
+//! `committed` the built-in scenarios. `heading` says what a scenario runs, and `show` prints it.
+//!
+//! Other files become keys of a scenario (`import`): OpenMessaging Benchmark's `workload` and `driver`, which are `yaml`, and the
+//! `client_settings` of a driver or of `-F`.
 
+mod client_settings;
 mod committed;
+mod driver;
+mod extent;
+mod heading;
+mod import;
 mod parse;
+mod reader;
 mod settings;
+mod show;
+mod values;
+mod workload;
+mod yaml;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use coreline_wire::record::Compression;
 
 pub use committed::{COMMITTED, names};
-pub use parse::{Overrides, load};
+pub(crate) use driver::protection as driver_protection;
+pub(crate) use import::has_protection;
+pub use import::{ClientFiles, Named};
+pub use parse::{Overrides, load, load_with};
 pub use settings::{KeyDoc, key_table, keys};
+pub use show::show;
+
+use crate::value_pool::ValuePool;
 
 /// Bytes at the front of every value that prove its delivery; see `payload`.
 pub const VALUE_BYTES_MIN: u64 = 32;
@@ -49,6 +70,8 @@ pub struct Scenario {
     pub background: Background,
     /// Data written before the run.
     pub preload: Option<Preload>,
+    /// The consumers pause until a backlog is built, and then read it.
+    pub backlog: Option<Backlog>,
     /// Measures the preload, until all of it is on the disk.
     pub is_bulk: bool,
     /// A stock client makes the load.
@@ -61,8 +84,12 @@ pub struct Scenario {
     pub generator: Generator,
     /// Every key with its value, as text.
     pub settings: BTreeMap<String, String>,
-    /// What the command line changed.
+    /// What the command line changed, also by a driver or `-F`.
     pub overrides: BTreeMap<String, String>,
+    /// What the files have and the run does not use as written, each with its place and the reason.
+    pub unused: Vec<String>,
+    /// The `bootstrap.servers` of a driver or of `-F`, unless the command line names a target.
+    pub brokers: Option<String>,
 }
 
 impl Scenario {
@@ -70,6 +97,64 @@ impl Scenario {
     pub fn is_counted(&self) -> bool {
         self.is_bulk || self.tool.is_some()
     }
+
+    /// The partitions that each producer writes to.
+    pub(crate) fn partitions_per_producer(&self) -> u32 {
+        if self.producers.per_topic { self.topic.partitions } else { self.topic.all_partitions() }
+    }
+
+    /// The consumers of all sets.
+    pub(crate) fn consumer_count(&self) -> u64 {
+        let groups = |set: &Consumers| u64::from(set.copies) * if set.per_topic { u64::from(self.topic.count) } else { 1 };
+        self.consumers.iter().map(|set| groups(set) * u64::from(set.members)).sum()
+    }
+}
+
+/// A backlog that is built and read in the measured phase.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Backlog {
+    /// Bytes of keys and values that are written while the consumers pause.
+    pub bytes: u64,
+    /// The share of it that they must read before the phase ends.
+    pub drain_share: f64,
+    /// Longest measured phase, seconds.
+    pub longest_s: u32,
+}
+
+/// The transactions of each producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Transactions {
+    /// Most records of each.
+    pub records: u64,
+    /// Milliseconds after its first record when it takes no more.
+    pub longest_ms: u32,
+    /// `transaction.timeout.ms`.
+    pub timeout_ms: u32,
+    /// Every so many one is aborted; 0: none.
+    pub abort_every: u64,
+}
+
+/// How often each key is used.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum KeyDistribution {
+    /// At random, all alike.
+    Uniform,
+    /// In turn.
+    RoundRobin,
+    /// At random; the key of rank `r` has the weight `1 / r^exponent`.
+    Zipf {
+        /// 0 is uniform.
+        exponent: f64,
+    },
+}
+
+/// The protocol of a consumer group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupProtocol {
+    /// JoinGroup and SyncGroup; a member assigns.
+    Classic,
+    /// KIP-848; the coordinator assigns.
+    Consumer,
 }
 
 /// A stock client and its load.
@@ -116,8 +201,12 @@ impl Program {
 pub struct Topic {
     /// Number of topics.
     pub count: u32,
-    /// Partitions of each.
+    /// Partitions of each; of the largest, if they differ.
     pub partitions: u32,
+    /// Names of topics that exist already and are used instead of new ones.
+    pub existing: Vec<String>,
+    /// Their partitions, once the server has told them.
+    pub counts: Vec<u32>,
     /// Replicas; -1 is the server's default.
     pub replication: i16,
     /// Keep them after the run.
@@ -230,8 +319,16 @@ pub struct Producers {
     pub count: u32,
     /// `acks`.
     pub acks: Acks,
-    /// Bytes of each value.
+    /// Each writes to one topic; `count` is then a multiple of the topics.
+    pub per_topic: bool,
+    /// Bytes of each value; the mean, if they differ.
     pub value_bytes: u32,
+    /// The values, unless all are `filler` of one size.
+    pub pool: Option<Arc<ValuePool>>,
+    /// How often each key is used.
+    pub key_distribution: KeyDistribution,
+    /// Their transactions.
+    pub transactions: Option<Transactions>,
     /// Bytes of each key; 0 for none.
     pub key_bytes: u32,
     /// Number of different keys.
@@ -260,6 +357,14 @@ pub struct Producers {
     pub buffer_bytes: u64,
 }
 
+impl Producers {
+    /// Bytes of the value of a record.
+    #[inline]
+    pub(crate) fn value_len(&self, stream: u32, sequence: u64) -> usize {
+        self.pool.as_ref().map_or(self.value_bytes as usize, |pool| pool.len_of(stream, sequence))
+    }
+}
+
 /// How partitions are assigned to consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignment {
@@ -284,6 +389,14 @@ pub struct Consumers {
     pub threads: u32,
     /// How they get their partitions.
     pub assignment: Assignment,
+    /// The protocol of their groups.
+    pub protocol: GroupProtocol,
+    /// Each topic has a group of `members` of its own.
+    pub per_topic: bool,
+    /// Milliseconds between a group member's commits; 0: after each fetch with records.
+    pub commit_ms: u32,
+    /// `isolation.level=read_committed`.
+    pub read_committed: bool,
     /// Read from the start of the log rather than from the end.
     pub from_start: bool,
     /// Seconds after the start of the measured phase when they begin; 0 is before the load starts.

@@ -1,7 +1,6 @@
-//! Parses a scenario file and its overrides into typed values. Every error names file, line and reason.
+//! Reads a scenario's file and lays driver, `-F` and the command line over it. Every error names file, line and reason.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use coreline_tuning::text_file;
@@ -9,10 +8,11 @@ use coreline_tuning::value::nearest;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::settings::{KeyDoc, build};
-use super::{COMMITTED, Scenario};
+use super::import::{ClientFiles, Import};
+use super::reader::{Found, Reader, Scalar};
+use super::settings::build;
+use super::{COMMITTED, Scenario, client_settings, driver, extent, heading, values, workload};
 use crate::error::BenchError;
-use crate::units::Unit;
 
 /// Largest scenario file in bytes.
 const FILE_BYTES_MAX: usize = 4 << 20;
@@ -34,12 +34,23 @@ pub struct Overrides {
 
 /// Reads a built-in scenario by name, or a file.
 pub fn load(name: &str, overrides: &Overrides) -> Result<Scenario, BenchError> {
+    load_with(name, overrides, &ClientFiles::default())
+}
+
+/// The same with the settings of a driver and of `-F`. The file may be a workload of OpenMessaging Benchmark.
+pub fn load_with(name: &str, overrides: &Overrides, files: &ClientFiles) -> Result<Scenario, BenchError> {
+    read_all(name, overrides, files).map(|(scenario, _)| scenario)
+}
+
+/// Also returns the keys as they were given.
+pub(super) fn read_all(name: &str, overrides: &Overrides, files: &ClientFiles) -> Result<(Scenario, Reader), BenchError> {
     if let Some((name, text)) = COMMITTED.iter().find(|(committed, _)| committed.eq_ignore_ascii_case(name)) {
-        return parse(name, &format!("scenario {name}"), text, overrides).map_err(BenchError::Config);
+        let file = format!("scenario {name}");
+        return read_toml(&file, text).and_then(|import| complete(name, &file, import, overrides, files)).map_err(BenchError::Config);
     }
     let path = Path::new(name);
     let is_toml = path.extension().is_some_and(|e| e.eq_ignore_ascii_case("toml"));
-    if !is_toml && !name.contains('/') && !path.exists() {
+    if !is_toml && !workload::is_yaml(path, "") && !name.contains('/') && !path.exists() {
         let meant =
             nearest(COMMITTED.iter().map(|(name, _)| *name), name).map_or_else(String::new, |name| format!("; did you mean `{name}`?"));
         let why = format!("no scenario `{name}` and no such file; `coreline-bench list` shows all{meant}");
@@ -47,15 +58,20 @@ pub fn load(name: &str, overrides: &Overrides) -> Result<Scenario, BenchError> {
     }
     let text = read(path).map_err(|why| BenchError::Config(format!("{name}: {why}")))?;
     let stem = path.file_stem().map_or_else(String::new, |s| s.to_string_lossy().into_owned());
-    parse(&stem, name, &text, overrides).map_err(BenchError::Config)
+    let import = if workload::is_yaml(path, &text) { workload::read(path, &text) } else { read_toml(name, &text) };
+    import.and_then(|import| complete(&stem, name, import, overrides, files)).map_err(BenchError::Config)
 }
 
-fn read(path: &Path) -> Result<String, String> {
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
     // Reading a pipe could block forever.
     if std::fs::metadata(path).is_ok_and(|meta| !meta.is_file() && !meta.is_dir()) {
         return Err("not a regular file".to_string());
     }
-    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    text_file::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string())
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    let text = read_text(path)?;
     // With all defaults an empty file would be a load at full speed.
     match text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
         true => Err("is empty; `coreline-bench list --keys` shows the keys of a scenario".to_string()),
@@ -64,29 +80,81 @@ fn read(path: &Path) -> Result<String, String> {
 }
 
 /// Parses the text of a scenario; `file` is its name in errors.
-pub(super) fn parse(name: &str, file: &str, text: &str, overrides: &Overrides) -> Result<Scenario, String> {
+fn read_toml(file: &str, text: &str) -> Result<Import, String> {
     let table = DeTable::parse(text).map_err(|e| {
         let line = e.span().map_or(1, |span| line_of(text, span.start));
-        format!("{file}:{line}: {}", e.message())
+        format!(
+            "{file}:{line}: {}; a line looks like `duration_s = 30`, and `coreline-bench show latency` prints a whole file",
+            e.message()
+        )
     })?;
     let mut found = BTreeMap::new();
     flatten(text, "", table.get_ref(), &mut found).map_err(|e| format!("{file}:{e}"))?;
-    let changes = changes(overrides)?;
-    for (key, value) in &changes {
-        let value = match key.as_str() {
-            // `--set topic.config.KEY=VALUE` adds to the map of settings.
-            _ if key.starts_with("topic.config.") || key.starts_with("tool.config.") => Scalar::Text(value.clone()),
-            _ => scalar_of(value),
-        };
-        found.insert(key.clone(), Found { line: 0, value });
+    Ok(Import { found, ..Import::default() })
+}
+
+/// Adds driver, `-F` and the command line to the keys of a file, and builds the scenario.
+fn complete(name: &str, file: &str, mut import: Import, overrides: &Overrides, files: &ClientFiles) -> Result<(Scenario, Reader), String> {
+    let mut changes = changes(overrides)?;
+    let before = import.found.clone();
+    let of_driver = files.driver.as_ref().map_or(Ok(Vec::new()), |path| driver::read(path, &mut import))?;
+    let of_properties = files.properties.as_ref().map_or(Ok(Vec::new()), |path| client_settings::read(path, &mut import))?;
+    let settings = client_settings::join(of_driver, of_properties, &mut import);
+    // Consumers that only the command line has get the settings too.
+    for set in changes.keys().filter_map(|key| key.strip_prefix("consumers.")?.split_once('.')) {
+        import.found.entry(format!("consumers.{}", set.0)).or_insert_with(Found::table);
     }
-    let names: BTreeSet<String> =
-        found.keys().filter_map(|k| k.strip_prefix("consumers.")).filter_map(|k| k.split('.').next()).map(str::to_string).collect();
-    let mut reader = Reader::new(file, found);
-    let mut scenario = build(&mut reader, name, &names.into_iter().collect::<Vec<_>>())?;
+    client_settings::apply(&settings, &client_settings::Surroundings { changes: &changes, target: files.target }, &mut import)?;
+    if overrides.duration_s.is_some() && import.found.keys().chain(changes.keys()).any(|key| key == "backlog.bytes") {
+        // Who shortens a run does not expect it to go on for its backlog.
+        let duration_s = changes.get("duration_s").cloned().unwrap_or_default();
+        changes.entry("backlog.longest_s".to_owned()).or_insert(duration_s);
+    }
+    make_way(&mut import, &changes);
+    for (key, value) in &changes {
+        let is_text =
+            ["topic.config.", "tool.config."].iter().any(|map| key.starts_with(map)) || key == "topic.existing" || key == values::FILE;
+        // `--set topic.config.KEY=VALUE` adds to the map of settings.
+        let value = if is_text { Scalar::Text(value.clone()) } else { scalar_of(value) };
+        import.found.insert(key.clone(), Found::at(0, value));
+    }
+    let names = import.consumers();
+    let mut unused = import.unused;
+    unused.extend(import.found.values().filter_map(|found| Some(format!("{}: {}", found.place.as_ref()?, found.remark?))));
+    changes.extend(import.changed.iter().filter_map(|key| Some((key.clone(), import.found.get(key)?.value.plain()))));
+    let mut reader = Reader::new(file, import.found);
+    let mut scenario = build(&mut reader, name, &names)?;
     reader.finish()?;
+    let is_new = |key: &String| before.get(key).is_none_or(|old| scenario.settings.get(key) != Some(&old.value.plain()));
+    let has_other_load = changes.keys().any(|key| !heading::keeps_title(key) && is_new(key));
+    if scenario.title.is_empty() || has_other_load && !changes.contains_key("title") {
+        scenario.title = scenario.heading();
+    }
     scenario.overrides = changes;
-    Ok(scenario)
+    scenario.unused = unused;
+    scenario.brokers = import.brokers;
+    Ok((scenario, reader))
+}
+
+/// Drops the keys of the files that those of the command line, or existing topics, take the place of.
+fn make_way(import: &mut Import, changes: &BTreeMap<String, String>) {
+    let given: Vec<&String> = changes.iter().filter(|(_, value)| !value.is_empty()).map(|(key, _)| key).collect();
+    let is_given = |key: &str| given.iter().any(|own| *own == key);
+    let has_existing = is_given("topic.existing") || import.found.contains_key("topic.existing") && !changes.contains_key("topic.existing");
+    let keys: Vec<String> = import.found.keys().cloned().collect();
+    for key in keys {
+        let is_imported = import.found[&key].place.is_some();
+        let why = if has_existing && extent::is_for_new_topics(&key) && (is_imported || is_given("topic.existing")) {
+            "existing topics are used as they are"
+        } else if given.iter().any(|own| values::replaced_by(own).contains(&key.as_str())) {
+            "the command line sets other values"
+        } else {
+            continue;
+        };
+        if let Some(place) = import.found.remove(&key).and_then(|found| found.place) {
+            import.skip(&place, why);
+        }
+    }
 }
 
 fn changes(o: &Overrides) -> Result<BTreeMap<String, String>, String> {
@@ -108,43 +176,6 @@ fn changes(o: &Overrides) -> Result<BTreeMap<String, String>, String> {
         changes.insert(key.trim().to_string(), value.trim().to_string());
     }
     Ok(changes)
-}
-
-/// A value and its line.
-#[derive(Clone, Debug)]
-pub(super) struct Found {
-    line: usize,
-    value: Scalar,
-}
-
-impl Found {
-    pub(super) fn table() -> Found {
-        Found { line: 0, value: Scalar::Table }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq)]
-enum Scalar {
-    Int(i64),
-    Float(f64),
-    Bool(bool),
-    Text(String),
-    Floats(Vec<f64>),
-    /// A table; only `consumers.NAME` may be empty.
-    Table,
-}
-
-impl Scalar {
-    fn kind(&self) -> &'static str {
-        match self {
-            Scalar::Int(_) => "an integer",
-            Scalar::Float(_) => "a number",
-            Scalar::Bool(_) => "a boolean",
-            Scalar::Text(_) => "a text",
-            Scalar::Floats(_) => "a list of numbers",
-            Scalar::Table => "a table",
-        }
-    }
 }
 
 /// The value of an override: TOML if possible, otherwise text.
@@ -181,7 +212,7 @@ fn flatten(text: &str, prefix: &str, table: &DeTable<'_>, found: &mut BTreeMap<S
             }
             other => scalar(other).map_err(|why| format!("{line}: {key}: {why}"))?,
         };
-        found.insert(key, Found { line, value });
+        found.insert(key, Found::at(line, value));
     }
     Ok(())
 }
@@ -193,6 +224,9 @@ fn scalar(value: &DeValue<'_>) -> Result<Scalar, String> {
         DeValue::Integer(i) => Scalar::Int(i64::from_str_radix(i.as_str(), i.radix()).map_err(|_| format!("{i} is out of range"))?),
         DeValue::Float(f) => Scalar::Float(f.as_str().parse().map_err(|_| format!("{f} is not a number"))?),
         DeValue::Array(items) if items.len() > LIST_MAX => return Err(format!("{} entries, at most {LIST_MAX}", items.len())),
+        DeValue::Array(items) if !items.is_empty() && items.iter().all(|item| item.get_ref().is_str()) => {
+            Scalar::Texts(items.iter().filter_map(|item| item.get_ref().as_str()).map(str::to_owned).collect())
+        }
         DeValue::Array(items) => {
             let number = |v: &Spanned<DeValue<'_>>| match scalar(v.get_ref())? {
                 Scalar::Int(i) => Ok(i as f64),
@@ -206,226 +240,13 @@ fn scalar(value: &DeValue<'_>) -> Result<Scalar, String> {
     })
 }
 
-/// Returns values by key, checks their limits, and collects the known keys.
-pub(super) struct Reader {
-    file: String,
-    found: BTreeMap<String, Found>,
-    known: BTreeSet<String>,
-    pub(super) in_force: BTreeMap<String, String>,
-    pub(super) docs: Vec<KeyDoc>,
-}
-
-impl Reader {
-    pub(super) fn new(file: &str, found: BTreeMap<String, Found>) -> Reader {
-        Reader { file: file.to_string(), found, known: BTreeSet::new(), in_force: BTreeMap::new(), docs: Vec::new() }
-    }
-
-    /// An error of a key with its line.
-    pub(super) fn complain(&self, key: &str, why: impl std::fmt::Display) -> String {
-        match self.found.get(key) {
-            Some(Found { line: 0, .. }) => format!("{key} on the command line: {why}"),
-            Some(found) => format!("{}:{}: {key}: {why}", self.file, found.line),
-            None => format!("{}: {key}: {why}", self.file),
-        }
-    }
-
-    /// The keys that the file or the command line has.
-    pub(super) fn given(&self) -> impl Iterator<Item = &str> {
-        self.found.keys().map(String::as_str)
-    }
-
-    fn take(&mut self, key: &str, bounds: String, default: String, meaning: &'static str) -> Option<Scalar> {
-        self.known.insert(key.to_string());
-        self.docs.push(KeyDoc { key: key.to_string(), bounds, default, meaning });
-        self.found.get(key).map(|f| f.value.clone())
-    }
-
-    /// A text with a unit, such as `12s`, in the unit that the key's name ends with.
-    fn quantity(&self, key: &str, text: &str, wanted: &str) -> Result<f64, String> {
-        match Unit::of_key(key) {
-            Some(unit) => unit.parse(text).map_err(|why| self.complain(key, why)),
-            // Numbers may be in quotes.
-            None => text.trim().parse().map_err(|_| self.wrong(key, wanted, &Scalar::Text(text.to_string()))),
-        }
-    }
-
-    fn wrong(&self, key: &str, wanted: &str, got: &Scalar) -> String {
-        self.complain(key, format!("{} where {wanted} is expected", got.kind()))
-    }
-
-    fn settle(&mut self, key: &str, value: impl std::fmt::Display) {
-        self.in_force.insert(key.to_string(), value.to_string());
-    }
-
-    pub(super) fn int(&mut self, key: &str, default: i64, range: RangeInclusive<i64>, meaning: &'static str) -> Result<i64, String> {
-        let (low, high) = (*range.start(), *range.end());
-        let value = match self.take(key, format!("{low} to {high}"), default.to_string(), meaning) {
-            None => default,
-            Some(Scalar::Int(i)) => i,
-            Some(Scalar::Text(text)) => match self.quantity(key, &text, "an integer")? {
-                whole if whole.fract() == 0.0 => whole as i64,
-                part => return Err(self.complain(key, format!("`{text}` is {part}; only whole numbers are allowed"))),
-            },
-            Some(other) => return Err(self.wrong(key, "an integer", &other)),
-        };
-        if !range.contains(&value) {
-            return Err(self.complain(key, format!("{value} is out of range ({low} to {high})")));
-        }
-        self.settle(key, value);
-        Ok(value)
-    }
-
-    pub(super) fn float(&mut self, key: &str, default: f64, range: RangeInclusive<f64>, meaning: &'static str) -> Result<f64, String> {
-        let (low, high) = (*range.start(), *range.end());
-        let value = match self.take(key, format!("{low} to {high}"), default.to_string(), meaning) {
-            None => default,
-            Some(Scalar::Int(i)) => i as f64,
-            Some(Scalar::Float(f)) => f,
-            Some(Scalar::Text(text)) => self.quantity(key, &text, "a number")?,
-            Some(other) => return Err(self.wrong(key, "a number", &other)),
-        };
-        if !range.contains(&value) {
-            return Err(self.complain(key, format!("{value} is out of range ({low} to {high})")));
-        }
-        self.settle(key, value);
-        Ok(value)
-    }
-
-    pub(super) fn floats(
-        &mut self,
-        key: &str,
-        default: &[f64],
-        range: RangeInclusive<f64>,
-        meaning: &'static str,
-    ) -> Result<Vec<f64>, String> {
-        let (low, high) = (*range.start(), *range.end());
-        let list = match self.take(key, format!("list, each {low} to {high}"), format!("{default:?}"), meaning) {
-            None => default.to_vec(),
-            Some(Scalar::Floats(list)) => list,
-            Some(other) => return Err(self.wrong(key, "a list of numbers", &other)),
-        };
-        if let Some(bad) = list.iter().find(|f| !range.contains(*f)) {
-            return Err(self.complain(key, format!("{bad} is out of range ({low} to {high})")));
-        }
-        self.settle(key, format!("{list:?}"));
-        Ok(list)
-    }
-
-    pub(super) fn flag(&mut self, key: &str, default: bool, meaning: &'static str) -> Result<bool, String> {
-        let value = match self.take(key, "true, false".to_string(), default.to_string(), meaning) {
-            None => default,
-            Some(Scalar::Bool(b)) => b,
-            Some(other) => return Err(self.wrong(key, "true or false", &other)),
-        };
-        self.settle(key, value);
-        Ok(value)
-    }
-
-    pub(super) fn text(&mut self, key: &str, default: &str, meaning: &'static str) -> Result<String, String> {
-        let value = match self.take(key, "text".to_string(), default.to_string(), meaning) {
-            None => default.to_string(),
-            Some(Scalar::Text(t)) => t,
-            Some(other) => return Err(self.wrong(key, "a text", &other)),
-        };
-        self.settle(key, &value);
-        Ok(value)
-    }
-
-    /// A list of CPUs as the kernel writes it: `0-2,5`.
-    pub(super) fn cpus(&mut self, key: &str, meaning: &'static str) -> Result<Vec<usize>, String> {
-        let text = match self.take(key, "list of CPUs".to_string(), String::new(), meaning) {
-            None => String::new(),
-            Some(Scalar::Text(t)) => t,
-            // A single CPU is a number in TOML.
-            Some(Scalar::Int(i)) => i.to_string(),
-            Some(other) => return Err(self.wrong(key, "a list of CPUs", &other)),
-        };
-        let cpus = crate::cpus::parse(&text).map_err(|why| self.complain(key, why))?;
-        self.settle(key, &text);
-        Ok(cpus)
-    }
-
-    pub(super) fn choice(&mut self, key: &str, default: &str, of: &[&str], meaning: &'static str) -> Result<String, String> {
-        let value = match self.take(key, of.join(", "), default.to_string(), meaning) {
-            None => default.to_string(),
-            Some(Scalar::Text(t)) => t,
-            // `acks = 1` and `acks = "1"` mean the same.
-            Some(Scalar::Int(i)) => i.to_string(),
-            Some(other) => return Err(self.wrong(key, "a text", &other)),
-        };
-        match of.iter().find(|known| known.eq_ignore_ascii_case(value.trim())) {
-            Some(known) => {
-                self.settle(key, known);
-                Ok((*known).to_string())
-            }
-            None => Err(self.complain(key, format!("`{value}` is not one of {}", of.join(", ")))),
-        }
-    }
-
-    /// A rate: a number above 0, or `max` as `None`, which is the default.
-    pub(super) fn rate(&mut self, key: &str, meaning: &'static str) -> Result<Option<f64>, String> {
-        let value = match self.take(key, "0.001 to 1e9, \"max\"".to_string(), "max".to_string(), meaning) {
-            None => None,
-            Some(Scalar::Text(t)) if t.eq_ignore_ascii_case("max") => None,
-            Some(Scalar::Text(t)) => Some(Unit::Rate.parse(&t).map_err(|why| self.complain(key, format!("{why}, or max")))?),
-            Some(Scalar::Int(i)) => Some(i as f64),
-            Some(Scalar::Float(f)) => Some(f),
-            Some(other) => return Err(self.wrong(key, "a number or \"max\"", &other)),
-        };
-        if let Some(rate) = value.filter(|r| !(0.001..=1e9).contains(r)) {
-            return Err(self.complain(key, format!("{rate} is out of range (0.001 to 1e9)")));
-        }
-        self.settle(key, value.map_or("max".to_string(), |r| r.to_string()));
-        Ok(value)
-    }
-
-    /// A table of texts; numbers and booleans are taken as written.
-    pub(super) fn map(&mut self, key: &str, meaning: &'static str) -> Result<BTreeMap<String, String>, String> {
-        self.take(key, "table".to_string(), "empty".to_string(), meaning);
-        let prefix = format!("{key}.");
-        let mut map = BTreeMap::new();
-        for (full, found) in &self.found {
-            let Some(name) = full.strip_prefix(&prefix) else { continue };
-            let text = match &found.value {
-                Scalar::Text(t) => t.clone(),
-                Scalar::Int(i) => i.to_string(),
-                Scalar::Float(f) => f.to_string(),
-                Scalar::Bool(b) => b.to_string(),
-                Scalar::Table => continue,
-                other => return Err(self.wrong(full, "a text", other)),
-            };
-            map.insert(name.to_string(), text);
-        }
-        for name in map.keys() {
-            self.known.insert(format!("{prefix}{name}"));
-        }
-        for (name, value) in &map {
-            self.settle(&format!("{prefix}{name}"), value);
-        }
-        Ok(map)
-    }
-
-    /// Returns an error for the first unknown key.
-    pub(super) fn finish(&self) -> Result<(), String> {
-        for (key, found) in self.found.iter().filter(|(key, _)| !self.known.contains(*key)) {
-            let leads_on = self.known.iter().any(|k| k.starts_with(&format!("{key}.")));
-            match &found.value {
-                Scalar::Table if leads_on => {}
-                other if leads_on => return Err(self.wrong(key, "a table", other)),
-                _ => {
-                    let meant = nearest(self.known.iter().map(String::as_str), key)
-                        .map_or_else(String::new, |key| format!(" (did you mean `{key}`?)"));
-                    return Err(self.complain(key, format!("unknown key{meant}; `coreline-bench list --keys` shows all")));
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(name: &str, file: &str, text: &str, overrides: &Overrides) -> Result<Scenario, String> {
+        complete(name, file, read_toml(file, text)?, overrides, &ClientFiles::default()).map(|(scenario, _)| scenario)
+    }
 
     fn error_of(text: &str) -> String {
         parse("t", "t.toml", text, &Overrides::default()).expect_err("refused")

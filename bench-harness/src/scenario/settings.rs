@@ -4,14 +4,11 @@ use std::collections::BTreeMap;
 
 use coreline_wire::record::Compression;
 
-use super::parse::{Found, Reader};
+use super::reader::{Found, Reader};
 use super::{
-    Acks, Assignment, Background, Consumers, Filler, Generator, Load, Partitioner, Preload, Producers, Program, Restart, Scenario, Shape,
-    StartUp, Tool, Topic, VALUE_BYTES_MIN,
+    Acks, Assignment, Background, Consumers, Generator, GroupProtocol, KeyDistribution, Load, Partitioner, Preload, Producers, Program,
+    Restart, Scenario, Shape, StartUp, Tool, Topic, extent, values,
 };
-
-/// Most streams (producer and partition) times their readers, which limits the memory of the delivery check.
-const STREAMS_MAX: u64 = 8 << 20;
 
 /// The documentation of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +41,8 @@ pub fn key_table() -> String {
 
 /// Builds a scenario; the error names file, line and reason.
 pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<Scenario, String> {
-    let title = r.text("title", "", "one line for reports; should name the durability")?;
+    let title =
+        r.text("title", "", "heading of reports; without one, or if the command line changes the load, it is made from the keys")?;
     let description = r.text("description", "", "what the scenario is for")?;
     let duration_s = r.int("duration_s", 30, 1..=604_800, "duration of the measured phase, seconds (`--duration`)")? as u32;
     let warmup_s = r.int("warmup_s", 5, 0..=3_600, "duration of the warm-up, seconds (`--warmup`)")? as u32;
@@ -54,7 +52,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     let window_s = r.int("window_s", 1, 1..=3_600, "length of a window in the result's time line, seconds")? as u32;
     let topic = topic(r)?;
     let load = load(r)?;
-    let producers = producers(r)?;
+    let producers = producers(r, topic.count)?;
     let consumers = consumers.iter().map(|name| consumer(r, name)).collect::<Result<Vec<_>, _>>()?;
     let background = Background {
         connections: r.int("background.connections", 0, 0..=200_000, "idle connections")? as u32,
@@ -64,6 +62,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     let drop_caches = r.flag("preload.drop_caches", true, "restart the server and drop the page cache after the preload, if possible")?;
     let preload = (preload_bytes > 0).then_some(Preload { bytes: preload_bytes, drop_caches });
     let is_bulk = r.flag("preload.measured", false, "measure only the preload, until all of it is on the disk")?;
+    let backlog = extent::backlog(r, duration_s)?;
     let tool = tool(r)?;
     check_counted(r, tool.as_ref().map(|tool| tool.program), is_bulk, preload_bytes)?;
     let restart_at =
@@ -87,18 +86,12 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         let why = format!("must not exceed generator.threads ({})", generator.threads);
         return Err(r.complain(&format!("consumers.{}.threads", c.name), why));
     }
-    let copies: u64 = consumers.iter().map(|c| u64::from(c.copies) * u64::from(c.threads)).sum();
-    let streams = u64::from(producers.count) * u64::from(topic.all_partitions()) * copies.max(1);
-    if streams > STREAMS_MAX {
-        let why = format!("producers x partitions x copies of consumers is {streams}, the limit is {STREAMS_MAX}");
-        return Err(r.complain("producers.count", why));
-    }
     if let Some(c) = consumers.iter().find(|c| c.start_at_s >= duration_s) {
         return Err(r.complain(&format!("consumers.{}.start_at_s", c.name), format!("must be less than duration_s ({duration_s})")));
     }
-    Ok(Scenario {
+    let scenario = Scenario {
         name: name.to_string(),
-        title: if title.is_empty() { name.to_string() } else { title },
+        title,
         description,
         duration_s,
         warmup_s,
@@ -111,6 +104,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         consumers,
         background,
         preload,
+        backlog,
         is_bulk,
         tool,
         restart,
@@ -118,7 +112,11 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         generator,
         settings: r.in_force.clone(),
         overrides: BTreeMap::new(),
-    })
+        unused: Vec::new(),
+        brokers: None,
+    };
+    extent::check(r, &scenario)?;
+    Ok(scenario)
 }
 
 fn tool(r: &mut Reader) -> Result<Option<Tool>, String> {
@@ -134,7 +132,18 @@ fn tool(r: &mut Reader) -> Result<Option<Tool>, String> {
 
 /// Refuses keys that a stock client or a bulk load would ignore.
 fn check_counted(r: &Reader, program: Option<Program>, is_bulk: bool, preload_bytes: u64) -> Result<(), String> {
-    const TIMED: [&str; 7] = ["duration_s", "warmup_", "load.shape", "consumers.", "restart.", "start_up.", "background.connections"];
+    const TIMED: [&str; 10] = [
+        "topic.existing",
+        "backlog.",
+        "producers.transaction_",
+        "duration_s",
+        "warmup_",
+        "load.shape",
+        "consumers.",
+        "restart.",
+        "start_up.",
+        "background.connections",
+    ];
     if let Some(key) = r.given().find(|key| program.is_none() && key.starts_with("tool.") && *key != "tool.program") {
         return Err(r.complain(key, "needs tool.program"));
     }
@@ -157,9 +166,12 @@ fn topic(r: &mut Reader) -> Result<Topic, String> {
     if u64::from(count) * u64::from(partitions) > 200_000 {
         return Err(r.complain("topic.partitions", "topics x partitions must not exceed 200000"));
     }
+    let existing = extent::existing(r)?;
     Ok(Topic {
-        count,
+        count: if existing.is_empty() { count } else { existing.len() as u32 },
         partitions,
+        existing,
+        counts: Vec::new(),
         replication: r.int("topic.replication", -1, -1..=100, "replicas; -1: the server's default")? as i16,
         keep: r.flag("topic.keep", false, "keep the topics after the run")?,
         config: r.map("topic.config", "topic settings, as text: `\"retention.bytes\" = \"1000000\"`")?,
@@ -192,25 +204,33 @@ fn load(r: &mut Reader) -> Result<Load, String> {
     Ok(Load { rate, shape })
 }
 
-fn producers(r: &mut Reader) -> Result<Producers, String> {
+fn producers(r: &mut Reader, topics: u32) -> Result<Producers, String> {
     let acks = r.choice("producers.acks", "all", &["0", "1", "all"], "`acks` of the producers")?;
     let partitioner = r.choice(
         "producers.partitioner",
         "sticky",
         &["sticky", "round-robin", "keyed"],
-        "sticky: one batch per partition in turn; round-robin: one record per partition in turn; keyed: by hash of a random key",
+        "sticky: one batch per partition in turn; round-robin: one record per partition in turn; keyed: by hash of the key",
     )?;
     let compression = r.choice("producers.compression", "none", &["none", "gzip", "snappy", "lz4", "zstd"], "codec of the batches")?;
-    let filler = r.choice("producers.filler", "random", &["random", "text", "zeros"], "content of the values after the delivery header")?;
-    let value_min = VALUE_BYTES_MIN as i64;
+    let count = r.int("producers.count", 1, 0..=100_000, "producers, each with its own connection per broker; 0: none")? as u32;
+    let per_topic = r.flag("producers.per_topic", false, "each producer writes to one topic, and each topic has `count` of them")?;
+    let values = values::read(r)?;
+    let key_distribution = key_distribution(r, partitioner == "keyed")?;
+    let transactions = extent::transactions(r)?;
     let p = Producers {
-        count: r.int("producers.count", 1, 0..=100_000, "producers, each with its own connection per broker; 0: none")? as u32,
+        count: if per_topic { count * topics } else { count },
+        per_topic: per_topic && count > 0,
+        value_bytes: values.mean_bytes,
+        pool: values.pool,
+        filler: values.filler,
+        key_distribution,
+        transactions,
         acks: match acks.as_str() {
             "0" => Acks::None,
             "1" => Acks::Leader,
             _ => Acks::All,
         },
-        value_bytes: r.int("producers.value_bytes", 1024, value_min..=16 << 20, "bytes of each value, delivery header included")? as u32,
         key_bytes: r.int("producers.key_bytes", 0, 0..=1024, "bytes of each key; 0: none; keyed needs at least 8")? as u32,
         keys: r.int("producers.keys", 10_000, 1..=1_000_000, "different keys")? as u32,
         partitioner: match partitioner.as_str() {
@@ -221,18 +241,13 @@ fn producers(r: &mut Reader) -> Result<Producers, String> {
         batch_bytes: r.int("producers.batch_bytes", 65_536, 128..=32 << 20, "largest batch before compression, bytes")? as u32,
         linger_ms: r.float("producers.linger_ms", 0.0, 0.0..=60_000.0, "milliseconds a batch waits for more records")?,
         compression: Compression::from_name(&compression).unwrap_or(Compression::None),
-        filler: match filler.as_str() {
-            "text" => Filler::Text,
-            "zeros" => Filler::Zeros,
-            _ => Filler::Random,
-        },
         in_flight: r.int("producers.in_flight", 5, 1..=1_000, "produce requests in flight per connection")? as u32,
         idempotent: r.flag("producers.idempotent", true, "idempotent producers: retries create no duplicates")?,
         retries: r.flag("producers.retries", true, "retry a failed batch until `delivery_timeout_ms`")?,
         request_timeout_ms: r.int(
             "producers.request_timeout_ms",
             30_000,
-            100..=600_000,
+            100..=3_600_000,
             "milliseconds until a request without response ends its connection",
         )? as u32,
         delivery_timeout_ms: r.int("producers.delivery_timeout_ms", 120_000, 100..=3_600_000, "milliseconds until a batch is given up")?
@@ -258,10 +273,26 @@ fn producers(r: &mut Reader) -> Result<Producers, String> {
     Ok(p)
 }
 
+fn key_distribution(r: &mut Reader, is_keyed: bool) -> Result<KeyDistribution, String> {
+    let key = "producers.key_distribution";
+    let name =
+        r.choice(key, "uniform", &["uniform", "round-robin", "zipf"], "keyed: keys at random, in turn, or a few of them most often")?;
+    let exponent = r.float("producers.key_exponent", 1.0, 0.0..=10.0, "zipf: the key of rank r has the weight 1 / r^exponent")?;
+    match name.as_str() {
+        "uniform" => Ok(KeyDistribution::Uniform),
+        _ if !is_keyed => Err(r.complain(key, "needs producers.partitioner = \"keyed\"")),
+        "zipf" => Ok(KeyDistribution::Zipf { exponent }),
+        _ => Ok(KeyDistribution::RoundRobin),
+    }
+}
+
 fn consumer(r: &mut Reader, name: &str) -> Result<Consumers, String> {
     let key = |k: &str| format!("consumers.{name}.{k}");
     let assignment = r.choice(&key("assignment"), "manual", &["manual", "group", "share"], "how partitions are assigned")?;
     let start = r.choice(&key("from"), "end", &["start", "end"], "start offset")?;
+    let protocol =
+        r.choice(&key("protocol"), "classic", &["classic", "consumer"], "group: `group.protocol`; `consumer` is that of KIP-848")?;
+    let isolation = r.choice(&key("isolation"), "read_uncommitted", &["read_uncommitted", "read_committed"], "`isolation.level`")?;
     let c = Consumers {
         name: name.to_string(),
         copies: r.int(&key("copies"), 1, 1..=10_000, "number of independent sets of consumers, each of which reads everything")? as u32,
@@ -272,6 +303,15 @@ fn consumer(r: &mut Reader, name: &str) -> Result<Consumers, String> {
             "share" => Assignment::Share,
             _ => Assignment::Manual,
         },
+        protocol: if protocol == "consumer" { GroupProtocol::Consumer } else { GroupProtocol::Classic },
+        read_committed: isolation == "read_committed",
+        per_topic: r.flag(&key("per_topic"), false, "group: each topic has a group of its own, with `members` consumers")?,
+        commit_ms: r.int(
+            &key("commit_ms"),
+            1_000,
+            0..=3_600_000,
+            "group: milliseconds between commits; 0: after each fetch with records",
+        )? as u32,
         from_start: start == "start",
         start_at_s: r.int(
             &key("start_at_s"),
@@ -298,8 +338,12 @@ fn consumer(r: &mut Reader, name: &str) -> Result<Consumers, String> {
     if c.assignment == Assignment::Share && !c.from_start {
         return Err(r.complain(&key("assignment"), "a share group needs from = \"start\""));
     }
-    if c.churn_ms > 0 && c.assignment != Assignment::Group {
-        return Err(r.complain(&key("churn_ms"), "needs assignment = \"group\""));
+    let of_groups = [("churn_ms", c.churn_ms > 0), ("protocol", c.protocol == GroupProtocol::Consumer), ("per_topic", c.per_topic)];
+    if let Some((name, _)) = of_groups.iter().find(|(_, is_set)| *is_set && c.assignment != Assignment::Group) {
+        return Err(r.complain(&key(name), "needs assignment = \"group\""));
+    }
+    if c.read_committed && c.assignment == Assignment::Share {
+        return Err(r.complain(&key("isolation"), "a member of a share group cannot choose it"));
     }
     if c.threads > 1 && c.assignment != Assignment::Manual {
         return Err(r.complain(&key("threads"), "must be 1 for a group: its members share one thread"));

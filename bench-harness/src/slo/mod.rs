@@ -109,6 +109,9 @@ pub fn check(scenario: &Scenario, objective: &Objective, plan: &Plan) -> Result<
     if scenario.start_up.is_some() || scenario.producers.count == 0 {
         return refuse("the scenario sends no records at a rate".into());
     }
+    if scenario.backlog.is_some() {
+        return refuse("the consumers pause for a backlog; add --set backlog.bytes=0".into());
+    }
     let reads = scenario.consumers.iter().any(|consumers| consumers.latency);
     if let Some(latency) = objective.latencies().find(|l| metric(*l) == crate::result::Metric::E2eResponse).filter(|_| !reads) {
         return refuse(format!("impossible: {latency} is not measured; the scenario needs [consumers.NAME] with latency = true"));

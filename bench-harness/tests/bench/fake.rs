@@ -17,6 +17,8 @@ use coreline_wire::{ApiKey, ErrorCode, TopicId};
 use kafka_protocol::messages as kp;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
+use crate::fake_coordinator::{Call, Coordinator};
+
 /// What the server does wrong, counted in batches it was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -36,6 +38,8 @@ pub(crate) enum Fault {
     Hang(u64),
     /// Answers nothing any more from this request of this API on.
     Silent(ApiKey, u64),
+    /// Fences the producer at this end of a transaction.
+    Fence(u64),
 }
 
 #[derive(Default)]
@@ -59,6 +63,7 @@ struct State {
     /// Highest version that is told of Produce, Fetch and Metadata.
     most: [i16; 3],
     connections: Vec<TcpStream>,
+    coordinator: Coordinator,
 }
 
 /// The server.
@@ -78,8 +83,18 @@ impl Fake {
     pub(crate) fn speaking(fault: Fault, most: [i16; 3]) -> Fake {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("bound").port();
-        let state =
-            State { topics: BTreeMap::new(), seen: 0, next_id: 1, fault, mute: false, asked: 0, open: true, most, connections: Vec::new() };
+        let state = State {
+            topics: BTreeMap::new(),
+            seen: 0,
+            next_id: 1,
+            fault,
+            mute: false,
+            asked: 0,
+            open: true,
+            most,
+            connections: Vec::new(),
+            coordinator: Coordinator::default(),
+        };
         let fake = Fake { state: Arc::new((Mutex::new(state), Condvar::new())), port };
         let server = fake.clone();
         std::thread::spawn(move || {
@@ -100,6 +115,21 @@ impl Fake {
     /// `HOST:PORT`.
     pub(crate) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
+    }
+
+    /// Creates a topic.
+    pub(crate) fn add_topic(&self, name: &str, partitions: usize) {
+        self.lock().topics.insert(name.to_owned(), (0..partitions).map(|_| Log::default()).collect());
+    }
+
+    /// The batches of each partition of a topic.
+    pub(crate) fn batches(&self, name: &str) -> Vec<Vec<Bytes>> {
+        self.lock().topics[name].iter().map(|log| log.batches.iter().map(|(_, batch)| batch.clone()).collect()).collect()
+    }
+
+    /// The names of its topics.
+    pub(crate) fn topics(&self) -> Vec<String> {
+        self.lock().topics.keys().cloned().collect()
     }
 
     /// Closes all connections and takes no new ones, until `up`.
@@ -212,7 +242,11 @@ impl Fake {
                     }
                 }
             }
-            other => panic!("{other:?} is not served"),
+            other => {
+                let state = &mut *self.lock();
+                let partitions = |name: &str| state.topics[name].len() as i32;
+                state.coordinator.answer(Call { api: other, version: v, body: &body, out: &mut out }, self.port, state.fault, partitions);
+            }
         }
         Some(out.freeze())
     }
@@ -325,7 +359,7 @@ impl State {
 }
 
 /// The id of a topic: something of its name.
-fn id_of(name: &str) -> TopicId {
+pub(crate) fn id_of(name: &str) -> TopicId {
     let mut id = [1u8; 16];
     name.bytes().enumerate().for_each(|(i, b)| id[i % 16] = id[i % 16].wrapping_mul(31).wrapping_add(b));
     TopicId(id)
@@ -379,14 +413,14 @@ fn records_of(batch: &Bytes) -> i64 {
     BatchHeader::parse(batch).map_or(1, |h| i64::from(h.record_count))
 }
 
-fn read<T: Decodable>(body: &Bytes, version: i16) -> T {
+pub(crate) fn read<T: Decodable>(body: &Bytes, version: i16) -> T {
     let mut body = body.clone();
     let read = T::decode(&mut body, version).expect("a sound body");
     assert!(!body.has_remaining(), "bytes left over");
     read
 }
 
-fn put(out: &mut BytesMut, message: &impl Encodable, version: i16) {
+pub(crate) fn put(out: &mut BytesMut, message: &impl Encodable, version: i16) {
     message.encode(out, version).expect("encodes");
 }
 

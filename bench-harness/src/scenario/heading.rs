@@ -1,0 +1,166 @@
+//! The heading of a scenario, made from what it runs.
+
+use coreline_wire::record::Compression;
+
+use super::{Acks, Assignment, GroupProtocol, KeyDistribution, Partitioner, Program, Scenario, Shape};
+use crate::report::number;
+
+/// Existing topics that a heading names.
+const NAMES_MAX: usize = 3;
+
+/// Whether a title stays true when this key changes.
+pub(super) fn keeps_title(key: &str) -> bool {
+    ["title", "description", "duration_s", "drain_s", "window_s", "topic.keep", "backlog.longest_s"].contains(&key)
+        || ["warmup_", "generator."].iter().any(|start| key.starts_with(start))
+}
+
+fn counted(count: u64, thing: &str) -> String {
+    format!("{} {thing}{}", number(count as f64), if count == 1 { "" } else { "s" })
+}
+
+fn size(bytes: u64) -> String {
+    let exact = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1 << 10, "KiB")];
+    match exact.iter().find(|(unit, _)| bytes.is_multiple_of(*unit) && (1..1_000).contains(&(bytes / unit))) {
+        Some((unit, name)) => format!("{} {name}", bytes / unit),
+        None if bytes >= 10_000_000 => format!("{} MB", number(bytes as f64 / 1e6)),
+        None => counted(bytes, "byte"),
+    }
+}
+
+impl Scenario {
+    /// One line that says what it runs.
+    pub fn heading(&self) -> String {
+        let records = match (self.load.rate, &self.load.shape) {
+            _ if self.producers.count == 0 => "No new records".to_owned(),
+            (None, _) => format!("Full speed with records of {}", self.values()),
+            (Some(_), Shape::Replay { .. }) => format!("Replayed rates of records of {}", self.values()),
+            (Some(rate), shape) => {
+                let change = match shape {
+                    Shape::Step { .. } => " in steps",
+                    Shape::Sine { .. } => " as a sine",
+                    Shape::Burst { .. } => " with bursts",
+                    Shape::Constant | Shape::Replay { .. } => "",
+                };
+                format!("{} records/s of {}{change}", number(rate), self.values())
+            }
+        };
+        self.heading_after(records)
+    }
+
+    /// The same for a command that tries many rates.
+    pub fn heading_without_rate(&self) -> String {
+        self.heading_after(format!("Records of {}", self.values()))
+    }
+
+    fn heading_after(&self, records: String) -> String {
+        let preload = self.preload.map(|preload| size(preload.bytes));
+        let mut parts = Vec::new();
+        if let Some(tool) = &self.tool {
+            let load = match (tool.program, &preload) {
+                (Program::JavaProducer, _) | (_, None) => counted(tool.records, "record"),
+                (_, Some(bytes)) => format!("a backlog of {bytes} in records"),
+            };
+            parts.push(format!("{}: {load} of {}{}", tool.program.name(), if tool.json { "JSON of " } else { "" }, self.values()));
+            parts.extend(self.load.rate.map(|rate| format!("{} records/s", number(rate))));
+            parts.push(self.topics());
+            parts.extend(tool.config.iter().map(|(name, value)| format!("{name}={value}")).filter(|text| is_harmless(text)));
+            return parts.join(", ");
+        }
+        parts.push(match (self.start_up, &preload) {
+            (Some(start_up), _) => format!("{} after {}", counted(start_up.repeats.into(), "start"), signal(start_up.kill)),
+            (None, Some(bytes)) if self.is_bulk => format!("Bulk load of {bytes} in records of {}", self.values()),
+            _ => records,
+        });
+        parts.push(self.topics());
+        if self.producers.count > 0 {
+            self.producer_parts(&mut parts);
+        }
+        self.consumer_parts(&mut parts);
+        parts.extend(preload.filter(|_| !self.is_bulk).map(|bytes| format!("{bytes} written before")));
+        parts.extend(self.backlog.map(|backlog| format!("a backlog of {}", size(backlog.bytes))));
+        parts.extend(self.restart.map(|restart| format!("{} after {} s", signal(restart.kill), restart.at_s)));
+        for (count, thing) in [(self.background.connections, "idle connection"), (self.background.partitions, "unused partition")] {
+            parts.extend((count > 0).then(|| counted(count.into(), thing)));
+        }
+        parts.join(", ")
+    }
+
+    fn values(&self) -> String {
+        let mean = size(self.producers.value_bytes.into());
+        match self.producers.pool.as_ref().filter(|pool| pool.shortest() < pool.longest()) {
+            Some(pool) => format!("{} to {} (mean {mean})", size(pool.shortest() as u64), size(pool.longest() as u64)),
+            None => mean,
+        }
+    }
+
+    fn topics(&self) -> String {
+        let topic = &self.topic;
+        let partitions = counted(topic.partitions.into(), "partition");
+        let names = match &topic.existing[..] {
+            [] => {
+                let replicas =
+                    if topic.replication > 0 { format!(" with {}", counted(topic.replication as u64, "replica")) } else { String::new() };
+                let topics = if topic.count > 1 { format!("{} of ", counted(topic.count.into(), "topic")) } else { String::new() };
+                return format!("{topics}{partitions}{replicas}");
+            }
+            [name] => format!("the topic {name}"),
+            names if names.len() <= NAMES_MAX => format!("the topics {}", names.join(" and ")),
+            names => counted(names.len() as u64, "existing topic"),
+        };
+        let all: u32 = topic.counts.iter().sum();
+        if all == 0 { names } else { format!("{names} with {}", counted(all.into(), "partition")) }
+    }
+
+    fn producer_parts(&self, parts: &mut Vec<String>) {
+        let p = &self.producers;
+        parts.push(counted(p.count.into(), "producer"));
+        parts.push(if p.acks == Acks::All { "acks=all".to_owned() } else { format!("acks={}", p.acks.code()) });
+        // Without a rate every batch is full at once.
+        parts.push(if self.load.rate.is_some() {
+            format!("linger {} ms", p.linger_ms)
+        } else {
+            format!("batches of {}", size(p.batch_bytes.into()))
+        });
+        parts.extend(self.settings.get("producers.compression").filter(|_| p.compression != Compression::None).cloned());
+        if p.partitioner == Partitioner::Keyed {
+            let skew = if matches!(p.key_distribution, KeyDistribution::Zipf { .. }) { "skewed key" } else { "key" };
+            parts.push(counted(p.keys.into(), skew));
+        }
+        parts.extend(p.transactions.map(|transactions| match transactions.records {
+            u64::MAX => format!("transactions of {} ms", transactions.longest_ms),
+            records => format!("transactions of up to {}", counted(records, "record")),
+        }));
+    }
+
+    fn consumer_parts(&self, parts: &mut Vec<String>) {
+        for set in &self.consumers {
+            let sets = u64::from(set.copies) * if set.per_topic { u64::from(self.topic.count) } else { 1 };
+            let members = counted(set.members.into(), "consumer");
+            let mut text = match set.assignment {
+                Assignment::Manual => counted(sets * u64::from(set.members), "consumer"),
+                Assignment::Group => format!("{} of {members}", counted(sets, "group")),
+                Assignment::Share => format!("{} of {members}", counted(sets, "share group")),
+            };
+            let traits = [
+                (set.protocol == GroupProtocol::Consumer, "new protocol"),
+                (set.read_committed, "read_committed"),
+                (set.churn_ms > 0, "with churn"),
+                (set.start_at_s > 0, "starting late"),
+            ];
+            let traits: Vec<&str> = traits.iter().filter(|(has, _)| *has).map(|(_, name)| *name).collect();
+            if !traits.is_empty() {
+                text.push_str(&format!(" ({})", traits.join(", ")));
+            }
+            parts.push(text);
+        }
+    }
+}
+
+fn signal(kill: bool) -> &'static str {
+    if kill { "SIGKILL" } else { "SIGTERM" }
+}
+
+/// Settings of TLS and SASL may hold secrets.
+fn is_harmless(setting: &str) -> bool {
+    !coreline_cli::access::Protection::takes(setting)
+}
