@@ -24,7 +24,7 @@ use crate::coordinator::messages::ShareStep;
 use crate::request::{HandlerResult, RequestContext};
 use crate::security::gate::Gate;
 use crate::shard::Shard;
-use crate::shard::share::admin;
+use crate::shard::share::admin::{self, Standing};
 
 /// Describes the offsets of groups.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -64,14 +64,14 @@ async fn describe(
         topics.push(TopicOffsets { name, id, partitions });
     }
     let existing = Vec::from_iter(existing);
-    let known: BTreeMap<_, _> = existing.iter().zip(admin::offsets(shard, group, &existing).await).collect();
+    let known: BTreeMap<_, _> = existing.iter().zip(admin::standings(shard, group, &existing).await).collect();
     for topic in &mut topics {
         for offset in &mut topic.partitions {
             match known.get(&TopicPartition { topic: topic.id, partition: offset.partition }) {
-                Some(Ok(Some(found))) => {
+                Some(Ok(Some(Standing { progress: found, finished }))) => {
                     (offset.start_offset, offset.leader_epoch, offset.lag) = (found.start_offset, found.leader_epoch, found.lag);
                     if wants_finished {
-                        offset.finished.clone_from(&found.finished);
+                        offset.finished.clone_from(finished);
                     }
                 }
                 Some(Err(error)) => offset.error = *error,

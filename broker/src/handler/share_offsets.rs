@@ -22,7 +22,7 @@ pub(super) async fn reset(
     offsets: &[(TopicPartition, Arc<Snapshot>)],
 ) -> Result<(), ErrorCode> {
     let hold = shard.groups.share_admin(group, ShareStep::Hold { add: Some(topics) }).await?.hold;
-    finish(shard, group, hold, admin::reset(shard, group, offsets), ShareStep::Release { hold, forget: Vec::new() }).await
+    finish(shard, group, hold, admin::reset_to(shard, group, offsets), ShareStep::Release { hold, forget: Vec::new() }).await
 }
 
 /// Deletes the state of these topics. Returns those that the group had.

@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) const CALLS_AT_ONCE: usize = 256;
 
 /// How far a group has come in a partition.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Progress {
     /// All records below it are finished.
     pub start_offset: i64,
@@ -37,6 +37,13 @@ pub struct Progress {
     pub leader_epoch: i32,
     /// Offsets of the log that are not finished; -1 if the partition's leader does not answer.
     pub lag: i64,
+}
+
+/// The same with what a copy of the partition needs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Standing {
+    /// Start offset and lag.
+    pub progress: Progress,
     /// The offsets above the start offset that are finished.
     pub finished: Vec<FinishedRange>,
 }
@@ -49,6 +56,12 @@ pub fn partitions_of(image: &MetadataImage, topic: TopicId) -> Vec<TopicPartitio
 
 /// The progress in each partition; `None` where the start offset is not known before the first fetch.
 pub async fn offsets(shard: &Rc<Shard>, group: &str, partitions: &[TopicPartition]) -> Vec<Result<Option<Progress>, ErrorCode>> {
+    let all = standings(shard, group, partitions).await.into_iter();
+    all.map(|found| Ok(found?.map(|standing| standing.progress))).collect()
+}
+
+/// The same with the finished offsets.
+pub async fn standings(shard: &Rc<Shard>, group: &str, partitions: &[TopicPartition]) -> Vec<Result<Option<Standing>, ErrorCode>> {
     let deadline = time::now() + PATIENCE;
     let reads = stream::iter(partitions).map(|id| persist(shard, Key::new(group, *id), Step::Read, deadline));
     let states: Vec<Response> = reads.buffered(CALLS_AT_ONCE).collect().await;
@@ -65,18 +78,18 @@ pub async fn offsets(shard: &Rc<Shard>, group: &str, partitions: &[TopicPartitio
             Start::Stored => None,
             _ => origins[&id.topic]?,
         };
-        Ok(progress(shard, *id, origin, state, deadline).await)
+        Ok(standing(shard, *id, origin, state, deadline).await)
     };
     stream::iter(partitions.iter().zip(states)).map(one).buffered(CALLS_AT_ONCE).collect().await
 }
 
-async fn progress(
+async fn standing(
     shard: &Rc<Shard>,
     id: TopicPartition,
     origin: Option<Origin>,
     state: Option<Value>,
     deadline: Instant,
-) -> Option<Progress> {
+) -> Option<Standing> {
     let stored = match Start::of(origin, id.partition, state.as_ref()) {
         Start::Stored => state,
         Start::First => None,
@@ -85,12 +98,12 @@ async fn progress(
     let log = log_range(shard, id, deadline).await;
     let from_first = Snapshot::at(log.as_ref().map_or(Offset::ZERO, |log| log.start));
     let snapshot = stored.as_ref().map_or(&from_first, |value| &*value.snapshot);
-    Some(Progress {
+    let progress = Progress {
         start_offset: snapshot.start.get(),
         leader_epoch: stored.as_ref().map_or(0, |value| value.stamp.leader_epoch.get().max(0)),
         lag: log.map_or(-1, |log| snapshot.lag(log.start, log.end)),
-        finished: snapshot.finished_ranges(),
-    })
+    };
+    Some(Standing { progress, finished: snapshot.finished_ranges() })
 }
 
 /// Log start offset and high watermark, if the leader answers in time.
@@ -101,16 +114,23 @@ pub(super) async fn log_range(shard: &Rc<Shard>, id: TopicPartition, deadline: I
     }
 }
 
-/// Lets the group start anew in these states. A negative start offset leaves the choice to `share.auto.offset.reset`.
-pub async fn reset(shard: &Rc<Shard>, group: &str, starts: &[(TopicPartition, Arc<Snapshot>)]) -> Vec<ErrorCode> {
+/// Lets the group start anew at these offsets. A negative one leaves the choice to `share.auto.offset.reset`.
+pub async fn reset(shard: &Rc<Shard>, group: &str, starts: &[(TopicPartition, Offset)]) -> Vec<ErrorCode> {
+    change(shard, group, starts.iter().map(|(id, start)| (*id, Step::Reset(*start))).collect()).await
+}
+
+/// The same with finished offsets. They take a write of their own, because a coordinator of an earlier release cannot reset with them.
+pub async fn reset_to(shard: &Rc<Shard>, group: &str, states: &[(TopicPartition, Arc<Snapshot>)]) -> Vec<ErrorCode> {
+    let errors = reset(shard, group, &Vec::from_iter(states.iter().map(|(id, snapshot)| (*id, snapshot.start)))).await;
+    if errors.iter().any(|error| !error.is_ok()) {
+        return errors;
+    }
     let deadline = time::now() + PATIENCE;
-    let outcomes = stream::iter(starts).map(|(id, snapshot)| reset_one(shard, Key::new(group, *id), snapshot, deadline));
+    let outcomes = stream::iter(states).map(|(id, snapshot)| add_finished(shard, Key::new(group, *id), snapshot, deadline));
     outcomes.buffered(CALLS_AT_ONCE).map(|outcome| outcome.err().unwrap_or(ErrorCode::None)).collect().await
 }
 
-/// Finished offsets take a write of their own, because a coordinator of an earlier release has no step that resets with them.
-async fn reset_one(shard: &Rc<Shard>, key: Key, snapshot: &Arc<Snapshot>, deadline: Instant) -> Response {
-    persist(shard, key.clone(), Step::Reset(snapshot.start), deadline).await?;
+async fn add_finished(shard: &Rc<Shard>, key: Key, snapshot: &Arc<Snapshot>, deadline: Instant) -> Response {
     if snapshot.ranges.is_empty() {
         return Ok(None);
     }
