@@ -365,6 +365,7 @@ impl Producer {
                     batch.attempts += 1;
                 }
                 if c.plan.scenario.producers.acks == Acks::None {
+                    c.shared.sent_unasked.fetch_add(batches.iter().map(|batch| batch.extent.records).sum(), Ordering::Relaxed);
                     self.acked(&mut batches, None, c);
                     self.lists.push(batches);
                 } else {

@@ -47,6 +47,8 @@ pub struct Shared {
     pub threads: Mutex<Vec<i32>>,
     /// The consumers must not fetch in the measured phase, because a backlog is being built.
     pub(crate) builds_backlog: AtomicBool,
+    /// Records sent with acks=0.
+    pub(crate) sent_unasked: AtomicU64,
     pub(crate) transactions: TransactionCounts,
     topology: Mutex<Arc<Topology>>,
     topology_version: AtomicU64,
@@ -82,6 +84,7 @@ impl Shared {
             down_ns: AtomicU64::new(0),
             threads: Mutex::default(),
             builds_backlog: AtomicBool::new(false),
+            sent_unasked: AtomicU64::new(0),
             transactions: TransactionCounts::default(),
             topology: Mutex::new(Arc::new(topology)),
             topology_version: AtomicU64::new(0),

@@ -168,12 +168,12 @@ impl Template {
             };
             return;
         };
-        let mut value = pool.value(stream, first + extent.records).len();
+        let mut value = pool.len_of(stream, first + extent.records);
         for _ in 0..most {
             extent.bytes = extent.bytes.max(HEADER_BYTES) + record_bytes(extent.records as i32, self.key_bytes, value);
             extent.payload_bytes += (self.key_bytes + value) as u64;
             extent.records += 1;
-            value = pool.value(stream, first + extent.records).len();
+            value = pool.len_of(stream, first + extent.records);
             extent.is_full = extent.bytes + record_bytes(extent.records as i32, self.key_bytes, value) > self.batch_bytes_max;
             if extent.is_full {
                 return;

@@ -100,6 +100,8 @@ pub(super) struct Conductor<'a> {
     shown: u32,
     phase: &'static str,
     cpu_at: f64,
+    /// The sum of the end offsets before the load.
+    ends_before: i64,
 }
 
 impl<'a> Conductor<'a> {
@@ -124,7 +126,20 @@ impl<'a> Conductor<'a> {
             threads.push(builder.spawn(move || worker.run()).map_err(|e| BenchError::host("starting a load thread", e))?);
         }
         let (out, phase) = (Outcome::default(), "");
-        Ok(Conductor { plan, target, flag, progress, shared, parts, threads, out, shown: 0, phase, cpu_at: 0.0 })
+        Ok(Conductor {
+            plan,
+            target,
+            flag,
+            progress,
+            shared,
+            parts,
+            threads,
+            out,
+            shown: 0,
+            phase,
+            cpu_at: 0.0,
+            ends_before: places.end.iter().sum(),
+        })
     }
 
     /// Runs until the end.
@@ -233,6 +248,10 @@ impl<'a> Conductor<'a> {
         }
         let s = &self.plan.scenario;
         let expects_answers = s.producers.count > 0 && s.producers.acks != crate::scenario::Acks::None || !s.consumers.is_empty();
+        if s.producers.acks == crate::scenario::Acks::None && self.shared.builds_backlog.load(Ordering::Relaxed) {
+            // Nobody asks the server anything while the consumers pause.
+            self.shared.answered_ns.store(now, Ordering::Relaxed);
+        }
         let silent = now.saturating_sub(self.shared.answered_ns.load(Ordering::Relaxed));
         if expects_answers && silent > u64::from(s.generator.dead_after_s) * SECOND {
             self.out.died = Some(format!("no response for {} s", silent / SECOND));
@@ -399,9 +418,13 @@ impl<'a> Conductor<'a> {
         if self.plan.scenario.consumers.is_empty() {
             return;
         }
+        // The readers need the rest of the time.
+        let stored_by = deadline - deadline.saturating_sub(now_ns()) / 4;
         loop {
             let (topology, _) = self.shared.topology();
-            if let Ok(ends) = setup::offsets(&topology, -1, self.flag) {
+            if let Ok(ends) = setup::offsets(&topology, -1, self.flag)
+                && (now_ns() >= stored_by || self.has_all_arrived(&ends))
+            {
                 let _ = self.shared.end_offsets.set(ends.clone());
                 self.out.ends = Some(ends);
                 break;
@@ -413,6 +436,18 @@ impl<'a> Conductor<'a> {
         // The threads read the offsets at their next tick.
         self.look();
         while self.shared.readers_busy.load(Ordering::Acquire) > 0 && now_ns() < deadline && self.turn() {}
+    }
+
+    /// With acks=0 records may still be on their way when the producers are done, and would count as lost.
+    fn has_all_arrived(&self, ends: &[i64]) -> bool {
+        let s = &self.plan.scenario;
+        let sent = self.shared.sent_unasked.load(Ordering::Relaxed);
+        if s.topic.existing.is_empty() {
+            return sent == 0 || ends.iter().sum::<i64>() - self.ends_before >= sent as i64;
+        }
+        // Other producers may move the offsets too.
+        let copies: u64 = s.consumers.iter().map(|set| u64::from(set.copies)).sum();
+        self.out.timeline.counts(0, u32::MAX).received >= sent * copies
     }
 
     fn restart(&mut self, r: Restart) -> Result<(), BenchError> {

@@ -182,8 +182,9 @@ impl Applier<'_> {
         match (name, of_producers, of_consumers) {
             _ if BROKERS.contains(&name) && self.around.target != Named::Nothing => why_not("the command line names the target"),
             _ if BROKERS.contains(&name) => {
-                self.import.brokers =
-                    Some(setting.value.split(',').map(str::trim).filter(|one| !one.is_empty()).collect::<Vec<_>>().join(","));
+                // The clients take `SASL_SSL://host:port` and ignore its front.
+                let addresses = setting.value.split(',').filter_map(|one| one.rsplit("://").next()).map(str::trim);
+                self.import.brokers = Some(addresses.filter(|one| !one.is_empty()).collect::<Vec<_>>().join(","));
                 Ok(None)
             }
             // The stock client gets the whole file.

@@ -40,6 +40,8 @@ pub(crate) enum Fault {
     Silent(ApiKey, u64),
     /// Fences the producer at this end of a transaction.
     Fence(u64),
+    /// Stores no batch until it has been asked for offsets so many times.
+    Slow(u64),
 }
 
 #[derive(Default)]
@@ -64,6 +66,8 @@ struct State {
     most: [i16; 3],
     connections: Vec<TcpStream>,
     coordinator: Coordinator,
+    /// Requests for offsets so far.
+    offsets_asked: u64,
 }
 
 /// The server.
@@ -94,6 +98,7 @@ impl Fake {
             most,
             connections: Vec::new(),
             coordinator: Coordinator::default(),
+            offsets_asked: 0,
         };
         let fake = Fake { state: Arc::new((Mutex::new(state), Condvar::new())), port };
         let server = fake.clone();
@@ -154,6 +159,7 @@ impl Fake {
         let _ = stream.set_nodelay(true);
         while let Ok(frame) = read_frame(&mut stream) {
             match self.answer(&frame) {
+                Some(answer) if answer.is_empty() => {}
                 Some(answer) => {
                     let mut out = Vec::with_capacity(answer.len() + 4);
                     out.extend_from_slice(&(answer.len() as i32).to_be_bytes());
@@ -228,13 +234,25 @@ impl Fake {
                 request.topic_names.iter().for_each(|t| drop(self.lock().topics.remove(t.as_str())));
                 put(&mut out, &kp::DeleteTopicsResponse::default(), v);
             }
-            ApiKey::ListOffsets => put(&mut out, &self.offsets(&read(&body, v)), v),
+            ApiKey::ListOffsets => {
+                put(&mut out, &self.offsets(&read(&body, v)), v);
+                self.lock().offsets_asked += 1;
+                self.state.1.notify_all();
+            }
             ApiKey::InitProducerId => {
                 let mut state = self.lock();
                 state.next_id += 1;
                 put(&mut out, &kp::InitProducerIdResponse::default().with_producer_id(state.next_id.into()), v);
             }
-            ApiKey::Produce => self.produce(&ProduceRequest::decode(&body, v).expect("sound"))?.encode(v, &mut out),
+            ApiKey::Produce => {
+                let request = ProduceRequest::decode(&body, v).expect("sound");
+                let is_held = |state: &mut State| matches!(state.fault, Fault::Slow(times) if state.offsets_asked < times);
+                drop(self.state.1.wait_while(self.lock(), is_held));
+                self.produce(&request)?.encode(v, &mut out);
+                if request.acks == 0 {
+                    out.clear();
+                }
+            }
             ApiKey::Fetch => {
                 for chunk in self.fetch(&FetchRequest::decode(&body, v).expect("sound")).encode(v) {
                     match chunk {

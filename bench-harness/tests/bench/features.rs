@@ -63,6 +63,20 @@ fn a_load_at_full_speed_accounts_for_every_record_of_mixed_sizes_and_of_transact
 }
 
 #[test]
+fn records_without_acknowledgement_that_are_stored_late_are_not_lost() {
+    let _turn = turn::shared();
+    for (topics, fault, lost) in
+        [("topic.count=1", Fault::Slow(4), false), ("topic.existing=old", Fault::Slow(4), false), ("drain_s=3", Fault::Lose(3), true)]
+    {
+        let fake = Fake::start(fault);
+        fake.add_topic("old", 1);
+        let result = measure(&fake, &format!("{topics} producers.acks=0 producers.idempotent=false producers.value_bytes=32 load.rate=50"));
+        let tail = &result.delivery.consumers[0];
+        assert_eq!((tail.caught_up, tail.lost > 0), (true, lost), "{topics}: {tail:?}");
+    }
+}
+
+#[test]
 fn a_server_that_delivers_aborted_records_as_committed_is_caught() {
     let _turn = turn::shared();
     let set = format!("{TRANSACTIONS} producers.transaction_abort_every=3 consumers.plain.copies=1 topic.partitions=2");

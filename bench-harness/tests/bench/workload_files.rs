@@ -33,7 +33,7 @@ reset: true
 topicConfig: |
   min.insync.replicas=2
 commonConfig: |
-  bootstrap.servers=a.example:9092, b.example:9092
+  bootstrap.servers=a.example:9092, PLAINTEXT://b.example:9092
 
   # The cloud's load balancer closes idle connections.
   connections.max.idle.ms=50000
