@@ -68,11 +68,11 @@ pub(crate) fn files(dir: &Path, ending: &str) -> Vec<PathBuf> {
     all
 }
 
-fn place(cluster: &Cluster) -> String {
+pub(crate) fn place(cluster: &Cluster) -> String {
     cluster.data_dir(0).with_file_name("backups").display().to_string()
 }
 
-fn bytes(cluster: &Cluster, line: &str) -> u64 {
+pub(crate) fn bytes(cluster: &Cluster, line: &str) -> u64 {
     serde_json::from_str::<Value>(&run(cluster, &format!("{line} --json"))).unwrap()["bytes"].as_u64().unwrap()
 }
 

@@ -13,6 +13,8 @@
 mod actor;
 mod addresses;
 mod backup;
+mod backup_bucket;
+mod backup_past;
 mod commands;
 mod committed;
 mod copies;
@@ -31,6 +33,7 @@ mod one_cluster;
 mod operate;
 mod prometheus;
 mod reassignment;
+mod restore_in_use;
 mod several_disks;
 mod signs;
 mod stock;

@@ -7,18 +7,32 @@ use std::fmt;
 use std::io::{self, ErrorKind, Read};
 use std::time::Duration;
 
+use base64::Engine;
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
+use md5::{Digest, Md5};
 use rustls::pki_types::ServerName;
-use rusty_s3::actions::ListObjectsV2;
-use rusty_s3::{Credentials, S3Action, UrlStyle};
+use rusty_s3::{Credentials, S3Action};
 use ureq::http::Response;
 use ureq::{Agent, Body};
+
+use super::endpoint::{self, Addressing};
+use super::listing::{self, Entry, Next};
 
 /// How long a signature is valid, which covers all tries.
 const VALID: Duration = Duration::from_secs(2 * 3600);
 /// The pauses between tries, in milliseconds.
 const PAUSES: [u64; 6] = [100, 400, 1000, 2000, 4000, 8000];
+/// Errors that pass although their status, 400, says otherwise. After the last two the body was damaged on its way.
+const PASSING_CODES: [&str; 7] = [
+    "RequestTimeout",
+    "RequestTimeoutException",
+    "PriorRequestNotComplete",
+    "Throttling",
+    "ThrottlingException",
+    "IncompleteBody",
+    "BadDigest",
+];
 
 pub(super) struct Bucket {
     bucket: rusty_s3::Bucket,
@@ -30,7 +44,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     /// `path` is `BUCKET/PREFIX`.
-    pub(super) fn new(path: &str, endpoint: Option<String>) -> Result<Bucket, String> {
+    pub(super) fn new(path: &str, endpoint: Option<String>, addressing: Option<Addressing>) -> Result<Bucket, String> {
         let variable = |names: &[&str]| names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
         let folders = prefix.split('/').filter(|folder| !folder.is_empty());
@@ -39,25 +53,14 @@ impl Bucket {
         }
         let keys = Credentials::from_env().ok_or("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the bucket's keys")?;
         let region = variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]);
-        let (endpoint, style) = match (endpoint.or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"])), &region)
-        {
-            (Some(endpoint), _) => (endpoint, UrlStyle::Path),
-            // Amazon's certificates cover no bucket with a dot in its name.
-            (None, Some(region)) => {
-                (format!("https://s3.{region}.amazonaws.com"), if name.contains('.') { UrlStyle::Path } else { UrlStyle::VirtualHost })
-            }
-            (None, None) => return Err("name the S3 service with --endpoint URL, or set AWS_REGION for Amazon's".into()),
-        };
-        let invalid =
-            |why: &dyn fmt::Display| format!("cannot use bucket '{name}' at '{endpoint}' ({why}); an endpoint is http[s]://HOST[:PORT]");
-        let region = region.unwrap_or_else(|| "us-east-1".into());
-        let bucket = rusty_s3::Bucket::new(endpoint.parse().map_err(|why| invalid(&why))?, style, name.to_owned(), region);
-        let bucket = bucket.map_err(|why| invalid(&why))?;
+        let endpoint = endpoint.or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]));
+        let bucket = endpoint::locate(name, endpoint.as_deref(), region.as_deref(), addressing)?;
         let mut tls = None;
         if bucket.base_url().scheme() == "https" {
             let trust = variable(&["AWS_CA_BUNDLE"]).map_or_else(coreline_auth::system_trust, |file| Trust::new(&Pem::read(&file)?))?;
             let host = ServerName::try_from(bucket.base_url().host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned());
-            tls = Some((coreline_auth::client_config(trust, None)?, host.map_err(|why| invalid(&why))?));
+            let host = host.map_err(|why| format!("cannot use bucket '{name}' at '{}' ({why})", bucket.base_url()))?;
+            tls = Some((coreline_auth::client_config(trust, None)?, host));
         }
         let seconds = |count| Some(Duration::from_secs(count));
         let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).user_agent("coreline");
@@ -65,34 +68,69 @@ impl Bucket {
         Ok(Bucket { bucket, prefix: folders.flat_map(|folder| [folder, "/"]).collect(), keys, agent })
     }
 
-    pub(super) fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
-        let (mut all, mut token) = (BTreeMap::new(), None::<String>);
+    pub(super) fn list(&self, folder: &str) -> io::Result<BTreeMap<String, Entry>> {
+        let mut all = BTreeMap::new();
+        let mut next = None;
         loop {
             let mut action = self.bucket.list_objects_v2(Some(&self.keys));
             action.with_prefix(format!("{}{folder}/", self.prefix));
-            token.iter().for_each(|token| action.with_continuation_token(token.clone()));
+            match next.clone() {
+                Some(Next::Token(token)) => action.with_continuation_token(token),
+                Some(Next::After(key)) => {
+                    action.query_mut().insert("marker", key.clone());
+                    action.with_start_after(key);
+                }
+                None => {}
+            }
             let url = action.sign(VALID);
-            let text = self.send(|| self.agent.get(url.as_str()).call(), |body| body.read_to_string().map_err(ureq::Error::into_io))?;
-            let page =
-                ListObjectsV2::parse_response(&text).map_err(|why| io::Error::other(format!("the answer is no S3 listing: {why}")))?;
-            all.extend(page.contents.iter().filter_map(|it| Some((it.key.strip_prefix(&self.prefix)?.to_owned(), it.size?))));
-            if page.next_continuation_token.is_none() || page.next_continuation_token == token {
+            let read = |answer: &mut Response<Body>| answer.body_mut().read_to_string().map_err(ureq::Error::into_io);
+            let text = self.send(|_| self.agent.get(url.as_str()).call(), read)?;
+            let page = listing::parse(&text).map_err(|why| io::Error::other(format!("the answer is no S3 listing: {why}")))?;
+            all.extend(page.entries.into_iter().filter_map(|(key, entry)| Some((key.strip_prefix(&self.prefix)?.to_owned(), entry))));
+            if page.next.is_none() {
                 return Ok(all);
             }
-            token = page.next_continuation_token;
+            if page.next == next {
+                return Err(io::Error::other("the service repeats a page of the listing"));
+            }
+            next = page.next;
         }
     }
 
     pub(super) fn read(&self, name: &str, position: u64, bytes: &mut [u8]) -> io::Result<()> {
         let url = self.bucket.get_object(Some(&self.keys), &self.key(name)).sign(VALID);
         let range = format!("bytes={position}-{}", position + bytes.len() as u64 - 1);
-        self.send(|| self.agent.get(url.as_str()).header("Range", &range).call(), |body| body.as_reader().read_exact(bytes))
+        let read = |answer: &mut Response<Body>| {
+            // A server may ignore the range and send the whole object (RFC 9110, 14.2).
+            let unwanted = if answer.status().as_u16() == 200 && !answer.headers().contains_key("content-range") { position } else { 0 };
+            let mut body = answer.body_mut().as_reader();
+            io::copy(&mut body.by_ref().take(unwanted), &mut io::sink())?;
+            body.read_exact(bytes)
+        };
+        self.send(|_| self.agent.get(url.as_str()).header("Range", &range).call(), read)
     }
 
     pub(super) fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
-        let url = self.bucket.put_object(Some(&self.keys), &self.key(name)).sign(VALID);
-        let request = || self.agent.put(url.as_str()).header("Content-Type", "application/octet-stream");
-        match self.send(|| if is_new { request().header("If-None-Match", "*") } else { request() }.send(bytes), |_| Ok(())) {
+        // A bucket with Object Lock takes no object without a checksum.
+        let checksum = base64::engine::general_purpose::STANDARD.encode(Md5::digest(bytes));
+        let key = self.key(name);
+        let mut action = self.bucket.put_object(Some(&self.keys), &key);
+        action.headers_mut().insert("content-md5", checksum.as_str());
+        let url = action.sign(VALID);
+        let request = |was_cut_off: bool| {
+            let mut request =
+                self.agent.put(url.as_str()).header("Content-Type", "application/octet-stream").header("Content-MD5", &checksum);
+            if is_new {
+                request = request.header("If-None-Match", "*");
+            }
+            // A server may refuse an upload and close before it has the body. Its answer is read only by a client that asks first,
+            // which costs a round trip, or a second where the server does not answer the question.
+            if was_cut_off {
+                request = request.header("Expect", "100-continue");
+            }
+            request.send(bytes)
+        };
+        match self.send(request, |_| Ok(())) {
             Err(error) if is_new && error.kind() == ErrorKind::Unsupported => self.write(name, bytes, false),
             // The answer to an earlier try may have been lost.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
@@ -106,27 +144,34 @@ impl Bucket {
 
     pub(super) fn remove(&self, name: &str) -> io::Result<()> {
         let url = self.bucket.delete_object(Some(&self.keys), &self.key(name)).sign(VALID);
-        self.send(|| self.agent.delete(url.as_str()).call(), |_| Ok(()))
+        self.send(|_| self.agent.delete(url.as_str()).call(), |_| Ok(()))
     }
 
     fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
-    /// Repeats a request after failures of the network or the service.
+    /// Repeats a request after failures of the network or the service. `request` is told whether the last try got no answer.
     fn send<T>(
         &self,
-        request: impl Fn() -> Result<Response<Body>, ureq::Error>,
-        mut read: impl FnMut(&mut Body) -> io::Result<T>,
+        request: impl Fn(bool) -> Result<Response<Body>, ureq::Error>,
+        mut read: impl FnMut(&mut Response<Body>) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut pauses = PAUSES.into_iter();
+        let mut was_cut_off = false;
         loop {
-            let (error, is_final) = match request().map_err(ureq::Error::into_io) {
-                Ok(mut answer) if answer.status().is_success() => match read(answer.body_mut()) {
+            let answer = request(was_cut_off).map_err(ureq::Error::into_io);
+            was_cut_off = answer.is_err();
+            let (error, is_final) = match answer {
+                Ok(mut answer) if answer.status().is_success() => match read(&mut answer) {
                     Ok(value) => return Ok(value),
                     Err(error) => (error, false),
                 },
-                Ok(mut answer) => (refusal(&mut answer), !matches!(answer.status().as_u16(), 408 | 409 | 429 | 500 | 502..)),
+                Ok(mut answer) => {
+                    let status = answer.status().as_u16();
+                    let text = answer.body_mut().read_to_string().unwrap_or_default();
+                    (refusal(status, &text), !is_passing(status, &text))
+                }
                 Err(error) => match error.get_ref().and_then(|inner| inner.downcast_ref()) {
                     Some(tls) => (io::Error::other(format!("{} (AWS_CA_BUNDLE names an authority)", rustls::Error::to_string(tls))), true),
                     None => (error, false),
@@ -146,14 +191,26 @@ impl fmt::Display for Bucket {
     }
 }
 
+/// Whether the same request may succeed later. 417 refuses only the header `Expect`, which the next try lacks.
+fn is_passing(status: u16, body: &str) -> bool {
+    matches!(status, 408 | 409 | 417 | 429 | 500 | 502..) || element(body, "<Code>").is_some_and(|code| PASSING_CODES.contains(&code))
+}
+
 /// The status, with the code and message of the body. The rest of that may repeat the signature.
-fn refusal(answer: &mut Response<Body>) -> io::Error {
-    let (status, text) = (answer.status().as_u16(), answer.body_mut().read_to_string().unwrap_or_default());
-    let said = ["<Code>", "<Message>"].into_iter().filter_map(|tag| text.split_once(tag)?.1.split('<').next());
+fn refusal(status: u16, body: &str) -> io::Error {
+    let said = ["<Code>", "<Message>"].into_iter().filter_map(|tag| element(body, tag));
+    let mut sentence = said.fold(format!("HTTP {status}"), |all, more| format!("{all}: {more}"));
+    if element(body, "<Code>") == Some("InvalidObjectState") {
+        sentence.push_str(" (restore the object from the bucket's archive first)");
+    }
     let kind = match status {
         412 => ErrorKind::AlreadyExists,
         501 => ErrorKind::Unsupported,
         _ => ErrorKind::Other,
     };
-    io::Error::new(kind, said.fold(format!("HTTP {status}"), |all, more| format!("{all}: {more}")))
+    io::Error::new(kind, sentence)
+}
+
+fn element<'a>(body: &'a str, tag: &str) -> Option<&'a str> {
+    body.split_once(tag)?.1.split('<').next()
 }

@@ -2,6 +2,9 @@
 //!
 //! It works in rounds: take an instant, copy up to it. Compaction may meanwhile remove a record in favour of one after the instant, which
 //! would lose the key. So a round that has passed a gap is followed by another, much shorter one. Resuming is one more round, too.
+//!
+//! A gap behind stored records may also hide a tombstone or marker. After the rounds, such a log is compared with its partition, and
+//! copied anew unless the records prove the gap harmless.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,26 +12,35 @@ use std::time::Duration;
 use clap::Args;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::TopicId;
-use coreline_wire::message::import::{Control, Purpose, RETIRED_PRODUCER};
+use coreline_wire::message::import::RETIRED_PRODUCER;
 use coreline_wire::record::{Origin, RawBatch};
 use uuid::Uuid;
 
 use super::catalog::{Catalog, FINISHED, PARTIAL, manifest_name, pack_name};
-use super::increment::{Increment, Step, can_continue};
+use super::flaw::Flaw;
+use super::increment::{Increment, Step, can_continue, proven_to};
 use super::instant::{Filter, Instant, await_replication};
-use super::manifest::{self, Log, Manifest, Topic};
+use super::manifest::{self, Cursors, Log, Manifest, Topic};
 use super::pack::{Packer, headers};
 use super::place::{Place, PlaceArgs};
-use super::{Choice, Summary, sleep, some_of};
+use super::proof::{self, Obstacle, Proof};
+use super::protection::Protection;
+use super::{Choice, Summary, closed, sleep, some_of, verify};
 use crate::client::batches::{Chunk, Position};
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition};
 use crate::failure::Failure;
+use crate::out::harmless;
 use crate::remote::{Remote, Session};
 use crate::transfer::meter::Meter;
-use crate::transfer::{checks, groups, rules, settings};
+use crate::transfer::{checks, groups, queues, rules, settings};
 
 const ROUNDS_MAX: usize = 30;
+/// Comparisons of one log. If the last one fails too, the backup is finished with a warning, and the next one compares again.
+const PROOFS_MAX: usize = 4;
+/// A comparison reads the index of every earlier pack. Beyond the first packs, a log with fewer bytes for each is copied anew instead.
+const BYTES_PER_INDEX: u64 = 256 << 10;
+const FREE_INDEXES: usize = 100;
 /// Partitions in one fetch.
 const PARTITIONS_AT_ONCE: usize = 100;
 
@@ -60,8 +72,11 @@ struct Writer<'a> {
     open: BTreeMap<Partition, Increment>,
     /// The topics for which this round cannot be the last.
     unsettled: BTreeSet<String>,
-    /// The compacted topics of which one reading of a partition took longer than their tombstones stay.
-    too_slow: BTreeSet<String>,
+    /// By log: the offsets at which its fetches began.
+    fetches: BTreeMap<u64, Vec<i64>>,
+    /// The packs and the highest log id that were there before this command.
+    earlier_packs: usize,
+    earlier_log: u64,
     meter: Meter,
     copied: u64,
     /// An estimate.
@@ -78,27 +93,29 @@ pub(super) fn run(args: &Create, remote: &Remote) -> Result<(), Failure> {
     names.retain(|name| is_chosen(name));
     let is_named = !args.choice.topics.is_empty() && args.choice.topics.iter().all(|name| names.contains(name));
     checks::rights(cluster, "the cluster", checks::TO_READ, is_named.then_some(&names))?;
-    let importing = importing(cluster, &is_chosen)?;
-    let is_wanted = |name: &str| is_chosen(name) && !importing.iter().any(|closed| closed == name);
+    let importing = closed::importing(cluster, &is_chosen)?.unwrap_or_default();
+    if !importing.is_empty() {
+        note!("left out, because they are being imported: {}", some_of(&Vec::from_iter(&importing)));
+    }
+    let is_wanted = |name: &str| is_chosen(name) && !importing.contains(name);
+    // Before the listing, so that no other command removes what this one builds on.
+    let _lock = if args.dry_run { None } else { place.lock()? };
     let catalog = Catalog::read(&place)?;
-    let mut writer = Writer::new(&place, basis(&catalog, metadata.cluster_id.unwrap_or_default(), args.full)?)?;
+    let mut manifest = basis(&catalog, metadata.cluster_id.unwrap_or_default(), args.full)?;
     if !args.dry_run {
+        find_gaps(&catalog, &mut manifest, &is_wanted);
         await_replication(cluster, &is_wanted)?;
     }
+    let mut writer = Writer::new(&place, manifest)?;
     let instant = if args.dry_run { Instant::read(cluster, &is_wanted) } else { Instant::take(cluster, &is_wanted) }?;
     writer.plan(cluster, instant, true)?;
     if args.dry_run {
         return Summary::of(&writer.manifest, writer.total).print(&mut session.out, "would be written", "or so to copy");
     }
-    let _lock = place.lock()?;
     writer.save()?;
     session.catch_interrupts()?;
-    let copied = writer.rounds(&mut session, &is_wanted);
+    let copied = writer.copy_and_prove(&mut session, &is_wanted);
     writer.meter.end();
-    if !writer.too_slow.is_empty() {
-        let names = some_of(&Vec::from_iter(&writer.too_slow));
-        note!("warning: reading {names} took longer than delete.retention.ms, so keys that were deleted meanwhile may be in the backup");
-    }
     if let Err(failure) = copied {
         // The last saved progress stays if this fails too.
         let _ = writer.write_pack().and_then(|()| writer.save());
@@ -110,6 +127,7 @@ pub(super) fn run(args: &Create, remote: &Remote) -> Result<(), Failure> {
     }
     let catalog = writer.finish()?;
     Summary::of(&writer.manifest, writer.copied).print(&mut session.out, "is complete", "copied")?;
+    super::warn_of_unproven(&writer.manifest);
     if !writer.manifest.users.is_empty() {
         note!("the passwords and tokens of {} users are not in the backup", writer.manifest.users.len());
     }
@@ -117,47 +135,145 @@ pub(super) fn run(args: &Create, remote: &Remote) -> Result<(), Failure> {
     catalog.prune(&writer.manifest, args.keep).or_else(|failure| if args.keep.is_some() { Err(failure) } else { Ok(()) })
 }
 
-/// The chosen topics that are being imported, and so have acknowledged nothing.
-fn importing(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<Vec<String>, Failure> {
-    let mut closed = match cluster.import_control(&Control::List) {
-        Err(ClientError::Unsupported { .. }) => Vec::new(),
-        Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed | ErrorCode::UnsupportedVersion, .. }) => Vec::new(),
-        listed => listed?.topics,
-    };
-    closed.retain(|topic| is_chosen(&topic.name) && matches!(topic.state.purpose, Purpose::Import { .. }));
-    let names = Vec::from_iter(closed.into_iter().map(|topic| topic.name));
-    if !names.is_empty() {
-        note!("left out, because they are being imported: {}", some_of(&names));
-    }
-    Ok(names)
-}
-
 /// The manifest to build on, with the new backup's number.
 fn basis(catalog: &Catalog<'_>, cluster_id: String, is_full: bool) -> Result<Manifest, Failure> {
+    let place = catalog.place;
     let number = catalog.later(PARTIAL).unwrap_or(catalog.newest().unwrap_or(0) + 1);
-    let candidates = catalog.later(PARTIAL).map(|number| (number, PARTIAL)).into_iter().chain(catalog.newest().map(|it| (it, FINISHED)));
-    for (of, ending) in candidates {
-        let found = catalog.open(of, ending);
-        if let Some(other) = found.as_ref().ok().map(|found| &found.cluster_id).filter(|other| **other != cluster_id) {
-            let place = catalog.place;
+    let finished = catalog.finished.iter().rev().map(|number| (*number, FINISHED));
+    // The newest manifest that is sound tells whose place this is.
+    for (of, ending) in catalog.later(PARTIAL).map(|number| (number, PARTIAL)).into_iter().chain(finished) {
+        let found = match catalog.open(of, ending) {
+            Ok(found) => found,
+            Err(Flaw::Unreadable(why)) if !is_full => {
+                return Err(Failure::Failed(format!("{why}; so {place} may have another cluster's backups; --full writes there anyway")));
+            }
+            Err(flaw) => {
+                note!("warning: {}; this backup does not build on it", harmless(&flaw.to_string()));
+                // --full needs no manifest, and all the older ones may be unreadable too.
+                if matches!(flaw, Flaw::Unreadable(_)) { break } else { continue }
+            }
+        };
+        if found.cluster_id != cluster_id {
+            let other = found.cluster_id;
             return Err(Failure::Failed(format!("{place} has backups of cluster {other}, and this is {cluster_id}: choose another place")));
         }
-        let is_own = |name: &str| name.starts_with(&format!("packs/{number:08}"));
-        match found.and_then(|found| found.packs.iter().try_for_each(|pack| catalog.check(pack)).map(|()| found)) {
-            Ok(found) if is_full && !found.packs.iter().all(|pack| is_own(&pack.name)) => {}
-            Ok(found) => return Ok(Manifest { number, ..found }),
-            Err(damage) => note!("warning: {}; this backup does not build on it", damage.sentence().unwrap_or_default()),
+        let is_own = found.packs.iter().all(|pack| pack.name.starts_with(&format!("packs/{number:08}")));
+        let is_latest = ending == PARTIAL || Some(of) == catalog.newest();
+        if is_latest && (is_own || !is_full) {
+            match catalog.check_lasting(&found.packs) {
+                Ok(()) => return Ok(Manifest { number, ..found }),
+                Err(flaw) => note!("warning: {}; this backup does not build on it", harmless(&flaw.to_string())),
+            }
+        }
+        if ending == FINISHED {
+            break;
         }
     }
     Ok(Manifest { number, cluster_id, ..Manifest::default() })
 }
 
+/// An earlier release passed gaps without proof, and could damage a pack on NFS. So its logs are read once.
+fn find_gaps(catalog: &Catalog<'_>, manifest: &mut Manifest, is_wanted: Filter<'_>) {
+    let unread = manifest.logs().filter(|(name, _, log)| log.proven_to.is_none() && is_wanted(name));
+    let cursors = Cursors(unread.map(|(.., log)| (log.id, log.start)).collect());
+    if cursors.0.is_empty() {
+        return;
+    }
+    note!("an earlier release wrote the last backup, so its records are read once to check them");
+    let findings = verify::read(catalog, manifest, cursors.clone(), false);
+    for (name, topic) in &mut manifest.topics {
+        for log in topic.partitions.iter_mut().filter(|log| cursors.0.contains_key(&log.id)) {
+            log.proven_to = Some(findings.gaps.get(&log.id).copied().unwrap_or(log.end));
+        }
+        if findings.incomplete.contains(name) {
+            topic.partitions.clear();
+        }
+    }
+    if !findings.damaged.is_empty() || !findings.unread.is_empty() {
+        // Sound extents may share a file with damaged ones.
+        note!("warning: this backup does not build on the last one");
+        manifest.topics.clear();
+        manifest.packs.clear();
+    }
+}
+
 impl<'a> Writer<'a> {
     fn new(place: &'a Place, manifest: Manifest) -> Result<Writer<'a>, Failure> {
-        let run = format!("{:08x}", crc32fast::hash(crate::scram::random_letters().map_err(Failure::Failed)?.as_bytes()));
-        let (packer, open, unsettled, save_at) = (Packer::default(), BTreeMap::new(), BTreeSet::new(), std::time::Instant::now());
-        let (too_slow, meter) = (BTreeSet::new(), Meter::new("copied"));
-        Ok(Writer { place, manifest, packer, run, open, unsettled, too_slow, meter, copied: 0, total: 0, save_at })
+        Ok(Writer {
+            place,
+            packer: Packer::default(),
+            run: super::random_name().map_err(Failure::Failed)?,
+            open: BTreeMap::new(),
+            unsettled: BTreeSet::new(),
+            fetches: BTreeMap::new(),
+            earlier_packs: manifest.packs.len(),
+            earlier_log: manifest.last_log,
+            meter: Meter::new("copied"),
+            copied: 0,
+            total: 0,
+            save_at: std::time::Instant::now(),
+            manifest,
+        })
+    }
+
+    fn copy_and_prove(&mut self, session: &mut Session, is_wanted: Filter<'_>) -> Result<(), Failure> {
+        for attempt in 1..=PROOFS_MAX {
+            self.rounds(session, is_wanted)?;
+            if !self.prove(session, attempt < PROOFS_MAX)? {
+                break;
+            }
+            let instant = Instant::take(&mut session.cluster, is_wanted)?;
+            self.plan(&mut session.cluster, instant, false)?;
+        }
+        Ok(())
+    }
+
+    /// Compares the logs that have unproven gaps with their partitions. True if that takes more rounds, which `may_go_on` allows.
+    fn prove(&mut self, session: &mut Session, may_go_on: bool) -> Result<bool, Failure> {
+        let manifest = &mut self.manifest;
+        let mut goes_on = false;
+        let small = self.earlier_packs.saturating_sub(FREE_INDEXES) as u64 * BYTES_PER_INDEX;
+        let is_earlier = |log: &Log| log.id <= self.earlier_log;
+        let is_compared = |log: &Log| !(log.is_proven() || is_earlier(log) && log.bytes < small);
+        let compared = Vec::from_iter(manifest.logs().map(|(.., log)| log).filter(|log| is_compared(log)));
+        let first_pack = if compared.iter().any(|log| is_earlier(log)) { 0 } else { self.earlier_packs };
+        let cursors = Cursors(compared.iter().map(|log| (log.id, log.start)).collect());
+        let packs = if compared.is_empty() { &[][..] } else { &manifest.packs[first_pack..] };
+        let located = proof::locate(self.place, packs, &cursors);
+        for (name, topic) in &mut manifest.topics {
+            for (index, log) in (0..).zip(&mut topic.partitions).filter(|(_, log)| !log.is_proven()) {
+                self.meter.say(&format!("comparing topic '{name}' partition {index} with its copy"));
+                let position = Position { topic_id: Uuid::from_bytes(topic.id.0), ..Position::new((name.clone(), index), log.start) };
+                let fetches = self.fetches.get(&log.id).map_or(&[][..], Vec::as_slice);
+                let outcome = match &located {
+                    _ if !is_compared(log) => Err(Obstacle::Unproven),
+                    Ok(all) => proof::prove(session, self.place, position, log, all.get(&log.id).map_or(&[], Vec::as_slice), fetches),
+                    Err(flaw) => Err(Obstacle::Stored(flaw.clone())),
+                };
+                self.meter.end();
+                if let Err(Obstacle::Stored(flaw)) = &outcome {
+                    note!("warning: {}", harmless(&flaw.to_string()));
+                }
+                match outcome {
+                    Ok(Proof::Sound) => log.proven_to = Some(log.end),
+                    Err(Obstacle::Live(error)) if !is_gone(&mut session.cluster, name, topic.id) => return Err(error.into()),
+                    // The copy of a deleted topic is worth more than none.
+                    Err(Obstacle::Live(_)) => {}
+                    // Another copy would be just as unreadable.
+                    Err(Obstacle::Stored(Flaw::Unreadable(_))) if first_pack == self.earlier_packs && !is_earlier(log) => {}
+                    _ if !may_go_on => {}
+                    Ok(Proof::NeedsLater) => {
+                        log.proven_to = Some(log.end);
+                        goes_on = true;
+                    }
+                    Err(Obstacle::Unproven | Obstacle::Stored(_)) => {
+                        *log = Log { leader_epoch: log.leader_epoch, ..empty_log(&mut manifest.last_log, log.start) };
+                        goes_on = true;
+                    }
+                }
+            }
+        }
+        Ok(goes_on)
     }
 
     fn rounds(&mut self, session: &mut Session, is_wanted: Filter<'_>) -> Result<(), Failure> {
@@ -183,6 +299,7 @@ impl<'a> Writer<'a> {
         let mut settings = settings::read(cluster, &Vec::from_iter(instant.topics.iter().map(|topic| topic.name.clone())))?;
         let (sizes, manifest) = (checks::sizes(cluster)?.partitions, &mut self.manifest);
         manifest.rules = rules::read(cluster)?;
+        manifest.protection = Some(Protection::of(cluster, &manifest.rules)?);
         manifest.users = crate::user::describe(cluster, None)?.into_iter().map(|user| user.name).collect();
         (manifest.time_ms, manifest.nodes, manifest.groups) = (instant.time_ms, instant.nodes, instant.groups);
         (self.total, self.unsettled) = (self.copied, BTreeSet::new());
@@ -190,7 +307,6 @@ impl<'a> Writer<'a> {
         for found in instant.topics {
             let Some(settings) = settings.remove(&found.name) else { continue };
             let (id, is_compacted) = (TopicId(found.id.into_bytes()), settings.is_compacted());
-            let tombstone_ms = settings.get("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0);
             let mut stored = before.remove(&found.name).filter(|topic| topic.id == id).unwrap_or_default().partitions.into_iter();
             let replicas = found.partitions.iter().map(|p| p.replicas.len()).min().unwrap_or(1);
             let mut topic = Topic { id, replicas, settings, partitions: Vec::new() };
@@ -203,7 +319,7 @@ impl<'a> Writer<'a> {
                 (log.start, log.leader_epoch) = (offsets.start, log.leader_epoch.max(p.leader_epoch));
                 self.total += (bytes as f64 * (offsets.end - log.end) as f64 / (offsets.end - offsets.start).max(1) as f64) as u64;
                 let overlaps = continues && (is_first || log.end < offsets.end);
-                let increment = Increment { until: offsets.end, overlaps, continues, is_compacted, tombstone_ms };
+                let increment = Increment { until: offsets.end, overlaps };
                 self.open.extend(increment.position(&log).map(|_| (partition, increment)));
                 topic.partitions.push(log);
             }
@@ -262,17 +378,18 @@ impl<'a> Writer<'a> {
                 note!("topic '{name}' partition {index}: the records below offset {start} were deleted before they could be copied");
             }
             *log = Log { leader_epoch: log.leader_epoch, ..empty_log(&mut manifest.last_log, start.min(increment.until)) };
-            increment.continues = false;
         } else {
             chunk.check()?;
-            match increment.step(log, &chunk.batches, chunk.next_offset, now_ms) {
+            match increment.step(log, &chunk.batches, chunk.next_offset) {
                 Step::Restart => {
                     self.total += log.bytes;
                     *log = Log { leader_epoch: log.leader_epoch, ..empty_log(&mut manifest.last_log, log.start) };
-                    increment.continues = false;
                 }
-                Step::Store { end, .. } if end == log.end => {}
-                Step::Store { bytes, end, last, has_gap } => {
+                Step::Store { end, last, is_unconfirmed, .. } if end == log.end => {
+                    log.proven_to = proven_to(log, end, false, is_unconfirmed);
+                    log.last = last;
+                }
+                Step::Store { bytes, end, last, has_gap, is_unconfirmed } => {
                     let batches = chunk.batches.slice(bytes);
                     for (header, at) in headers(&batches) {
                         let invalid =
@@ -287,9 +404,8 @@ impl<'a> Writer<'a> {
                     if has_gap && chunk.high_watermark > increment.until {
                         self.unsettled.insert(name.clone());
                     }
-                    if has_gap && increment.is_compacted && log.bytes > 0 && increment.is_stale(log, now_ms) {
-                        self.too_slow.insert(name.clone());
-                    }
+                    log.proven_to = proven_to(log, end, has_gap, is_unconfirmed);
+                    self.fetches.entry(log.id).or_default().push(log.end);
                     if log.bytes == 0 {
                         log.complete_ms = now_ms;
                     }
@@ -354,6 +470,7 @@ impl<'a> Writer<'a> {
         groups::retain(&mut all, |_, topic, index, at| {
             manifest.log(topic, index).inspect(|log| at.offset = at.offset.min(log.end)).is_some()
         });
+        queues::fit(&mut all, |name| manifest.topics.get(name).iter().flat_map(|topic| &topic.partitions).map(|log| log.end).collect());
         manifest.groups = all;
         self.place.write(&manifest_name(manifest.number, FINISHED), &[&manifest::seal(manifest)], true)?;
         Ok(catalog)
@@ -362,5 +479,10 @@ impl<'a> Writer<'a> {
 
 fn empty_log(last_id: &mut u64, start: i64) -> Log {
     *last_id += 1;
-    Log { id: *last_id, start, end: start, complete_ms: crate::now_ms(), ..Log::default() }
+    Log { id: *last_id, start, end: start, complete_ms: crate::now_ms(), proven_to: Some(start), ..Log::default() }
+}
+
+/// Whether the topic is known to be deleted or replaced.
+fn is_gone(cluster: &mut Cluster, name: &str, id: TopicId) -> bool {
+    cluster.metadata(Topics::All).is_ok_and(|now| now.topic(name).is_none_or(|topic| topic.id.into_bytes() != id.0))
 }

@@ -1,8 +1,7 @@
 //! Decides whether fetched batches continue the stored copy of a partition, or whether it has to be copied anew. Pure.
 //!
 //! - The partition may have lost records and given their offsets to others. So the last stored batch is fetched again and compared.
-//! - Compaction removes a tombstone or marker `delete.retention.ms` after the records that it concerns. A copy that has those records and
-//!   is older than that must not pass a gap: deleted keys would return, and a transaction would end by the wrong marker.
+//! - Compaction may have changed that batch, and may have left gaps in the new ones. Both are only reported here; `comparison` judges them.
 
 use std::ops::Range;
 
@@ -17,11 +16,6 @@ pub(super) struct Increment {
     pub(super) until: i64,
     /// The next fetch repeats the last stored batch.
     pub(super) overlaps: bool,
-    /// The log has records of an earlier increment.
-    pub(super) continues: bool,
-    pub(super) is_compacted: bool,
-    /// `delete.retention.ms`.
-    pub(super) tombstone_ms: i64,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -33,6 +27,8 @@ pub(super) enum Step {
         end: i64,
         last: Option<Fingerprint>,
         has_gap: bool,
+        /// The last stored batch is gone or changed, so nothing shows yet that the partition is still the same.
+        is_unconfirmed: bool,
     },
     Restart,
 }
@@ -44,25 +40,35 @@ pub(super) fn can_continue(log: &Log, offsets: &Range<i64>, is_compacted: bool, 
     log.start <= offsets.start && offsets.start < log.end && log.end <= offsets.end && !is_bloated
 }
 
+/// [`Log::proven_to`] after a [`Step::Store`] has taken the log to `end`. A gap before the first stored record concerns none.
+pub(super) fn proven_to(log: &Log, end: i64, has_gap: bool, is_unconfirmed: bool) -> Option<i64> {
+    if is_unconfirmed {
+        log.proven_to.min(Some(log.end - 1))
+    } else if !log.is_proven() || has_gap && log.bytes > 0 {
+        log.proven_to
+    } else {
+        Some(end)
+    }
+}
+
 impl Increment {
     /// The offset of the next fetch; `None` when all is copied.
     pub(super) fn position(&self, log: &Log) -> Option<i64> {
         if self.overlaps { Some(log.end - 1) } else { (log.end < self.until).then_some(log.end) }
     }
 
-    /// Whether tombstones can have come and gone since the log was complete. A tenth is for the clocks and for compaction's own time.
-    pub(super) fn is_stale(&self, log: &Log, now_ms: i64) -> bool {
-        !(0..self.tombstone_ms - self.tombstone_ms / 10).contains(&now_ms.saturating_sub(log.complete_ms))
-    }
-
     /// `batches` are all that the partition has from the position to `reached`.
-    pub(super) fn step(&self, log: &Log, batches: &[u8], reached: i64, now_ms: i64) -> Step {
+    pub(super) fn step(&self, log: &Log, batches: &[u8], reached: i64) -> Step {
         let mut found = headers(batches).peekable();
         let again = found.next_if(|(header, _)| self.overlaps && header.base_offset < log.end).map(|(header, _)| header);
-        if self.overlaps && !self.is_same(log, again.as_ref()) {
+        if again.is_some_and(|again| !may_be_same(log, &again)) {
             return Step::Restart;
         }
-        let (mut bytes, mut end, mut last, mut has_gap) = (None::<Range<usize>>, log.end, log.last, false);
+        let mut last = if self.overlaps { again.as_ref().map(fingerprint) } else { log.last };
+        let is_unconfirmed = self.overlaps && (last.is_none() || last != log.last);
+        let mut bytes = None::<Range<usize>>;
+        let mut end = log.end;
+        let mut has_gap = false;
         for (header, at) in found.take_while(|(header, _)| header.base_offset < self.until) {
             if header.base_offset < end && end > log.start {
                 return Step::Restart;
@@ -74,19 +80,16 @@ impl Increment {
         if end < reached.min(self.until) {
             (end, last, has_gap) = (reached.min(self.until), None, true);
         }
-        if has_gap && self.continues && self.is_stale(log, now_ms) {
-            return Step::Restart;
-        }
-        Step::Store { bytes: bytes.unwrap_or_default(), end, last, has_gap }
+        Step::Store { bytes: bytes.unwrap_or_default(), end, last, has_gap, is_unconfirmed }
     }
+}
 
-    /// Whether this is the last stored batch, or what compaction can have made of it.
-    fn is_same(&self, log: &Log, again: Option<&BatchHeader>) -> bool {
-        let (Some(was), Some(header)) = (log.last, again) else { return again.is_none() && (self.is_compacted || log.last.is_none()) };
-        let now = fingerprint(header);
-        let is_in_place = (now.base_offset, now.leader_epoch, header.next_offset()) == (was.base_offset, was.leader_epoch, log.end);
-        now == was || self.is_compacted && is_in_place && (now.records < was.records || header.attributes.has_delete_horizon())
-    }
+/// Whether this is the last stored batch, or what compaction can have made of it.
+fn may_be_same(log: &Log, header: &BatchHeader) -> bool {
+    let Some(was) = log.last else { return false };
+    let now = fingerprint(header);
+    let is_in_place = (now.base_offset, now.leader_epoch, header.next_offset()) == (was.base_offset, was.leader_epoch, log.end);
+    now == was || is_in_place && (now.records < was.records || header.attributes.has_delete_horizon())
 }
 
 fn fingerprint(header: &BatchHeader) -> Fingerprint {
@@ -114,26 +117,27 @@ mod tests {
     }
 
     #[test]
-    fn a_log_continues_unless_its_records_were_replaced_or_tombstones_may_be_gone() {
+    fn a_log_continues_unless_its_records_were_replaced_and_whatever_is_missing_is_reported() {
         let last = headers(&batches(&[(4, "a")])).next().map(|(header, _)| fingerprint(&header));
-        let log = Log { end: 5, last, complete_ms: 1000, ..Log::default() };
-        for (is_compacted, now_ms, fetched, expected) in [
-            (false, 9000, &[(4, "a"), (5, "b"), (6, "c"), (7, "late")][..], Some((2, 7, false))),
-            (false, 1000, &[(4, "other"), (5, "b")], None),
-            (true, 1000, &[(4, "other"), (5, "b")], None),
-            (false, 1000, &[(5, "b")], None),
-            (true, 9000, &[(5, "b")], Some((1, 6, false))),
-            (true, 1050, &[(6, "c")], Some((1, 7, true))),
-            (true, 1100, &[(6, "c")], None),
-            (true, 1050, &[(4, "a"), (9, "late")], Some((0, 7, true))),
+        let log = Log { end: 5, last, ..Log::default() };
+        for (fetched, expected) in [
+            (&[(4, "a"), (5, "b"), (6, "c"), (7, "late")][..], "2 to 7"),
+            (&[(4, "other"), (5, "b")], "restart"),
+            (&[(5, "b")], "1 to 6, unconfirmed"),
+            (&[(6, "c")], "1 to 7, gap, unconfirmed"),
+            (&[(4, "a"), (6, "c")], "1 to 7, gap"),
+            (&[(4, "a"), (9, "late")], "0 to 7, gap"),
         ] {
-            let increment = Increment { until: 7, overlaps: true, continues: true, is_compacted, tombstone_ms: 100 };
             let all = batches(fetched);
-            let found = match increment.step(&log, &all, fetched.last().unwrap().0 + 1, now_ms) {
-                Step::Store { bytes, end, has_gap, .. } => Some((headers(&all[bytes]).count(), end, has_gap)),
-                Step::Restart => None,
+            let found = match (Increment { until: 7, overlaps: true }).step(&log, &all, fetched.last().unwrap().0 + 1) {
+                Step::Store { bytes, end, has_gap, is_unconfirmed, .. } => {
+                    let gap = if has_gap { ", gap" } else { "" };
+                    let unconfirmed = if is_unconfirmed { ", unconfirmed" } else { "" };
+                    format!("{} to {end}{gap}{unconfirmed}", headers(&all[bytes]).count())
+                }
+                Step::Restart => "restart".to_owned(),
             };
-            assert_eq!(found, expected, "{is_compacted} {now_ms} {fetched:?}");
+            assert_eq!(found, expected, "{fetched:?}");
         }
     }
 }

@@ -4,21 +4,25 @@
 //! between two listings of all transactions, and count only if none can have ended in between. Each transaction then has all its markers
 //! below the ends and its offsets among those of the groups, or none of either. A busy cluster has no such moment by itself, so its
 //! brokers are asked to hold up EndTxn meanwhile. Group offsets are read before the ends, and so lie at or below them.
+//!
+//! The offsets of all groups are read before that, and only those that transactions have changed are read again in the pause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Control, PAUSE_MS_MAX};
 use kafka_protocol::messages::OffsetForLeaderEpochRequest;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use uuid::Uuid;
 
-use super::{sleep, some_of};
+use super::group_offsets::GroupOffsets;
+use super::{closed, sleep, some_of};
 use crate::client::metadata::{Topic, Topics};
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::transactions::Transaction;
 use crate::client::{ClientError, Cluster, Partition, To, topic_name};
-use crate::transfer::groups::{self, Groups};
+use crate::transfer::groups::Groups;
 
 pub(super) type Filter<'a> = &'a dyn Fn(&str) -> bool;
 
@@ -31,19 +35,35 @@ pub(super) struct Instant {
     pub(super) groups: Groups,
 }
 
+/// What is read before the moment, because it may take long.
+struct Prelude<'a> {
+    is_chosen: Filter<'a>,
+    /// The ids that the names had before the offsets were read.
+    ids: BTreeMap<String, Uuid>,
+    importing: BTreeSet<String>,
+    offsets: GroupOffsets,
+    /// The offsets may not be those of the present topics.
+    is_stale: bool,
+}
+
 impl Instant {
-    /// With whole transactions.
-    pub(super) fn take(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<Instant, ClientError> {
+    /// With whole transactions. Topics that are being imported are left out.
+    pub(super) fn take(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<Instant, ClientError> {
+        let mut prelude = Prelude::read(cluster, is_chosen)?;
         let (mut ms, mut may_pause) = (PAUSE_MS_MAX / 8, cluster.can_import()?);
         cluster.retry(|cluster| {
+            prelude.renew(cluster)?;
             let (coordinators, mut pauses) = (cluster.coordinator_epochs()?, BTreeMap::new());
             let mut attempt = || {
                 if may_pause && !coordinators.is_empty() {
                     // Nobody is held up for a backup that is waiting for an election.
-                    Instant::read(cluster, is_wanted)?;
+                    prelude.ends(cluster)?;
+                    if prelude.offsets.follows_transactions() {
+                        prelude.refresh(cluster)?;
+                    }
                     may_pause = pause(cluster, &coordinators, ms, &mut pauses)?;
                 }
-                between_listings(cluster, is_wanted, may_pause && !pauses.is_empty())
+                between_listings(cluster, &mut prelude, may_pause && !pauses.is_empty())
             };
             let taken = attempt();
             let resumed =
@@ -57,22 +77,66 @@ impl Instant {
     }
 
     /// Without regard to transactions.
-    pub(super) fn read(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<Instant, ClientError> {
-        let (time_ms, groups) = (crate::now_ms(), groups::read(cluster, is_wanted)?);
+    pub(super) fn read(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<Instant, ClientError> {
+        let mut prelude = Prelude::read(cluster, is_chosen)?;
         cluster.retry(|cluster| {
-            let mut metadata = cluster.metadata(Topics::All)?;
-            metadata.topics.retain(|topic| !topic.internal && is_wanted(&topic.name));
-            for topic in &metadata.topics {
-                ClientError::check(topic.error.code(), None, || format!("topic '{}'", topic.name))?;
-            }
-            let all =
-                Vec::from_iter(metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (topic.name.clone(), p.index))));
-            let mut list = |time| cluster.offsets_at(&all, time, false).map_err(retriable);
-            let (starts, ends) = (list(EARLIEST)?, list(LATEST)?);
-            let range = |p: &Partition| Some((p.clone(), starts.get(p)?.offset.min(ends.get(p)?.offset)..ends.get(p)?.offset));
-            let offsets = all.iter().map(range).collect::<Option<_>>().ok_or_else(|| busy("a leader has left out a partition"))?;
-            Ok(Instant { time_ms, nodes: metadata.brokers.len(), topics: metadata.topics, offsets, groups: groups.clone() })
+            prelude.renew(cluster)?;
+            Ok(Instant { groups: prelude.offsets.groups.clone(), ..prelude.ends(cluster)? })
         })
+    }
+}
+
+impl<'a> Prelude<'a> {
+    /// In this order, a shrink has either moved its group offsets before they are read, or gives its topic another id than `ids` has.
+    fn read(cluster: &mut Cluster, is_chosen: Filter<'a>) -> Result<Prelude<'a>, ClientError> {
+        let topics = cluster.retry(|cluster| cluster.metadata(Topics::All))?.topics;
+        let ids = topics.into_iter().map(|topic| (topic.name, topic.id)).collect();
+        let importing = match closed::importing(cluster, is_chosen)? {
+            Some(importing) => importing,
+            // No leader names the end of a topic that is being filled.
+            None => cluster.retry(|cluster| log_ends(cluster, is_chosen)).map(|_| BTreeSet::new())?,
+        };
+        let offsets = GroupOffsets::read(cluster, &|name| is_chosen(name) && !importing.contains(name))?;
+        Ok(Prelude { is_chosen, ids, importing, offsets, is_stale: false })
+    }
+
+    fn renew(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
+        if self.is_stale {
+            *self = Prelude::read(cluster, self.is_chosen)?;
+        }
+        Ok(())
+    }
+
+    fn refresh(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
+        self.offsets.refresh(cluster, &|name| (self.is_chosen)(name) && !self.importing.contains(name))
+    }
+
+    /// The instant without its groups.
+    fn ends(&mut self, cluster: &mut Cluster) -> Result<Instant, ClientError> {
+        let time_ms = crate::now_ms();
+        let mut metadata = cluster.metadata(Topics::All)?;
+        metadata.topics.retain(|topic| !topic.internal && (self.is_chosen)(&topic.name) && !self.importing.contains(&topic.name));
+        for topic in &metadata.topics {
+            ClientError::check(topic.error.code(), None, || format!("topic '{}'", topic.name))?;
+            if is_replaced(topic, &self.ids) {
+                self.is_stale = true;
+                return Err(busy(&format!("topic '{}' keeps being replaced", topic.name)));
+            }
+        }
+        let all = Vec::from_iter(metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (topic.name.clone(), p.index))));
+        let starts = cluster.offsets_at(&all, EARLIEST, false).map_err(retriable)?;
+        let ends = cluster.offsets_at(&all, LATEST, false).map_err(retriable)?;
+        let range = |p: &Partition| Some((p.clone(), starts.get(p)?.offset.min(ends.get(p)?.offset)..ends.get(p)?.offset));
+        let offsets = all.iter().map(range).collect::<Option<_>>().ok_or_else(|| busy("a leader has left out a partition"))?;
+        Ok(Instant { time_ms, nodes: metadata.brokers.len(), topics: metadata.topics, offsets, groups: Groups::new() })
+    }
+}
+
+/// Whether the topic has come with a past since its name had one of these ids: by a shrink, or by an import, which raises leader epochs.
+fn is_replaced(topic: &Topic, ids: &BTreeMap<String, Uuid>) -> bool {
+    match ids.get(&topic.name) {
+        Some(id) => *id != topic.id,
+        None => topic.partitions.iter().any(|partition| partition.leader_epoch > 0),
     }
 }
 
@@ -83,7 +147,7 @@ fn pause(
     ms: u32,
     pauses: &mut BTreeMap<i32, u64>,
 ) -> Result<bool, ClientError> {
-    for node in std::collections::BTreeSet::from_iter(coordinators.values().map(|(node, _)| *node)) {
+    for node in BTreeSet::from_iter(coordinators.values().map(|(node, _)| *node)) {
         match cluster.import_control_at(node, &Control::PauseCommits { ms }) {
             Ok(answer) => _ = pauses.insert(node, answer.run),
             Err(ClientError::Unsupported { .. } | ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => {
@@ -95,7 +159,7 @@ fn pause(
     Ok(true)
 }
 
-fn between_listings(cluster: &mut Cluster, is_wanted: Filter<'_>, is_paused: bool) -> Result<Instant, ClientError> {
+fn between_listings(cluster: &mut Cluster, prelude: &mut Prelude<'_>, is_paused: bool) -> Result<Instant, ClientError> {
     let unquiet = |id: &str| {
         let advice = if is_paused { "" } else { "; pausing commits takes Alter on the cluster, and all nodes upgraded" };
         busy(&format!("those of '{id}' keep ending{advice}"))
@@ -111,7 +175,8 @@ fn between_listings(cluster: &mut Cluster, is_wanted: Filter<'_>, is_paused: boo
             Some(_) => {}
         }
     }
-    let instant = Instant::read(cluster, is_wanted)?;
+    prelude.refresh(cluster)?;
+    let instant = Instant { groups: prelude.offsets.groups.clone(), ..prelude.ends(cluster)? };
     may_have_ended(&before, &cluster.transactions(|_| true)?, is_paused).map_or(Ok(instant), |id| Err(unquiet(id)))
 }
 
@@ -160,7 +225,9 @@ fn log_ends(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<BTreeMap<Par
         let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
         for topic in cluster.call(&To::Node(node), |_| request)?.topics {
             for p in topic.partitions {
-                ClientError::check(p.error_code, None, || format!("the end of topic '{}' partition {}", &*topic.topic, p.partition))?;
+                let hint = "an unfinished shrink or import of the topic can be the cause; see `coreline cluster health`";
+                let hint = (p.error_code == ErrorCode::NotLeaderOrFollower.code()).then_some(hint);
+                ClientError::check(p.error_code, hint, || format!("the end of topic '{}' partition {}", &*topic.topic, p.partition))?;
                 ends.insert((topic.topic.to_string(), p.partition), p.end_offset);
             }
         }
@@ -180,6 +247,20 @@ fn busy(why: &str) -> ClientError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::metadata::TopicPartition;
+
+    #[test]
+    fn offsets_that_were_read_before_a_shrink_or_an_import_do_not_count() {
+        let topic = |name: &str, id, leader_epoch| {
+            let partition = TopicPartition { index: 0, leader: 1, leader_epoch, replicas: vec![1], in_sync: vec![1], offline: Vec::new() };
+            Topic { name: name.into(), id: Uuid::from_u128(id), internal: false, error: ErrorCode::None, partitions: vec![partition] }
+        };
+        let ids = [("jobs".to_owned(), Uuid::from_u128(7))].into();
+        assert!(!is_replaced(&topic("jobs", 7, 3), &ids));
+        assert!(is_replaced(&topic("jobs", 8, 1003), &ids));
+        assert!(!is_replaced(&topic("created", 9, 0), &ids));
+        assert!(is_replaced(&topic("restored", 9, 1000), &ids));
+    }
 
     #[test]
     fn only_listings_between_which_nothing_can_have_committed_agree() {

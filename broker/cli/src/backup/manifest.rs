@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::pack::Extent;
+use super::protection::Protection;
 use crate::transfer::groups::Groups;
 use crate::transfer::rules::Rules;
 use crate::transfer::settings::Settings;
@@ -25,6 +26,9 @@ pub(super) struct Manifest {
     pub(super) topics: BTreeMap<String, Topic>,
     pub(super) groups: Groups,
     pub(super) rules: Rules,
+    /// `None` if an earlier release wrote the backup.
+    #[serde(default)]
+    pub(super) protection: Option<Protection>,
     /// Only their names.
     pub(super) users: Vec<String>,
     /// All producer ids of the batches are lower, except retired ones.
@@ -54,10 +58,13 @@ pub(super) struct Log {
     pub(super) leader_epoch: i32,
     /// Bytes copied under this id.
     pub(super) bytes: u64,
-    /// The copy has every tombstone and marker that was written before this time and concerns its records.
+    /// When the copy was last brought up to date. Only earlier releases read it.
     pub(super) complete_ms: i64,
     /// The batch that ends at `end`.
     pub(super) last: Option<Fingerprint>,
+    /// No gap below this offset hides a tombstone or marker that concerns the stored records. `None` if an earlier release wrote the log.
+    #[serde(default)]
+    pub(super) proven_to: Option<i64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +84,12 @@ pub(super) struct Pack {
     pub(super) index_crc: u32,
     /// Log and end offset of one extent that the backup needs. While that holds, a later backup need not read the index.
     pub(super) needed_for: (u64, i64),
+}
+
+impl Log {
+    pub(super) fn is_proven(&self) -> bool {
+        self.proven_to.is_some_and(|offset| offset >= self.end)
+    }
 }
 
 impl Manifest {
@@ -117,11 +130,24 @@ pub(super) fn seal(content: &impl Serialize) -> Vec<u8> {
 pub(super) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let end = bytes.iter().take(64).position(|byte| *byte == b'\n').ok_or("it lacks its first line")?;
     let (line, json) = (String::from_utf8_lossy(&bytes[..end]), &bytes[end + 1..]);
-    match line.strip_prefix(MAGIC).and_then(|rest| rest.split(' ').nth(1)?.parse::<u32>().ok()) {
-        Some(version) if version > VERSION => Err(format!("it has format version {version}, which only a newer release can read")),
-        _ if line != head(json) => Err("checksum mismatch".into()),
-        _ => serde_json::from_slice(json).map_err(|error| error.to_string()),
+    match newer_version(bytes) {
+        Some(version) => Err(format!("it has format version {version}, which only a newer release can read")),
+        None if line != head(json) => Err("checksum mismatch".into()),
+        None => serde_json::from_slice(json).map_err(|error| error.to_string()),
     }
+}
+
+/// The version of a file that this release cannot judge.
+pub(super) fn newer_version(bytes: &[u8]) -> Option<u32> {
+    let start = String::from_utf8_lossy(&bytes[..bytes.len().min(64)]);
+    let version = start.strip_prefix(MAGIC)?.split(' ').nth(1)?.parse().ok()?;
+    (version > VERSION).then_some(version)
+}
+
+/// Whether a manifest, which may be damaged, still names this cluster as its own.
+pub(super) fn names_cluster(bytes: &[u8], cluster_id: &str) -> bool {
+    let field = format!("\"cluster_id\":{}", serde_json::Value::from(cluster_id));
+    bytes.windows(field.len()).any(|window| window == field.as_bytes())
 }
 
 fn head(json: &[u8]) -> String {

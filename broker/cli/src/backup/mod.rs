@@ -2,22 +2,42 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `place`, `bucket` | named files in a directory or a bucket |
+//! | `place`, `directory`, `bucket` | named files in a directory or a bucket |
+//! | `endpoint`, `listing` | a bucket's address, and the pages of its listing; pure |
+//! | `flaw` | the difference between a damaged file and one that cannot be read |
 //! | `manifest`, `pack` | the two kinds of files; `storage/FORMAT.md` has their bytes |
 //! | `catalog` | which backups a place has, and their removal |
 //! | `instant` | the log ends and group offsets of a moment at which all transactions are whole |
+//! | `group_offsets` | the offsets of all groups, kept up to date with little work |
+//! | `closed` | the topics that are being imported or shrunk |
 //! | `increment` | whether fetched batches continue what is stored; pure |
+//! | `comparison`, `proof` | whether the gaps of a copy are harmless: the decision, and the reading for it |
+//! | `protection` | whether a restored topic would be open to more users than the original |
+//! | `restore_rules`, `restore_groups` | which rules and which groups a restore writes |
+//! | `restore_checks` | the checks and the report that a restore and its dry run share |
 //! | `create`, `verify`, `restore` | the commands |
 
 mod bucket;
 mod catalog;
+mod closed;
+mod comparison;
 mod create;
+mod directory;
+mod endpoint;
+mod flaw;
+mod group_offsets;
 mod increment;
 mod instant;
+mod listing;
 mod manifest;
 mod pack;
 mod place;
+mod proof;
+mod protection;
 mod restore;
+mod restore_checks;
+mod restore_groups;
+mod restore_rules;
 mod verify;
 
 use clap::{Args, Subcommand};
@@ -72,7 +92,7 @@ fn list(args: &PlaceArgs, out: &mut Out) -> Result<(), Failure> {
     for number in &catalog.finished {
         match catalog.manifest(*number) {
             Ok(manifest) => rows.push(Summary::of(&manifest, manifest.packs.iter().map(|pack| pack.bytes).sum())),
-            Err(damage) => result = Err(damage),
+            Err(flaw) => result = Err(flaw.into()),
         }
     }
     out.rows(&rows)?;
@@ -146,11 +166,26 @@ impl Row for Summary {
     }
 }
 
+/// Says so if a copy has gaps that no comparison has shown to be harmless.
+fn warn_of_unproven(manifest: &Manifest) {
+    let unproven = manifest.logs().filter(|(.., log)| log.proven_to.is_some() && !log.is_proven());
+    let names = Vec::from_iter(unproven.map(|(topic, index, _)| format!("{topic}-{index}")));
+    if !names.is_empty() {
+        let harm = "it may have keys that were deleted, or records that were aborted, while it was made";
+        note!("warning: backup {} could not be shown to agree with {}: {harm}", manifest.number, some_of(&names));
+    }
+}
+
 /// The first few of many names.
 fn some_of<T: AsRef<str>>(names: &[T]) -> String {
     const SHOWN: usize = 10;
     let more = (names.len() > SHOWN).then(|| format!("and {} more", names.len() - SHOWN));
     names.iter().take(SHOWN).map(|name| crate::out::quoted(name.as_ref())).chain(more).collect::<Vec<_>>().join(", ")
+}
+
+/// Eight hexadecimal digits.
+fn random_name() -> Result<String, String> {
+    Ok(format!("{:08x}", crc32fast::hash(crate::scram::random_letters()?.as_bytes())))
 }
 
 fn sleep(ms: u64) {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use coreline_wire::record::BatchHeader;
 use serde::{Deserialize, Serialize};
 
+use super::flaw::Flaw;
 use super::manifest::{self, Pack};
 use super::place::Place;
 use crate::failure::Failure;
@@ -70,7 +71,7 @@ impl Packer {
 }
 
 impl Pack {
-    pub(super) fn index(&self, place: &Place) -> Result<Vec<Extent>, Failure> {
+    pub(super) fn index(&self, place: &Place) -> Result<Vec<Extent>, Flaw> {
         if u64::from(self.index_bytes) > self.bytes || self.bytes > PACK_BYTES_MAX {
             return Err(place.damage(&self.name, "the backup gives it an impossible size"));
         }
@@ -83,13 +84,30 @@ impl Pack {
         Ok(extents)
     }
 
-    /// The wanted extents, each with its batches unless those fail their checksum.
-    pub(super) fn read(&self, place: &Place, is_wanted: impl Fn(&Extent) -> bool) -> Result<Vec<(Extent, Option<Bytes>)>, Failure> {
-        let (mut position, mut wanted) = (u64::from(self.index_bytes), Vec::new());
+    /// Each extent with the position of its batches.
+    pub(super) fn positions(&self, place: &Place) -> Result<Vec<(Extent, u64)>, Flaw> {
+        let mut position = u64::from(self.index_bytes);
+        let mut all = Vec::new();
         for extent in self.index(place)? {
-            wanted.extend(is_wanted(&extent).then_some((extent, position)));
+            all.push((extent, position));
             position += u64::from(extent.bytes);
         }
+        Ok(all)
+    }
+
+    /// The batches of one extent.
+    pub(super) fn read_at(&self, place: &Place, extent: &Extent, position: u64) -> Result<Bytes, Flaw> {
+        let batches = place.read(&self.name, position..position + u64::from(extent.bytes))?;
+        if crc32fast::hash(&batches) != extent.crc {
+            return Err(place.damage(&self.name, format!("checksum mismatch in offsets {} to {}", extent.from, extent.to - 1)));
+        }
+        Ok(batches)
+    }
+
+    /// The wanted extents, each with its batches unless those fail their checksum.
+    pub(super) fn read(&self, place: &Place, is_wanted: impl Fn(&Extent) -> bool) -> Result<Vec<(Extent, Option<Bytes>)>, Flaw> {
+        let mut wanted = self.positions(place)?;
+        wanted.retain(|(extent, _)| is_wanted(extent));
         let Some((&(_, from), &(last, at))) = wanted.first().zip(wanted.last()) else { return Ok(Vec::new()) };
         let bytes = place.read(&self.name, from..at + u64::from(last.bytes))?;
         let checked = wanted.into_iter().map(|(extent, at)| {

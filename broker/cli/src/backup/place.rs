@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Args;
 
 use super::bucket::Bucket;
+use super::directory::{self, Lock};
+use super::endpoint::Addressing;
+use super::flaw::Flaw;
+use super::listing::Entry;
 use crate::failure::Failure;
 use crate::moment::show_bytes;
-
-/// In a directory: the file that is being written.
-const WRITING: &str = "writing.tmp";
 
 #[derive(Args, Debug)]
 pub(super) struct PlaceArgs {
@@ -26,6 +27,9 @@ pub(super) struct PlaceArgs {
     /// Address of the S3 service [default: $AWS_ENDPOINT_URL, else Amazon's in $AWS_REGION].
     #[arg(long, value_name = "URL", aliases = ["endpoint-url", "s3-endpoint"])]
     endpoint: Option<String>,
+    /// Whether the bucket's name goes into the path or the host name [default: as the service needs it, if that is known; else path].
+    #[arg(long, value_name = "STYLE")]
+    addressing_style: Option<Addressing>,
 }
 
 pub(super) enum Place {
@@ -37,7 +41,10 @@ impl PlaceArgs {
     /// Neither reads nor writes.
     pub(super) fn open(&self) -> Result<Place, Failure> {
         match self.place.split_once("://") {
-            Some(("s3", path)) => Ok(Place::Bucket(Box::new(Bucket::new(path, self.endpoint.clone()).map_err(Failure::Usage)?))),
+            Some(("s3", path)) => {
+                let bucket = Bucket::new(path, self.endpoint.clone(), self.addressing_style).map_err(Failure::Usage)?;
+                Ok(Place::Bucket(Box::new(bucket)))
+            }
             _ if self.endpoint.is_some() => Err(Failure::Usage("--endpoint needs a place of the form s3://BUCKET/PREFIX".into())),
             Some(("file", path)) => Ok(Place::Directory(path.into())),
             None if !self.place.starts_with("s3:") => Ok(Place::Directory(PathBuf::from(&self.place))),
@@ -47,37 +54,30 @@ impl PlaceArgs {
 }
 
 impl Place {
-    /// The files of a folder with their sizes, by `FOLDER/NAME`.
-    pub(super) fn list(&self, folder: &str) -> Result<BTreeMap<String, u64>, Failure> {
+    /// The files of a folder, by `FOLDER/NAME`.
+    pub(super) fn list(&self, folder: &str) -> Result<BTreeMap<String, Entry>, Failure> {
         let listed = match self {
             Place::Bucket(bucket) => bucket.list(folder),
-            Place::Directory(root) => match fs::read_dir(root.join(folder)) {
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
-                entries => entries.and_then(Iterator::collect).map(|entries: Vec<fs::DirEntry>| {
-                    let sized =
-                        |it: &fs::DirEntry| Some((format!("{folder}/{}", it.file_name().display()), it.path().metadata().ok()?.len()));
-                    entries.iter().filter_map(sized).collect()
-                }),
-            },
+            Place::Directory(root) => directory::list(root, folder),
         };
         self.judge("list", folder, listed)
     }
 
-    pub(super) fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Failure> {
+    pub(super) fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Flaw> {
         let mut bytes = vec![0; (range.end - range.start) as usize];
         let read = match self {
             _ if bytes.is_empty() => Ok(()),
             Place::Bucket(bucket) => bucket.read(name, range.start, &mut bytes),
             Place::Directory(root) => File::open(root.join(name)).and_then(|file| file.read_exact_at(&mut bytes, range.start)),
         };
-        self.judge("read", name, read.map(|()| bytes.into()))
+        read.map(|()| bytes.into()).map_err(|error| self.unreadable(name, error))
     }
 
-    /// With `is_new`, a bucket refuses to replace the file. A directory is locked instead.
+    /// With `is_new` it fails if the file exists.
     pub(super) fn write(&self, name: &str, pieces: &[&[u8]], is_new: bool) -> Result<(), Failure> {
         let written = match self {
             Place::Bucket(bucket) => bucket.write(name, &pieces.concat(), is_new),
-            Place::Directory(root) => write_file(root, name, pieces).inspect_err(|_| _ = fs::remove_file(root.join(WRITING))),
+            Place::Directory(root) => directory::write(root, name, pieces, is_new),
         };
         self.judge("write", name, written)
     }
@@ -104,18 +104,20 @@ impl Place {
     }
 
     /// Creates a directory, and keeps other writers out of it until the result is dropped.
-    pub(super) fn lock(&self) -> Result<Option<File>, Failure> {
+    pub(super) fn lock(&self) -> Result<Option<Lock>, Failure> {
         let Place::Directory(root) = self else { return Ok(None) };
-        let directory = self.judge("create", "", create_dir(root).and_then(|()| File::open(root)))?;
-        match directory.try_lock() {
-            Err(fs::TryLockError::WouldBlock) => Err(Failure::Failed(format!("another backup is being written to {self}"))),
-            // Not every network file system has locks.
-            _ => Ok(Some(directory)),
+        match self.judge("write to", "", Lock::take(root))? {
+            None => Err(Failure::Failed(format!("another backup is being written to {self}"))),
+            lock => Ok(lock),
         }
     }
 
-    pub(super) fn damage(&self, name: &str, why: impl fmt::Display) -> Failure {
-        Failure::Failed(format!("{self}/{name} is damaged: {why}"))
+    pub(super) fn damage(&self, name: &str, why: impl fmt::Display) -> Flaw {
+        Flaw::Damaged(format!("{self}/{name} is damaged: {why}"))
+    }
+
+    pub(super) fn unreadable(&self, name: &str, why: impl fmt::Display) -> Flaw {
+        Flaw::Unreadable(format!("cannot read {self}/{name}: {why}"))
     }
 
     fn judge<T>(&self, verb: &str, name: &str, result: io::Result<T>) -> Result<T, Failure> {
@@ -130,26 +132,4 @@ impl fmt::Display for Place {
             Place::Bucket(bucket) => bucket.fmt(f),
         }
     }
-}
-
-fn write_file(root: &Path, name: &str, pieces: &[&[u8]]) -> io::Result<()> {
-    let path = root.join(name);
-    let folder = path.parent().unwrap_or(root);
-    create_dir(folder)?;
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(root.join(WRITING))?;
-    pieces.iter().try_for_each(|piece| file.write_all(piece))?;
-    file.sync_all()?;
-    fs::rename(root.join(WRITING), &path)?;
-    File::open(folder)?.sync_all()
-}
-
-/// Durably, and for the owner alone, since no ACL protects the records here.
-fn create_dir(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    let above = path.parent().filter(|above| !above.as_os_str().is_empty());
-    above.map_or(Ok(()), create_dir)?;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    File::open(above.unwrap_or(Path::new(".")))?.sync_all()
 }

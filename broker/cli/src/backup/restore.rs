@@ -1,12 +1,13 @@
 //! `coreline backup restore`: imports the topics of a backup while they are closed to clients, and opens all of them at once.
 //!
-//! The progress is the ends of the closed logs, so the command keeps no state. Transactions that were open at the backup are aborted.
+//! The progress is the ends of the closed logs, and a note says whether the rules are written.
+//! Transactions that were open at the backup are aborted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use clap::Args;
-use coreline_wire::acl::ResourceType;
+use coreline_wire::acl::{Acl, ResourceType};
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::message::import::{Begin, CLIENT_ID, ClosedTopic, Control, LogState, NewTopic, Part, Producers, Purpose, Run};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
@@ -16,32 +17,33 @@ use super::catalog::Catalog;
 use super::manifest::{Cursors, Manifest};
 use super::pack::headers;
 use super::place::{Place, PlaceArgs};
+use super::restore_checks::{Chosen, Plan, Progress, Survey};
 use super::verify::{self, Findings};
-use super::{Choice, Summary, some_of};
+use super::{Choice, Summary, restore_groups, some_of};
+use crate::acl::rights;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
-use crate::client::{Cluster, Settings};
+use crate::client::{ClientError, Cluster, Settings};
 use crate::failure::Failure;
 use crate::moment::show_time;
+use crate::pattern::Pattern;
 use crate::remote::{Remote, Session};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
 use crate::transfer::settings::Defaults;
-use crate::transfer::{Mode, checks, groups, rules};
+use crate::transfer::{RESTORE_SOURCE, checks, groups, rules};
 
 /// Partitions in one request.
 const PARTITIONS_AT_ONCE: usize = 1000;
 /// Bytes of one partition in one request, unless a batch is larger.
 const PART_BYTES: usize = 4 << 20;
-/// How the source of a topic that is being restored begins.
-const SOURCE: &str = "backup ";
 
 #[derive(Args, Debug)]
 pub(super) struct Restore {
     #[command(flatten)]
     place: PlaceArgs,
     #[command(flatten)]
-    choice: Choice,
+    pub(super) choice: Choice,
     /// Which backup [default: the newest].
     #[arg(long, value_name = "N")]
     backup: Option<u32>,
@@ -54,9 +56,18 @@ pub(super) struct Restore {
     /// Replace a setting of the topics, such as retention.ms=-1; repeatable.
     #[arg(short, long = "config", value_name = "CONFIG=VALUE")]
     configs: Vec<String>,
-    /// Leave out the ACLs. With --topic they are always left out, as are quotas and group settings.
+    /// Leave out the ACLs, and go on even if this cluster does not protect the topics as the original did.
+    #[arg(long, alias = "without-acls")]
+    pub(super) no_acls: bool,
+    /// Add the missing ACLs, quotas and group settings also to a cluster in use, or with --topic. They may have been revoked.
     #[arg(long)]
-    no_acls: bool,
+    pub(super) with_rules: bool,
+    /// Restore no topics, and only add the missing ACLs, quotas and group settings.
+    #[arg(long, conflicts_with_all = ["with_rules", "name", "cancel"])]
+    pub(super) only_rules: bool,
+    /// Leave out the offsets of these groups, by name or pattern; repeatable.
+    #[arg(long, value_name = "GROUP")]
+    exclude_group: Vec<String>,
     /// Delete the topics of an unfinished restore instead.
     #[arg(long)]
     cancel: bool,
@@ -74,45 +85,115 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
         return Err(Failure::Failed("this cluster cannot restore: all its nodes must run this release of Coreline or a later one".into()));
     }
     let catalog = Catalog::read(&place)?;
-    let manifest = chosen(args, catalog.manifest(catalog.choose(args.backup)?)?)?;
+    let chosen = chosen(args, catalog.manifest(catalog.choose(args.backup)?)?)?;
+    let manifest = &chosen.manifest;
     let needed =
         Vec::from_iter(checks::TO_WRITE.iter().copied().filter(|(on, _)| *on != ResourceType::Group || !manifest.groups.is_empty()));
     checks::rights(cluster, "the cluster", &needed, Some(&Vec::from_iter(manifest.topics.keys().cloned())))?;
-    let mut imports = cluster.import_control(&Control::List)?;
-    imports.topics.retain(|topic| manifest.topics.contains_key(&topic.name));
+    let survey = survey(cluster, manifest)?;
+    let closed = &survey.imports.topics;
     if args.cancel {
-        return cancel(&mut session, &imports.topics, args.dry_run);
+        return cancel(&mut session, closed, args.dry_run);
     }
-    let begin = prepare(args, cluster, &manifest, (&imports.topics, imports.first_producer_id))?;
-    let findings = verify::read(&catalog, &manifest, cursors(cluster, &manifest, &imports.topics)?, false);
-    if !findings.incomplete.is_empty() {
-        let (number, names) = (manifest.number, some_of(&Vec::from_iter(&findings.incomplete)));
-        return Err(refusal(format!("backup {number} is damaged and lacks records of {names}; try --exclude, or an earlier --backup")));
+    if args.only_rules {
+        return add_rules(args, &mut session, &chosen, &survey);
     }
-    let total = check_size_and_age(cluster, &manifest, &begin, &findings)?;
+    let begin = prepare(args, cluster, manifest, &survey)?;
+    // Runs count from 1, so the number that this one would get shows whether any has come before.
+    let has_imported = send_begin(cluster, begin.clone())?.0 > 1 && closed.is_empty();
+    let mut plan = Plan::make(args, cluster, &chosen, &survey, has_imported)?;
+    let findings = verify::read(&catalog, manifest, cursors(cluster, manifest, closed)?, false);
+    check_complete(manifest, &findings)?;
+    super::warn_of_unproven(manifest);
+    let total = check_size_and_age(cluster, manifest, &begin, &findings)?;
     if args.dry_run {
-        return Summary::of(&manifest, total).print(&mut session.out, "would be restored", "to copy");
+        return plan.print(&mut session.out, &summary(manifest, &plan, total), true);
     }
     session.catch_interrupts()?;
-    if let Err(failure) = restore(&mut session, (&place, &manifest), Begin { validate_only: false, ..begin }, total) {
-        const NEXT: &str = "the topics stay closed: the same command continues, and --cancel deletes them";
-        return Err(match failure.sentence() {
-            Some(why) if !session.stop.is_raised() => Failure::Failed(format!("{why}; {NEXT}")),
-            _ => session.interrupted(format!("interrupted; {NEXT}")),
-        });
+    let filled = fill(&mut session, (&place, manifest), Begin { validate_only: false, ..begin }, total, plan.progress);
+    let late = match filled.and_then(|held| open(args, &mut session.cluster, &chosen, &survey, &mut plan, &held)) {
+        Ok(late) => late,
+        Err(failure) => {
+            const NEXT: &str = "the topics stay closed: the same command continues, and --cancel deletes them";
+            return Err(match failure.sentence() {
+                Some(why) if !session.stop.is_raised() => Failure::Failed(format!("{why}; {NEXT}")),
+                _ => session.interrupted(format!("interrupted; {NEXT}")),
+            });
+        }
+    };
+    if let Err(error) = rights::create(&mut session.cluster, &late) {
+        return Err(Failure::Failed(format!(
+            "the topics are restored, but not the ACLs on the cluster ({error}); add them with --only-rules"
+        )));
     }
-    Summary::of(&manifest, total).print(&mut session.out, "is restored", "copied")
+    plan.print(&mut session.out, &summary(manifest, &plan, total), false)
+}
+
+/// The closed topics of a run.
+struct Held {
+    run: Run,
+    ids: Vec<TopicId>,
+}
+
+fn survey(cluster: &mut Cluster, manifest: &Manifest) -> Result<Survey, Failure> {
+    let mut imports = cluster.import_control(&Control::List)?;
+    let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
+    let mut open = BTreeSet::from_iter(metadata.topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()));
+    // A topic that is being shrunk has had its clients.
+    for topic in imports.topics.iter().filter(|topic| matches!(topic.state.purpose, Purpose::Import { .. })) {
+        open.remove(&topic.name);
+    }
+    imports.topics.retain(|topic| manifest.topics.contains_key(&topic.name));
+    Ok(Survey { metadata, imports, open })
+}
+
+fn summary(manifest: &Manifest, plan: &Plan, bytes: u64) -> Summary {
+    Summary { groups: manifest.groups.len() - plan.groups_left_out.len(), ..Summary::of(manifest, bytes) }
+}
+
+fn add_rules(args: &Restore, session: &mut Session, chosen: &Chosen, survey: &Survey) -> Result<(), Failure> {
+    let plan = Plan::make(args, &mut session.cluster, chosen, survey, false)?;
+    if !args.dry_run {
+        let present = rules::read(&mut session.cluster)?;
+        let late = plan.rules.write_early(&mut session.cluster, &present)?;
+        rights::create(&mut session.cluster, &late)?;
+    }
+    let summary = Summary { topics: Vec::new(), partitions: 0, groups: 0, ..Summary::of(&chosen.manifest, 0) };
+    plan.print(&mut session.out, &summary, args.dry_run)
+}
+
+fn check_complete(manifest: &Manifest, findings: &Findings) -> Result<(), Failure> {
+    if findings.incomplete.is_empty() {
+        return Ok(());
+    }
+    let number = manifest.number;
+    let names = some_of(&Vec::from_iter(&findings.incomplete));
+    Err(refusal(if findings.unread.is_empty() {
+        format!("backup {number} is damaged and lacks records of {names}; try --exclude, or an earlier --backup")
+    } else {
+        format!("files of backup {number} cannot be read, and the others do not have all records of {names}")
+    }))
 }
 
 /// The part of a backup that the arguments ask for, as it will be in the cluster.
-fn chosen(args: &Restore, mut manifest: Manifest) -> Result<Manifest, Failure> {
+fn chosen(args: &Restore, mut manifest: Manifest) -> Result<Chosen, Failure> {
     let is_chosen = args.choice.filter(&Vec::from_iter(manifest.topics.keys().cloned()), &format!("backup {}", manifest.number))?;
+    let others = manifest.topics.keys().filter(|name| !is_chosen(name)).cloned().collect();
     manifest.topics.retain(|name, _| is_chosen(name));
-    groups::retain(&mut manifest.groups, |_, topic, _, _| is_chosen(topic));
-    if !args.choice.topics.is_empty() {
-        (manifest.rules, manifest.users) = Default::default();
+    let excluded = Pattern::parse_all(&args.exclude_group, false)?;
+    let topics = &manifest.topics;
+    groups::retain(&mut manifest.groups, |group, topic, index, at| {
+        let Some(log) = topics.get(topic).and_then(|topic| topic.partitions.get(usize::try_from(index).ok()?)) else { return false };
+        // Java's consumer waits for a leader with at least this epoch. One that the partition never reached is of another log.
+        if at.leader_epoch > log.leader_epoch {
+            at.leader_epoch = -1;
+        }
+        !excluded.iter().any(|pattern| pattern.fits(group))
+    });
+    if !args.choice.topics.is_empty() && !args.with_rules && !args.only_rules {
+        manifest.users.clear();
     }
-    manifest.rules.acls.take_if(|_| args.no_acls);
+    let originals = manifest.topics.keys().map(|was| (args.name.as_ref().unwrap_or(was).clone(), was.clone())).collect();
     if let Some(name) = &args.name {
         if manifest.topics.len() != 1 {
             return Err(Failure::Usage(format!("--as needs exactly one topic, and {} are chosen", manifest.topics.len())));
@@ -126,23 +207,20 @@ fn chosen(args: &Restore, mut manifest: Manifest) -> Result<Manifest, Failure> {
         let (key, value) = crate::key_value(config)?;
         manifest.topics.values_mut().for_each(|topic| _ = topic.settings.topic.insert(key.clone(), value.clone()));
     }
-    Ok(manifest)
+    Ok(Chosen { manifest, originals, others })
 }
 
-/// Makes all checks that need no batches. Returns the request that creates the topics, which the cluster has found valid.
-fn prepare(
-    args: &Restore,
-    cluster: &mut Cluster,
-    manifest: &Manifest,
-    (closed, first_id): (&[ClosedTopic], Option<i64>),
-) -> Result<Begin, Failure> {
+/// The request that validates the topics, and then creates them.
+fn prepare(args: &Restore, cluster: &mut Cluster, manifest: &Manifest, survey: &Survey) -> Result<Begin, Failure> {
+    let closed = &survey.imports.topics;
+    let metadata = &survey.metadata;
     let renamed = args.name.as_ref().map(|_| format!(", topic {}", args.choice.topics.join(","))).unwrap_or_default();
-    let source = format!("{SOURCE}{} of cluster {} at {}{renamed}", manifest.number, manifest.cluster_id, show_time(manifest.time_ms));
+    let source =
+        format!("{RESTORE_SOURCE}{} of cluster {} at {}{renamed}", manifest.number, manifest.cluster_id, show_time(manifest.time_ms));
     if let Some(other) = closed.iter().find(|topic| topic.state.source != source) {
-        let how = if other.state.source.starts_with(SOURCE) { "; continue that with --backup, or use --cancel" } else { "" };
+        let how = if other.state.source.starts_with(RESTORE_SOURCE) { "; continue that with --backup, or use --cancel" } else { "" };
         return Err(refusal(format!("topic '{}' is being filled from {}{how}", other.name, other.state.source)));
     }
-    let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
     let begun = BTreeMap::from_iter(closed.iter().map(|topic| (&topic.name, topic.id)));
     let taken = Vec::from_iter(manifest.topics.keys().filter(|name| metadata.topic(name).is_some() && !begun.contains_key(name)));
     if !taken.is_empty() {
@@ -151,11 +229,10 @@ fn prepare(
             some_of(&taken)
         )));
     }
-    check_rules(cluster, manifest)?;
     let is_new = args.name.is_none() && metadata.cluster_id.as_ref() != Some(&manifest.cluster_id);
     let retires = match closed.first() {
         Some(topic) => topic.state.purpose == Purpose::Import { retires_producers: true },
-        None => first_id.is_some(),
+        None => survey.imports.first_producer_id.is_some(),
     };
     let (mut defaults, mut topics, nodes) = (Defaults::of(cluster)?, Vec::new(), metadata.brokers.len());
     for (name, topic) in &manifest.topics {
@@ -172,22 +249,10 @@ fn prepare(
         topics.push(NewTopic { name: name.clone(), id, leader_epochs, replicas, settings: fitted.values.into_iter().collect() });
     }
     let producers = if retires { Producers::Retire } else { Producers::Keep { below: manifest.producer_ids } };
-    let begin = Begin { run: None, source, producers, topics, validate_only: true };
-    send_begin(cluster, begin.clone())?;
-    Ok(begin)
-}
-
-fn check_rules(cluster: &mut Cluster, manifest: &Manifest) -> Result<(), Failure> {
-    if manifest.rules.acls.as_ref().is_some_and(|acls| !acls.is_empty()) && rules::acls(cluster)?.is_none() {
-        return Err(refusal("the backup has ACLs, and authorization is off here; see `coreline acl mode`, or add --no-acls".into()));
+    if args.replicas.is_none() && manifest.topics.values().any(|topic| topic.replicas > nodes) {
+        note!("warning: topics get fewer replicas than they had, because this cluster has only {nodes} running node(s)");
     }
-    rules::write(cluster, &manifest.rules, Mode::Add, true)?.iter().for_each(|what| note!("warning: this cluster cannot have {what}"));
-    let present = BTreeSet::from_iter(crate::user::describe(cluster, None)?.into_iter().map(|user| user.name));
-    let missing = Vec::from_iter(manifest.users.iter().filter(|user| !present.contains(*user)).map(|user| crate::out::quoted(user)));
-    if !missing.is_empty() {
-        note!("a backup has no passwords; create these users with `coreline user create`: {}", missing.join(", "));
-    }
-    Ok(())
+    Ok(Begin { run: None, source, producers, topics, validate_only: true })
 }
 
 /// Where each log begins, or an earlier command has left it.
@@ -217,9 +282,10 @@ fn check_size_and_age(cluster: &mut Cluster, manifest: &Manifest, begin: &Begin,
     Ok(findings.logs.values().map(|(bytes, _)| bytes).sum())
 }
 
-/// Sends it in pieces, and returns the run with the topics' ids.
+/// Sends it in pieces, and returns the run, or the number that it would get, with the topics' ids.
 fn send_begin(cluster: &mut Cluster, mut begin: Begin) -> Result<(Run, Vec<TopicId>), Failure> {
     let (mut left, mut ids) = (std::mem::take(&mut begin.topics).into_iter().peekable(), Vec::new());
+    let mut run = 0;
     while let Some(first) = left.next() {
         let (mut partitions, mut topics) = (first.leader_epochs.len(), vec![first]);
         while let Some(next) = left.next_if(|next| partitions + next.leader_epochs.len() <= PARTITIONS_AT_ONCE) {
@@ -227,16 +293,28 @@ fn send_begin(cluster: &mut Cluster, mut begin: Begin) -> Result<(Run, Vec<Topic
             topics.push(next);
         }
         let answer = cluster.import_control(&Control::Begin(Begin { topics, ..begin.clone() }))?;
-        begin.run = Some(answer.run).filter(|_| !begin.validate_only);
+        run = answer.run;
+        begin.run = Some(run).filter(|_| !begin.validate_only);
         ids.extend(answer.topics.iter().map(|topic| topic.id));
     }
-    Ok((begin.run.unwrap_or(0), ids))
+    Ok((run, ids))
 }
 
-fn restore(session: &mut Session, (place, manifest): (&Place, &Manifest), begin: Begin, total: u64) -> Result<(), Failure> {
+/// Creates the closed topics, and copies their records.
+fn fill(
+    session: &mut Session,
+    (place, manifest): (&Place, &Manifest),
+    begin: Begin,
+    total: u64,
+    progress: Progress,
+) -> Result<Held, Failure> {
     let (run, ids) = send_begin(&mut session.cluster, begin)?;
+    let held = Held { run, ids };
+    if progress != Progress::default() {
+        held.note(&mut session.cluster, progress)?;
+    }
     let mut target = Target { session, importer: Importer::new(run), logs: BTreeMap::new() };
-    for (topic, id) in manifest.topics.values().zip(&ids) {
+    for (topic, id) in manifest.topics.values().zip(&held.ids) {
         let partitions = (0..).map(|partition| (TopicPartition { topic: *id, partition }, LogState::default()));
         target.logs.extend(topic.partitions.iter().map(|log| log.id).zip(partitions));
     }
@@ -250,13 +328,43 @@ fn restore(session: &mut Session, (place, manifest): (&Place, &Manifest), begin:
         true,
     )?;
     target.abort_open(manifest)?;
-    let cluster = &mut session.cluster;
-    groups::write(cluster, &manifest.groups)?;
-    rules::write(cluster, &manifest.rules, Mode::Add, false)?;
-    if !ids.is_empty() {
-        cluster.import_control(&Control::Promote { run, topics: ids })?;
+    Ok(held)
+}
+
+/// Writes offsets and rules, and opens the topics. The checks are made again, since the copy may have taken hours.
+/// Returns the ACLs that are still to be added.
+fn open(
+    args: &Restore,
+    cluster: &mut Cluster,
+    chosen: &Chosen,
+    survey: &Survey,
+    plan: &mut Plan,
+    held: &Held,
+) -> Result<Vec<Acl>, Failure> {
+    plan.groups_left_out = restore_groups::write(cluster, &chosen.manifest.groups, chosen.is_renamed())?;
+    let present = rules::read(cluster)?;
+    plan.rules.yield_to(&present);
+    if let Some(why) = plan.obstacle(args, cluster, chosen, survey, &present)? {
+        return Err(Failure::Failed(why));
     }
-    Ok(())
+    let late = plan.rules.write_early(cluster, &present)?;
+    if !plan.rules.added.is_empty() {
+        held.note(cluster, Progress { has_rules: true, ..plan.progress })?;
+    }
+    if !held.ids.is_empty() {
+        cluster.import_control(&Control::Promote { run: held.run, topics: held.ids.clone() })?;
+    }
+    Ok(late)
+}
+
+impl Held {
+    fn note(&self, cluster: &mut Cluster, progress: Progress) -> Result<(), ClientError> {
+        let note = serde_json::to_string(&progress).expect("it has only flags");
+        for some in self.ids.chunks(PARTITIONS_AT_ONCE) {
+            cluster.import_control(&Control::Note { run: self.run, notes: some.iter().map(|id| (*id, note.clone())).collect() })?;
+        }
+        Ok(())
+    }
 }
 
 /// The closed partitions.
@@ -278,7 +386,7 @@ impl Target<'_> {
             for (extent, batches) in pack.read(place, |extent| cursors.need(extent)).map_err(|why| unread = Some(why)).unwrap_or_default() {
                 let cursor = cursors.0.insert(extent.log, extent.to).unwrap_or(0);
                 let Some(batches) = batches.filter(|_| extent.from <= cursor) else {
-                    return Err(unread.unwrap_or_else(|| place.damage(&pack.name, "it has changed since it was verified")));
+                    return Err(unread.unwrap_or_else(|| place.damage(&pack.name, "it has changed since it was verified")).into());
                 };
                 let first = headers(&batches).find(|(header, _)| header.next_offset() > cursor);
                 left.extend(first.map(|(_, at)| (extent.log, batches.slice(at.start..))));
@@ -295,7 +403,9 @@ impl Target<'_> {
             }
         }
         match manifest.logs().find(|(.., log)| cursors.is_before((log.id, log.end))) {
-            Some((topic, ..)) => Err(unread.unwrap_or_else(|| Failure::Failed(format!("the backup lacks records of topic '{topic}'")))),
+            Some((topic, ..)) => {
+                Err(unread.map_or_else(|| Failure::Failed(format!("the backup lacks records of topic '{topic}'")), Failure::from))
+            }
             None => Ok(()),
         }
     }
@@ -337,17 +447,20 @@ impl Target<'_> {
 
 fn cancel(session: &mut Session, closed: &[ClosedTopic], dry_run: bool) -> Result<(), Failure> {
     let mut names = Vec::new();
-    for topic in closed.iter().filter(|topic| topic.state.source.starts_with(SOURCE)) {
+    for topic in closed.iter().filter(|topic| topic.state.source.starts_with(RESTORE_SOURCE)) {
         if !dry_run {
             session.cluster.import_control(&Control::Cancel { run: topic.state.run, topics: vec![topic.id] })?;
         }
         names.push(&topic.name);
+    }
+    if Progress::of(closed).has_rules {
+        note!("the ACLs, quotas and group settings that the restore has added stay, because clients may depend on them by now");
     }
     let line = format!("{} {} topics of an unfinished restore", if dry_run { "would delete" } else { "deleted" }, names.len());
     if session.out.json { session.out.value(&names) } else { session.out.line(&line) }?;
     session.out.flush()
 }
 
-fn refusal(why: String) -> Failure {
+pub(super) fn refusal(why: String) -> Failure {
     Failure::Failed(format!("nothing was changed, because {why}"))
 }

@@ -204,11 +204,6 @@ pub(crate) fn read_committed(cluster: &mut Cluster, to: &To, names: &[GroupId], 
 }
 
 /// Sets these offsets and leaves all others. The groups must have no members.
-pub(crate) fn write(cluster: &mut Cluster, groups: &Groups) -> Result<(), ClientError> {
-    groups.iter().try_for_each(|(name, group)| write_one(cluster, name, group))
-}
-
-/// The same for one group.
 pub(crate) fn write_one(cluster: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientError> {
     let write = if group.is_share { queues::write } else { write_committed };
     group.pieces(name).iter().try_for_each(|piece| write(cluster, name, piece))

@@ -1,0 +1,94 @@
+//! `Protection`: whether a cluster enforces its ACLs, and the check that a restore shows nobody what the original cluster protected.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use coreline_wire::acl::{Acl, AclIndex, Asker, Defaults, Operation, ResourceType, Verdict};
+use serde::{Deserialize, Serialize};
+
+use super::some_of;
+use crate::acl::rights;
+use crate::client::{ClientError, Cluster};
+use crate::transfer::rules::Rules;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Protection {
+    /// False in the modes `off` and `report`.
+    pub(super) is_enforced: bool,
+    /// `allow.everyone.if.no.acl.found`.
+    pub(super) allows_everyone: bool,
+}
+
+/// A cluster as it was, or as it will be.
+pub(super) struct Guard {
+    pub(super) protection: Protection,
+    pub(super) acls: AclIndex,
+}
+
+impl Protection {
+    /// Of a cluster that has these rules.
+    pub(super) fn of(cluster: &mut Cluster, rules: &Rules) -> Result<Protection, ClientError> {
+        if rules.acls.is_none() {
+            return Ok(Protection::default());
+        }
+        let settings = cluster.retry(rights::Rules::settings)?;
+        Ok(Protection { is_enforced: settings.mode != "report", allows_everyone: settings.defaults.allows_everyone() })
+    }
+
+    /// For the backup of an earlier release, which has only the ACLs. `own` is the same cluster today, if that is at hand.
+    pub(super) fn assumed(acls: Option<&BTreeSet<Acl>>, own: Option<Protection>) -> Protection {
+        let has_acls = acls.is_some_and(|acls| !acls.is_empty());
+        own.filter(|_| has_acls).unwrap_or(Protection { is_enforced: has_acls, allows_everyone: true })
+    }
+}
+
+impl Guard {
+    fn is_open(&self, topic: &str) -> bool {
+        let stranger = Asker { kind: "User", name: "", address: Ipv4Addr::UNSPECIFIED.into() };
+        let defaults = Defaults::new("", self.protection.allows_everyone);
+        !self.protection.is_enforced
+            || self.acls.decide(&defaults, stranger, Operation::Read, ResourceType::Topic, topic) == Verdict::Unprotected
+    }
+}
+
+/// Says why everybody could use a restored topic that was protected. `topics` has the original name for each restored one.
+pub(super) fn exposure(original: &Guard, target: &Guard, topics: &BTreeMap<String, String>) -> Option<String> {
+    if topics.is_empty() || !original.protection.is_enforced {
+        return None;
+    }
+    if !target.protection.is_enforced {
+        return Some(
+            "the backup is of a cluster that enforces ACLs, and this one does not; run `coreline acl mode on`, or add --no-acls".into(),
+        );
+    }
+    let exposed = topics.iter().filter(|(name, was)| target.is_open(name) && !original.is_open(was));
+    let names = Vec::from_iter(exposed.map(|(name, _)| name));
+    let why = "no ACL would cover them, and allow.everyone.if.no.acl.found is true here; add ACLs first, or use --with-rules or --no-acls";
+    (!names.is_empty()).then(|| format!("everybody could use these topics, which were protected: {}; {why}", some_of(&names)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn guard(is_enforced: bool, allows_everyone: bool, covered: &[&str]) -> Guard {
+        let acls = covered.iter().map(|name| Acl::allow("User:ann", Operation::Read, ResourceType::Topic, name)).collect();
+        Guard { protection: Protection { is_enforced, allows_everyone }, acls }
+    }
+
+    #[test]
+    fn a_topic_that_was_protected_is_not_opened_to_everybody() {
+        let topics = [("copy".to_owned(), "pay".to_owned())].into();
+        for (case, original, target, is_refused) in [
+            ("both enforce", guard(true, false, &[]), guard(true, false, &[]), false),
+            ("the target only reports", guard(true, false, &["pay"]), guard(false, false, &["copy"]), true),
+            ("the original only reported", guard(false, false, &["pay"]), guard(false, false, &[]), false),
+            ("the target allows everyone", guard(true, false, &[]), guard(true, true, &[]), true),
+            ("only the old name is covered", guard(true, true, &["pay"]), guard(true, true, &["pay"]), true),
+            ("the new name is covered", guard(true, true, &["pay"]), guard(true, true, &["copy"]), false),
+            ("it was open before", guard(true, true, &["other"]), guard(true, true, &[]), false),
+        ] {
+            assert_eq!(exposure(&original, &target, &topics).is_some(), is_refused, "{case}");
+        }
+    }
+}

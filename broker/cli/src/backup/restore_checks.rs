@@ -1,0 +1,220 @@
+//! The checks of a restore that concern rules, users and groups, and the report of their outcome. A dry run makes the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coreline_wire::acl::{Permission, ResourceType};
+use coreline_wire::message::import::{ClosedTopic, Imports};
+use serde::{Deserialize, Serialize};
+
+use super::manifest::Manifest;
+use super::protection::{self, Guard, Protection};
+use super::restore::{Restore, refusal};
+use super::restore_groups::{self, LeftOut};
+use super::restore_rules::{self, Named, Past, RulePlan, Scope};
+use super::{Summary, some_of};
+use crate::client::Cluster;
+use crate::client::metadata::Metadata;
+use crate::failure::Failure;
+use crate::out::{Out, harmless, quoted};
+use crate::transfer::rules::{self, Rules};
+use crate::transfer::{Mode, queues};
+
+/// What the controller takes.
+const ACLS_MAX: usize = 100_000;
+
+/// The part of a backup that the arguments ask for.
+pub(super) struct Chosen {
+    /// As it will be in the cluster.
+    pub(super) manifest: Manifest,
+    /// For each of its topics the name in the backup.
+    pub(super) originals: BTreeMap<String, String>,
+    /// The backup's other topics.
+    pub(super) others: BTreeSet<String>,
+}
+
+/// What a resumed restore has to know. It is the note of each closed topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Progress {
+    /// The cluster was in use when the restore began.
+    pub(super) is_in_use: bool,
+    /// The rules are written, so one that is missing now was removed.
+    pub(super) has_rules: bool,
+}
+
+/// What a restore does beside copying records.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Plan {
+    #[serde(flatten)]
+    pub(super) rules: RulePlan,
+    pub(super) groups_left_out: LeftOut,
+    #[serde(skip)]
+    pub(super) progress: Progress,
+}
+
+/// The cluster before the restore.
+pub(super) struct Survey {
+    pub(super) metadata: Metadata,
+    /// With the chosen topics that an earlier command has begun.
+    pub(super) imports: Imports,
+    /// The topics that are open to clients.
+    pub(super) open: BTreeSet<String>,
+}
+
+impl Progress {
+    pub(super) fn of(closed: &[ClosedTopic]) -> Progress {
+        let notes = Vec::from_iter(closed.iter().filter_map(|topic| serde_json::from_str::<Progress>(&topic.state.note).ok()));
+        Progress { is_in_use: notes.iter().any(|note| note.is_in_use), has_rules: notes.iter().any(|note| note.has_rules) }
+    }
+}
+
+impl Plan {
+    /// Changes nothing. `has_imported` says that another import or a shrink has come before this restore.
+    pub(super) fn make(
+        args: &Restore,
+        cluster: &mut Cluster,
+        chosen: &Chosen,
+        survey: &Survey,
+        has_imported: bool,
+    ) -> Result<Plan, Failure> {
+        let manifest = &chosen.manifest;
+        let present = rules::read(cluster)?;
+        let past = Past {
+            has_open_topics: !survey.open.is_empty(),
+            has_same_id: is_own(manifest, survey),
+            has_producers: survey.imports.first_producer_id.is_some(),
+            had_producers: manifest.producer_ids > 0,
+            has_imported,
+            shares_rules: restore_rules::shares_rules(&present, &manifest.rules),
+        };
+        let mut progress = Progress::of(&survey.imports.topics);
+        progress.is_in_use |= past.is_in_use();
+        let wanted = Rules { acls: manifest.rules.acls.clone().filter(|_| !args.no_acls), ..manifest.rules.clone() };
+        let rules = restore_rules::plan(&present, &wanted, &scope(args, chosen, survey, progress));
+        let mut plan = Plan { rules, groups_left_out: LeftOut::new(), progress };
+        if let Some(why) = plan.obstacle(args, cluster, chosen, survey, &present)? {
+            return Err(refusal(why));
+        }
+        for what in rules::change(cluster, present.clone(), &plan.rules.rules(), Mode::Add, true)? {
+            note!("warning: this cluster cannot have {}", harmless(&what));
+        }
+        if !args.only_rules {
+            plan.groups_left_out = restore_groups::check(cluster, &manifest.groups, chosen.is_renamed())?.map_err(refusal)?;
+            let mut written = manifest.groups.clone();
+            written.retain(|name, _| !plan.groups_left_out.contains_key(name));
+            queues::warnings(cluster, &written)?.iter().for_each(|warning| note!("warning: {}", harmless(warning)));
+            plan.warn_of_denials(chosen, &wanted, &present);
+        }
+        plan.name_missing_users(cluster, manifest)?;
+        Ok(plan)
+    }
+
+    /// Why the topics must not be opened in a cluster that has the `present` rules.
+    pub(super) fn obstacle(
+        &self,
+        args: &Restore,
+        cluster: &mut Cluster,
+        chosen: &Chosen,
+        survey: &Survey,
+        present: &Rules,
+    ) -> Result<Option<String>, Failure> {
+        let added = self.rules.acls().count();
+        match &present.acls {
+            None if added > 0 => {
+                return Ok(Some("the backup has ACLs, and authorization is off here; see `coreline acl mode`, or add --no-acls".into()));
+            }
+            Some(acls) if acls.len() + added > ACLS_MAX => {
+                return Ok(Some(format!("a cluster can have {ACLS_MAX} ACLs, and this one has {} and would get {added}", acls.len())));
+            }
+            _ if args.no_acls || args.only_rules => return Ok(None),
+            _ => {}
+        }
+        let manifest = &chosen.manifest;
+        let now = Protection::of(cluster, present)?;
+        let own = (is_own(manifest, survey) && present.acls.is_some()).then_some(now);
+        let was = manifest.protection.unwrap_or_else(|| Protection::assumed(manifest.rules.acls.as_ref(), own));
+        let original = Guard { protection: was, acls: manifest.rules.acls.iter().flatten().cloned().collect() };
+        let target = Guard { protection: now, acls: present.acls.iter().flatten().chain(self.rules.acls()).cloned().collect() };
+        Ok(protection::exposure(&original, &target, &chosen.originals))
+    }
+
+    /// Prints a line for each rule and each group that is left out, and then the summary.
+    pub(super) fn print(&self, out: &mut Out, summary: &Summary, dry_run: bool) -> Result<(), Failure> {
+        #[derive(Serialize)]
+        struct Report<'a> {
+            #[serde(flatten)]
+            summary: &'a Summary,
+            #[serde(flatten)]
+            plan: &'a Plan,
+        }
+        if out.json {
+            out.value(&Report { summary, plan: self })?;
+            return out.flush();
+        }
+        let would = if dry_run { "would " } else { "" };
+        let left_out = if dry_run { "would leave out" } else { "left out" };
+        self.rules.added.iter().try_for_each(|change| out.line(&format!("{would}{change}")))?;
+        self.rules.left_out.iter().try_for_each(|sentence| out.line(&format!("{left_out} {sentence}")))?;
+        for (group, why) in &self.groups_left_out {
+            out.line(&format!("{left_out} the offsets of group '{group}', because {why}"))?;
+        }
+        if !self.rules.left_out.is_empty() {
+            out.line("--with-rules adds missing rules with the topics, and --only-rules afterwards; --dry-run lists them first")?;
+        }
+        if dry_run { summary.print(out, "would be restored", "to copy") } else { summary.print(out, "is restored", "copied") }
+    }
+
+    /// Without a rule that denies, a wider one that allows may reach the restored records.
+    fn warn_of_denials(&self, chosen: &Chosen, wanted: &Rules, present: &Rules) {
+        let after = BTreeSet::from_iter(present.acls.iter().flatten().chain(self.rules.acls()));
+        let denials = wanted.acls.iter().flatten().filter(|acl| acl.permission == Permission::Deny && acl.resource == ResourceType::Topic);
+        for acl in denials {
+            let is_kept = after.contains(acl);
+            let bare = chosen.originals.iter().filter(|(name, was)| acl.covers(was) && !(is_kept && acl.covers(name)));
+            let names = Vec::from_iter(bare.map(|(name, _)| name));
+            if !names.is_empty() {
+                note!("warning: the backup's ACL '{}' will not protect {}", harmless(&acl.to_string()), some_of(&names));
+            }
+        }
+    }
+
+    fn name_missing_users(&self, cluster: &mut Cluster, manifest: &Manifest) -> Result<(), Failure> {
+        let present = BTreeSet::from_iter(crate::user::describe(cluster, None)?.into_iter().map(|user| user.name));
+        // A cluster in use lacks the users that its operator has deleted.
+        let is_named = |user: &str| self.rules.acls().any(|acl| acl.principal.strip_prefix("User:") == Some(user));
+        let missing = manifest.users.iter().filter(|user| !present.contains(*user) && (!self.progress.is_in_use || is_named(user)));
+        let missing = Vec::from_iter(missing.map(|user| quoted(user)));
+        if !missing.is_empty() {
+            note!("a backup has no passwords; create these users with `coreline user create`: {}", missing.join(", "));
+        }
+        Ok(())
+    }
+}
+
+impl Chosen {
+    pub(super) fn is_renamed(&self) -> bool {
+        self.originals.iter().any(|(name, was)| name != was)
+    }
+}
+
+fn is_own(manifest: &Manifest, survey: &Survey) -> bool {
+    survey.metadata.cluster_id.as_ref() == Some(&manifest.cluster_id)
+}
+
+fn scope(args: &Restore, chosen: &Chosen, survey: &Survey, progress: Progress) -> Scope {
+    let is_narrow = !args.choice.topics.is_empty();
+    let refusal = if args.only_rules {
+        None
+    } else if progress.has_rules {
+        Some("it may have been removed since this restore added its rules")
+    } else if args.with_rules {
+        None
+    } else if progress.is_in_use {
+        Some("the cluster is in use")
+    } else {
+        is_narrow.then_some("only some topics are restored")
+    };
+    let named = || Named { topics: chosen.originals.keys().cloned().collect(), groups: chosen.manifest.groups.keys().cloned().collect() };
+    let spared = if args.only_rules { chosen.others.clone() } else { survey.open.clone() };
+    Scope { refusal, only: is_narrow.then(named), spared }
+}

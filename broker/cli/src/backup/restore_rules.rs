@@ -1,0 +1,230 @@
+//! Decides which ACLs, quotas and group settings of a backup a restore adds, and adds them.
+//!
+//! A rule that a cluster in use lacks may have been revoked, so it is left out unless it is asked for. No rule is ever changed or removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coreline_wire::acl::{Acl, Permission, ResourceType, WILDCARD};
+use serde::Serialize;
+
+use crate::client::{ClientError, Cluster};
+use crate::transfer::Mode;
+use crate::transfer::rule_changes::{self, Rule, RuleChange};
+use crate::transfer::rules::{self, Rules};
+
+/// What is known of the cluster that is restored into.
+#[derive(Debug, Default)]
+pub(super) struct Past {
+    pub(super) has_open_topics: bool,
+    /// It has the id of the backup's cluster. A new cluster can be given that.
+    pub(super) has_same_id: bool,
+    /// It has handed out producer ids.
+    pub(super) has_producers: bool,
+    /// The backup has batches with producer ids.
+    pub(super) had_producers: bool,
+    /// An earlier restore, migration or shrink has begun here, and may have been cancelled.
+    pub(super) has_imported: bool,
+    /// See [`shares_rules`].
+    pub(super) shares_rules: bool,
+}
+
+/// Which of the missing rules are added.
+#[derive(Debug, Default)]
+pub(super) struct Scope {
+    /// Why none is.
+    pub(super) refusal: Option<&'static str>,
+    /// With `--topic`, only the rules of these topics and their groups are considered.
+    pub(super) only: Option<Named>,
+    /// No ACL that covers one of these topics is added.
+    pub(super) spared: BTreeSet<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Named {
+    pub(super) topics: BTreeSet<String>,
+    pub(super) groups: BTreeSet<String>,
+}
+
+#[derive(Debug, Default, Serialize)]
+#[must_use]
+pub(super) struct RulePlan {
+    #[serde(rename = "rules_added")]
+    pub(super) added: Vec<RuleChange>,
+    /// A sentence for each.
+    #[serde(rename = "rules_left_out")]
+    pub(super) left_out: Vec<String>,
+}
+
+impl Past {
+    /// Whether its operator may have removed rules of the backup. That holds also after all its topics were deleted.
+    pub(super) fn is_in_use(&self) -> bool {
+        // No cluster forgets that it has handed out producer ids. Imported batches have those of another.
+        let is_newer = self.had_producers && !self.has_producers && !self.has_imported;
+        let was_restored = self.has_imported && (self.shares_rules || self.has_producers);
+        self.has_open_topics || self.has_same_id && !is_newer || was_restored
+    }
+}
+
+/// Whether the cluster has a rule of the backup, other than those that make an administrator.
+pub(super) fn shares_rules(present: &Rules, backup: &Rules) -> bool {
+    let has = rule_changes::entries(present);
+    let is_special = |rule: &Rule| !matches!(rule, Rule::Acl(acl) if acl.resource == ResourceType::Cluster || acl.name == WILDCARD);
+    rule_changes::entries(backup).iter().any(|(rule, value)| is_special(rule) && has.get(rule) == Some(value))
+}
+
+/// A cluster whose authorization is off counts as one without ACLs.
+pub(super) fn plan(present: &Rules, backup: &Rules, scope: &Scope) -> RulePlan {
+    let present = Rules { acls: Some(present.acls.clone().unwrap_or_default()), ..present.clone() };
+    let mut plan = RulePlan::default();
+    for change in rule_changes::between(&present, backup, Mode::Add) {
+        if scope.only.as_ref().is_some_and(|named| !named.has(&change.rule)) {
+            continue;
+        }
+        let spared = match &change.rule {
+            Rule::Acl(acl) if acl.resource == ResourceType::Topic => first_covered(acl, &scope.spared),
+            _ => None,
+        };
+        match (&change.before, scope.refusal, spared) {
+            (Some(value), ..) => plan.leave_out(&change, &format!("it is {value} here")),
+            (None, Some(why), _) => plan.leave_out(&change, why),
+            (None, None, Some(topic)) => plan.leave_out(&change, &format!("it covers topic '{topic}', which is not restored")),
+            (None, None, None) => plan.added.push(change),
+        }
+    }
+    plan
+}
+
+impl Named {
+    fn has(&self, rule: &Rule) -> bool {
+        match rule {
+            Rule::Acl(acl) if acl.resource == ResourceType::Topic => first_covered(acl, &self.topics).is_some(),
+            Rule::Acl(acl) if acl.resource == ResourceType::Group => first_covered(acl, &self.groups).is_some(),
+            Rule::GroupSetting { group, .. } => self.groups.contains(group),
+            Rule::Acl(_) | Rule::Quota { .. } => false,
+        }
+    }
+}
+
+impl RulePlan {
+    pub(super) fn acls(&self) -> impl Iterator<Item = &Acl> {
+        self.added.iter().filter_map(|change| if let Rule::Acl(acl) = &change.rule { Some(acl) } else { None })
+    }
+
+    /// What the cluster is given.
+    pub(super) fn rules(&self) -> Rules {
+        let entries = self.added.iter().filter_map(|change| Some((change.rule.clone(), change.after.clone()?)));
+        let mut rules = rule_changes::rules_of(entries.collect::<BTreeMap<_, _>>());
+        rules.acls.take_if(|acls| acls.is_empty());
+        rules
+    }
+
+    /// Gives up the rules that the operator has set since the plan was made.
+    pub(super) fn yield_to(&mut self, present: &Rules) {
+        let has = rule_changes::entries(present);
+        for change in std::mem::take(&mut self.added) {
+            match has.get(&change.rule) {
+                None => self.added.push(change),
+                Some(value) if Some(value) == change.after.as_ref() => {}
+                Some(value) => self.leave_out(&change, &format!("it is {value} here")),
+            }
+        }
+    }
+
+    /// Adds the rules. Returns the ACLs that have to wait until the topics are open, because they can take that right from the caller.
+    pub(super) fn write_early(&self, cluster: &mut Cluster, present: &Rules) -> Result<Vec<Acl>, ClientError> {
+        let mut early = self.rules();
+        let is_of_cluster = |acl: &Acl| acl.resource == ResourceType::Cluster;
+        // With allow.everyone.if.no.acl.found, the first ACL of the cluster shuts out everybody else.
+        let is_first = !present.acls.iter().flatten().any(is_of_cluster);
+        let may_shut_out = self.acls().any(|acl| is_of_cluster(acl) && (is_first || acl.permission == Permission::Deny));
+        let is_late = |acl: &Acl| may_shut_out && is_of_cluster(acl);
+        early.acls.iter_mut().for_each(|acls| acls.retain(|acl| !is_late(acl)));
+        rules::change(cluster, present.clone(), &early, Mode::Add, false)?;
+        let mut late = Vec::from_iter(self.acls().filter(|acl| is_late(acl)).cloned());
+        // In this order nobody has a right in between that the backup does not give.
+        late.sort_by_key(|acl| acl.permission == Permission::Allow);
+        Ok(late)
+    }
+
+    fn leave_out(&mut self, change: &RuleChange, why: &str) {
+        let value = change.after.as_ref().filter(|value| !value.is_empty()).map(|value| format!(" ({value})")).unwrap_or_default();
+        self.left_out.push(format!("{}{value}, because {why}", change.rule));
+    }
+}
+
+/// The names that a pattern covers follow each other, from the pattern on.
+fn first_covered<'a>(acl: &Acl, names: &'a BTreeSet<String>) -> Option<&'a String> {
+    names.first().into_iter().chain(names.range(acl.name.clone()..).next()).find(|name| acl.covers(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::acl::{Operation, PatternType};
+
+    use super::*;
+    use crate::transfer::rules::Quota;
+
+    fn read(topic: &str) -> Acl {
+        let pattern = if topic.ends_with('-') { PatternType::Prefixed } else { PatternType::Literal };
+        Acl { pattern, ..Acl::allow("User:bob", Operation::Read, ResourceType::Topic, topic) }
+    }
+
+    fn rules(topics: &[&str], rate: Option<f64>) -> Rules {
+        let quota = |value| Quota { entity: [("user".into(), Some("bob".into()))].into(), name: "producer_byte_rate".into(), value };
+        Rules {
+            acls: Some(topics.iter().map(|topic| read(topic)).collect()),
+            quotas: rate.map(quota).into_iter().collect(),
+            ..Rules::default()
+        }
+    }
+
+    fn names(all: &[&str]) -> BTreeSet<String> {
+        all.iter().map(|name| (*name).to_owned()).collect()
+    }
+
+    #[test]
+    fn only_what_is_missing_is_added_and_nothing_for_a_topic_that_is_not_restored() {
+        let backup = rules(&["*", "logs", "pay-", "pay-eu"], Some(1.0));
+        let all = plan(&rules(&["logs"], None), &backup, &Scope::default());
+        assert_eq!(all.rules(), rules(&["*", "pay-", "pay-eu"], Some(1.0)));
+
+        let none = plan(&rules(&["logs"], None), &backup, &Scope { refusal: Some("it is in use"), ..Scope::default() });
+        assert_eq!(none.rules(), Rules::default());
+        assert_eq!(none.left_out.len(), 4);
+
+        let asked = plan(&rules(&[], Some(2.0)), &backup, &Scope { spared: names(&["audit", "pay-us"]), ..Scope::default() });
+        assert_eq!(asked.rules(), rules(&["logs", "pay-eu"], None));
+        assert_eq!(asked.left_out[2], "the quota producer_byte_rate of user=bob (1), because it is 2 here");
+
+        let only = Some(Named { topics: names(&["pay-eu"]), groups: names(&[]) });
+        let narrow = plan(&Rules::default(), &backup, &Scope { only, ..Scope::default() });
+        assert_eq!(narrow.rules(), rules(&["*", "pay-", "pay-eu"], None));
+    }
+
+    #[test]
+    fn what_the_operator_changes_during_the_copy_stays() {
+        let mut planned = plan(&rules(&["revoked"], None), &rules(&["revoked", "logs"], Some(1.0)), &Scope::default());
+        planned.yield_to(&rules(&[], Some(5.0)));
+        assert_eq!(planned.rules(), rules(&["logs"], None));
+        assert_eq!(planned.left_out.len(), 1);
+    }
+
+    #[test]
+    fn a_cluster_without_topics_can_be_in_use() {
+        let new = Past::default;
+        for (case, past, is_in_use) in [
+            ("new", new(), false),
+            ("with a topic", Past { has_open_topics: true, ..new() }, true),
+            ("the original", Past { has_same_id: true, had_producers: true, has_producers: true, ..new() }, true),
+            ("perhaps the original", Past { has_same_id: true, ..new() }, true),
+            ("new, with the old id", Past { has_same_id: true, had_producers: true, ..new() }, false),
+            ("after a cancelled restore", Past { has_imported: true, ..new() }, false),
+            ("after a finished restore", Past { has_imported: true, shares_rules: true, ..new() }, true),
+            ("prepared with some of the rules", Past { shares_rules: true, ..new() }, false),
+        ] {
+            assert_eq!(past.is_in_use(), is_in_use, "{case}");
+        }
+        assert!(!shares_rules(&rules(&["*"], Some(2.0)), &rules(&["*", "logs"], Some(1.0))));
+        assert!(shares_rules(&rules(&["logs"], None), &rules(&["*", "logs"], Some(1.0))));
+    }
+}
