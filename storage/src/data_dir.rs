@@ -7,11 +7,14 @@
 //! journal/<16 hex>/         one shard journal each, named by a random id
 //! checkpoint/               tables of recovery points, one per journal
 //! topics/<topic>-<partition>/  one partition each; topic id as 22 characters of url-safe base64
+//! deferred/<topic>-<partition> journal entries that wait for the folder of their partition
 //! quorum/                   log and vote of the metadata quorum
 //! .flush                    an empty file, flushed to empty the device's write cache
 //! ```
 //! No shard number appears in any path: the number of shards may change at any start. Order of a start: `lock` (before any executor),
 //! `open_or_format`, `take_clean_shutdown` (before any log is loaded), recovery, `journals`.
+
+pub(crate) mod lost;
 
 use std::fmt;
 use std::fs::File;
@@ -138,6 +141,15 @@ impl DataDir {
         self.topics().join(tp.to_string())
     }
 
+    /// The file with the journal entries of a partition whose folder is away.
+    pub fn deferred(&self, tp: TopicPartition) -> PathBuf {
+        self.all_deferred().join(tp.to_string())
+    }
+
+    pub(crate) fn all_deferred(&self) -> PathBuf {
+        self.root.join("deferred")
+    }
+
     /// Directory of the metadata quorum.
     pub fn quorum(&self) -> PathBuf {
         self.root.join("quorum")
@@ -218,6 +230,16 @@ impl DataDir {
     /// from the wanted one, which serves only for formatting. `WrongIdentity` when it belongs to another node or cluster; `NewerFormat`;
     /// `Corrupt` when there is data but no identity.
     pub async fn open_or_format<D: Disk>(&self, disk: &D, wanted: &Meta) -> StorageResult<Meta> {
+        self.open_or_format_without(disk, wanted, &["journal", "topics", "quorum", "checkpoint"]).await
+    }
+
+    /// The same for a further directory of a node, into which the folders of partitions may have been moved already.
+    pub(crate) async fn open_or_format_further<D: Disk>(&self, disk: &D, wanted: &Meta) -> StorageResult<Meta> {
+        self.open_or_format_without(disk, wanted, &["journal", "quorum", "checkpoint"]).await
+    }
+
+    /// Anything in the `empty` folders shows that the directory has lost its identity.
+    async fn open_or_format_without<D: Disk>(&self, disk: &D, wanted: &Meta, empty: &[&str]) -> StorageResult<Meta> {
         let (mut file, found) = self.meta_file(disk).await?;
         if let Some(found) = found {
             let meta = decode_meta(&found)?;
@@ -236,7 +258,7 @@ impl DataDir {
             return Ok(meta);
         }
         for entry in disk.list_dir(&self.root).await? {
-            if entry.is_dir && matches!(entry.name.as_str(), "journal" | "topics" | "quorum" | "checkpoint") {
+            if entry.is_dir && empty.contains(&entry.name.as_str()) {
                 let dir = self.root.join(&entry.name);
                 if !disk.list_dir(&dir).await?.is_empty() {
                     return Err(StorageError::corrupt(
@@ -290,11 +312,17 @@ impl DataDir {
 
     /// Partitions that have a directory, in order of their names.
     pub async fn list_partitions<D: Disk>(&self, disk: &D) -> StorageResult<Vec<TopicPartition>> {
-        let entries = match disk.list_dir(&self.topics()).await {
-            Err(error) if error.is_not_found() => Vec::new(),
-            entries => entries?,
-        };
-        Ok(entries.iter().filter(|e| e.is_dir).filter_map(|e| DataDir::parse_partition(&e.name)).collect())
+        list_named(disk, &self.topics(), true).await
+    }
+
+    /// Partitions that have something else in the place of their directory: as a rule a link that leads nowhere.
+    pub async fn list_blocked<D: Disk>(&self, disk: &D) -> StorageResult<Vec<TopicPartition>> {
+        list_named(disk, &self.topics(), false).await
+    }
+
+    /// Partitions that have a file of [`DataDir::deferred`].
+    pub async fn list_deferred<D: Disk>(&self, disk: &D) -> StorageResult<Vec<TopicPartition>> {
+        list_named(disk, &self.all_deferred(), false).await
     }
 
     /// Leaves the mark of a clean stop; the very last write of a process. Durable when it returns.
@@ -325,6 +353,15 @@ impl DataDir {
     async fn clean_file<D: Disk>(&self, disk: &D) -> StorageResult<(SnapshotFile, Option<Snapshot>)> {
         SnapshotFile::open(disk, &self.root, "clean-shutdown", CLEAN_KIND, CLEAN_VERSION, SMALL_FILE_BYTES_MAX).await
     }
+}
+
+/// The directories, or the other entries, that have the name of a partition.
+async fn list_named<D: Disk>(disk: &D, folder: &Path, is_dir: bool) -> StorageResult<Vec<TopicPartition>> {
+    let entries = match disk.list_dir(folder).await {
+        Err(error) if error.is_not_found() => Vec::new(),
+        entries => entries?,
+    };
+    Ok(entries.iter().filter(|e| e.is_dir == is_dir).filter_map(|e| DataDir::parse_partition(&e.name)).collect())
 }
 
 fn decode_meta(snapshot: &Snapshot) -> StorageResult<Meta> {

@@ -171,7 +171,7 @@ pub enum ControllerRequest {
     Import(Control),
     /// Let reborn topics take batches. The answer is `Maintained`.
     LogsEmptied {
-        /// Entries of `ImportImage::reborn` whose replicas have all opened them.
+        /// Entries of `ImportImage::reborn` of whose earlier lives no node has anything left.
         topics: Vec<(TopicId, u64)>,
     },
 }

@@ -42,7 +42,7 @@ pub(super) fn decide(image: &MetadataImage, control: &Control, env: &mut Env<'_>
     placement::with_absent_eligible(image, Decision { records, answer })
 }
 
-/// Lets reborn topics take batches. All their replicas have emptied their logs.
+/// Lets reborn topics take batches. All nodes have cleared away their earlier lives.
 pub(super) fn emptied(image: &MetadataImage, topics: &[(TopicId, u64)]) -> Vec<MetadataRecord> {
     let current = topics.iter().filter(|(id, since)| image.imports.reborn.get(id) == Some(since));
     current.map(|(id, _)| MetadataRecord::Import(ImportRecord::Reborn(*id, None))).collect()
@@ -181,7 +181,7 @@ impl Draft {
         if id.is_some_and(|id| u128::from_be_bytes(id.0) <= 1) {
             return refuse(ErrorCode::InvalidRequest, "Its id is reserved.");
         }
-        let is_reborn = id.is_some_and(|id| self.image.was_removed(id) || !self.image.knows_all_removed()) && !planted!(OldLogsKept);
+        let is_reborn = id.is_some_and(|id| self.image.may_have_had(id)) && !planted!(OldLogsKept);
         let (created, records) = topic::create_topic(&self.image, new, id, &mut self.taken, env)?;
         // The image counts them from now on.
         self.taken.partitions = 0;

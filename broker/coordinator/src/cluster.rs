@@ -12,6 +12,7 @@ use coreline_wire::TopicId;
 use coreline_metadata::access::authorizer::Sight;
 use coreline_metadata::config::GroupSettings;
 use coreline_metadata::config::group::GroupDefaults;
+use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, Publication};
 
 /// The cluster at one position of the metadata log.
@@ -52,11 +53,17 @@ impl ClusterChange {
         let topics: BTreeSet<String> = topics.map(|name| name.to_string()).collect();
         let is_group = |resource: &ConfigResource| resource.kind == ConfigResourceKind::Group;
         let rights_changed = delta.security_changed || delta.configs_changed.contains(&ConfigResource::broker_default());
-        if topics.is_empty() && !rights_changed && !delta.configs_changed.iter().any(is_group) {
+        // The offsets of an earlier life may have outlasted its deletion, in a log that was offline or had no coordinator then.
+        let offsets_topic = image.topic_id(GROUP_OFFSETS_TOPIC);
+        let has_election = delta.partitions_changed.iter().any(|tp| Some(tp.topic) == offsets_topic);
+        let reborn = image.imports.reborn.keys().filter(|id| has_election || delta.topics_created.contains(id));
+        let reborn = Vec::from_iter(reborn.filter_map(|id| image.topic(*id)));
+        if topics.is_empty() && reborn.is_empty() && !rights_changed && !delta.configs_changed.iter().any(is_group) {
             return None;
         }
         let names_changed = !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty();
-        let deleted = delta.topics_deleted.values().map(|topic| DeletedTopic { name: topic.name.to_string(), id: topic.id }).collect();
+        let deleted =
+            delta.topics_deleted.values().chain(reborn).map(|topic| DeletedTopic { name: topic.name.to_string(), id: topic.id }).collect();
         Some(ClusterChange { cluster: Cluster::new(image.clone()), topics, deleted, names_changed, rights_changed })
     }
 }

@@ -21,8 +21,8 @@ pub struct ImportImage {
     pub own_producers_from: ProducerId,
     /// The closed topics.
     pub closed: BTreeMap<TopicId, Closure>,
-    /// Those whose id a deleted topic may have had, with the position of the metadata log before their creation. A node empties their
-    /// logs whenever it opens them, and they take no batch until every replica has done so.
+    /// Those whose id a deleted topic may have had, with the position of the metadata log before their creation. They take no batch
+    /// until every node has cleared away what it had under that id.
     pub reborn: BTreeMap<TopicId, u64>,
 }
 
@@ -77,6 +77,11 @@ impl MetadataImage {
     pub fn public_name<'a>(&'a self, topic: &'a TopicImage) -> &'a Arc<str> {
         let pair = self.shrink_of(topic.id).filter(|_| self.is_hidden(topic));
         pair.and_then(|(old, successor)| self.topic_name(if topic.id == old { successor } else { old })).unwrap_or(&topic.name)
+    }
+
+    /// True if no topic has this id, and a deleted one may have had it.
+    pub fn may_have_had(&self, id: TopicId) -> bool {
+        self.topic(id).is_none() && (self.was_removed(id) || !self.knows_all_removed())
     }
 
     /// The lowest producer id that this cluster has handed out.

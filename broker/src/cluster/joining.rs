@@ -84,6 +84,8 @@ pub struct Joining<D: Disk> {
     place: Place,
     /// The entries that create topics, as the metadata log had them at the start.
     topic_entries: BTreeMap<[u8; 16], LogId>,
+    /// The start takes it; `None` without a metadata log.
+    pub lives: Option<super::lives::Lives>,
 }
 
 impl<D: Disk> Joining<D> {
@@ -111,6 +113,7 @@ impl<D: Disk> Joining<D> {
             listens: false,
             place: Place::Unknown,
             topic_entries: BTreeMap::new(),
+            lives: None,
         };
         let mut copied_log = None;
         let has_run_alone = meta.is_some() && joining.file.is_none();
@@ -127,6 +130,7 @@ impl<D: Disk> Joining<D> {
             joining.format(config.chosen_node_id().unwrap_or(BrokerId::new(meta.node_id))).await?;
             joining.open_directory().await?;
             joining.topic_entries = joining.node.quorum().map(|log| log.topic_entries()).unwrap_or_default();
+            joining.lives = joining.node.quorum().map(super::lives::Lives::of);
             if joining.place == Place::Copy {
                 copied_log = joining.node.close_copied_log().await;
             }

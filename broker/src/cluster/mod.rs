@@ -29,6 +29,7 @@ pub mod joining;
 mod leading;
 mod lease;
 mod lines;
+pub mod lives;
 mod living;
 pub mod node_file;
 pub(crate) mod place_file;

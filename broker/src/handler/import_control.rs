@@ -3,20 +3,17 @@
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use coreline_cli::health::{ANY_RUN, Report};
+use coreline_cli::health::ANY_RUN;
 use coreline_controller::import::{check_feature, describe};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::BrokerId;
 use coreline_wire::message::import::{self, Begin, Control, Imports, Refusal};
 
 use super::admin::{submit, wrong_answer};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
 use crate::error::HandlerError;
 use crate::request::{HandlerResult, RequestContext, Response};
-use crate::runtime::ShardId;
-use crate::shard::Shard;
-use crate::shard::messages::{ShardReply, ShardRequest};
+use crate::shard::{Shard, rebirth};
 
 /// Passes the request to the controller, unless it is about a pause of this node.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -38,6 +35,9 @@ async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) 
     if let Err(error) = check_feature(&shard.image()) {
         return if control == Control::List { Ok(describe(&shard.image(), 0, &[])) } else { Err(error) };
     }
+    if let Control::Begin(begin) = &control {
+        rebirth::check_reach(shard, begin).await?;
+    }
     let begins = matches!(control, Control::Begin(Begin { validate_only: false, .. }));
     let closes = begins || matches!(control, Control::Shrink { validate_only: false, .. });
     let is_working = closes || matches!(control, Control::Note { .. } | Control::Exchange { .. });
@@ -50,30 +50,9 @@ async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) 
         shard.lifecycle.attendance.note(&ctx.connection, imports.run);
     }
     if let (true, Ok(imports)) = (begins, &imports) {
-        confirm_emptied(shard, imports).await?;
+        rebirth::confirm_emptied(shard, imports).await?;
     }
     imports
-}
-
-/// Tells the controller if every replica of the reborn ones among these topics has opened them, and so has emptied its logs.
-async fn confirm_emptied(shard: &Shard, imports: &Imports) -> Result<(), ApiError> {
-    let image = shard.image();
-    let topics: Vec<_> = imports.topics.iter().filter_map(|topic| Some((topic.id, *image.imports.reborn.get(&topic.id)?))).collect();
-    if topics.is_empty() {
-        return Ok(());
-    }
-    let Ok(ShardReply::Health(facts)) = shard.mesh.call(ShardId::METADATA, ShardRequest::Health(String::new())).await else {
-        return Err(ApiError::new(ErrorCode::NotController, "This node is stopping."));
-    };
-    for (topic, since) in topics.iter().filter_map(|(id, since)| Some((image.topic(*id)?, *since))) {
-        let has_opened =
-            |node: &BrokerId| matches!(facts.reports.get(&node.get()), Some(Report::Given(own)) if own.emptied_to >= Some(since));
-        if let Some(node) = topic.partitions.iter().flat_map(|partition| partition.replicas.iter()).find(|node| !has_opened(node)) {
-            let why = format!("Node {node} has to run: it may have files of a deleted topic with the id of '{}'.", topic.name);
-            return Err(ApiError::new(ErrorCode::NotEnoughReplicas, why));
-        }
-    }
-    shard.controller.submit(ControllerRequest::LogsEmptied { topics }).await.map(drop).map_err(|error| ApiError::from(&error))
 }
 
 /// Whether this client may read and write the group offsets of closed topics.

@@ -58,7 +58,9 @@ pub(super) async fn move_starts<D: Disk>(
     let mut moved = match moving.detach().await.unwrap_or(Err(StorageError::Closed)) {
         Ok(moved) => moved.into_iter(),
         Err(error) => {
-            tracing::error!(partitions = count, %error, "cannot delete records");
+            if !matches!(error, StorageError::Closed) {
+                tracing::error!(partitions = count, %error, "cannot delete records");
+            }
             let code = storage_error_code(&error);
             return checked.iter().map(|checked| failed(checked.as_ref().err().copied().unwrap_or(code))).collect();
         }
@@ -109,6 +111,8 @@ fn answer<D: Disk>(partition: &Partition<D>, before: Offset, moved: Option<Resul
     match moved {
         Some(Ok(low_watermark)) => RecordsDeleted { error: ErrorCode::None, low_watermark },
         Some(Err(ReadError::OffsetOutOfRange { .. })) => failed(ErrorCode::OffsetOutOfRange),
+        // The log is changing its disk, or the shard is stopping. The client tries again.
+        Some(Err(ReadError::Storage(error @ StorageError::Closed))) => failed(storage_error_code(&error)),
         Some(Err(ReadError::Storage(error))) => {
             tracing::error!(partition = %partition.id, topic = %partition.topic, before = before.get(), %error, "cannot delete records");
             failed(storage_error_code(&error))

@@ -37,9 +37,11 @@ pub enum RepairError {
 /// Whether a replica has missed tombstones or markers since it was last in sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Absence {
-    /// Nothing that it has got so far was compacted.
+    /// It comes from the disk, which may be a snapshot. The others may have removed deletions while they counted this one as in sync.
     #[default]
-    Unjudged,
+    Unknown,
+    /// It has been in sync since it was opened, so the others have kept their deletions for it from the moment that it fell behind.
+    Watched,
     /// It was short, or the log was begun anew. The other replicas keep their deletions until this one is in sync.
     Harmless,
     /// The log has to be emptied.
@@ -95,7 +97,12 @@ impl<D: Disk> Partition<D> {
     /// After [`Partition::meets_compacted`]: true if the log has to be copied again, because tombstones or markers for its records may be
     /// among what was removed. Nobody has kept those for a replica that returns from a backup.
     pub async fn may_miss_deletions(&self) -> bool {
-        // They were written after its newest record, and have stayed for `delete.retention.ms`.
+        // No setting of today tells how long deletions were kept while this log was away.
+        if self.absence.get() != Absence::Watched {
+            self.absence.set(Absence::TooLong);
+            return true;
+        }
+        // A replica that learns late of a smaller ISR may not have kept them, so a long absence is not trusted either.
         let kept_since_ms = time::now_ms().saturating_sub(self.config().log.delete_retention_ms);
         let is_recent = matches!(self.log.offset_for_timestamp(kept_since_ms.max(0), self.log.log_end_offset()).await, Ok(Some(_)));
         self.absence.set(if is_recent { Absence::Harmless } else { Absence::TooLong });
@@ -153,7 +160,7 @@ impl<D: Disk> Partition<D> {
         } else if !loses_records {
             tracing::debug!(%partition, %topic, log_end = %own.end, ?repair, "adjusting the log to the leader's");
         } else if self.absence.get() == Absence::TooLong && matches!(mismatch, Mismatch::StartAt(_)) {
-            tracing::info!(%partition, %topic, "copying a compacted log again: this replica is older than delete.retention.ms");
+            tracing::info!(%partition, %topic, "copying a compacted log again: compaction has passed its end, and it may have missed deletions");
         } else if self.assigned.borrow().unclean_epoch > own.last_epoch {
             tracing::warn!(%partition, %topic, from = %end, to = %high_watermark, "acknowledged records are lost after an unclean election");
         } else if self.closed().map_or(self.config().log.cleanup_policy.compact, |closed| closed.is_compacted) && !self.is_electable() {

@@ -271,6 +271,7 @@ impl<D: Disk> PartitionManager<D> {
                 pace.steps(STEPS_OF_A_DELETION).await;
             }
         }
+        self.void_earlier_lives().await;
         let mut wanted = Vec::new();
         for &id in delta.partitions_created.union(&delta.partitions_changed) {
             pace.step().await;
@@ -333,6 +334,10 @@ impl<D: Disk> PartitionManager<D> {
         assert_eq!(self.layout.owner(id), self.shard, "partition {id} is opened on a shard that does not own it");
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
         let opened = match config.closed.is_some_and(|closed| closed.is_reborn) {
+            true if self.stores.has_remains_of(id.topic) => {
+                self.wait_for_disk(id);
+                return Ok(());
+            }
             true => Box::pin(self.stores.renew_log(id, config.log.clone())).await,
             false => self.stores.open_log_unloaded(id, config.log.clone()).await,
         };
@@ -378,6 +383,7 @@ impl<D: Disk> PartitionManager<D> {
             // The lock keeps out deletions and new settings.
             let _changes = self.changes.lock().await;
             if self.fenced.borrow().contains(&id) {
+                self.void_earlier_lives().await;
                 let image = self.image();
                 let Some(topic) = image.topic(id.topic) else { continue };
                 self.open(id, topic, Rc::new((self.resolve)(&image, &topic.name))).await?;

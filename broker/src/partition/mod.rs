@@ -25,6 +25,7 @@ pub mod lookup;
 pub mod manager;
 pub mod messages;
 mod moves;
+mod reborn;
 pub mod recode;
 mod relations;
 pub mod role;
@@ -256,7 +257,7 @@ impl<D: Disk> Partition<D> {
         // Followers hold them too, because any of them may be the leader when the absent replica returns.
         self.log.hold_deletions(assigned.isr.len() < assigned.replicas.len());
         if assigned.isr.contains(&self.broker) && !self.repairing.get() {
-            self.absence.take();
+            self.absence.set(following::Absence::Watched);
         }
         let leads = role.leader().is_some();
         if led && !leads {

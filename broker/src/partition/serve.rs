@@ -27,6 +27,8 @@ pub trait Partitions<R> {
     fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
     /// The replicas that cannot be opened or read completely, and the state of the store.
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats);
+    /// True while a disk that works may have a log of a deleted topic whose id has returned.
+    fn has_earlier_life(&self) -> bool;
     /// Counts the partitions that this node leads and that acknowledge nothing within `limit`, although they have enough replicas in sync.
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
     /// Has the watches of consumers look at their partitions again. Called once a second.
@@ -84,6 +86,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats) {
         (self.fenced.borrow().iter().copied().chain(self.stores().damaged_logs()).collect(), self.stores().stats())
+    }
+
+    fn has_earlier_life(&self) -> bool {
+        PartitionManager::has_earlier_life(self)
     }
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {

@@ -83,7 +83,7 @@ async fn gather(shard: &Shard) -> Condition {
     let stalled = if planted!(StallUnreported) { 0 } else { shard.partitions.stalled(STALLED_AFTER).await };
     let ((damaged, stats), image) = (shard.partitions.condition(), shard.image());
     let damaged = damaged.into_iter().filter_map(|tp| label(&image, tp)).take(DAMAGED_MAX).collect();
-    let emptied_to = image.imports.reborn.values().max().copied();
+    let emptied_to = image.imports.reborn.values().max().copied().filter(|_| has_forgotten_earlier_lives(shard));
     Condition {
         damaged,
         stalled,
@@ -92,6 +92,15 @@ async fn gather(shard: &Shard) -> Condition {
         free_bytes: i64::try_from(stats.free_bytes).ok(),
         ..Condition::default()
     }
+}
+
+/// True if this shard is sure that it has no log, offset or delivery state of a deleted topic whose id has returned.
+fn has_forgotten_earlier_lives(shard: &Shard) -> bool {
+    let image = shard.image();
+    let is_reborn = |topic| image.imports.reborn.contains_key(&topic);
+    let has_offsets = shard.coordinator.as_ref().is_some_and(|groups| groups.inspect(|groups| groups.may_have_offsets(&is_reborn)));
+    let has_share_state = shard.share.driver.inspect(|shares| shares.may_have_state(&is_reborn));
+    shard.disks.offline().is_none() && !shard.partitions.has_earlier_life() && !has_offsets && !has_share_state
 }
 
 /// What this node knows of itself.
@@ -110,6 +119,7 @@ pub async fn condition(shard: &Shard) -> Condition {
             .filter(|_| shard.disks.are_several())
             .filter_map(|volume| super::disks::describe(volume))
             .collect(),
+        offline_directory: shard.disks.offline().map(|disk| shard.disks.volumes()[disk].dir.absolute()),
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
         runs: Some(shard.lifecycle.attendance.runs()),

@@ -14,6 +14,7 @@ pub mod lifecycle;
 pub mod messages;
 pub mod producer_ids;
 pub mod quorum;
+pub(crate) mod rebirth;
 pub mod remote;
 pub mod route;
 pub mod share;

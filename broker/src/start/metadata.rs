@@ -153,7 +153,8 @@ pub(super) async fn open<D: Disk>(
     // Check this before a journal is opened with a new generation: its records of such a partition are kept until the metadata are
     // restored.
     let knows_all = whole_history && image.knows_all_removed();
-    if let Some(partition) = report.forgotten.iter().find(|tp| knows_all && !image.was_removed(tp.topic)) {
+    let is_deleted = |tp: &TopicPartition| image.was_removed(tp.topic) || image.imports.reborn.contains_key(&tp.topic);
+    if let Some(partition) = report.forgotten.iter().find(|tp| knows_all && !is_deleted(tp)) {
         return Err(not_started(StorageError::corrupt(&dir.quorum(), None, unknown_partition(&path(partition))).into()));
     }
     log_recovery(report);

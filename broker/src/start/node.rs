@@ -3,6 +3,7 @@
 //! Nodes therefore come back from a common power cut side by side. The local metadata may be old at that time, so recovery keeps the
 //! records of every topic that is not known as deleted; the metadata decide what stays when they have caught up.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use crate::config::effective;
 use crate::error::{Fatal, judge_recovery, judge_storage};
 use crate::metadata::MetadataImage;
 use crate::peer::Peers;
+use crate::planted::planted;
 use crate::time;
 
 /// Recovers the store of the whole process and registers the node.
@@ -42,9 +44,13 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     }
     // Only now are all replicas of this node known.
     let (id, newest) = (peers.identity().get().node_id, joining.controller().image());
-    let lost = disks.account_for(&mut inventory, newest.partitions().filter(|(_, p)| p.replicas.contains(&id)).map(|(tp, _)| tp));
+    let mut lost = disks.account_for(&mut inventory, newest.partitions().filter(|(_, p)| p.replicas.contains(&id)).map(|(tp, _)| tp));
     if !lost.is_empty() {
         log_loss(&lost);
+    }
+    let of_earlier_life = fence_earlier_lives(&mut joining, disks, &mut inventory);
+    lost.extend(&of_earlier_life);
+    if !lost.is_empty() {
         joining.register(lost).await?;
     }
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
@@ -58,6 +64,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     for (&partition, &home) in &inventory.homes {
         let Some((_, disk, dir)) = disks.online().find(|(index, ..)| *index == home) else { continue };
         match fate(&image, own.node_id, partition, (generation_before, own.generation)) {
+            Fate::Open if of_earlier_life.contains(&partition) => removed.push(partition),
             Fate::Open => {}
             Fate::Remove => {
                 if joining.is_forgotten(partition) {
@@ -76,6 +83,23 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     }
     super::metadata::check_founding_id(&config, &image)?;
     Ok((Boot { config, image, inventory, removed, directory_id: own.directory, damaged: Default::default() }, joining))
+}
+
+/// Returns the partitions whose topic was deleted and made again under its id while the data directory was away.
+fn fence_earlier_lives<D: Disk>(joining: &mut Joining<D>, disks: &OpenDisks<D>, inventory: &mut Inventory) -> BTreeSet<TopicPartition> {
+    let Some((lives, log)) = joining.lives.take().zip(joining.node().quorum()) else { return BTreeSet::new() };
+    let ended = if planted!(OldLogsKept) { BTreeSet::new() } else { lives.ended(&log) };
+    // A metadata log that is older than a disk says nothing of that disk's logs.
+    let is_as_old = |disk: usize| disks.is_outdated(disk) || !disks.is_outdated(0);
+    let found = inventory.homes.iter().filter(|(partition, disk)| ended.contains(&partition.topic) && is_as_old(**disk));
+    let found = BTreeSet::from_iter(found.map(|(partition, _)| *partition));
+    for &partition in &found {
+        inventory.fence(partition, "it is of a deleted topic with the same id");
+    }
+    if !found.is_empty() {
+        tracing::warn!(partitions = found.len(), "replicas of topics that were deleted and imported again meanwhile begin anew");
+    }
+    found
 }
 
 /// Moves the files of a partition to `lost/`, where nothing removes them.

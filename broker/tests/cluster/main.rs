@@ -33,6 +33,7 @@ mod one_cluster;
 mod operate;
 mod prometheus;
 mod reassignment;
+mod reborn;
 mod restore_in_use;
 mod several_disks;
 mod signs;

@@ -15,6 +15,7 @@ mod listeners;
 mod many_connections;
 mod many_shards;
 mod mesh;
+mod moved_folders;
 mod offsets_topic;
 mod operator;
 mod process;

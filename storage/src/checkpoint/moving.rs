@@ -39,9 +39,14 @@ impl<D: Disk> Checkpoints<D> {
 
     /// Durably notes that nothing is left here of a log, unless it is open.
     pub(crate) async fn save_departure(&self, tp: TopicPartition) -> StorageResult<()> {
+        self.save_departures(&[tp]).await
+    }
+
+    /// The same for many logs with one write.
+    pub(crate) async fn save_departures(&self, partitions: &[TopicPartition]) -> StorageResult<()> {
         let mut file = self.lock().await;
         self.logs.poison.check()?;
-        if self.logs.log(tp).is_none() {
+        for &tp in partitions.iter().filter(|tp| self.logs.log(**tp).is_none()) {
             self.note_departure(tp);
         }
         write_table(self, &mut file, &BTreeMap::new()).await

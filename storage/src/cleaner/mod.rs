@@ -2,6 +2,7 @@
 
 pub mod compaction;
 pub(crate) mod cut;
+pub(crate) mod linked;
 mod removal;
 pub mod retention;
 pub mod scrub;

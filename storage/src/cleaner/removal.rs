@@ -6,7 +6,7 @@ use std::time::Duration;
 use coreline_wire::ids::TopicPartition;
 use futures_util::future::select;
 
-use super::Cleaner;
+use super::{Cleaner, linked};
 use crate::error::StorageError;
 use crate::io::Disk;
 
@@ -35,7 +35,14 @@ impl<D: Disk> Cleaner<D> {
             }
             store.open.files().remove_partition(tp);
             // Nothing that was acknowledged depends on it. A device that is broken shows where it is written to.
-            if let Err(error) = store.disk.remove_dir_all(&store.dir.partition(tp)).await {
+            let removed = async {
+                linked::remove_folder(&store.disk, &store.dir.partition(tp), tp).await?;
+                if store.dir.list_deferred(&store.disk).await?.contains(&tp) {
+                    store.disk.remove_file(&store.dir.deferred(tp)).await?;
+                }
+                Ok::<_, StorageError>(())
+            };
+            if let Err(error) = removed.await {
                 tracing::error!(%error, "cannot remove the directory of a deleted partition, the next start retries");
                 continue;
             }

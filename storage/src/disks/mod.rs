@@ -5,17 +5,25 @@
 //! | `roster.rs` | the file in which each directory lists all of them |
 //! | `survey.rs` | decides which directories are there, new, missing or out of date; pure |
 //! | `start.rs` | recovers all of them, finds the partitions, and formats new ones |
+//! | `misplaced.rs`, `whereabouts.rs`, `folder.rs` | folders that an operator has moved: the steps, the decision, and the look at one |
+//! | `twice.rs` | chooses between the logs that several disks have of a partition |
+//! | `remains.rs` | what is left of partitions that are not open |
 //! | `stores.rs`, `stats.rs` | the stores of one shard as one |
 //! | `mover.rs`, `copy.rs`, `staging.rs` | the move of a partition: its steps, its files, and what a crash leaves |
 
 mod copy;
+mod folder;
+mod misplaced;
 mod mover;
+mod remains;
 pub mod roster;
 pub(crate) mod staging;
 pub mod start;
 mod stats;
 mod stores;
 pub mod survey;
+mod twice;
+mod whereabouts;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,6 +33,7 @@ use crate::data_dir::DataDir;
 use crate::io::Poison;
 use crate::space::budget::Claims;
 pub use crate::space::volume::{Trouble, Volume};
+pub use misplaced::first_unsettled;
 pub use mover::Arrival;
 pub use staging::rename;
 pub use stores::Stores;

@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use coreline_wire::ids::TopicPartition;
 
-use super::Stores;
 use super::copy::LogCopy;
 use super::staging::{self, Staged};
+use super::{Stores, folder};
 use crate::checkpoint::table::CheckpointEntry;
+use crate::cleaner::linked;
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::log::Log;
@@ -228,6 +229,8 @@ impl<D: Disk> Move<'_, D> {
         let (tp, log, source, target) = (self.tp, self.log.inner(), self.source.logs(), self.target.logs());
         self.wait_while(PAUSE_MAX, || self.source.cleaner().is_compacting(tp)).await?;
         self.target.cleaner().wait_removed(tp).await?;
+        let why = "is in the way of the partition, which moves to this disk";
+        folder::keep_in_lost(&target.disk, &target.dir, tp, &target.dir.partition(tp), why).await?;
         self.log.load().await?;
         let (partial, paced) = (Staged::Partial.path(&target.dir, tp), async |bytes| self.before_piece(bytes, rate).await);
         let mut copy = LogCopy::begin(log, [source, target], partial.clone()).await?;
@@ -310,7 +313,7 @@ impl<D: Disk> Move<'_, D> {
         drop(gate);
         self.source.checkpoints().save_departure(tp).await?;
         source.open.files().remove_partition(tp);
-        Ok(source.disk.remove_dir_all(&left).await?)
+        Ok(linked::remove_folder(&source.disk, &left, tp).await?)
     }
 
     async fn arrive(&self, entry: CheckpointEntry) -> StorageResult<Log<D>> {

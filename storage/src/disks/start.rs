@@ -6,18 +6,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coreline_wire::ids::{Offset, TopicPartition};
+use coreline_wire::ids::TopicPartition;
 use futures_util::future::join_all;
 
-use super::NodeDisks;
+use super::misplaced::{Placement, Site};
 use super::roster::{Member, Roster};
 use super::staging::{self, Staged};
 use super::survey::Standing;
-use crate::checkpoint::table::{BASE_NAME, CheckpointFile};
+use super::whereabouts::Whereabouts;
+use super::{NodeDisks, folder, twice};
+use crate::cleaner::linked;
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
-use crate::recovery::run::{RecoveryReport, SegmentListing, begin_empty, recover};
+use crate::recovery::run::{RecoveryReport, SegmentListing, begin_empty, recover_without};
 
 /// The directories of a node with one shard's access to them.
 #[derive(Clone)]
@@ -39,6 +41,8 @@ pub struct Inventory {
     pub homes: BTreeMap<TopicPartition, usize>,
     /// Partitions that may lack acknowledged records.
     pub suspect: BTreeSet<TopicPartition>,
+    /// Partitions that must not be opened because their folder is not whole or not there, with what the operator is told.
+    pub(super) fenced: BTreeMap<TopicPartition, String>,
     /// Remains of partitions that live on another disk.
     pub(super) surplus: Vec<(TopicPartition, usize)>,
     /// Moves to begin again, with their targets.
@@ -68,6 +72,11 @@ impl<D: Disk> OpenDisks<D> {
         self.online().filter(|(index, ..)| *index == 0 || self.node.survey.dirs[*index].1 != Standing::New)
     }
 
+    /// Whether a directory was restored from a copy that is older than the others.
+    pub fn is_outdated(&self, index: usize) -> bool {
+        matches!(self.node.survey.dirs[index].1, Standing::Known { is_outdated: true, .. })
+    }
+
     fn has_roster(&self) -> bool {
         self.node.are_several() || self.node.survey.roster.as_ref().is_some_and(|roster| roster.sequence > 0)
     }
@@ -76,38 +85,162 @@ impl<D: Disk> OpenDisks<D> {
         self.node.survey.roster.as_ref().is_some_and(|roster| roster.has_loss)
     }
 
-    /// As [`recover`], for all directories that are formatted.
+    /// As [`crate::recover`], for all directories that are formatted or have got the folders of partitions.
     pub async fn recover(&self, exists: &dyn Fn(TopicPartition) -> bool, now_ms: i64) -> StorageResult<Inventory> {
         let mut all = Inventory::default();
         let staged = if self.has_roster() { self.settle_moves(&mut all).await? } else { BTreeMap::new() };
-        let one = async |(index, disk, dir): (usize, &D, &DataDir)| {
-            let counts = |tp| exists(tp) && staged.get(&(tp, index)).is_none_or(|staged| *staged == Staged::Ready);
-            (index, async { Ok((recover(disk, dir, &counts, now_ms).await?, dir.list_partitions(disk).await?)) }.await)
-        };
-        let mut twice = BTreeSet::new();
-        for (index, outcome) in join_all(self.known().map(one)).await {
-            let Some((mut report, present)) = self.judge(index, outcome)? else { continue };
-            for list in [&mut report.unknown, &mut report.forgotten, &mut report.absent] {
+        let counts = |tp, index| exists(tp) && staged.get(&(tp, index)).is_none_or(|staged| *staged == Staged::Ready);
+        let in_use = self.format_filled(now_ms).await?;
+        let mut placement = self.find_folders(&in_use, &counts).await?;
+        let mut reports = self.recover_each(&in_use, &counts, &placement, now_ms).await?;
+        let is_unjudged = |tp| !placement.misplaced.contains_key(tp) && placement.folders_of(*tp).next().is_some();
+        if reports.values().flat_map(|report| &report.waiting).any(is_unjudged) {
+            // Only now do the tables have the partitions that were in a journal alone.
+            let again = Placement::find(&self.sites(&in_use), &counts, self.node.offline().is_some()).await;
+            let moved = again.misplaced.into_iter().filter(|(_, whereabouts)| matches!(whereabouts, Whereabouts::Moved { .. }));
+            placement.misplaced.extend(moved);
+        }
+        let adopted = self.follow_folders(&in_use, &mut placement, now_ms).await?;
+        let adopters = adopted.values().copied().collect();
+        for (index, later) in self.recover_each(&adopters, &counts, &placement, now_ms).await? {
+            reports.entry(index).or_default().continue_with(later);
+        }
+        let mut disks_of: BTreeMap<TopicPartition, BTreeSet<usize>> = BTreeMap::new();
+        let mut waiting = BTreeSet::new();
+        for (index, Site { disk, dir }) in self.sites(&in_use) {
+            let Some(mut report) = reports.remove(&index) else { continue };
+            let Some(present) = self.judge(index, dir.list_partitions(disk).await)? else { continue };
+            for list in [&mut report.unknown, &mut report.forgotten, &mut report.absent, &mut report.waiting] {
                 list.retain(|tp| !staged.contains_key(&(*tp, index)));
             }
-            let is_outdated = matches!(self.node.survey.dirs[index].1, Standing::Known { is_outdated: true, .. });
+            let is_outdated = self.is_outdated(index);
             if is_outdated {
-                let path = self.node.volumes[index].dir.absolute();
+                let path = dir.absolute();
                 report.notes.push(format!("{path} is older than the other data directories: its partitions may lack records"));
             }
-            for &tp in present.iter().chain(&report.unknown).chain(&report.absent) {
+            for &tp in present.iter().chain(&report.unknown).chain(&report.absent).chain(&report.waiting) {
                 if let Some(other) = all.homes.insert(tp, index).filter(|other| *other != index) {
-                    twice.extend([(tp, other), (tp, index)]);
+                    disks_of.entry(tp).or_default().extend([other, index]);
                 }
                 all.suspect.extend((is_outdated || report.lost_journal_end).then_some(tp));
             }
+            waiting.extend(report.waiting.iter().map(|tp| (*tp, index)));
             all.add(index, report);
         }
-        self.keep_newest(&twice, &mut all, now_ms).await?;
+        // These are incomplete, or a disk has failed during their adoption. All their files stay where they are.
+        for (tp, whereabouts) in &placement.misplaced {
+            if let Whereabouts::Incomplete { expected_on: home } | Whereabouts::Moved { from: home, .. } = *whereabouts {
+                if adopted.contains_key(tp) {
+                    continue;
+                }
+                disks_of.remove(tp);
+                all.homes.insert(*tp, home);
+                all.fenced.insert(*tp, self.why_incomplete(*tp, home, &placement));
+            }
+        }
+        twice::choose(&self.sites(&in_use), &disks_of, &adopted, &mut all).await?;
+        for (tp, index) in waiting.into_iter().filter(|(tp, index)| all.homes.get(tp) == Some(index)) {
+            let why = match self.node.offline().filter(|offline| *offline != index) {
+                Some(offline) => {
+                    format!("the folder is not there; it may be in {}, which is offline", self.node.volumes[offline].dir.absolute())
+                }
+                None => "this is no folder, or a link that leads nowhere: mount its disk or put the folder back".to_owned(),
+            };
+            all.fenced.entry(tp).or_insert(why);
+        }
         for (index, disk, dir) in self.known().filter(|_| self.has_roster()) {
-            self.judge(index, all.clear_staged((index, disk, dir), exists).await)?;
+            self.judge(index, all.clear_staged((index, disk, dir), exists, self.node.offline().is_some()).await)?;
         }
         Ok(all)
+    }
+
+    /// Those of these directories that are not offline.
+    fn sites(&self, indexes: &BTreeSet<usize>) -> BTreeMap<usize, Site<'_, D>> {
+        self.online().filter(|(index, ..)| indexes.contains(index)).map(|(index, disk, dir)| (index, Site { disk, dir })).collect()
+    }
+
+    /// Formats the new directories already if an operator has moved partitions into one. Returns all that are formatted.
+    async fn format_filled(&self, now_ms: i64) -> StorageResult<BTreeSet<usize>> {
+        let known = BTreeSet::from_iter(self.known().map(|(index, ..)| index));
+        for (_, disk, dir) in self.online().filter(|(index, ..)| !known.contains(index)) {
+            if !dir.list_partitions(disk).await?.is_empty() {
+                self.format_new(now_ms).await?;
+                return Ok(self.online().map(|(index, ..)| index).collect());
+            }
+        }
+        Ok(known)
+    }
+
+    /// Compares folders and tables, and takes out of recovery's way what it would mistake.
+    async fn find_folders(&self, in_use: &BTreeSet<usize>, counts: &dyn Fn(TopicPartition, usize) -> bool) -> StorageResult<Placement> {
+        if !self.has_roster() {
+            return Ok(Placement::default());
+        }
+        let sites = self.sites(in_use);
+        let lacks_a_disk = self.node.offline().is_some();
+        let mut placement = Placement::find(&sites, counts, lacks_a_disk).await;
+        for &index in sites.keys() {
+            if self.judge(index, placement.remove_second_names(&sites, index).await)? == Some(true) {
+                placement = Placement::find(&sites, counts, lacks_a_disk).await;
+            }
+        }
+        for (&index, site) in &sites {
+            self.judge(index, placement.keep_returned(site, index).await)?;
+        }
+        Ok(placement)
+    }
+
+    /// Recovers these directories side by side. One that fails has no report.
+    async fn recover_each(
+        &self,
+        indexes: &BTreeSet<usize>,
+        counts: &dyn Fn(TopicPartition, usize) -> bool,
+        placement: &Placement,
+        now_ms: i64,
+    ) -> StorageResult<BTreeMap<usize, RecoveryReport>> {
+        let one = async |(index, site): (usize, Site<'_, D>)| {
+            let is_away = |tp| placement.is_away(tp, index);
+            (index, recover_without(site.disk, site.dir, &|tp| counts(tp, index), &is_away, now_ms).await)
+        };
+        let mut reports = BTreeMap::new();
+        for (index, outcome) in join_all(self.sites(indexes).into_iter().map(one)).await {
+            reports.extend(self.judge(index, outcome)?.map(|report| (index, report)));
+        }
+        Ok(reports)
+    }
+
+    /// Gives each disk the table entries and journal entries of the folders that were moved to it. Returns their disks.
+    async fn follow_folders(
+        &self,
+        in_use: &BTreeSet<usize>,
+        placement: &mut Placement,
+        now_ms: i64,
+    ) -> StorageResult<BTreeMap<TopicPartition, usize>> {
+        let mut routes: BTreeMap<[usize; 2], Vec<TopicPartition>> = BTreeMap::new();
+        for (tp, whereabouts) in &placement.misplaced {
+            if let Whereabouts::Moved { from, to } = *whereabouts {
+                routes.entry([from, to]).or_default().push(*tp);
+            }
+        }
+        let mut adopted = BTreeMap::new();
+        for ([from, to], partitions) in routes {
+            let sites = self.sites(in_use);
+            let Some((source, target)) = sites.get(&from).zip(sites.get(&to)) else { continue };
+            let Some(papers) = self.judge(from, source.papers_of(&partitions).await)? else { continue };
+            let Some(()) = self.judge(to, target.adopt(papers, now_ms).await)? else { continue };
+            for tp in partitions {
+                tracing::info!(partition = %tp, from = source.dir.absolute(), to = target.dir.absolute(), "found the partition on another disk");
+                adopted.insert(tp, to);
+            }
+        }
+        placement.note_adopted(&adopted);
+        Ok(adopted)
+    }
+
+    fn why_incomplete(&self, tp: TopicPartition, home: usize, placement: &Placement) -> String {
+        let others = placement.folders_of(tp).filter(|index| *index != home);
+        let others = Vec::from_iter(others.map(|index| self.node.volumes[index].dir.partition(tp).display().to_string())).join(" and ");
+        format!("the log is not whole here, and {others} cannot take its place: put all its files into one of these folders")
     }
 
     /// Completes the moves whose source has let go, and takes the others back. Returns what is left only in `moving/` of a disk.
@@ -147,32 +280,6 @@ impl<D: Disk> OpenDisks<D> {
         Ok(staged)
     }
 
-    /// A replica is on two disks if it has left the node and come back while one was offline. The older one goes to `lost/`.
-    async fn keep_newest(&self, twice: &BTreeSet<(TopicPartition, usize)>, all: &mut Inventory, now_ms: i64) -> StorageResult<()> {
-        let mut ranked = Vec::new();
-        for (index, disk, dir) in self.known().filter(|_| !twice.is_empty()) {
-            let table = CheckpointFile::open(disk, dir, BASE_NAME).await?.1.unwrap_or_default();
-            for &(tp, _) in twice.iter().filter(|(_, at)| *at == index) {
-                let end = table.get(&tp).map(|entry| (entry.epochs.latest(), entry.point.offset)).filter(|(_, end)| *end > Offset::ZERO);
-                ranked.push((tp, end, all.stores[&index].1.contains_key(&tp), index, disk, dir));
-            }
-        }
-        ranked.sort_by_key(|&(tp, end, has_files, ..)| (tp, end, has_files));
-        all.homes.extend(ranked.iter().map(|&(tp, _, _, index, ..)| (tp, index)));
-        for (tp, end, has_files, index, disk, dir) in ranked.into_iter().filter(|(tp, _, _, index, ..)| all.homes[tp] != *index) {
-            all.surplus.push((tp, index));
-            all.suspect.extend(end.map(|_| tp));
-            if end.is_some() && has_files {
-                let (from, lost) = (dir.partition(tp), dir.root().join("lost"));
-                all.report.notes.push(format!("{} is newer on another disk, and was moved to {}", from.display(), lost.display()));
-                disk.create_dir(&lost).await?;
-                disk.sync_dir(dir.root()).await?;
-                staging::rename(disk, &from, &lost.join(format!("{tp}.{now_ms}"))).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// Decides on the node's replicas that no directory has. They are offline while a directory is, because they may be there. Returns
     /// those that begin empty although they may have had records.
     pub fn account_for(&self, all: &mut Inventory, replicas: impl Iterator<Item = TopicPartition>) -> Vec<TopicPartition> {
@@ -187,33 +294,45 @@ impl<D: Disk> OpenDisks<D> {
         if self.has_loss() || is_outdated { unfound } else { Vec::new() }
     }
 
-    /// Formats the new directories like the first one, and writes the roster to all. What is suspect or lost must have been reported.
-    pub async fn enrol(&self, now_ms: i64) -> StorageResult<()> {
-        if !self.has_roster() {
-            return Ok(());
-        }
+    /// Formats the new directories like the first one, unless this start has done so. Returns the list that has them, and the member id
+    /// of each directory.
+    async fn format_new(&self, now_ms: i64) -> StorageResult<(Roster, BTreeMap<usize, u64>)> {
         let (disk, dir) = self.first();
         let meta = dir.read_meta(disk).await?.ok_or_else(|| StorageError::corrupt(dir.root(), None, "the identity has gone"))?;
         let before = self.node.survey.roster.as_ref().filter(|roster| roster.node == meta.directory_id);
         let mut roster = before.cloned().unwrap_or_else(|| Roster::alone(dir, &meta));
-        roster.has_loss &= self.node.offline().is_some();
         let mut ids = BTreeMap::new();
         for (index, disk, dir) in self.online() {
             match self.node.survey.dirs[index].1 {
                 Standing::Known { id, .. } if before.is_some() => roster.own = id,
                 _ if index == 0 => roster.own = 0,
+                Standing::New if dir.read_meta(disk).await?.is_some() => roster = Roster::read(disk, dir, &meta).await?,
                 _ => {
                     // No list names a directory before it has an identity, but for its own.
                     roster.advance(now_ms);
                     roster.own = roster.sequence;
                     roster.members.push(Member { id: roster.own, path: dir.absolute(), seen: 0 });
                     roster.write(disk, dir).await?;
-                    dir.open_or_format(disk, &meta).await?;
+                    if before.is_some() {
+                        dir.open_or_format_further(disk, &meta).await?;
+                    } else {
+                        dir.open_or_format(disk, &meta).await?;
+                    }
                     begin_empty(disk, dir).await?;
                 }
             }
             ids.insert(index, roster.own);
         }
+        Ok((roster, ids))
+    }
+
+    /// Formats the new directories like the first one, and writes the roster to all. What is suspect or lost must have been reported.
+    pub async fn enrol(&self, now_ms: i64) -> StorageResult<()> {
+        if !self.has_roster() {
+            return Ok(());
+        }
+        let (mut roster, ids) = self.format_new(now_ms).await?;
+        roster.has_loss &= self.node.offline().is_some();
         roster.members.sort_by_key(|member| member.id != ids[&0]);
         // The second round says who has taken the first.
         for _ in 0..2 {
@@ -237,6 +356,11 @@ impl<D: Disk> OpenDisks<D> {
 }
 
 impl Inventory {
+    /// Keeps a partition from being opened. If it is given up, its files go to `lost/`.
+    pub fn fence(&mut self, tp: TopicPartition, why: &str) {
+        self.fenced.insert(tp, why.to_owned());
+    }
+
     fn add(&mut self, index: usize, one: RecoveryReport) {
         let sum = &mut self.report;
         sum.partitions += one.partitions;
@@ -257,18 +381,27 @@ impl Inventory {
         &mut self,
         (index, disk, dir): (usize, &D, &DataDir),
         exists: &dyn Fn(TopicPartition) -> bool,
+        lacks_a_disk: bool,
     ) -> StorageResult<()> {
         for (tp, staged) in staging::list(disk, dir).await? {
+            let path = staged.path(dir, tp);
+            let home = self.homes.get(&tp).filter(|_| !self.fenced.contains_key(&tp) && !self.report.absent.contains(&tp));
+            let is_needless = !exists(tp) || home.is_some();
             match staged {
-                Staged::Ready => {}
-                Staged::Partial if exists(tp) && self.homes.get(&tp).is_some_and(|home| *home != index) => {
-                    self.unfinished.push((tp, index))
+                Staged::Ready => continue,
+                Staged::Partial if exists(tp) && is_needless && home != Some(&index) => {
+                    self.unfinished.push((tp, index));
+                    continue;
                 }
-                Staged::Partial | Staged::Left => {
-                    disk.remove_dir_all(&staged.path(dir, tp)).await?;
-                    disk.sync_dir(&staging::folder(dir)).await?;
+                // The disk with the log may never return.
+                _ if !is_needless && lacks_a_disk => continue,
+                _ if !is_needless => {
+                    folder::keep_in_lost(disk, dir, tp, &path, "is what a move has left of a log that no disk has").await?
                 }
+                Staged::Partial | Staged::Left => {}
             }
+            linked::remove_folder(disk, &path, tp).await?;
+            disk.sync_dir(&staging::folder(dir)).await?;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::future::join_all;
 
 use super::mover::Moves;
+use super::remains::{Remains, Trace};
 use super::start::{Inventory, OpenDisks};
 use super::survey::Survey;
 use super::{NodeDisks, Trouble, stats};
@@ -29,6 +30,7 @@ pub(super) struct Parts<D: Disk> {
     /// Empty on a node with one disk.
     homes: RefCell<BTreeMap<TopicPartition, usize>>,
     pub(super) moves: Moves,
+    pub(super) remains: Remains,
 }
 
 impl<D: Disk> From<Store<D>> for Stores<D> {
@@ -41,7 +43,7 @@ impl<D: Disk> From<Store<D>> for Stores<D> {
 
 impl<D: Disk> Stores<D> {
     fn new(node: Arc<NodeDisks>, stores: Vec<Option<Store<D>>>) -> Stores<D> {
-        Stores(Rc::new(Parts { node, stores, homes: RefCell::default(), moves: Moves::default() }))
+        Stores(Rc::new(Parts { node, stores, homes: RefCell::default(), moves: Moves::default(), remains: Remains::default() }))
     }
 
     /// Opens the stores of a shard, which share the memory of `config`. `spare` names its journal on a disk that has none for it yet.
@@ -62,12 +64,31 @@ impl<D: Disk> Stores<D> {
             let Some(store) = disks.judge(index, opened)? else { continue };
             store.logs().bulk.pace.borrow_mut().is_one_of_several = node.are_several();
             store.know_segments(all.stores.get(&index).map(|(_, segments)| segments.clone()));
-            for (tp, _) in all.surplus.iter().filter(|(tp, at)| *at == index && owns(*tp)) {
-                store.give_up_log(*tp).await?;
+            let surplus = Vec::from_iter(all.surplus.iter().filter(|(tp, at)| *at == index && owns(*tp)).map(|(tp, _)| *tp));
+            for &tp in &surplus {
+                store.give_up_log(tp).await?;
+            }
+            if !surplus.is_empty() {
+                // At once, or the old entry would count again for a folder that is moved back after a crash.
+                match store.checkpoints().save_departures(&surplus).await {
+                    // The next checkpoint has them too.
+                    Err(error) if error.is_disk_full() => {}
+                    saved => drop(disks.judge(index, saved)?),
+                }
             }
             stores[index] = Some(store);
         }
         let stores = Stores::new(node.clone(), stores);
+        let unknown = BTreeSet::from_iter(&all.report.unknown);
+        for (&tp, home) in all.homes.iter().filter(|(tp, _)| owns(**tp)) {
+            let is_in_table = all.stores.get(home).is_some_and(|(_, segments)| segments.contains_key(&tp));
+            let trace = match all.fenced.get(&tp) {
+                Some(why) => Trace::Fenced(why.clone()),
+                None if is_in_table || unknown.contains(&tp) => Trace::Unopened,
+                None => Trace::Foreign,
+            };
+            stores.0.remains.note(tp, trace);
+        }
         if node.are_several() {
             all.homes.iter().filter(|(tp, _)| owns(**tp)).for_each(|(tp, disk)| stores.set_home(*tp, Some(*disk)));
             all.unfinished.iter().filter(|(tp, _)| owns(*tp)).for_each(|(tp, disk)| stores.0.moves.wish(*tp, Some(*disk)));
@@ -151,6 +172,33 @@ impl<D: Disk> Stores<D> {
 
     /// A new log goes to the disk with the most room for it.
     pub async fn open_log_unloaded(&self, tp: TopicPartition, config: LogConfig) -> StorageResult<Log<D>> {
+        let trace = self.0.remains.of(tp);
+        match &trace {
+            // Otherwise a start would apply the journal entries of the earlier log to this one.
+            Some(Trace::Removed | Trace::Voided) => return Box::pin(self.renew_log(tp, config)).await,
+            Some(Trace::Fenced(why)) => {
+                let dir = &self.0.node.volumes[self.home_or_new(tp)].dir;
+                return Err(StorageError::corrupt(&dir.partition(tp), None, why));
+            }
+            Some(Trace::Unopened | Trace::Foreign) | None => {}
+        }
+        let opened = self.open_on_its_disk(tp, config).await;
+        match (&opened, trace) {
+            (Ok(_), _) => self.0.remains.forget(tp),
+            // A damaged replica is removed once its leader has all records.
+            (Err(_), Some(Trace::Unopened)) if !self.is_linked(tp).await => self.0.remains.forget(tp),
+            (Err(_), Some(Trace::Unopened)) => self.0.remains.note(tp, Trace::Foreign),
+            (Err(_), _) => {}
+        }
+        opened
+    }
+
+    async fn is_linked(&self, tp: TopicPartition) -> bool {
+        let Some(logs) = self.of(tp).filter(|_| self.trouble_of(tp) <= Some(Trouble::Full)).map(Store::logs) else { return false };
+        logs.disk.resolve(&logs.dir.partition(tp)).await.is_ok_and(|found| found.is_link)
+    }
+
+    async fn open_on_its_disk(&self, tp: TopicPartition, config: LogConfig) -> StorageResult<Log<D>> {
         let is_new = self.home(tp).is_none();
         loop {
             let disk = self.home_or_new(tp);
@@ -173,6 +221,12 @@ impl<D: Disk> Stores<D> {
 
     /// Files on a disk that is offline stay until a start finds them.
     pub async fn delete_log(&self, tp: TopicPartition) -> StorageResult<()> {
+        if matches!(self.0.remains.of(tp), Some(Trace::Fenced(_))) {
+            // Several disks may have a part of it.
+            for (_, store) in self.each().filter(|(disk, _)| self.home(tp) != Some(*disk)) {
+                store.delete_log(tp).await?;
+            }
+        }
         let Some(store) = self.forget(tp) else { return Ok(()) };
         store.delete_log(tp).await
     }
@@ -180,6 +234,9 @@ impl<D: Disk> Stores<D> {
     /// The same for a partition that lives on elsewhere.
     pub async fn give_up_log(&self, tp: TopicPartition) -> StorageResult<()> {
         self.end_move(tp).await;
+        if self.0.remains.of(tp) != Some(Trace::Unopened) {
+            self.keep_unproven(tp, "is not known as a replica of this node").await?;
+        }
         let Some(store) = self.forget(tp) else { return Ok(()) };
         store.give_up_log(tp).await
     }
@@ -188,16 +245,20 @@ impl<D: Disk> Stores<D> {
         let store = self.of(tp);
         self.0.moves.wish(tp, None);
         self.set_home(tp, None);
+        self.0.remains.note(tp, Trace::Removed);
         store
     }
 
     /// Opens an empty log in place of an earlier one, durably. If the disk of that is offline, on another one.
     pub async fn renew_log(&self, tp: TopicPartition, config: LogConfig) -> StorageResult<Log<D>> {
         self.end_move(tp).await;
+        self.keep_unproven(tp, "is not served, and the replica begins anew").await?;
         if self.trouble_of(tp) == Some(Trouble::Offline) {
             self.set_home(tp, None);
         }
-        self.working(self.home_or_new(tp))?.renew_log(tp, config).await
+        self.0.remains.forget(tp);
+        let renewed = async { self.working(self.home_or_new(tp))?.renew_log(tp, config).await };
+        renewed.await.inspect_err(|_| self.0.remains.note(tp, Trace::Removed))
     }
 
     /// With one write on each disk. The failure of one of several disks is the answer for its logs alone.

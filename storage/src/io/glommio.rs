@@ -33,7 +33,7 @@ use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::SharedMemory;
 use super::write_threads::WriteThreads;
-use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Sleep, closer, regular};
+use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, links, regular};
 
 /// Largest single read submitted to the ring, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -55,6 +55,8 @@ struct Inner {
     /// Opened before the first write, so that `syncfs` reports every write-back error since then.
     root: Arc<File>,
     flush_file: Arc<File>,
+    /// A file on each other file system that holds the folders of partitions.
+    linked: Arc<[File]>,
     write_threads: WriteThreads,
     check_threads: CheckThreads,
     memory: MemoryFiles,
@@ -105,7 +107,7 @@ impl DiskBuffer for DmaBuffer {
 
 impl GlommioDisk {
     /// Opens the disk below `root`, an existing directory: probes the device's alignment and opens descriptors for flushing. Everything
-    /// below `root` must be on one file system.
+    /// below `root` must be on one file system, except what links in `topics/` lead to.
     pub async fn open(root: &Path) -> IoResult<GlommioDisk> {
         let path = root.to_path_buf();
         let (probe, dir, flush_file) = blocking(IoOp::Open, root, move || {
@@ -121,6 +123,8 @@ impl GlommioDisk {
             Ok((probe, dir, flush_file))
         })
         .await?;
+        let path = root.to_path_buf();
+        let linked = blocking(IoOp::Open, root, move || links::other_file_systems(&path)).await?;
         let no_threads = |error| IoError::new(IoOp::Open, root, None, error);
         let check_threads = CheckThreads::of_disk(root, CHECK_THREADS).await.map_err(no_threads)?;
         let write_threads = WriteThreads::of_disk(root, WRITE_THREADS).map_err(no_threads)?;
@@ -130,6 +134,7 @@ impl GlommioDisk {
             stats: Cell::default(),
             root: Arc::new(dir),
             flush_file: Arc::new(flush_file),
+            linked: linked.into(),
             write_threads,
             check_threads,
             memory: MemoryFiles::default(),
@@ -348,6 +353,11 @@ impl Disk for GlommioDisk {
         }
     }
 
+    async fn resolve(&self, path: &Path) -> IoResult<Resolved> {
+        let owned = path.to_path_buf();
+        self.0.calls.blocking(IoOp::List, path, move || links::resolve(&owned)).await
+    }
+
     async fn sync_dir(&self, path: &Path) -> IoResult<()> {
         let owned = path.to_path_buf();
         let result = self.0.calls.blocking(IoOp::Sync, path, move || File::open(owned)?.sync_all()).await;
@@ -356,10 +366,12 @@ impl Disk for GlommioDisk {
 
     async fn sync_all(&self) -> IoResult<()> {
         let (root, flush_file) = (self.0.root.clone(), self.0.flush_file.clone());
+        let linked = self.0.linked.clone();
         let result = self
             .0
             .calls
             .blocking_as(Work::SyncAll, IoOp::Sync, &self.0.probe.root, move || {
+                linked.iter().try_for_each(links::sync_file_system)?;
                 nix::unistd::syncfs(&*root)?;
                 // If direct overwrites changed no metadata, XFS considers its log clean and `syncfs` sends no flush to the device.
                 // `fdatasync` of a regular file always sends one, also on ext4.

@@ -27,6 +27,7 @@ pub mod glommio;
 mod glommio_tests;
 pub mod host_memory;
 pub mod in_flight;
+mod links;
 mod lost_cpu;
 mod memory_files;
 pub mod offline;
@@ -59,6 +60,7 @@ pub use glommio::GlommioDisk;
 /// The production disk, so that callers need not name the I/O engine.
 pub use glommio::GlommioDisk as HostDisk;
 pub use in_flight::JournalIo;
+pub use links::Resolved;
 pub use offline::OfflineDisk;
 pub use poison::Poison;
 pub use probe::DiskProbe;
@@ -87,7 +89,7 @@ pub enum OpenMode {
 pub struct DirEntry {
     /// File name without its directory.
     pub name: String,
-    /// True for a directory.
+    /// True for a directory, also behind a symbolic link.
     pub is_dir: bool,
     /// Size in bytes (0 for a directory).
     pub size_bytes: u64,
@@ -223,6 +225,10 @@ pub trait Disk: Clone + 'static {
             }
             lists
         }
+    }
+    /// Where a path leads. A disk with symbolic links fails if nothing is there.
+    fn resolve(&self, path: &Path) -> impl Future<Output = IoResult<Resolved>> {
+        std::future::ready(Ok(Resolved { real: path.to_path_buf(), is_link: false }))
     }
     /// Makes a directory's entries durable (`fsync`).
     fn sync_dir(&self, path: &Path) -> impl Future<Output = IoResult<()>>;

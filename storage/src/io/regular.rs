@@ -50,7 +50,8 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
         if !(kind.is_file() || kind.is_dir() || kind.is_symlink()) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{name}: {}", not_a_file(kind))));
         }
-        entries.push(DirEntry { name, is_dir: kind.is_dir(), size_bytes: if kind.is_dir() { 0 } else { metadata.len() } });
+        let is_dir = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
+        entries.push(DirEntry { name, is_dir, size_bytes: if is_dir { 0 } else { metadata.len() } });
     }
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)

@@ -19,6 +19,7 @@ use crate::snapshot_file::SnapshotFile;
 
 mod arena;
 mod builder;
+pub(crate) mod copied;
 mod costs;
 mod entry_data;
 mod frame;

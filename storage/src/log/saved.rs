@@ -98,6 +98,11 @@ impl CheckpointEntry {
         self.cut.is_some() && self.point.offset == Offset::ZERO
     }
 
+    /// Whether recovery empties the folder, because the log has left this disk or was begun anew a moment ago.
+    pub(crate) fn voids_all_files(&self) -> bool {
+        self.is_given_up() && self.has_unfinished_cut()
+    }
+
     /// Whether a journal entry of the partition in this frame is from before a cut.
     pub fn voids(&self, journal: u64, frame: FrameId) -> bool {
         self.cut

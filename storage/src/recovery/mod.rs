@@ -1,11 +1,13 @@
 //! Recovery: writes batches from the journals to their segments and opens the logs.
 //!
-//! `redo` decides, `write` executes, `run` recovers a data directory, `journal_end` detects a journal that lost its end, `open_log` opens
-//! one log.
+//! `sorted` and `redo` decide, `write` executes, `run` recovers a data directory, `journal_end` detects a journal that lost its end,
+//! `open_log` opens one log, and `deferred` keeps the journal entries of a partition whose folder is away.
 
+pub(crate) mod deferred;
 pub(crate) mod journal_end;
 mod lost_memory;
 pub mod open_log;
 pub mod redo;
 pub mod run;
+mod sorted;
 pub(crate) mod write;

@@ -35,8 +35,14 @@ pub(crate) async fn open_log<D: Disk>(
     let files = match listed {
         Some(files) => files,
         None => {
-            store.disk.create_dir(&dir).await?;
-            let mut files = store.disk.list_dir(&dir).await?;
+            // An empty folder would be in the way of the operator who puts the right one back.
+            if entry.as_ref().is_none_or(|entry| entry.point.position == 0 && entry.log_start >= entry.point.segment_base) {
+                store.disk.create_dir(&dir).await?;
+            }
+            let mut files = match store.disk.list_dir(&dir).await {
+                Err(error) if error.is_not_found() => Vec::new(),
+                files => files?,
+            };
             if swap::settle(&store.disk, &dir, &files).await? {
                 files = store.disk.list_dir(&dir).await?;
             }
@@ -51,18 +57,23 @@ pub(crate) async fn open_log<D: Disk>(
     let mut files = files;
     files.sort_unstable();
     // A crash may have brought back what was removed below the log start.
+    let mut below_start = Vec::new();
     while let [(old, _), (next, _), ..] = files[..]
         && next <= entry.log_start.min(entry.point.segment_base)
     {
-        for file in [name::log_file(old), name::offset_index_file(old), name::time_index_file(old), name::sums_file(old)] {
-            store.disk.remove_file(&dir.join(file)).await?;
-        }
+        below_start.push(old);
         files.remove(0);
     }
     // An empty file where compaction has left nothing keeps a place; any other has lost its records.
     let empty = files.iter().filter(|(base, size)| *size == 0 && *base < entry.point.segment_base).map(|(base, _)| *base);
     let emptied = swap::emptied(&store.disk, &dir, tp, empty.collect()).await?;
     let segments = order_segments(&dir, &entry, known, files, &emptied)?;
+    // Only now is it known that these are the files which the table describes.
+    for old in below_start {
+        for file in [name::log_file(old), name::offset_index_file(old), name::time_index_file(old), name::sums_file(old)] {
+            store.disk.remove_file(&dir.join(file)).await?;
+        }
+    }
     let mut state = LogState::new(segments, entry);
     let size = state.segments.active().size;
     let sums_known = state.saved.sums.prefix.is_some() || size.is_multiple_of(SUM_BLOCK_BYTES);

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
+use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::stream::{StreamExt, TryStreamExt};
 
 use crate::checkpoint::table::{self, BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, Covered, checkpoint_dir, table_names};
@@ -18,11 +18,12 @@ use crate::cleaner::cut;
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::StorageError;
 use crate::io::{DirEntry, Disk};
-use crate::journal::{self, FrameId, ReplayEnd, ReplayReport};
+use crate::journal::{self, EntryHeader, FrameId, ReplayEnd, ReplayReport};
 use crate::log::producers_file;
+use crate::recovery::deferred::Deferrals;
 use crate::recovery::journal_end::{is_beyond, journal_cut, log_continues};
 use crate::recovery::lost_memory;
-use crate::recovery::redo::{Redo, RedoVerdict};
+use crate::recovery::sorted::Sorted;
 use crate::recovery::write::put_back_all;
 use crate::segment::name::{self, FileKind};
 
@@ -52,8 +53,27 @@ pub struct RecoveryReport {
     pub memory_loss: u32,
     /// Partitions that a checkpoint table names and that have no directory.
     pub absent: Vec<TopicPartition>,
+    /// Partitions that were left alone because their folder is away or blocked. They must not be opened here.
+    pub waiting: Vec<TopicPartition>,
     /// The segments on the disk when recovery was done; see `Store::know_segments`.
     pub segments: SegmentListing,
+}
+
+impl RecoveryReport {
+    /// Adds the report of a second recovery of the same directory, which finds the journals drained.
+    pub(crate) fn continue_with(&mut self, later: RecoveryReport) {
+        self.entries_redone += later.entries_redone;
+        self.bytes_redone += later.bytes_redone;
+        self.partitions = later.partitions;
+        self.absent = later.absent;
+        self.waiting = later.waiting;
+        self.segments = later.segments;
+        for note in later.notes {
+            if !self.notes.contains(&note) {
+                self.notes.push(note);
+            }
+        }
+    }
 }
 
 /// Segment files by partition, as (base offset, bytes) in the order of their names. A partition that has a directory has an entry.
@@ -66,6 +86,17 @@ pub async fn recover<D: Disk>(
     exists: &dyn Fn(TopicPartition) -> bool,
     now_ms: i64,
 ) -> Result<RecoveryReport, StorageError> {
+    recover_without(disk, dir, exists, &|_| false, now_ms).await
+}
+
+/// The same, but the folders and table entries of partitions that are away stay as they are, and their journal entries are deferred.
+pub(crate) async fn recover_without<D: Disk>(
+    disk: &D,
+    dir: &DataDir,
+    exists: &dyn Fn(TopicPartition) -> bool,
+    is_away: &dyn Fn(TopicPartition) -> bool,
+    now_ms: i64,
+) -> Result<RecoveryReport, StorageError> {
     for path in [dir.root(), &dir.journals(), &dir.topics(), &checkpoint_dir(dir)] {
         disk.create_dir(path).await?;
     }
@@ -73,16 +104,27 @@ pub async fn recover<D: Disk>(
     disk.sync_all().await?;
     let mut report = RecoveryReport::default();
     let Tables { mut base, mut merged, sequence_max, others, coverage } = read_tables(disk, dir).await?;
-    finish_cuts(disk, dir, &merged).await?;
+    let folders = BTreeSet::from_iter(dir.list_partitions(disk).await?);
+    let blocked = BTreeSet::from_iter(dir.list_blocked(disk).await?);
+    let waits = |tp| exists(tp) && (blocked.contains(&tp) || is_away(tp));
+    // The files of an unknown partition are kept in case the metadata are the wrong ones, and so its last records must be.
+    let defers = |tp| if exists(tp) { waits(tp) } else { folders.contains(&tp) };
+    finish_cuts(disk, dir, &merged, &|tp| blocked.contains(&tp) || waits(tp)).await?;
     let mut drained = Vec::new();
     report.journals = dir.list_journals(disk).await?;
-    let mut unknown: BTreeSet<TopicPartition> = merged.keys().copied().filter(|tp| !exists(*tp)).collect();
-    let mut redos: BTreeMap<TopicPartition, Redo> = BTreeMap::new();
+    let mut sorted = Sorted {
+        exists,
+        defers: &defers,
+        alignment: disk.alignment() as u32,
+        unknown: merged.keys().copied().filter(|tp| !exists(*tp)).collect(),
+        redos: BTreeMap::new(),
+        deferrals: Deferrals::default(),
+    };
     let (began, mut read, mut written) = (disk.now(), Duration::ZERO, Duration::ZERO);
     for id in report.journals.clone() {
         let at = disk.now();
         journal::save_left(disk, &dir.journal(id)).await?;
-        let replayed = replay_journal((disk, dir), (id, &coverage), exists, &merged, &mut redos, &mut unknown, &mut report).await?;
+        let replayed = replay_journal((disk, dir), (id, &coverage), &merged, &mut sorted, &mut report).await?;
         let is_missed = !replayed.has_memory && !coverage.is_drained(id, replayed.generation) && !planted!(LostMemoryUnnoticed);
         if is_missed && journal::was_memory_in_use(disk, &dir.journal(id)).await? {
             lost_memory::note(disk, dir, sequence_max + 1).await?;
@@ -90,31 +132,47 @@ pub async fn recover<D: Disk>(
         }
         drained.push(Covered { journal: id.0, generation: replayed.generation, up_to: u64::MAX });
         let replayed_at = disk.now();
-        put_back_all((disk, dir), &mut merged, &mut redos, (now_ms, sequence_max + 1), &mut report).await?;
+        put_back_all((disk, dir), &mut merged, &mut sorted.redos, (now_ms, sequence_max + 1), &mut report).await?;
         read += replayed_at - at;
         written += disk.now() - replayed_at;
     }
-    for (tp, entry) in merged.iter_mut().filter(|(tp, entry)| entry.producers.file().is_some() && exists(**tp)) {
+    let redone = sorted.take_deferred((disk, dir), &merged, &mut report).await?;
+    let Sorted { mut unknown, mut redos, deferrals, .. } = sorted;
+    if !redone.is_empty() {
+        // The others were put back after their journal.
+        let mut resumed = redos.extract_if(.., |tp, redo| redone.contains(tp) && !redo.is_empty()).collect();
+        put_back_all((disk, dir), &mut merged, &mut resumed, (now_ms, sequence_max + 1), &mut report).await?;
+        redos.append(&mut resumed);
+    }
+    deferrals.save(disk, dir, &mut merged).await?;
+    for (tp, entry) in merged.iter_mut().filter(|(tp, entry)| entry.producers.file().is_some() && exists(**tp) && !waits(**tp)) {
         if let Some(folded) = producers_file::fold(disk, &dir.partition(*tp), &entry.producers).await {
             entry.producers = folded;
         }
     }
     // Whose files may be longer than what was taken of the journals: they are looked at one by one when they are opened.
     let odd: BTreeSet<TopicPartition> = redos.iter().filter(|(_, redo)| redo.may_be_exceeded()).map(|(tp, _)| *tp).collect();
-    let stale_snapshots = list_all(disk, dir, &merged, (&unknown, &odd), sequence_max, &mut report).await?;
+    let left_alone = BTreeSet::from_iter(merged.keys().copied().filter(|tp| !exists(*tp) || waits(*tp)));
+    let stale_snapshots = list_all(disk, dir, &merged, (&left_alone, &odd), sequence_max, &mut report).await?;
     // Directories that no table names, and entries of which nothing is left: of deleted partitions, as a rule.
     let present: BTreeSet<TopicPartition> = dir.list_partitions(disk).await?.into_iter().collect();
     unknown.retain(|tp| present.contains(tp) || !merged.contains_key(tp));
     report.forgotten = unknown.iter().copied().collect();
-    merged.retain(|tp, entry| present.contains(tp) || exists(*tp) && !entry.is_given_up());
+    // An entry that voids all files would void those that an operator has brought.
+    merged.retain(|tp, entry| present.contains(tp) && !waits(*tp) || exists(*tp) && !entry.is_given_up());
+    let traces = BTreeSet::from_iter(merged.keys().chain(&present).chain(&blocked).copied().filter(|tp| waits(*tp)));
+    report.waiting = traces.into_iter().collect();
     report.absent = merged.keys().copied().filter(|tp| !present.contains(tp)).collect();
     report.memory_loss = lost_memory::last(disk, dir).await?;
-    unknown.extend(present.into_iter().filter(|tp| !exists(*tp)));
+    let with_deferred = dir.list_deferred(disk).await?;
+    unknown.extend(present.iter().chain(&blocked).chain(&with_deferred).copied().filter(|tp| !exists(*tp)));
     if !planted!(RecoveryTableBeforeSync) {
         disk.sync_all().await?;
     }
-    // The files are cut, and this table voids all entries of the journals.
-    merged.values_mut().for_each(|entry| entry.cut = None);
+    // This table voids all entries of the journals, and the files are cut unless they are away.
+    for (tp, entry) in &mut merged {
+        entry.cut.take_if(|cut| !(cut.unfinished && waits(*tp)));
+    }
     let sequence = sequence_max + 1;
     let content = table::encode(&base.head(sequence, drained), merged.iter().map(|(tp, entry)| (*tp, entry)));
     base.write(disk, sequence, &content).await?;
@@ -124,6 +182,12 @@ pub async fn recover<D: Disk>(
     }
     for path in stale_snapshots {
         disk.remove_file(&path).await?;
+    }
+    for tp in &redone {
+        disk.remove_file(&dir.deferred(*tp)).await?;
+    }
+    if !redone.is_empty() {
+        disk.sync_dir(&dir.all_deferred()).await?;
     }
     report.partitions = merged.len();
     report.unknown = unknown.into_iter().collect();
@@ -142,8 +206,13 @@ pub async fn recover<D: Disk>(
 }
 
 /// Removes from the files what cuts have removed from their logs. What was appended since is in a journal.
-async fn finish_cuts<D: Disk>(disk: &D, dir: &DataDir, merged: &CheckpointTable) -> Result<(), StorageError> {
-    let unfinished = merged.iter().filter(|(_, entry)| entry.has_unfinished_cut() && !planted!(CutNotFinished));
+async fn finish_cuts<D: Disk>(
+    disk: &D,
+    dir: &DataDir,
+    merged: &CheckpointTable,
+    is_away: &dyn Fn(TopicPartition) -> bool,
+) -> Result<(), StorageError> {
+    let unfinished = merged.iter().filter(|(tp, entry)| entry.has_unfinished_cut() && !is_away(**tp) && !planted!(CutNotFinished));
     let work = unfinished.map(async |(tp, entry)| match cut::files::trim(disk, &dir.partition(*tp), entry).await {
         // The partition was deleted, or opening its log reports what is missing.
         Err(error) if error.is_not_found() => Ok(()),
@@ -247,6 +316,11 @@ struct Tables {
     coverage: Coverage,
 }
 
+/// What the tables of a directory say together.
+pub(crate) async fn merged_table<D: Disk>(disk: &D, dir: &DataDir) -> Result<CheckpointTable, StorageError> {
+    Ok(read_tables(disk, dir).await?.merged)
+}
+
 async fn read_tables<D: Disk>(disk: &D, dir: &DataDir) -> Result<Tables, StorageError> {
     let (base, base_table) = CheckpointFile::open(disk, dir, BASE_NAME).await?;
     let journals = dir.list_journals(disk).await?;
@@ -304,34 +378,13 @@ pub(crate) fn tables_lost(dir: &DataDir) -> StorageError {
 async fn replay_journal<D: Disk>(
     (disk, dir): (&D, &DataDir),
     (id, coverage): (JournalId, &Coverage),
-    exists: &dyn Fn(TopicPartition) -> bool,
     merged: &CheckpointTable,
-    redos: &mut BTreeMap<TopicPartition, Redo>,
-    unknown: &mut BTreeSet<TopicPartition>,
+    sorted: &mut Sorted<'_>,
     report: &mut RecoveryReport,
 ) -> Result<ReplayReport, StorageError> {
-    let alignment = disk.alignment() as u32;
-    let mut visit = |frame: FrameId, header: crate::journal::EntryHeader, data: &Bytes| {
-        if unknown.contains(&header.partition) || !exists(header.partition) {
-            unknown.insert(header.partition);
-            return Ok(());
-        }
+    let mut visit = |frame: FrameId, header: EntryHeader, data: &Bytes| {
         let entry = merged.get(&header.partition);
-        if coverage.is_void(id, frame, entry) {
-            report.entries_skipped += 1;
-            return Ok(());
-        }
-        let redo = redos
-            .entry(header.partition)
-            .or_insert_with(|| Redo::new(entry.map(|e| e.point), entry.map_or(LeaderEpoch::NONE, |e| e.epochs.latest()), alignment));
-        match redo.offer(&header, data) {
-            RedoVerdict::Taken => {
-                report.entries_redone += 1;
-                report.bytes_redone += data.len() as u64;
-            }
-            RedoVerdict::Skipped => report.entries_skipped += 1,
-            RedoVerdict::Stopped => {}
-        }
+        sorted.take(&header, data, entry, coverage.is_void(id, frame, entry), report);
         Ok(())
     };
     let replayed = journal::replay_with_frames(disk, &dir.journal(id), &|generation| coverage.needless(id, generation), &mut visit).await?;
@@ -369,13 +422,13 @@ async fn list_all<D: Disk>(
     disk: &D,
     dir: &DataDir,
     merged: &CheckpointTable,
-    (unknown, odd): (&BTreeSet<TopicPartition>, &BTreeSet<TopicPartition>),
+    (left_alone, odd): (&BTreeSet<TopicPartition>, &BTreeSet<TopicPartition>),
     generation: u64,
     report: &mut RecoveryReport,
 ) -> Result<Vec<PathBuf>, StorageError> {
     let mut stale_snapshots = Vec::new();
     let known: Vec<(TopicPartition, &CheckpointEntry)> =
-        merged.iter().filter(|(tp, _)| !unknown.contains(tp)).map(|(tp, entry)| (*tp, entry)).collect();
+        merged.iter().filter(|(tp, _)| !left_alone.contains(tp)).map(|(tp, entry)| (*tp, entry)).collect();
     let lists = futures_util::stream::iter(known.chunks(LIST_DIRS).map(async |some| {
         let dirs: Vec<_> = some.iter().map(|(tp, _)| dir.partition(*tp)).collect();
         (some, disk.list_dirs(&dirs).await)

@@ -264,6 +264,11 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), Storag
         let why = "the partition was moving between data directories; the next start goes on with that".to_string();
         visitor.item(Item::Finding(Finding { severity: Severity::Note, path: state.path(dir, *tp), position: None, why }));
     }
+    for tp in dir.list_deferred(&disk).await? {
+        let why =
+            "these records of the journal wait for the folder of their partition; the first start that can use it adds them".to_string();
+        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.deferred(tp), position: None, why }));
+    }
     partitions.extend(table.keys().chain(all_held.keys()).filter(|tp| staged.iter().all(|(moving, _)| moving != *tp)));
     partitions.sort();
     partitions.dedup();

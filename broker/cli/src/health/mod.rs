@@ -96,6 +96,8 @@ pub struct Condition {
     pub full: bool,
     /// With several data directories: those that do not work.
     pub directories: Vec<Finding>,
+    /// The first of those that is offline.
+    pub offline_directory: Option<String>,
     /// Free space of its disk.
     pub free_bytes: Option<i64>,
     /// Replicas that cannot be opened or read completely, as `TOPIC:PARTITION`.

@@ -21,6 +21,7 @@ mod member;
 mod offset;
 mod pending;
 mod rebalance;
+mod reborn;
 pub mod record;
 mod retention;
 pub mod roster;

@@ -3,7 +3,7 @@
 //! A change applies to memory at once and is answered when it is committed. A failed append is not undone: its caller must treat the
 //! outcome as unknown anyway, and nobody acts on a state without a successful write of all of it, since a load writes too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -84,17 +84,20 @@ impl Machine for ShareCoordinator {
             Event::Loaded { partition } => {
                 self.slots.entry(partition).or_default().is_loaded = true;
                 let image = self.image.clone();
-                return self.forget(partition, |topic| image.as_ref().is_some_and(|image| image.was_removed(topic)));
+                let is_gone = |image: &MetadataImage, topic| image.was_removed(topic) || image.imports.reborn.contains_key(&topic);
+                return self.forget(partition, |topic| image.as_ref().is_some_and(|image| is_gone(image, topic)));
             }
             Event::Resigned { partition } => {
                 self.slots.remove(&partition);
                 self.writes.retain(|_, (of, _)| *of != partition);
             }
             Event::Own(Publication { image, delta }) => {
+                // The state of an earlier life may have outlasted its deletion, in a log that was offline then.
+                let reborn = image.imports.reborn.keys().filter(|id| delta.topics_created.contains(id));
+                let deleted = BTreeSet::from_iter(delta.topics_deleted.keys().chain(reborn).copied());
                 self.image = Some(image);
-                let deleted = &delta.topics_deleted;
                 let partitions = 0..if deleted.is_empty() { 0 } else { self.partitions };
-                return partitions.flat_map(|partition| self.forget(partition, |topic| deleted.contains_key(&topic))).collect();
+                return partitions.flat_map(|partition| self.forget(partition, |topic| deleted.contains(&topic))).collect();
             }
             Event::Unreadable { .. } | Event::Cancelled { .. } | Event::Expired(()) => {}
         }
@@ -124,6 +127,12 @@ impl ShareCoordinator {
         self.slots.values().map(|slot| slot.states.len()).sum()
     }
 
+    /// False once the partitions that this shard leads are known to have no state of these topics, and all removals are committed.
+    pub fn may_have_state(&self, is_meant: &dyn Fn(TopicId) -> bool) -> bool {
+        let is_removing = self.writes.values().any(|(_, caller)| caller.is_none());
+        is_removing || self.slots.values().any(|slot| !slot.is_loaded || slot.states.keys().any(|key| is_meant(key.partition.topic)))
+    }
+
     fn step(&mut self, token: Token, key: Key, step: Step, now: Now) -> Result<Action, ErrorCode> {
         let partition = partition_of(key.text(), self.partitions.max(1));
         let slot = self.slots.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
@@ -138,6 +147,10 @@ impl ShareCoordinator {
         let is_new = known.is_none() && value.is_some();
         if is_new && self.image.as_ref().is_some_and(|image| image.was_removed(key.partition.topic)) {
             return Err(ErrorCode::UnknownTopicId);
+        }
+        // It could not be told from the state of an earlier life, for whose removal the import waits.
+        if is_new && self.image.as_ref().is_some_and(|image| image.imports.reborn.contains_key(&key.partition.topic)) {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         if slot.is_stuck || self.writes.len() >= WRITES_MAX || is_new && self.count() >= STATES_MAX {
             return Err(ErrorCode::CoordinatorNotAvailable);

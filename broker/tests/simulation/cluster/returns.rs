@@ -249,6 +249,25 @@ fn a_backup_from_before_a_removed_tombstone_and_marker_is_copied_again() {
 }
 
 #[test]
+fn a_backup_is_copied_again_although_delete_retention_has_been_raised_since() {
+    play(&[], COMPACTED, async |scene| {
+        let [leader, restored, _] = scene.replicas;
+        scene.send_batch(leader, ALL, &[("deleted", Some(b"secret"))]).await;
+        let copy = snapshot(&scene, restored);
+        scene.send_batch(leader, ALL, &[("deleted", None)]).await;
+        churn(&scene).await;
+        scene.set_config(None, "delete.retention.ms", &i64::MAX.to_string()).await;
+        kill_in_turn(&scene, &[restored]).await;
+        scene.nodes.restore(restored, copy);
+        scene.nodes.start(restored);
+        scene.wait_for_isr(&scene.replicas).await;
+        let log = &scene.replica(restored).unwrap().log;
+        let first = log.offset_for_timestamp(0, log.log_end_offset()).await.unwrap().unwrap();
+        assert!(first.offset.get() > 1, "the deleted key is back");
+    });
+}
+
+#[test]
 fn segments_that_end_in_a_gap_are_copied_without_an_error() {
     const CONFIGS: &[(&str, &str)] =
         &[("cleanup.policy", "compact"), ("internal.segment.bytes", "4500"), ("min.cleanable.dirty.ratio", "0")];

@@ -1,6 +1,7 @@
 //! A node with several simulated disks: placement, missing and replaced directories, shared flushes. `crashes.rs` explores its crashes.
 #![allow(clippy::unwrap_used)] // what a test takes for granted may panic
 
+mod by_hand;
 mod crashes;
 
 use std::path::PathBuf;
