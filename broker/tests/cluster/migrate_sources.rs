@@ -185,7 +185,7 @@ fn a_gap_at_the_end_is_named_and_a_comparison_does_not_take_it_on_trust() {
     ran.fails_with(0, &["offsets 6 to 9 are skipped", "offsets 6 to 9 are not compared"]);
     assert!(ran.out.contains("4 offsets without records could not be compared"), "{}", ran.out);
     source.behave(Manner::default());
-    source.move_to(&target, "--verify").fails(1, "the batch at offset 6 is only on the source");
+    source.move_to(&target, "--verify").fails(1, "the key of offset 6 does not have the same last value");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use coreline_testkit::nodes::Cluster;
 use coreline_testkit::process::Ended;
 use coreline_testkit::{cli, dir, frames};
 use coreline_wire::ApiKey;
@@ -90,6 +91,24 @@ fn three_waves_and_a_cancel_undo_no_change_of_either_operator() {
     assert_eq!(ledger(&target), None, "the cutover of all topics ends the migration");
     let said = target.migrate(&source, "--dry-run").fails_with(1, &["may be in use; add --exclude shop-a"]);
     assert!(!said.contains("delete"), "{said}");
+}
+
+#[test]
+fn the_marks_outlast_a_kill_of_every_node_of_the_target() {
+    let source = Side::start("");
+    let mut target = Cluster::start(CORELINE, 3);
+    let brokers = Vec::from_iter((0..3).map(|node| target.address(node))).join(",");
+    let run = |line: &str| cli::run(CORELINE, &brokers, &Vec::from_iter(line.split_whitespace()), "");
+    let wave = |topic: &str| run(&format!("migrate --from {} {CUTOVER} --topic {topic}", source.broker.addr));
+    run_all(&source, &["topic create a b", "quota set --user ann producer_byte_rate=1000", "quota set --user bob producer_byte_rate=1000"]);
+    wave("a").ok();
+    run("quota set --user ann producer_byte_rate=9000").ok();
+    source.ok("quota unset --user bob producer_byte_rate");
+    target.kill(&[0, 1, 2]);
+    (0..3).for_each(|node| target.spawn(node));
+    until(|| run("cluster health").out, |health| health.starts_with("healthy"));
+    wave("b").fails_with(0, &["will remove the quota producer_byte_rate of user=bob", "user=ann stays at 9000"]);
+    until(|| run("quota list").out, |quotas| quotas.contains("9000") && !quotas.contains("bob"));
 }
 
 #[test]

@@ -22,7 +22,7 @@ const REPLICAS_MAX: usize = 3;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
     label: String,
-    nodes: usize,
+    replicas: usize,
     topic: Option<ClosedTopic>,
     /// The closed copies of all waves.
     pub(super) copies: Vec<ClosedTopic>,
@@ -37,9 +37,12 @@ impl Ledger {
         let copied = BTreeSet::from_iter(copies.iter().map(|copy| &copy.name));
         let open = target.topics.iter().filter(|topic| !topic.internal && !copied.contains(&topic.name));
         let name = name(label);
+        // With no more replicas than the other topics, it holds up no removal of a node.
+        let replicas =
+            target.topics.iter().filter(|topic| !topic.internal).filter_map(|topic| Some(topic.partitions.first()?.replicas.len())).max();
         Ledger {
             label: label.to_owned(),
-            nodes: target.brokers.len(),
+            replicas: replicas.unwrap_or(REPLICAS_MAX).min(target.brokers.len()),
             topic: closed.iter().find(|topic| topic.name == name).cloned(),
             open_topics: open.map(|topic| topic.name.clone()).collect(),
             copies,
@@ -99,7 +102,7 @@ impl Ledger {
     }
 
     fn begin(&self, target: &mut Cluster, validate_only: bool) -> Outcome<ClosedTopic> {
-        let replicas = self.nodes.clamp(1, REPLICAS_MAX) as i16;
+        let replicas = self.replicas.clamp(1, REPLICAS_MAX) as i16;
         let topic = NewTopic { name: name(&self.label), id: None, leader_epochs: vec![0], replicas, settings: Vec::new() };
         let source = format!("the marks of the {}", self.label);
         let request = Begin { run: None, source, producers: Producers::Retire, topics: vec![topic], validate_only };

@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_wire::ErrorCode;
-use coreline_wire::message::import::{Control, Purpose};
 use coreline_wire::record::{BatchHeader, Batches, validate};
 
 use super::survey::{Clusters, Offsets, Survey, offsets, partitions};
@@ -81,15 +80,6 @@ pub(super) struct Verifier {
     unread: BTreeMap<Partition, Range<i64>>,
 }
 
-/// What compaction can have done to a partition.
-#[derive(Clone, Copy)]
-struct Compacted {
-    /// The source's last stable offset.
-    stable: i64,
-    /// Whether the target compacts too. A closed topic does not, so it must have all that the source has.
-    is_open: bool,
-}
-
 impl Verifier {
     /// Fails if the topics differ.
     pub(super) fn check(&mut self, clusters: &mut Clusters, topics: &[Topic]) -> Outcome<()> {
@@ -101,9 +91,6 @@ impl Verifier {
         let names = Vec::from_iter(BTreeSet::from_iter(partitions.iter().map(|partition| partition.0.clone())));
         let settings = settings::read(&mut clusters.source, &names).on_source()?;
         let sizes = checks::sizes_if_told(&mut clusters.source).on_source()?.unwrap_or_default().partitions;
-        let mut closed = clusters.target.import_control(&Control::List).on_target()?.topics;
-        closed.retain(|topic| matches!(topic.state.purpose, Purpose::Import { .. }));
-        let closed = BTreeSet::from_iter(closed.into_iter().map(|topic| topic.name));
         let stable = offsets(&mut clusters.source, partitions, LATEST, true).on_source()?;
         let ends = offsets(&mut clusters.source, partitions, LATEST, false).on_source()?;
         await_copy(clusters, &ends)?;
@@ -121,8 +108,7 @@ impl Verifier {
                 Some(format!("the target starts at offset {start_here}, the source at {start}"))
             } else {
                 let mut show = |bytes| meter.show(bytes, total);
-                let compacted = Compacted { stable: stable[partition], is_open: !closed.contains(&partition.0) };
-                self.compare_one(clusters, partition, range, settings.is_compacted().then_some(compacted), &mut show)?
+                self.compare_one(clusters, partition, range, settings.is_compacted().then_some(stable[partition]), &mut show)?
             };
             match difference {
                 Some(why) => differences.push(format!("{}: {why}", named(partition))),
@@ -132,12 +118,13 @@ impl Verifier {
         Ok(differences)
     }
 
+    /// `stable` is the last stable offset if the topic is compacted.
     fn compare_one(
         &mut self,
         clusters: &mut Clusters,
         partition: &Partition,
         range: Range<i64>,
-        compacted: Option<Compacted>,
+        stable: Option<i64>,
         show: &mut dyn FnMut(u64),
     ) -> Outcome<Difference> {
         let (mut leftovers, bytes_before) = (Leftovers::new(KEYS_MAX), self.bytes);
@@ -148,7 +135,7 @@ impl Verifier {
                 clusters.go_on()?;
                 both(clusters, |side, cluster| readers[side].fill(cluster))?;
                 if readers[0].is_silent {
-                    self.pass_silence(clusters, &mut readers[0], compacted.is_some())?;
+                    self.pass_silence(clusters, &mut readers[0], stable.is_some())?;
                 }
                 if readers[1].is_silent {
                     return Err(readers[1].silence("target"));
@@ -168,9 +155,7 @@ impl Verifier {
                     }
                     // It fills a gap, or was deleted meanwhile.
                     _ if pair.iter().flatten().all(|(header, _)| header.record_count == 0 || header.next_offset() <= start) => None,
-                    _ if compacted.is_some_and(|compacted| compacted.is_open || !lacks_records(&pair)) => {
-                        leftovers.take_unequal(&pair).err()
-                    }
+                    _ if stable.is_some() => leftovers.take_unequal(&pair).err(),
                     [Some(_), Some(_)] => Some("differs".to_owned()),
                     [theirs, _] => Some(format!("is only on the {}", SIDES[usize::from(theirs.is_none())])),
                 };
@@ -179,8 +164,7 @@ impl Verifier {
                 }
             }
             self.keys += leftovers.last.len();
-            let stable = compacted.map_or(0, |compacted| compacted.stable);
-            if let Some(offset) = leftovers.compare_keys(clusters, partition, stable, self.unread.get(partition))? {
+            if let Some(offset) = leftovers.compare_keys(clusters, partition, stable.unwrap_or(0), self.unread.get(partition))? {
                 return Ok(Some(format!("the key of offset {offset} does not have the same last value on both sides")));
             }
             if !leftovers.next_pass() {
@@ -203,12 +187,6 @@ impl Verifier {
         reader.is_silent = false;
         Ok(())
     }
-}
-
-/// Whether the target has fewer records at an offset than the source.
-fn lacks_records(pair: &[Option<Batch>; 2]) -> bool {
-    let [theirs, ours] = pair.each_ref().map(|batch| batch.as_ref().map_or(0, |(header, _)| header.record_count));
-    ours < theirs
 }
 
 fn both<T>(clusters: &mut Clusters, mut ask: impl FnMut(usize, &mut Cluster) -> Result<T, ClientError>) -> Outcome<[T; 2]> {

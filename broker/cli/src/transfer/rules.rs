@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::ErrorCode;
-use coreline_wire::acl::{Acl, Permission};
+use coreline_wire::acl::{Acl, Permission, hosts_of};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, DescribeClientQuotasRequest, DescribeConfigsRequest};
@@ -19,6 +19,10 @@ use crate::config::rows::{self, Resource};
 /// Kafka's codes of a group as a resource with settings, and as the source of a value.
 const GROUP_RESOURCE: i8 = 32;
 const GROUP_SOURCE: i8 = 8;
+
+/// The controller's limits: ACLs of a cluster, and bytes of name, principal and host of one.
+const ACLS_MAX: usize = 100_000;
+const ACL_BYTES_MAX: usize = 1024;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -123,6 +127,23 @@ pub(crate) fn without_authorization(present: &Rules, wanted: &Rules) -> Option<S
     Some(format!("{} ACLs (authorization is off)", acls.len()))
 }
 
+/// Why a Coreline that has `present` would refuse the new ACLs. It cannot be asked, because CreateAcls has no dry run.
+pub(crate) fn acl_obstacle(present: &Rules, changes: &[RuleChange]) -> Option<String> {
+    let mut count = present.acls.as_ref()?.len();
+    // The new ones are added before the old ones go.
+    for change in changes.iter().filter(|change| change.after.is_some()) {
+        let Rule::Acl(acl) = &change.rule else { continue };
+        if acl.name.len() + acl.principal.len() + acl.host.len() > ACL_BYTES_MAX {
+            return Some(format!("name, principal and host of {} have more than {ACL_BYTES_MAX} bytes", change.rule));
+        }
+        if acl.host.contains('/') && hosts_of(&acl.host).is_none() {
+            return Some(format!("the host of {} is no network", change.rule));
+        }
+        count += 1;
+    }
+    (count > ACLS_MAX).then(|| format!("it would have {count} ACLs, and can have {ACLS_MAX}"))
+}
+
 /// Makes these changes, or with `dry_run` only asks the cluster. Returns a sentence for each rule that it does not support.
 pub(crate) fn apply(cluster: &mut Cluster, changes: &[RuleChange], dry_run: bool) -> Result<BTreeMap<Rule, String>, ClientError> {
     let mut unsupported = BTreeMap::new();
@@ -175,4 +196,26 @@ fn alter_quota(cluster: &mut Cluster, quota: &Quota, remove: bool, dry_run: bool
             .iter()
             .try_for_each(|one| ClientError::check(one.error_code, one.error_message.as_deref(), || "client quotas".into()))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::acl::{Operation, ResourceType};
+
+    use super::*;
+
+    #[test]
+    fn acls_beyond_the_limits_are_found_without_asking() {
+        let reader = |topic: &str| Acl::allow("User:ann", Operation::Read, ResourceType::Topic, topic);
+        let adding = |acl: Acl| RuleChange { rule: Rule::Acl(acl), before: None, after: Some(String::new()) };
+        let almost_full = Rules { acls: Some((1..ACLS_MAX).map(|number| reader(&number.to_string())).collect()), ..Rules::default() };
+        assert_eq!(acl_obstacle(&almost_full, &[adding(reader("last"))]), None);
+        for (new, cause) in [
+            (vec![reader("last"), reader("beyond")], "100001 ACLs"),
+            (vec![reader(&"x".repeat(ACL_BYTES_MAX))], "1024 bytes"),
+            (vec![Acl { host: "10.0.0.0/99".into(), ..reader("t") }], "no network"),
+        ] {
+            assert!(acl_obstacle(&almost_full, &Vec::from_iter(new.into_iter().map(adding))).unwrap().contains(cause));
+        }
+    }
 }
