@@ -15,6 +15,8 @@ use crate::client::Partition;
 
 /// How often one command copies a topic anew because the source's compaction was faster.
 const TRIES_MAX: u32 = 3;
+/// Why it gives up then. The first setting keeps tombstones, the second the records of recent transactions.
+const TOO_FAST: &str = "the source compacts it faster than it is copied; raise its delete.retention.ms and min.compaction.lag.ms";
 
 /// A partition whose doubts can be settled now.
 struct Doubted {
@@ -48,7 +50,7 @@ impl Migration<'_> {
             for doubted in of_topic {
                 let Some(track) = board.tracks.get_mut(&doubted.partition) else { continue };
                 match difference {
-                    Some(_) => track.stopped = Some("the source removes tombstones too early; raise its delete.retention.ms".into()),
+                    Some(_) => track.stopped = Some(TOO_FAST.into()),
                     None => track.doubts -= doubted.doubts,
                 }
             }
