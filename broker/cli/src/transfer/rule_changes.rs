@@ -30,7 +30,7 @@ pub(crate) struct RuleChange {
     pub(crate) after: Option<String>,
 }
 
-/// What `rules::write` changes in a cluster that has `present`. ACLs are left out if either side has `None` for them.
+/// What `rules::change` changes in a cluster that has `present`. ACLs are left out if either side has `None` for them.
 pub(crate) fn between(present: &Rules, wanted: &Rules, mode: Mode) -> Vec<RuleChange> {
     let has = entries(present);
     let wants = entries(wanted);

@@ -108,14 +108,8 @@ pub(crate) fn group_settings(cluster: &mut Cluster) -> Result<BTreeMap<String, V
     Ok(all)
 }
 
-/// Gives the cluster these rules, or with `dry_run` only asks it. Returns a sentence for each that it does not support.
-/// ACLs come last, because they may take rights from the caller; they are left alone if `wanted` has `None`.
-pub(crate) fn write(cluster: &mut Cluster, wanted: &Rules, mode: Mode, dry_run: bool) -> Result<Vec<String>, ClientError> {
-    let present = read(cluster)?;
-    change(cluster, present, wanted, mode, dry_run)
-}
-
-/// The same, as if the cluster had only the `present` rules.
+/// Gives a cluster that has the `present` rules the `wanted` ones, or with `dry_run` only asks it. Returns a sentence for each that it does
+/// not support. ACLs come last, because they may take rights from the caller; they are left alone if `wanted` has `None`.
 pub(crate) fn change(cluster: &mut Cluster, present: Rules, wanted: &Rules, mode: Mode, dry_run: bool) -> Result<Vec<String>, ClientError> {
     let refused = apply(cluster, &rule_changes::between(&present, wanted, mode), dry_run)?;
     Ok(refused.into_values().chain(without_authorization(&present, wanted)).collect())
