@@ -126,6 +126,18 @@ pub fn seconds_within(range: RangeInclusive<u32>) -> impl Fn(&str) -> Result<u32
     }
 }
 
+/// Records per second, from a rate in records or in bytes: `10k/s`, `10MB/s`. `10M` is records, because only bytes have a B.
+pub fn record_rate(text: &str, record_bytes: u32) -> Result<f64, String> {
+    let amount = text.trim().trim_end_matches("/s");
+    if amount.ends_with("bit") || amount.ends_with("bps") || ["Kb", "Mb", "Gb"].iter().any(|unit| amount.ends_with(unit)) {
+        return Err(format!("`{text}` looks like bits; write bytes per second, such as 10MB/s"));
+    }
+    match amount.ends_with(['B', 'b']) {
+        true => Ok(Unit::Bytes.parse(amount)? / f64::from(record_bytes)),
+        false => Unit::Rate.parse(text).map_err(|why| format!("{why}, or bytes such as 10MB/s")),
+    }
+}
+
 /// A rate above 0, for the command line.
 pub fn rate(text: &str) -> Result<f64, String> {
     Unit::Rate.parse(text).and_then(|rate| if rate > 0.0 { Ok(rate) } else { Err(format!("{text}: a rate must be above 0")) })

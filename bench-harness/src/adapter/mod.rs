@@ -16,6 +16,7 @@
 //!
 //! A server that this program starts has its data in a temporary directory and always ends with this program (`supervise.rs`).
 
+mod bootstrap;
 mod cluster;
 pub(crate) mod fetch;
 mod kafka;
@@ -82,8 +83,8 @@ impl Server {
     /// Prepares a server: directories, jars, ports, configuration. Starts nothing but the supervisor.
     pub fn prepare(spec: &Spec, around: &Surroundings) -> Result<Server, BenchError> {
         match spec {
-            Spec::Address(address) => Ok(Server::Remote(Address(address.clone()))),
-            Spec::Secured { address, config } => Secured::prepare(address, config).map(Server::Secured),
+            Spec::Address(address) => Ok(Server::Remote(Address(bootstrap::first_reachable(address)?.to_owned()))),
+            Spec::Secured { address, config } => Secured::prepare(bootstrap::first_reachable(address)?, config).map(Server::Secured),
             _ => Ok(Server::Local(Box::new(Local::prepare(spec, around)?))),
         }
     }

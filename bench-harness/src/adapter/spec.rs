@@ -37,7 +37,7 @@ pub enum Spec {
         /// Its address; `None` if it uses `{port}`.
         address: Option<String>,
     },
-    /// A running server, `HOST:PORT`.
+    /// A running server: `HOST:PORT`, or several with commas between them.
     Address(String),
     /// A running server with TLS or SASL.
     Secured {
@@ -96,9 +96,16 @@ impl Spec {
             "floor" if text == kind => Ok(Spec::Floor),
             "kafka" => kafka(path, options).map_err(fail),
             _ if options.is_empty() => address(text).map(Spec::Address).map_err(fail),
-            _ if options.iter().all(|(other, _)| address(other).is_ok()) => Err(fail("name one broker; it tells of the others".into())),
+            _ if options.iter().all(|(other, _)| address(other).is_ok()) => Spec::brokers(text),
             _ => Err(fail(format!("only coreline and kafka accept settings; {FORMS}"))),
         }
+    }
+
+    /// Reads a list of running brokers, in which `kafka:9092` is an address too.
+    pub fn brokers(text: &str) -> Result<Spec, SpecError> {
+        let all: Result<Vec<String>, String> = text.split(',').map(|broker| address(broker.trim())).collect();
+        let what = |why: String| why.replace(FORMS, "a broker is HOST:PORT");
+        all.map(|all| Spec::Address(all.join(","))).map_err(|why| SpecError { text: text.to_string(), what: what(why) })
     }
 
     /// `HOST:PORT`, if it is a running server.
@@ -245,6 +252,10 @@ mod tests {
             Spec::Command { command: "exec server".into(), address: Some("127.0.0.1:9092".into()) }
         );
         assert_eq!(parse("broker-1.example.com:9092"), Spec::Address("broker-1.example.com:9092".into()));
+        assert_eq!(parse("a:9092, [::1]:9093"), Spec::Address("a:9092,[::1]:9093".into()));
+        assert_eq!(parse("a:1,b:2,config=f"), Spec::Secured { address: "a:1,b:2".into(), config: "f".into() });
+        assert_eq!(Spec::brokers("kafka:9092"), Ok(Spec::Address("kafka:9092".into())));
+        assert!(Spec::brokers("a:1,b").is_err_and(|error| error.to_string().ends_with("a broker is HOST:PORT")));
         assert_eq!(parse("[::1]:9092"), Spec::Address("[::1]:9092".into()));
     }
 

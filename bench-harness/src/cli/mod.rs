@@ -150,7 +150,7 @@ struct ScenarioArguments {
     /// Duration of the warm-up, which does not count.
     #[arg(long, value_name = "TIME", value_parser = units::seconds)]
     warmup: Option<u32>,
-    /// Records per second, such as 5000 or 10k, or `max`.
+    /// Records per second, such as 5000 or 10k; bytes per second, such as 10MB/s; or `max`.
     #[arg(long)]
     rate: Option<String>,
     /// Change any other key of the scenario.
@@ -204,6 +204,31 @@ fn show(arguments: ShowArguments) -> Result<u8, BenchError> {
 /// The target that the command line names, or else the brokers of a driver or of `-F`, or else a Coreline of its own.
 fn target_of<'a>(named: Option<&'a str>, scenario: &'a Scenario) -> &'a str {
     named.or(scenario.brokers.as_deref()).unwrap_or("coreline")
+}
+
+/// The server of `run` and `slo`.
+#[derive(Args)]
+struct TargetArguments {
+    /// The server: `coreline[:PATH]`, `kafka[:DIR]`, `floor`, `cmd:COMMAND` or `HOST:PORT`; see README.md.
+    #[arg(long)]
+    target: Option<String>,
+    /// A running cluster instead, as for `coreline`.
+    #[arg(short = 'b', long, value_name = "HOST:PORT,...", aliases = ["bootstrap-server", "bootstrap-servers"], conflicts_with = "target")]
+    brokers: Option<String>,
+}
+
+impl TargetArguments {
+    fn spec(&self) -> Result<Option<Spec>, BenchError> {
+        match &self.brokers {
+            Some(list) => Spec::brokers(list).map(Some).map_err(|error| BenchError::Config(error.to_string())),
+            None => self.target.as_deref().map(spec).transpose(),
+        }
+    }
+
+    /// As it was typed.
+    fn text(&self) -> Option<&str> {
+        self.brokers.as_deref().or(self.target.as_deref())
+    }
 }
 
 /// Options for servers.
@@ -459,7 +484,7 @@ fn beside(path: &Path) -> PathBuf {
 fn warn_of_sharing(target: &Spec, is_bounded: bool) {
     if let Some(address) = target.running_at()
         && !is_bounded
-        && !is_loopback(address)
+        && !address.split(',').all(is_loopback)
     {
         let what = "will be loaded up to its limit: other clients will wait, and its disk may fill up";
         let _ = writeln!(io::stderr(), "coreline-bench: warning: {address} {what}; use `run --rate` to limit the load");

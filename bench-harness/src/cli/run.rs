@@ -6,7 +6,8 @@ use clap::Args;
 
 use super::progress::Live;
 use super::{
-    ScenarioArguments, ServerArguments, check_writable, interrupt, is_bounded, print, spec, to_json, warn_of_sharing, write_files,
+    ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, is_bounded, print, spec, to_json, warn_of_sharing,
+    write_files,
 };
 use crate::adapter::Spec;
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
@@ -22,9 +23,8 @@ use crate::{probe, run as runs, session};
 pub(super) struct Arguments {
     #[command(flatten)]
     scenario: ScenarioArguments,
-    /// The server: `coreline[:PATH]`, `kafka[:DIR]`, `floor`, `cmd:COMMAND` or `HOST:PORT`; see README.md.
-    #[arg(long)]
-    target: Option<String>,
+    #[command(flatten)]
+    target: TargetArguments,
     /// Repeats the load on a server that stores nothing, and shows how many times worse the target is.
     #[arg(long)]
     floor: bool,
@@ -92,10 +92,10 @@ pub(super) fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
-    let scenario = arguments.scenario.load(&arguments.server, arguments.target.as_deref().map(spec).transpose()?.as_slice())?;
-    let named = super::target_of(arguments.target.as_deref(), &scenario).to_owned();
+    let scenario = arguments.scenario.load(&arguments.server, arguments.target.spec()?.as_slice())?;
+    let named = super::target_of(arguments.target.text(), &scenario).to_owned();
     arguments.outputs.check()?;
-    let target = spec(&named)?;
+    let target = arguments.target.spec()?.map_or_else(|| spec(&named), Ok)?;
     arguments.server.check(&[&target])?;
     if (arguments.floor || target == Spec::Floor) && (scenario.restart.is_some() || scenario.start_up.is_some()) {
         return Err(BenchError::Config(format!("{} restarts the server, and the floor forgets its topics", scenario.name)));

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::progress::Live;
-use super::{ScenarioArguments, ServerArguments, check_writable, interrupt, print, spec, to_json, warn_of_sharing, write_files};
+use super::{
+    ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, spec, to_json, warn_of_sharing, write_files,
+};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::objective::Objective;
 use crate::probe;
@@ -21,9 +23,8 @@ pub(super) struct Arguments {
     /// The objective, such as 'p99.9(e2e) <= 5ms and errors == 0'.
     #[arg(long)]
     objective: String,
-    /// The server, as for `run`.
-    #[arg(long)]
-    target: Option<String>,
+    #[command(flatten)]
+    target: TargetArguments,
     /// Exit with 1 if the rate is below this, records per second.
     #[arg(long, value_name = "RATE", value_parser = units::rate)]
     at_least: Option<f64>,
@@ -51,8 +52,8 @@ const TRIAL_S: u32 = 10;
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let objective = Objective::parse(&arguments.objective).map_err(|error| BenchError::Config(error.to_string()))?;
-    let mut scenario = arguments.scenario.load(&arguments.server, arguments.target.as_deref().map(spec).transpose()?.as_slice())?;
-    let named = super::target_of(arguments.target.as_deref(), &scenario).to_owned();
+    let mut scenario = arguments.scenario.load(&arguments.server, arguments.target.spec()?.as_slice())?;
+    let named = super::target_of(arguments.target.text(), &scenario).to_owned();
     scenario.title = scenario.heading_without_rate();
     let plan = Plan {
         floor: arguments.min_rate,
@@ -62,7 +63,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     };
     slo::check(&scenario, &objective, &plan)?;
     check_writable(&[&arguments.json])?;
-    let target = spec(&named)?;
+    let target = arguments.target.spec()?.map_or_else(|| spec(&named), Ok)?;
     arguments.server.check(&[&target])?;
     // A search loads the target up to its limit.
     warn_of_sharing(&target, false);

@@ -26,7 +26,7 @@ pub struct Overrides {
     pub duration_s: Option<u32>,
     /// `--warmup`: seconds, also the most.
     pub warmup_s: Option<u32>,
-    /// `--rate`: records per second or `max`.
+    /// `--rate`: records or bytes per second, or `max`.
     pub rate: Option<String>,
     /// `--set KEY=VALUE`.
     pub set: Vec<String>,
@@ -287,6 +287,17 @@ mod tests {
             let got = error_of(text);
             assert!(got.contains(wanted), "{text:?}: {got:?} lacks {wanted:?}");
         }
+    }
+
+    #[test]
+    fn a_rate_in_bytes_counts_keys_and_values() {
+        let rate = |text: &str| {
+            let set = vec!["producers.key_bytes=24".to_owned()];
+            let overrides = Overrides { rate: Some(text.into()), set, ..Default::default() };
+            parse("t", "t.toml", "[producers]\nvalue_bytes = 1000\n", &overrides).ok().and_then(|scenario| scenario.load.rate)
+        };
+        assert_eq!(["10MiB/s", "1.024 MB/s", "512kib", "2M/s"].map(rate), [10_240.0, 1_000.0, 512.0, 2e6].map(Some));
+        assert_eq!(["10Mb/s", "1Gbit/s", "0MB/s", "10MB/min"].map(rate), [None; 4]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use coreline_tuning::value::nearest;
 
 use super::settings::KeyDoc;
 use super::show::quoted;
-use crate::units::Unit;
+use crate::units::{Unit, record_rate};
 
 /// Returns values by key, checks their limits, and collects the known keys.
 pub(super) struct Reader {
@@ -211,11 +211,11 @@ impl Reader {
     }
 
     /// A rate: a number above 0, or `max` as `None`, which is the default.
-    pub(super) fn rate(&mut self, key: &str, meaning: &'static str) -> Result<Option<f64>, String> {
+    pub(super) fn rate(&mut self, key: &str, record_bytes: u32, meaning: &'static str) -> Result<Option<f64>, String> {
         let value = match self.take(key, "0.001 to 1e9, \"max\"".to_string(), "max".to_string(), meaning) {
             None => None,
             Some(Scalar::Text(t)) if t.eq_ignore_ascii_case("max") => None,
-            Some(Scalar::Text(t)) => Some(Unit::Rate.parse(&t).map_err(|why| self.complain(key, format!("{why}, or max")))?),
+            Some(Scalar::Text(t)) => Some(record_rate(&t, record_bytes).map_err(|why| self.complain(key, format!("{why}, or max")))?),
             Some(Scalar::Int(i)) => Some(i as f64),
             Some(Scalar::Float(f)) => Some(f),
             Some(other) => return Err(self.wrong(key, "a number or \"max\"", &other)),

@@ -51,8 +51,12 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     let drain_s = r.int("drain_s", 10, 0..=600, "time for responses and consumers after the measured phase, seconds")? as u32;
     let window_s = r.int("window_s", 1, 1..=3_600, "length of a window in the result's time line, seconds")? as u32;
     let topic = topic(r)?;
-    let load = load(r)?;
+    // A rate in bytes needs the size of a record, but the table of keys lists the load first.
+    let producers_from = r.docs.len();
     let producers = producers(r, topic.count)?;
+    let producer_keys = r.docs.len() - producers_from;
+    let load = load(r, producers.value_bytes + producers.key_bytes)?;
+    r.docs[producers_from..].rotate_left(producer_keys);
     let consumers = consumers.iter().map(|name| consumer(r, name)).collect::<Result<Vec<_>, _>>()?;
     let background = Background {
         connections: r.int("background.connections", 0, 0..=200_000, "idle connections")? as u32,
@@ -178,8 +182,9 @@ fn topic(r: &mut Reader) -> Result<Topic, String> {
     })
 }
 
-fn load(r: &mut Reader) -> Result<Load, String> {
-    let rate = r.rate("load.rate", "records per second of all producers together (`--rate`); \"max\": as fast as possible")?;
+fn load(r: &mut Reader, record_bytes: u32) -> Result<Load, String> {
+    let rate =
+        r.rate("load.rate", record_bytes, "records per second of all producers together (`--rate`); \"max\": as fast as possible")?;
     let shape = r.choice("load.shape", "constant", &["constant", "step", "sine", "burst", "replay"], "how the rate changes over time")?;
     let each_s = r.float("load.each_s", 1.0, 0.01..=86_400.0, "step, replay: duration of each entry, seconds")?;
     let factors = r.floats("load.factors", &[], 0.0..=1e6, "step: factors of the rate in order; the last one stays")?;
