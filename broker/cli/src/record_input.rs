@@ -12,11 +12,10 @@ use crate::template::read::Described;
 
 /// Parses one object.
 pub(crate) fn read(text: &[u8], now_ms: i64) -> Result<Described, String> {
-    let whole = Json::check(text)?;
-    if !whole.is_object() {
-        return Err(format!("not a record but {}; write an object such as {{\"key\":\"a\",\"value\":\"b\"}}", whole.kind()));
+    if !text.starts_with(b"{") {
+        return Err(r#"not a record; write an object such as {"key":"a","value":"b"}, without comments"#.into());
     }
-    let given = Fields::of(whole, RECORD_FIELDS)?;
+    let given = Fields::of(Json::check(text)?, RECORD_FIELDS)?;
     if given.get("value").is_none() && given.set("value_base64").is_none() {
         return Err("\"value\" is missing; use \"value\": null for a record that deletes its key".into());
     }

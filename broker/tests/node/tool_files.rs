@@ -18,6 +18,7 @@ fn tables_and_json_lines_become_the_records_that_were_meant() {
         assert_eq!(run(&format!("produce {topic} --create {options}"), table).fails_with(0, &[]), "");
         assert_eq!(run(&format!(r"consume {topic} -e -f %k=%v\n"), "").ok(), wanted);
     }
+    run("produce a --key-column id", "n,id\n1,2\nTotal,\n").fails_with(0, &["empty key"]);
     run("produce a --csv -K ,", "id,n\n1,2\n").fails_with(0, &["--title-row"]);
     run("produce a --key-column id", "n,id\n1,2\n1,5,3\n").fails_with(1, &["line 3 of the input", "1 record was sent"]);
 

@@ -55,6 +55,7 @@ pub(super) struct Table {
     null: Option<Vec<u8>>,
     /// Known from the first row on.
     layout: Option<Layout>,
+    has_empty_key: bool,
     pub(super) note: Option<&'static str>,
 }
 
@@ -64,13 +65,15 @@ struct Layout {
     titles: Vec<String>,
     /// The number of columns, without empty ones at the end of the title row.
     width: usize,
+    /// The first row has a space after each delimiter, so such spaces are no part of the fields.
+    is_spaced: bool,
     key: Option<usize>,
     value: Option<usize>,
 }
 
 impl Table {
     pub(super) fn new(columns: Columns, null: Option<Vec<u8>>) -> Table {
-        Table { columns, null, layout: None, note: None }
+        Table { columns, null, layout: None, has_empty_key: false, note: None }
     }
 
     /// The next record; `None` at the end of the input. Errors name the line.
@@ -104,10 +107,15 @@ impl Table {
                 self.note = first_error.take().map(|_| "the lines above the title row are not sent");
             }
             let Some(layout) = &self.layout else { continue };
-            let cells = cells(&row, &layout.delimiter);
+            let cells = cells(&row, &layout.delimiter, layout.is_spaced);
             // Files that were joined repeat their titles.
             if cells != layout.titles {
-                return Ok(Some(Described { record: self.record(layout, cells).map_err(at_line)?, place, ..Described::default() }));
+                let record = self.record(layout, cells).map_err(at_line)?;
+                if record.key.as_ref().is_some_and(Vec::is_empty) && !std::mem::replace(&mut self.has_empty_key, true) {
+                    self.note =
+                        Some("a row has an empty key, and is sent all the same; if it has units or totals, remove it from the file");
+                }
+                return Ok(Some(Described { record, place, ..Described::default() }));
             }
         }
         first_error.map_or(Ok(None), Err)
@@ -129,12 +137,13 @@ impl Table {
     fn layout_of(&self, row: &str) -> Result<Layout, String> {
         let mut delimiters = self.delimiters();
         let usual = delimiters[0].clone();
-        delimiters.retain(|delimiter| cells(row, delimiter).len() > 1);
+        delimiters.retain(|delimiter| cells(row, delimiter, false).len() > 1);
         if let [first, second, ..] = &delimiters[..] {
             return Err(format!("both {first:?} and {second:?} could separate the columns; name the delimiter with -K"));
         }
         let delimiter = delimiters.pop().unwrap_or(usual);
-        let first = cells(row, &delimiter);
+        let is_spaced = row.contains(&delimiter) && row.split(&delimiter).skip(1).all(|cell| cell.starts_with(' '));
+        let first = cells(row, &delimiter, is_spaced);
         let key = self.columns.key.as_ref().map(|column| column.find(&first)).transpose()?;
         let value = self.columns.value.as_ref().map(|column| column.find(&first)).transpose()?;
         let has_titles = self.columns.has_titles || self.names_a_title();
@@ -143,7 +152,7 @@ impl Table {
         if key.is_some() && value.is_none() && width == 1 {
             return Err(format!("it has no {delimiter:?}, so there is no column for the value; -K sets the delimiter"));
         }
-        Ok(Layout { delimiter, titles: if has_titles { first } else { Vec::new() }, width, key, value })
+        Ok(Layout { delimiter, titles: if has_titles { first } else { Vec::new() }, width, is_spaced, key, value })
     }
 
     fn record(&self, layout: &Layout, mut cells: Vec<String>) -> Result<NewRecord, String> {
@@ -209,7 +218,7 @@ fn row(input: &mut Input<impl Read>, delimiters: &[String]) -> Result<String, St
 }
 
 /// The fields of a row without their quotes. A quote inside a field that does not begin with one is a character, as in `5" disk`.
-fn cells(row: &str, delimiter: &str) -> Vec<String> {
+fn cells(row: &str, delimiter: &str, is_spaced: bool) -> Vec<String> {
     let mut cells = Vec::new();
     let mut rest = row;
     loop {
@@ -229,6 +238,9 @@ fn cells(row: &str, delimiter: &str) -> Vec<String> {
         cells.push(cell);
         let Some(end) = end else { return cells };
         rest = &rest[end + delimiter.len()..];
+        if is_spaced {
+            rest = rest.trim_start_matches(' ');
+        }
     }
 }
 
@@ -272,7 +284,7 @@ mod tests {
             "\u{feff}Item;ID\r\nlamp;007\r\n\"5\"\" disk, \nred\";8",
             "sep=|\nitem|id\rlamp|007\r\"5\"\" disk, \nred\"|8\r",
             "Orders of May\n\n\"item\"\t\"id\"\t\n\"lamp\"\t\"007\"\t\n\t\t\n\"5\"\" disk, \nred\"\t\"8\"\t\n\n",
-            "id, item\n007,lamp\nid, item\n8, \"5\"\" disk, \nred\"\n",
+            "id, item\n007, lamp\nid, item\n8, \"5\"\" disk, \nred\"\n",
         ] {
             assert_eq!(read(by("id", ""), file).unwrap(), ["007 -> lamp", "8 -> 5\" disk, \nred"], "{file:?}");
         }
