@@ -20,9 +20,9 @@ pub(crate) const WORKERS: usize = 4;
 pub(crate) const SEARCHES_MAX: usize = 2;
 /// Workers that send a record or the rows of a page, and so wait for a browser. A download of all records counts as a search.
 pub(crate) const DOWNLOADS_MAX: usize = WORKERS / 2;
-/// A download that the browser takes nothing of for this long is cut off.
-pub(crate) const DOWNLOAD_STALL_MAX: Duration = Duration::from_secs(30);
-const _: () = assert!(DOWNLOAD_STALL_MAX.as_secs() < CONNECTION_LIFE.as_secs(), "a connection outlives a pause of its download");
+/// A download that the browser takes nothing of for this long is cut off. Socket buffers hold megabytes, so a slow reader such as
+/// `curl --limit-rate 250k` seems to stand still for most of a minute.
+pub(crate) const DOWNLOAD_STALL_MAX: Duration = Duration::from_secs(120);
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 /// Beyond, the download waits for the browser.
 pub(crate) const CHUNKS_WAITING_MAX: usize = 4;

@@ -74,7 +74,7 @@ impl Outlet {
             return Err(io::Error::other("the browser does not take the download"));
         }
         let mut deadline = locked(&self.deadline);
-        *deadline = (*deadline).max(Instant::now() + CONNECTION_LIFE);
+        *deadline = (*deadline).max(Instant::now() + DOWNLOAD_STALL_MAX + CONNECTION_LIFE);
         Ok(())
     }
 }

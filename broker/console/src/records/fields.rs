@@ -8,7 +8,7 @@ use std::iter::Peekable;
 
 use super::json::{self, Tokens};
 use super::number::Number;
-use super::query::{CONDITIONS_MAX, Condition, Logic, Operator, Query, STEPS_MAX, Step, Value};
+use super::query::{CONDITIONS_MAX, Condition, Logic, Operator, Query, STEPS_MAX, Step, Value, instant};
 use super::text::folded;
 
 /// A part of a record in which paths begin.
@@ -267,6 +267,11 @@ impl Leaf<'_> {
     /// `None` if the two have types that cannot be compared.
     fn compare(self, wanted: &Value, is_ordering: bool, strictness: Strictness) -> Option<Ordering> {
         let as_numbers = |text| Some(Number::parse(text)?.compare(wanted.number.as_ref()?));
+        if let Some(wanted_ms) = wanted.instant
+            && let Some(ms) = self.instant()
+        {
+            return Some(ms.cmp(&wanted_ms));
+        }
         match self {
             Leaf::Object => None,
             Leaf::Word(word) => as_numbers(word).or_else(|| {
@@ -279,10 +284,25 @@ impl Leaf<'_> {
             Leaf::Text(text) => match as_numbers(text).filter(|_| is_ordering || !wanted.is_quoted || strictness == Strictness::Loose) {
                 Some(order) => Some(order),
                 None if is_ordering && wanted.number.is_some() && !wanted.is_quoted => None,
+                None if is_ordering && (wanted.instant.is_some() || Number::parse(text).is_some()) => None,
                 None if strictness == Strictness::Loose => Some(folded(text).trim().cmp(folded(wanted.text.as_bytes()).trim())),
                 None => Some(text.cmp(wanted.text.as_bytes())),
             },
         }
+    }
+
+    /// A date, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970. The size tells the unit from 1973 on.
+    fn instant(self) -> Option<i64> {
+        let (Leaf::Text(text) | Leaf::Word(text)) = self else { return None };
+        let Some(number) = str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok()) else { return instant(text) };
+        let ms = match number {
+            1e8..1e11 => number * 1e3,
+            1e11..1e14 => number,
+            1e14..1e17 => number / 1e3,
+            1e17..1e20 => number / 1e6,
+            _ => return None,
+        };
+        Some(ms.round() as i64)
     }
 }
 

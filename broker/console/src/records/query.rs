@@ -11,6 +11,8 @@
 
 use std::cmp::Ordering;
 
+use coreline_cli::embed::{Point, parse_point};
+
 use super::json;
 use super::number::Number;
 
@@ -62,6 +64,8 @@ pub(super) enum Operator {
 pub(super) struct Value {
     pub(super) text: String,
     pub(super) number: Option<Number>,
+    /// Milliseconds since 1970, if it is a date.
+    pub(super) instant: Option<i64>,
     pub(super) is_quoted: bool,
 }
 
@@ -80,7 +84,17 @@ impl Operator {
 
 impl Value {
     fn new(text: String, is_quoted: bool) -> Value {
-        Value { number: Number::parse(text.as_bytes()), text, is_quoted }
+        Value { number: Number::parse(text.as_bytes()), instant: instant(text.as_bytes()), text, is_quoted }
+    }
+}
+
+/// The milliseconds of a date such as `2026-11-22` or `2026-11-22T10:00:00+01:00`. Without a zone it is UTC.
+pub(super) fn instant(text: &[u8]) -> Option<i64> {
+    let is_date = (10..=40).contains(&text.len()) && text[0].is_ascii_digit() && text[4] == b'-';
+    let text = str::from_utf8(is_date.then_some(text)?).ok()?;
+    match parse_point(&format!("@{text}"), 0) {
+        Ok(Point::Time(ms)) => Some(ms),
+        _ => None,
     }
 }
 

@@ -318,7 +318,8 @@ fn damaged_searches_and_records_end_in_a_verdict() {
 }
 
 const ORDER: &str = r#"{"id":500,"status":"paid","city":"Zu\u0308rich","street":"Über der Straße 5","total":"10.50","rush":true,"note":null,
-"day":"2026-03-01","tags":["red","blue"],"items":[{"sku":"A"},{"sku":"B","n":2}],"user.name":"Tom and Jerry","link url":"http://x/?a=1&b=2",
+"day":"2026-03-01","at":"2026-03-01T01:30:00+02:00","sent":1772323200,"due":"01.03.2026",
+"tags":["red","blue"],"items":[{"sku":"A"},{"sku":"B","n":2}],"user.name":"Tom and Jerry","link url":"http://x/?a=1&b=2",
 "payload":"{\"inner\":7}","price":"5 (EUR)"}"#;
 
 fn order() -> Fetched<'static> {
@@ -337,6 +338,8 @@ fn the_habits_of_other_tools_find_the_record() {
         "rush=True",
         "note=null",
         "day>=2026-02-28 and day<2026-04",
+        "at=2026-02-28T23:30:00.000Z and at<2026-03-01 and at>2026-02-28 23:00",
+        "sent=2026-03-01 and timestamp>2023-11-14 and timestamp<2023-11-15",
         "user.name=Tom and Jerry",
         "link url=http://x/?a=1&b=2",
         "payload.inner=7",
@@ -384,6 +387,8 @@ fn what_is_not_understood_is_never_answered_with_no_match() {
         "id>total",
         "id=500 xor id=1",
         "rush=1",
+        "due>2026-01-01",
+        "total>ten",
         "sku=B",
         "items[-1].sku=B",
         "items[0:2].sku=B",
