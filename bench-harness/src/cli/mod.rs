@@ -225,6 +225,15 @@ impl TargetArguments {
         }
     }
 
+    /// The same with the brokers of a driver or of `-F` next, among which `kafka:9092` is an address too.
+    fn spec_for(&self, scenario: &Scenario) -> Result<Spec, BenchError> {
+        match (self.spec()?, &scenario.brokers) {
+            (Some(named), _) => Ok(named),
+            (None, Some(list)) => Spec::brokers(list).map_err(|error| BenchError::Config(format!("bootstrap.servers: {error}"))),
+            (None, None) => spec(target_of(None, scenario)),
+        }
+    }
+
     /// As it was typed.
     fn text(&self) -> Option<&str> {
         self.brokers.as_deref().or(self.target.as_deref())
@@ -505,4 +514,19 @@ fn interrupt() -> Result<Flag, BenchError> {
         set.map_err(|error| BenchError::host("handling signals", error))?;
     }
     Ok(flag)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_brokers_of_a_file_are_addresses_whatever_their_hosts_are_called() {
+        let mut scenario = scenario::load("latency", &Overrides::default()).expect("committed");
+        for list in ["kafka:9092", "coreline:9092,b:9092"] {
+            scenario.brokers = Some(list.to_owned());
+            let target = TargetArguments { target: None, brokers: None }.spec_for(&scenario);
+            assert_eq!(target.ok(), Some(Spec::Address(list.to_owned())));
+        }
+    }
 }

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::progress::Live;
 use super::{
-    ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, is_bounded, print, spec, to_json, warn_of_sharing,
+    ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, is_bounded, print, to_json, warn_of_sharing,
     write_files,
 };
 use crate::adapter::Spec;
@@ -95,7 +95,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let scenario = arguments.scenario.load(&arguments.server, arguments.target.spec()?.as_slice())?;
     let named = super::target_of(arguments.target.text(), &scenario).to_owned();
     arguments.outputs.check()?;
-    let target = arguments.target.spec()?.map_or_else(|| spec(&named), Ok)?;
+    let target = arguments.target.spec_for(&scenario)?;
     arguments.server.check(&[&target])?;
     if (arguments.floor || target == Spec::Floor) && (scenario.restart.is_some() || scenario.start_up.is_some()) {
         return Err(BenchError::Config(format!("{} restarts the server, and the floor forgets its topics", scenario.name)));

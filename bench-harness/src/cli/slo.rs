@@ -5,9 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::progress::Live;
-use super::{
-    ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, spec, to_json, warn_of_sharing, write_files,
-};
+use super::{ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, to_json, warn_of_sharing, write_files};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::objective::Objective;
 use crate::probe;
@@ -63,7 +61,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     };
     slo::check(&scenario, &objective, &plan)?;
     check_writable(&[&arguments.json])?;
-    let target = arguments.target.spec()?.map_or_else(|| spec(&named), Ok)?;
+    let target = arguments.target.spec_for(&scenario)?;
     arguments.server.check(&[&target])?;
     // A search loads the target up to its limit.
     warn_of_sharing(&target, false);
