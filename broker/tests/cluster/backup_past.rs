@@ -161,13 +161,19 @@ fn groups_without_transactions_are_read_once_and_outside_the_pause() {
     producer.write_offset("t", 1).unwrap();
     producer.end(true).unwrap();
     run(&cluster, "offsets commit first t:0=0");
-    let mut stream = connect(cluster.address(0).parse().unwrap());
+    let address = cluster.address(0).parse().unwrap();
     let topic = OffsetCommitRequestTopic::default().with_name(StrBytes::from_static_str("t").into());
     let request = OffsetCommitRequest::default().with_topics(vec![topic.with_partitions(vec![OffsetCommitRequestPartition::default()])]);
-    for group in 2..GROUPS {
-        let request = request.clone().with_group_id(StrBytes::from_string(format!("idle-{group}")).into());
-        assert_eq!(ask(&mut stream, 8, &request).topics[0].partitions[0].error_code, 0);
-    }
+    let commit = |groups: &[usize]| {
+        let mut stream = connect(address);
+        for group in groups {
+            let request = request.clone().with_group_id(StrBytes::from_string(format!("idle-{group}")).into());
+            assert_eq!(ask(&mut stream, 8, &request).topics[0].partitions[0].error_code, 0);
+        }
+    };
+    // Commits that come together share a flush.
+    let idle = Vec::from_iter(2..GROUPS);
+    std::thread::scope(|scope| idle.chunks(20).for_each(|some| drop(scope.spawn(|| commit(some)))));
     let fetches = || {
         let metrics = http(cluster.admin_address(0).parse().unwrap(), "GET /metrics HTTP/1.1").1;
         let lines = metrics.lines().filter(|line| line.starts_with("coreline_requests_total") && line.contains("\"OffsetFetch\""));

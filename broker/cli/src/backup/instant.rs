@@ -51,7 +51,7 @@ impl Instant {
     pub(super) fn take(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<Instant, ClientError> {
         let mut prelude = Prelude::read(cluster, is_chosen)?;
         let (mut ms, mut may_pause) = (PAUSE_MS_MAX / 8, cluster.can_import()?);
-        cluster.retry(|cluster| {
+        let instant = cluster.retry(|cluster| {
             prelude.renew(cluster)?;
             let (coordinators, mut pauses) = (cluster.coordinator_epochs()?, BTreeMap::new());
             let mut attempt = || {
@@ -70,19 +70,24 @@ impl Instant {
                 Vec::from_iter(pauses.into_iter().map(|(node, pause)| cluster.import_control_at(node, &Control::ResumeCommits { pause })));
             if let Some(error) = resumed.into_iter().find_map(Result::err) {
                 ms = (2 * ms).min(PAUSE_MS_MAX);
+                if error.is_retriable() && !prelude.offsets.follows_transactions() {
+                    return Err(busy(&format!("{error}; with Read on topic __consumer_offsets, the pause need not cover all groups")));
+                }
                 return Err(error);
             }
             if cluster.coordinator_epochs()? == coordinators { taken } else { Err(busy("the coordinators keep moving")) }
-        })
+        })?;
+        Ok(Instant { groups: prelude.offsets.groups, ..instant })
     }
 
     /// Without regard to transactions.
     pub(super) fn read(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<Instant, ClientError> {
         let mut prelude = Prelude::read(cluster, is_chosen)?;
-        cluster.retry(|cluster| {
+        let instant = cluster.retry(|cluster| {
             prelude.renew(cluster)?;
-            Ok(Instant { groups: prelude.offsets.groups.clone(), ..prelude.ends(cluster)? })
-        })
+            prelude.ends(cluster)
+        })?;
+        Ok(Instant { groups: prelude.offsets.groups, ..instant })
     }
 }
 
@@ -159,6 +164,7 @@ fn pause(
     Ok(true)
 }
 
+/// The instant without its groups, which `prelude` then has.
 fn between_listings(cluster: &mut Cluster, prelude: &mut Prelude<'_>, is_paused: bool) -> Result<Instant, ClientError> {
     let unquiet = |id: &str| {
         let advice = if is_paused { "" } else { "; pausing commits takes Alter on the cluster, and all nodes upgraded" };
@@ -176,7 +182,7 @@ fn between_listings(cluster: &mut Cluster, prelude: &mut Prelude<'_>, is_paused:
         }
     }
     prelude.refresh(cluster)?;
-    let instant = Instant { groups: prelude.offsets.groups.clone(), ..prelude.ends(cluster)? };
+    let instant = prelude.ends(cluster)?;
     may_have_ended(&before, &cluster.transactions(|_| true)?, is_paused).map_or(Ok(instant), |id| Err(unquiet(id)))
 }
 

@@ -152,7 +152,7 @@ fn summary(manifest: &Manifest, plan: &Plan, bytes: u64) -> Summary {
 }
 
 fn add_rules(args: &Restore, session: &mut Session, chosen: &Chosen, survey: &Survey) -> Result<(), Failure> {
-    let plan = Plan::make(args, &mut session.cluster, chosen, survey, false)?;
+    let mut plan = Plan::make(args, &mut session.cluster, chosen, survey, false)?;
     if !args.dry_run {
         let present = rules::read(&mut session.cluster)?;
         let late = plan.rules.write_early(&mut session.cluster, &present)?;

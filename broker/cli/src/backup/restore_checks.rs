@@ -16,11 +16,8 @@ use crate::client::Cluster;
 use crate::client::metadata::Metadata;
 use crate::failure::Failure;
 use crate::out::{Out, harmless, quoted};
+use crate::transfer::queues;
 use crate::transfer::rules::{self, Rules};
-use crate::transfer::{Mode, queues};
-
-/// What the controller takes.
-const ACLS_MAX: usize = 100_000;
 
 /// The part of a backup that the arguments ask for.
 pub(super) struct Chosen {
@@ -95,9 +92,7 @@ impl Plan {
         if let Some(why) = plan.obstacle(args, cluster, chosen, survey, &present)? {
             return Err(refusal(why));
         }
-        for what in rules::change(cluster, present.clone(), &plan.rules.rules(), Mode::Add, true)? {
-            note!("warning: this cluster cannot have {}", harmless(&what));
-        }
+        plan.rules.validate(cluster)?;
         if !args.only_rules {
             plan.groups_left_out = restore_groups::check(cluster, &manifest.groups, chosen.is_renamed())?.map_err(refusal)?;
             let mut written = manifest.groups.clone();
@@ -118,16 +113,14 @@ impl Plan {
         survey: &Survey,
         present: &Rules,
     ) -> Result<Option<String>, Failure> {
-        let added = self.rules.acls().count();
-        match &present.acls {
-            None if added > 0 => {
-                return Ok(Some("the backup has ACLs, and authorization is off here; see `coreline acl mode`, or add --no-acls".into()));
-            }
-            Some(acls) if acls.len() + added > ACLS_MAX => {
-                return Ok(Some(format!("a cluster can have {ACLS_MAX} ACLs, and this one has {} and would get {added}", acls.len())));
-            }
-            _ if args.no_acls || args.only_rules => return Ok(None),
-            _ => {}
+        if present.acls.is_none() && self.rules.acls().next().is_some() {
+            return Ok(Some("the backup has ACLs, and authorization is off here; see `coreline acl mode`, or add --no-acls".into()));
+        }
+        if let Some(why) = rules::acl_obstacle(present, &self.rules.added) {
+            return Ok(Some(format!("this cluster cannot take the ACLs: {why}; add --no-acls")));
+        }
+        if args.no_acls || args.only_rules {
+            return Ok(None);
         }
         let manifest = &chosen.manifest;
         let now = Protection::of(cluster, present)?;

@@ -110,12 +110,11 @@ impl RulePlan {
         self.added.iter().filter_map(|change| if let Rule::Acl(acl) = &change.rule { Some(acl) } else { None })
     }
 
-    /// What the cluster is given.
-    pub(super) fn rules(&self) -> Rules {
-        let entries = self.added.iter().filter_map(|change| Some((change.rule.clone(), change.after.clone()?)));
-        let mut rules = rule_changes::rules_of(entries.collect::<BTreeMap<_, _>>());
-        rules.acls.take_if(|acls| acls.is_empty());
-        rules
+    /// Gives up the rules that the cluster would refuse. Changes nothing.
+    pub(super) fn validate(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
+        let refused = rules::apply(cluster, &self.added, true)?;
+        self.give_up(refused);
+        Ok(())
     }
 
     /// Gives up the rules that the operator has set since the plan was made.
@@ -131,19 +130,25 @@ impl RulePlan {
     }
 
     /// Adds the rules. Returns the ACLs that have to wait until the topics are open, because they can take that right from the caller.
-    pub(super) fn write_early(&self, cluster: &mut Cluster, present: &Rules) -> Result<Vec<Acl>, ClientError> {
-        let mut early = self.rules();
+    pub(super) fn write_early(&mut self, cluster: &mut Cluster, present: &Rules) -> Result<Vec<Acl>, ClientError> {
         let is_of_cluster = |acl: &Acl| acl.resource == ResourceType::Cluster;
         // With allow.everyone.if.no.acl.found, the first ACL of the cluster shuts out everybody else.
         let is_first = !present.acls.iter().flatten().any(is_of_cluster);
         let may_shut_out = self.acls().any(|acl| is_of_cluster(acl) && (is_first || acl.permission == Permission::Deny));
         let is_late = |acl: &Acl| may_shut_out && is_of_cluster(acl);
-        early.acls.iter_mut().for_each(|acls| acls.retain(|acl| !is_late(acl)));
-        rules::change(cluster, present.clone(), &early, Mode::Add, false)?;
+        let mut early = self.added.clone();
+        early.retain(|change| !matches!(&change.rule, Rule::Acl(acl) if is_late(acl)));
+        let refused = rules::apply(cluster, &early, false)?;
+        self.give_up(refused);
         let mut late = Vec::from_iter(self.acls().filter(|acl| is_late(acl)).cloned());
         // In this order nobody has a right in between that the backup does not give.
         late.sort_by_key(|acl| acl.permission == Permission::Allow);
         Ok(late)
+    }
+
+    fn give_up(&mut self, refused: BTreeMap<Rule, String>) {
+        self.added.retain(|change| !refused.contains_key(&change.rule));
+        self.left_out.extend(refused.into_values().map(|what| format!("{what}, because this cluster cannot have it")));
     }
 
     fn leave_out(&mut self, change: &RuleChange, why: &str) {
@@ -178,6 +183,12 @@ mod tests {
         }
     }
 
+    #[track_caller]
+    fn assert_adds(plan: &RulePlan, expected: Rules) {
+        let added = BTreeMap::from_iter(plan.added.iter().map(|change| (change.rule.clone(), change.after.clone().unwrap())));
+        assert_eq!(added, rule_changes::entries(&expected));
+    }
+
     fn names(all: &[&str]) -> BTreeSet<String> {
         all.iter().map(|name| (*name).to_owned()).collect()
     }
@@ -186,26 +197,26 @@ mod tests {
     fn only_what_is_missing_is_added_and_nothing_for_a_topic_that_is_not_restored() {
         let backup = rules(&["*", "logs", "pay-", "pay-eu"], Some(1.0));
         let all = plan(&rules(&["logs"], None), &backup, &Scope::default());
-        assert_eq!(all.rules(), rules(&["*", "pay-", "pay-eu"], Some(1.0)));
+        assert_adds(&all, rules(&["*", "pay-", "pay-eu"], Some(1.0)));
 
         let none = plan(&rules(&["logs"], None), &backup, &Scope { refusal: Some("it is in use"), ..Scope::default() });
-        assert_eq!(none.rules(), Rules::default());
+        assert_adds(&none, rules(&[], None));
         assert_eq!(none.left_out.len(), 4);
 
         let asked = plan(&rules(&[], Some(2.0)), &backup, &Scope { spared: names(&["audit", "pay-us"]), ..Scope::default() });
-        assert_eq!(asked.rules(), rules(&["logs", "pay-eu"], None));
+        assert_adds(&asked, rules(&["logs", "pay-eu"], None));
         assert_eq!(asked.left_out[2], "the quota producer_byte_rate of user=bob (1), because it is 2 here");
 
         let only = Some(Named { topics: names(&["pay-eu"]), groups: names(&[]) });
         let narrow = plan(&Rules::default(), &backup, &Scope { only, ..Scope::default() });
-        assert_eq!(narrow.rules(), rules(&["*", "pay-", "pay-eu"], None));
+        assert_adds(&narrow, rules(&["*", "pay-", "pay-eu"], None));
     }
 
     #[test]
     fn what_the_operator_changes_during_the_copy_stays() {
         let mut planned = plan(&rules(&["revoked"], None), &rules(&["revoked", "logs"], Some(1.0)), &Scope::default());
         planned.yield_to(&rules(&[], Some(5.0)));
-        assert_eq!(planned.rules(), rules(&["logs"], None));
+        assert_adds(&planned, rules(&["logs"], None));
         assert_eq!(planned.left_out.len(), 1);
     }
 

@@ -7,7 +7,7 @@ use coreline_wire::acl::Acl;
 use serde::{Serialize, Serializer};
 
 use super::Mode;
-use super::rules::{Quota, Rules};
+use super::rules::Rules;
 
 /// Names one rule, whatever its value is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,20 +63,6 @@ pub(crate) fn entries(rules: &Rules) -> Entries {
     all
 }
 
-/// The reverse of [`entries`], for a cluster whose authorization is on.
-pub(crate) fn rules_of(entries: Entries) -> Rules {
-    let mut acls = BTreeSet::new();
-    let mut rules = Rules::default();
-    for (rule, value) in entries {
-        match rule {
-            Rule::Acl(acl) => _ = acls.insert(acl),
-            Rule::Quota { entity, name } => rules.quotas.push(Quota { entity, name, value: quota_value(&value) }),
-            Rule::GroupSetting { group, name } => _ = rules.group_settings.entry(group).or_default().insert(name, value),
-        }
-    }
-    Rules { acls: Some(acls), ..rules }
-}
-
 /// The number behind the value of a quota in [`Entries`].
 pub(super) fn quota_value(value: &str) -> f64 {
     value.parse().expect("the value of a quota was printed from a number")
@@ -120,6 +106,7 @@ mod tests {
     use coreline_wire::acl::{Operation, ResourceType};
 
     use super::*;
+    use crate::transfer::rules::Quota;
 
     fn rules(reader: &str, rate: f64, group: &str) -> Rules {
         Rules {
@@ -160,6 +147,9 @@ mod tests {
     #[test]
     fn entries_lose_nothing() {
         let rules = rules("User:ann", 0.1 + 0.2, "jobs");
-        assert_eq!(rules_of(entries(&rules)), rules);
+        let all = entries(&rules);
+        assert_eq!(all.len(), 3);
+        let (_, rate) = all.iter().find(|(rule, _)| matches!(rule, Rule::Quota { .. })).unwrap();
+        assert_eq!(quota_value(rate), rules.quotas[0].value);
     }
 }

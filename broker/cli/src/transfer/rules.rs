@@ -9,9 +9,9 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, DescribeClientQuotasRequest, DescribeConfigsRequest};
 use serde::{Deserialize, Serialize};
 
+use super::AT_ONCE;
 use super::rule_changes::{self, Rule, RuleChange};
 use super::settings::{Values, refusal};
-use super::{AT_ONCE, Mode};
 use crate::acl::rights;
 use crate::client::{ClientError, Cluster, To, text};
 use crate::config::rows::{self, Resource};
@@ -106,13 +106,6 @@ pub(crate) fn group_settings(cluster: &mut Cluster) -> Result<BTreeMap<String, V
         }
     }
     Ok(all)
-}
-
-/// Gives a cluster that has the `present` rules the `wanted` ones, or with `dry_run` only asks it. Returns a sentence for each that it does
-/// not support. ACLs come last, because they may take rights from the caller; they are left alone if `wanted` has `None`.
-pub(crate) fn change(cluster: &mut Cluster, present: Rules, wanted: &Rules, mode: Mode, dry_run: bool) -> Result<Vec<String>, ClientError> {
-    let refused = apply(cluster, &rule_changes::between(&present, wanted, mode), dry_run)?;
-    Ok(refused.into_values().chain(without_authorization(&present, wanted)).collect())
 }
 
 /// Says so if ACLs are wanted on a cluster that cannot have any.
