@@ -10,6 +10,7 @@
 //! | `CORELINE_INTEROP_TARGET=kafka`, `KAFKA_LIBS=DIR` | the control: the trials against Apache Kafka; times are only printed |
 #![allow(clippy::unwrap_used)]
 
+mod abandoned;
 mod actor;
 mod addresses;
 mod backup;

@@ -67,3 +67,24 @@ fn two_shrinks_and_a_restart_repeat_no_finished_job_and_skip_no_other() {
     }
     check_open_jobs(&node.restart(""), "jobs");
 }
+
+#[test]
+fn a_restore_repeats_no_finished_job_and_skips_no_other() {
+    let node = queue_with_gaps();
+    let place = node.home.path().join("backups").display().to_string();
+    node.ok(&format!("backup create {place}"));
+    let restored = node.run(&format!("backup restore {place} --topic jobs --as copy"));
+    assert!(restored.code == Some(0) && !restored.err.contains("finished job"), "{}", restored.err);
+    check_open_jobs(&node, "copy");
+}
+
+#[test]
+fn a_migration_repeats_no_finished_job_and_skips_no_other() {
+    let source = queue_with_gaps();
+    let target = Node::start();
+    for step in ["--once", "--cutover --quiet-time 0 --watch 0"] {
+        let migrated = target.run(&format!("migrate --from {} {step}", source.broker.addr));
+        assert!(migrated.code == Some(0) && !migrated.err.contains("finished job"), "{}", migrated.err);
+    }
+    check_open_jobs(&target, "jobs");
+}

@@ -22,6 +22,7 @@ use crate::failure::Failure;
 use crate::out::{Out, harmless};
 use crate::transfer::groups::Groups;
 use crate::transfer::import::Importer;
+use crate::transfer::queues;
 
 /// Default of `--cutover-timeout` with a fence: twice the time after which a client's abandoned transaction usually ends.
 const FENCED_MAX: Duration = Duration::from_secs(120);
@@ -171,7 +172,10 @@ impl Cutover<'_> {
         if let Some(why) = plan::unprotected(migration.args, has_rights, &mut migration.clusters.target)? {
             return Err(Trouble::failed(why));
         }
-        Ok(self.look()? && self.is_copied()?)
+        let repeats = queues::warnings(&mut migration.clusters.target, &self.standing.groups).on_target()?;
+        let is_final = self.look()? && self.is_copied()?;
+        repeats.iter().filter(|_| is_final).for_each(|warning| self.migration.say_once(format!("warning: {warning}")));
+        Ok(is_final)
     }
 
     /// Whether the source is at rest, and has been for long enough.

@@ -17,6 +17,7 @@ use crate::client::metadata::Topic;
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::now_ms;
 use crate::out::harmless;
+use crate::transfer::attendant::Attendant;
 use crate::transfer::checks;
 use crate::transfer::meter::Meter;
 
@@ -60,6 +61,10 @@ pub(super) struct Migration<'a> {
     /// How often each topic was copied anew.
     pub(super) tries: BTreeMap<String, u32>,
     said: BTreeSet<String>,
+    /// `None` until the run has begun.
+    attendant: Option<Attendant>,
+    /// The command is ending in good order.
+    pub(super) is_resting: bool,
 }
 
 impl<'a> Migration<'a> {
@@ -81,6 +86,8 @@ impl<'a> Migration<'a> {
             copied_offsets: 0,
             tries: BTreeMap::new(),
             said: BTreeSet::new(),
+            attendant: None,
+            is_resting: false,
         };
         migration.copier.board().rate = args.rate;
         migration.persist(Migration::sync_topics)?;
@@ -99,6 +106,14 @@ impl<'a> Migration<'a> {
         self.persist(Migration::sync_all)?;
         self.meter.end();
         self.check_whole()
+    }
+
+    /// Tells the target that the copies wait for the next command. Otherwise its health reports them as abandoned.
+    pub(super) fn rest(&mut self) -> Outcome<()> {
+        self.is_resting = true;
+        // After Ctrl-C, this request gets a few seconds.
+        self.clusters.from.stop.finish_first();
+        self.save_memos()
     }
 
     /// Does what is due, shows the progress and waits a moment.
@@ -218,6 +233,7 @@ impl<'a> Migration<'a> {
         board.route(&self.survey.source);
         drop(board);
         if self.run > 0 {
+            self.attendant.get_or_insert_with(|| Attendant::start(&self.clusters.target, self.run));
             self.copier.staff(&self.clusters, self.run)?;
         }
         announced

@@ -20,6 +20,8 @@ pub(super) struct Memo {
     pub(super) has_doubts: Option<bool>,
     /// Rules that an earlier release has added to the target. They become the first marks of the ledger.
     pub(super) rules: Vec<Mark>,
+    /// A command has begun, and has not ended in good order. `health/closed.rs` reads this field.
+    pub(super) is_running: bool,
 }
 
 impl Memo {

@@ -114,8 +114,9 @@ impl Migration<'_> {
                 has_rights: self.mirror.has_rights,
                 has_doubts: Some(has_doubts),
                 rules: old.rules.clone(),
+                is_running: !self.is_resting,
             };
-            notes.extend((is_news || new != old).then(|| (copy.id, new.note())));
+            notes.extend((is_news || self.is_resting || new != old).then(|| (copy.id, new.note())));
         }
         drop(board);
         let longest = notes.iter().map(|(_, note)| note.len()).max().unwrap_or(1);
@@ -140,7 +141,7 @@ impl Migration<'_> {
     /// Until the copy `is_complete`, a group that is ahead of it stands at its end. So a lost source leaves no offset out of range.
     pub(super) fn write_groups(&mut self, mut wanted: Groups, is_complete: bool) -> Outcome<()> {
         let target = &mut self.clusters.target;
-        let mut present = groups::read(target, |topic| self.survey.copies(topic)).on_target()?;
+        let mut present = groups::stored(target, |topic| self.survey.copies(topic)).on_target()?;
         let mut outdated = present.clone();
         groups::retain(&mut outdated, |name, topic, index, _| {
             wanted.get(name).is_none_or(|group| group.is_share != present[name].is_share || group.get(topic, index).is_none())
@@ -156,12 +157,15 @@ impl Migration<'_> {
                 Some(copy) if copy.end > 0 => (at.offset, at.leader_epoch) = (copy.end, -1),
                 _ => return false,
             }
+            if !is_complete {
+                at.finished.cut_at(track.copy.map_or(0, |copy| copy.end));
+            }
             // Java's consumer waits for a leader with at least this epoch. One that the target has not reached is of another log.
             let leader = self.survey.closed.get(topic).and_then(|copy| copy.leaders.get(index as usize));
             if leader.is_none_or(|(_, epoch)| at.leader_epoch >= *epoch) {
                 at.leader_epoch = -1;
             }
-            present.get(name).and_then(|group| group.get(topic, index)) != Some(at)
+            present.get(name).and_then(|group| group.get(topic, index)).is_none_or(|stored| !at.is_stored_as(stored))
         });
         drop(board);
         for (name, group) in &wanted {

@@ -175,10 +175,15 @@ fn carry_out(args: &MigrateArgs, selection: Selection, from: Settings, mut targe
     if args.cutover {
         return cutover::run(migration, out);
     }
-    migration.follow()?;
+    let followed = migration.follow();
+    if migration.clusters.from.stop.is_raised() && migration.rest().is_err() {
+        note!("the target has not learned that the copy rests, so `coreline cluster health` reports it until the next run");
+    }
+    followed?;
     if args.verify {
         verify::run(&mut migration.clusters, &migration.survey, out)?;
     }
+    migration.persist(Migration::rest)?;
     let topics = migration.survey.names();
     conclude(out, "copied", &topics, &format!("copied {}; they are closed to clients until --cutover", count(topics.len(), "topic")))
 }

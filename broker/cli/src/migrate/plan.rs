@@ -20,7 +20,7 @@ use crate::out::{Out, Row, harmless};
 use crate::transfer::checks::{self, Sizes};
 use crate::transfer::rule_changes::RuleChange;
 use crate::transfer::settings::{self, Defaults, Values};
-use crate::transfer::{groups, rules};
+use crate::transfer::{groups, queues, rules};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
 const PRODUCER_ID_SPREAD: i64 = 1_000_000;
@@ -98,6 +98,8 @@ pub(super) fn check_and_show(
     let outlook = Wave { args, had_imports, is_opening: args.cutover }.look(clusters, survey, &survey.ledger)?;
     let groups = groups::read(&mut clusters.source, |topic| survey.copies(topic)).on_source()?;
     plan.groups = groups.len();
+    let repeats = queues::warnings(&mut clusters.target, &groups).on_target()?;
+    plan.warnings.extend(repeats.iter().map(|warning| format!("as the source stands now, {warning}")));
     plan.add_others(args, clusters, survey, &outlook)?;
     // A copy that has begun goes on with its other topics.
     let is_strict = survey.closed.is_empty() || survey.copied.is_empty() || args.dry_run || args.cutover;

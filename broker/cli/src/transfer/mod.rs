@@ -10,8 +10,10 @@
 //! | `finished` | the jobs that a share group has finished above its start offset |
 //! | `rules` | ACLs, quotas and the settings of groups |
 //! | `rule_changes` | how two sets of them differ, in a line for each change |
+//! | `attendant` | showing the cluster that a command is alive |
 //! | `meter` | the progress line |
 
+pub(crate) mod attendant;
 pub(crate) mod checks;
 pub(crate) mod finished;
 pub(crate) mod groups;
