@@ -31,7 +31,7 @@ use crate::remote::{Remote, Session};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
 use crate::transfer::settings::Defaults;
-use crate::transfer::{RESTORE_SOURCE, checks, groups, rules};
+use crate::transfer::{RESTORE_SOURCE, checks, groups, queues, rules};
 
 /// Partitions in one request.
 const PARTITIONS_AT_ONCE: usize = 1000;
@@ -190,6 +190,8 @@ fn chosen(args: &Restore, mut manifest: Manifest) -> Result<Chosen, Failure> {
         }
         !excluded.iter().any(|pattern| pattern.fits(group))
     });
+    // The backups of earlier releases lack the partitions in which a share group had no state.
+    queues::fit(&mut manifest.groups, |name| topics.get(name).iter().flat_map(|topic| &topic.partitions).map(|log| log.end).collect());
     if !args.choice.topics.is_empty() && !args.with_rules && !args.only_rules {
         manifest.users.clear();
     }
