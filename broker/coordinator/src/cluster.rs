@@ -80,6 +80,11 @@ impl Cluster {
         Some((topic.id, i32::try_from(topic.partitions.len()).ok()?))
     }
 
+    /// The number of partitions in those of these topics that exist.
+    pub fn partition_count<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> usize {
+        names.into_iter().filter_map(|name| self.0.topic_by_name(name)).map(|topic| topic.partitions.len()).sum()
+    }
+
     /// A topic's name.
     pub fn name(&self, id: TopicId) -> Option<&str> {
         self.0.topic_name(id).map(|name| &**name)

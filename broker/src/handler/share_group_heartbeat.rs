@@ -34,9 +34,15 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 
 async fn beat(shard: &Shard, request: ShareHeartbeat) -> ConsumerHeartbeatAnswer {
     let group = request.group_id.clone();
+    let image = shard.image();
+    let subscribed = Vec::from_iter(request.topics.iter().flatten().filter_map(|name| image.topic_id(name)));
     let answer = shard.groups.share_heartbeat(request).await;
-    let Some(assignment) = answer.assignment.as_ref().filter(|assignment| !assignment.is_empty()) else { return answer };
-    match starts::fix(shard, &group, assignment).await {
+    let Some(mut assignment) = answer.assignment.clone() else { return answer };
+    // The group meets a topic when a member subscribes, also if a large group puts the assignment off.
+    for topic in subscribed {
+        assignment.entry(topic).or_default();
+    }
+    match starts::fix(shard, &group, &assignment).await {
         Ok(()) => answer,
         // The member repeats its request as after a lost response, and gets the assignment then.
         Err(error) => {

@@ -30,6 +30,8 @@ pub mod frames;
 #[cfg(feature = "brokers")]
 pub mod harness;
 #[cfg(feature = "brokers")]
+pub mod heartbeat;
+#[cfg(feature = "brokers")]
 pub mod history;
 #[cfg(feature = "brokers")]
 pub mod kafka;

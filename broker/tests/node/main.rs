@@ -10,6 +10,7 @@ mod damage;
 mod differential;
 mod figures;
 mod finished_jobs;
+mod group_cost;
 mod host;
 mod listeners;
 mod many_connections;

@@ -5,13 +5,16 @@
 //! a stable group has a protocol; only a completing group has parked SyncGroup requests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_wire::error_code::ErrorCode;
 
 use super::member::Member;
+use super::pacing::Sweep;
 use super::state::ClassicState;
+use super::tally::Tally;
 use super::{Token, WriteId};
 use crate::group::record::GroupValue;
 use crate::messages::{JoinAnswer, JoinedMember, SyncAnswer};
@@ -54,6 +57,11 @@ pub struct ClassicGroup {
     pub(super) was_written: bool,
     /// The topics of this generation's subscriptions; `None` if the members are not consumers or a subscription cannot be decoded.
     pub(super) subscribed: Option<BTreeSet<String>>,
+    /// How many members support each protocol.
+    pub(super) supporters: Tally,
+    /// The last member that was found not to have rejoined. The next search begins there, so a join phase visits each member about once.
+    pub(super) straggler: Option<Rc<str>>,
+    pub(super) sweep: Sweep,
 }
 
 impl ClassicGroup {
@@ -78,6 +86,9 @@ impl ClassicGroup {
             unwritten: false,
             was_written: false,
             subscribed: None,
+            supporters: Tally::default(),
+            straggler: None,
+            sweep: Sweep::default(),
         }
     }
 
@@ -152,8 +163,14 @@ impl ClassicGroup {
         self.members.values().filter(|member| member.awaiting_join.is_some()).count()
     }
 
-    pub(super) fn all_joined(&self) -> bool {
-        self.pending_joins.is_empty() && self.members.values().all(|member| member.awaiting_join.is_some())
+    pub(super) fn all_joined(&mut self) -> bool {
+        if !self.pending_joins.is_empty() {
+            return false;
+        }
+        let from = self.straggler.as_deref().map_or(Bound::Unbounded, Bound::Included);
+        let mut members = self.members.range::<str, _>((from, Bound::Unbounded)).chain(&self.members);
+        self.straggler = members.find(|(_, member)| member.awaiting_join.is_none()).map(|(id, _)| id.clone());
+        self.straggler.is_none()
     }
 
     /// Duration of the join phase: the longest rebalance timeout of all members.
@@ -182,7 +199,15 @@ impl ClassicGroup {
     }
 
     fn all_support(&self, protocol: &str) -> bool {
-        self.members.values().all(|member| member.supports(protocol))
+        self.supporters.count(protocol) == self.members.len()
+    }
+
+    /// Replaces the protocols of a member.
+    pub(super) fn set_protocols(&mut self, member_id: &str, protocols: Vec<(String, Bytes)>) {
+        if let Some(member) = self.members.get_mut(member_id) {
+            self.supporters.exchange(names(&member.protocols), names(&protocols));
+            member.protocols = protocols;
+        }
     }
 
     /// The protocol that most members prefer among those that all support; with equal votes the one that the leader prefers.
@@ -207,12 +232,15 @@ impl ClassicGroup {
             self.leader = Some(member.id.clone());
         }
         self.pending_joins.remove(&member.id);
+        let replaced = self.members.get(&member.id).map(|old| names(&old.protocols)).unwrap_or_default();
+        self.supporters.exchange(replaced, names(&member.protocols));
         self.members.insert(member.id.clone(), member);
     }
 
     /// Removes a member. The caller must answer its parked requests.
     pub(super) fn remove(&mut self, member_id: &str) -> Option<Member> {
         let member = self.members.remove(member_id)?;
+        self.supporters.exchange(names(&member.protocols), None);
         self.pending_syncs.remove(member_id);
         if let Some(instance_id) = &member.instance_id
             && self.static_members.get(instance_id).is_some_and(|id| **id == *member_id)
@@ -301,4 +329,9 @@ impl ClassicGroup {
         let completing = self.is(ClassicState::CompletingRebalance);
         assert!(tokens == 0 || completing, "group {:?} is {} with {tokens} parked syncs", self.id, self.state);
     }
+}
+
+/// The names of a member's protocols, each once.
+fn names(protocols: &[(String, Bytes)]) -> BTreeSet<&String> {
+    protocols.iter().map(|(name, _)| name).collect()
 }

@@ -81,7 +81,9 @@ impl ClassicGroup {
         match self.state {
             ClassicState::Empty | ClassicState::Dead => may_wait,
             ClassicState::PreparingRebalance => {
-                member.is_some_and(|member| member.awaiting_join.is_some()) || self.joined_count() < max_size && may_wait
+                // Counting visits all members, so it is left to groups that may be full.
+                let is_full = || self.members.len() + usize::from(member.is_none()) > max_size && self.joined_count() >= max_size;
+                member.is_some_and(|member| member.awaiting_join.is_some()) || !is_full() && may_wait
             }
             ClassicState::CompletingRebalance | ClassicState::Stable => member.is_some() || self.members.len() < max_size && may_wait,
         }
@@ -152,8 +154,8 @@ impl ClassicGroup {
 
     /// Updates a rejoining member. Replaces a JoinGroup that it has already parked.
     fn update(&mut self, ctx: &mut Context<'_>, token: Token, request: JoinGroup, member_id: &str) {
+        self.set_protocols(member_id, request.protocols);
         let Some(member) = self.members.get_mut(member_id) else { return };
-        member.protocols = request.protocols;
         member.rebalance_timeout_ms = request.rebalance_timeout_ms;
         member.session_timeout_ms = request.session_timeout_ms;
         member.knows_id = true;
@@ -171,8 +173,8 @@ impl ClassicGroup {
         let old_leader = if self.is_leader(&new_id) { Some(old_id) } else { self.leader.clone() };
         let supports_skip_assignment = request.supports_skip_assignment;
         if self.is(ClassicState::Stable) {
+            self.set_protocols(&new_id, request.protocols);
             if let Some(member) = self.members.get_mut(&new_id) {
-                member.protocols = request.protocols;
                 member.rebalance_timeout_ms = request.rebalance_timeout_ms;
                 member.session_timeout_ms = request.session_timeout_ms;
             }

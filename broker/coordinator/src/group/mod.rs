@@ -19,6 +19,7 @@ mod leave;
 mod marker;
 mod member;
 mod offset;
+mod pacing;
 mod pending;
 mod rebalance;
 mod reborn;
@@ -30,6 +31,8 @@ mod state;
 pub mod streams;
 mod subscription;
 mod sync;
+mod tally;
+mod trial;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -400,7 +403,9 @@ impl Slot {
         let is_known = self.image.knows(group_id);
         let converts = self.converting.contains(group_id);
         let Some(group) = self.classic_mut(group_id) else { return };
-        group.check();
+        if group.sweep.is_due(group.members.len()) {
+            group.check();
+        }
         group.was_written |= is_known;
         let idle = group.is(ClassicState::Empty) && group.pending_joins.is_empty() && !converts;
         if idle && !group.was_written && !ctx.writes.any_of_group(group_id) {

@@ -407,6 +407,15 @@ settings_with_group_keys! {
         /// Longest heartbeat interval of consumer groups, for the broker's setting and those of groups.
         group_consumer_max_heartbeat_interval_ms: i32 =
             "group.consumer.max.heartbeat.interval.ms" => Spec::new("15000").at_least(1).unit(Unit::Ms);
+        /// Default of `consumer.assignment.interval.ms`.
+        group_consumer_assignment_interval_ms: i32 =
+            "group.consumer.assignment.interval.ms" => Spec::new("1000").range(0, 15_000).unit(Unit::Ms).dynamic();
+        /// Default of `share.assignment.interval.ms`.
+        group_share_assignment_interval_ms: i32 =
+            "group.share.assignment.interval.ms" => Spec::new("1000").range(0, 15_000).unit(Unit::Ms).dynamic();
+        /// Default of `streams.assignment.interval.ms`.
+        group_streams_assignment_interval_ms: i32 =
+            "group.streams.assignment.interval.ms" => Spec::new("1000").range(0, 15_000).unit(Unit::Ms).dynamic();
         /// Most members of a consumer group. Further ones are refused. Diverges: Kafka has no limit by default.
         group_consumer_max_size: i32 = "group.consumer.max.size" => Spec::new("1000").at_least(1);
         /// Assignors of consumer groups. The first one is used if no member asks for another.

@@ -10,7 +10,11 @@ use crate::{ConfigResource, ConfigResourceKind, MetadataImage, protocol_text, to
 
 /// The broker's default and bounds for each of [`GROUP_KEYS`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct GroupDefaults(Vec<(Value, RangeInclusive<i64>)>);
+pub struct GroupDefaults {
+    values: Vec<(Value, RangeInclusive<i64>)>,
+    /// Where the dynamic settings of this broker are stored.
+    broker: Option<ConfigResource>,
+}
 
 // No setting of groups is a floating point number.
 impl Eq for GroupDefaults {}
@@ -19,25 +23,31 @@ impl GroupDefaults {
     /// Those of a broker with these settings.
     pub fn of(config: &Config) -> Self {
         let range = |key: &Key| BOUNDED.iter().find(|bounded| bounded.key == key.name).map_or(ANY, |bounded| bounded.range(config));
-        GroupDefaults(GROUP_KEYS.iter().map(|key| (config.resolve_group_key(key, None, &Overrides::default()).value, range(key))).collect())
+        let values = GROUP_KEYS.iter().map(|key| (config.resolve_group_key(key, None, &Overrides::default()).value, range(key))).collect();
+        let broker = ConfigResource { kind: ConfigResourceKind::Broker, name: config.node_id.to_string().into() };
+        GroupDefaults { values, broker: Some(broker) }
     }
 
     /// The settings of a group. Its own values are clamped, because the bounds may have changed since they were stored.
     pub fn settings(&self, image: &MetadataImage, group: &str) -> GroupSettings {
         let own = image.config(&ConfigResource { kind: ConfigResourceKind::Group, name: group.into() });
-        let values =
-            GROUP_KEYS.iter().zip(&self.0).map(|(key, (default, range))| match own.and_then(|own| key.parse(own.get(key.name)?).ok()) {
-                Some(Value::Int(n)) => Value::Int(n.min(*range.end()).max(*range.start())),
-                Some(value) => value,
-                None => default.clone(),
-            });
+        let of_brokers = [self.broker.as_ref().and_then(|broker| image.config(broker)), image.config(&ConfigResource::broker_default())];
+        let stored = |key: &Key| {
+            let dynamic_default = || of_brokers.iter().flatten().find_map(|set| set.get(key.synonym()?));
+            key.parse(own.and_then(|own| own.get(key.name)).or_else(dynamic_default)?).ok()
+        };
+        let values = GROUP_KEYS.iter().zip(&self.values).map(|(key, (default, range))| match stored(key) {
+            Some(Value::Int(n)) => Value::Int(n.min(*range.end()).max(*range.start())),
+            Some(value) => value,
+            None => default.clone(),
+        });
         GroupSettings::from_values(&values.collect::<Vec<_>>())
     }
 }
 
 impl Default for GroupDefaults {
     fn default() -> Self {
-        GroupDefaults(GROUP_KEYS.iter().map(|key| (key.default_value(), ANY)).collect())
+        GroupDefaults { values: GROUP_KEYS.iter().map(|key| (key.default_value(), ANY)).collect(), broker: None }
     }
 }
 
@@ -53,7 +63,7 @@ impl GroupSettings {
     }
 }
 
-/// Where a share group starts in a partition for which it has no state.
+/// Where a share group starts in a topic that is new to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareStart {
     /// At the log start offset.

@@ -136,14 +136,10 @@ pub static ABSENT: &[Absent] = &[
     passed_over(&["transaction.two.phase.commit.enable"], "there is no two-phase commit"),
     passed_over(&["add.partitions.to.txn.*"], "a request waits in the coordinator instead of backing off"),
     passed_over(&["share.*"], "share state is a compacted topic of snapshots, written on its shard without a delay"),
-    passed_over(&["group.share.*", "group.streams.*"], "one built-in assignor runs at each change, and there are no Java plug-ins"),
+    passed_over(&["group.share.*", "group.streams.*"], "there is one built-in assignor, and there are no Java plug-ins"),
     passed_over(
-        &[
-            "group.consumer.assignment.interval.ms",
-            "group.consumer.min.assignment.interval.ms",
-            "group.consumer.max.assignment.interval.ms",
-        ],
-        "the target assignment is computed at each change; Kafka computes it at most once per interval",
+        &["group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms"],
+        "an assignment interval is always between 0 and 15 s",
     ),
     passed_over(
         &["group.coordinator.rebalance.protocols"],
@@ -210,19 +206,12 @@ pub static GONE: &[Absent] = &[
     passed_over(&["confluent.*"], "these belong to Confluent's additions to Kafka"),
 ];
 
-/// Unsupported group settings.
-pub static ABSENT_OF_GROUPS: &[Absent] =
-    &[passed_over(&["consumer.assignment.interval.ms"], "the target assignment is computed at each change")];
-
 /// Dynamic broker settings of Kafka without effect here: validated as in Kafka, stored, and listed where they are set.
 pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("background.threads", Kind::Int, Spec::unset().at_least(1)),
     no_effect("config.providers", Kind::List, Spec::unset()),
     no_effect("follower.fetch.last.tiered.offset.enable", Kind::Boolean, Spec::unset()),
-    no_effect("group.consumer.assignment.interval.ms", Kind::Int, Spec::unset().range(0, 15_000)),
     no_effect("group.coordinator.cached.buffer.max.bytes", Kind::Int, Spec::unset().at_least(512 * 1024)),
-    no_effect("group.share.assignment.interval.ms", Kind::Int, Spec::unset().range(0, 15_000)),
-    no_effect("group.streams.assignment.interval.ms", Kind::Int, Spec::unset().range(0, 15_000)),
     no_effect("metric.reporters", Kind::List, Spec::unset().list_of(&["org.apache.kafka.common.metrics.JmxReporter"], true)),
     no_effect("num.io.threads", Kind::Int, Spec::unset().at_least(1)),
     no_effect("num.network.threads", Kind::Int, Spec::unset().at_least(1)),

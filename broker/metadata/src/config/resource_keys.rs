@@ -21,16 +21,19 @@ settings! {
         /// A member of a consumer group (KIP-848) that sends no heartbeat for this long is removed.
         consumer_session_timeout_ms: i32 = "consumer.session.timeout.ms" =>
             Spec::new("45000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.consumer.session.timeout.ms");
+        /// A large consumer group assigns further changes together, once it has had none for this long.
+        consumer_assignment_interval_ms: i32 = "consumer.assignment.interval.ms" =>
+            Spec::new("1000").range(0, 15_000).unit(Unit::Ms).dynamic().synonym("group.consumer.assignment.interval.ms");
         /// Heartbeat interval in a share group.
         share_heartbeat_interval_ms: i32 = "share.heartbeat.interval.ms" =>
             Spec::new("5000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.share.heartbeat.interval.ms");
         /// A share group removes a member that is silent for this long.
         share_session_timeout_ms: i32 = "share.session.timeout.ms" =>
             Spec::new("45000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.share.session.timeout.ms");
-        /// Accepted, has no effect: each change is assigned at once.
+        /// A large share group assigns further changes together, once it has had none for this long.
         share_assignment_interval_ms: i32 = "share.assignment.interval.ms" =>
             Spec::new("1000").range(0, 15_000).unit(Unit::Ms).dynamic().synonym("group.share.assignment.interval.ms");
-        /// Where a share group starts in a partition: `latest`, `earliest`, or a time ago, such as `by_duration:P1DT12H`.
+        /// Where a share group starts in a topic that is new to it: `latest`, `earliest`, or a time ago, such as `by_duration:P1DT12H`.
         share_auto_offset_reset: String = "share.auto.offset.reset" => Spec::new("latest").check(check_share_start).dynamic();
         /// Whether a share group gets records of open and aborted transactions.
         share_isolation_level: String = "share.isolation.level" =>
@@ -57,7 +60,7 @@ settings! {
         /// A streams group removes a member that is silent for this long.
         streams_session_timeout_ms: i32 = "streams.session.timeout.ms" =>
             Spec::new("45000").at_least(1).unit(Unit::Ms).dynamic().synonym("group.streams.session.timeout.ms");
-        /// Accepted, has no effect: each change is assigned at once.
+        /// A large streams group assigns further changes together, once it has had none for this long.
         streams_assignment_interval_ms: i32 = "streams.assignment.interval.ms" =>
             Spec::new("1000").range(0, 15_000).unit(Unit::Ms).dynamic().synonym("group.streams.assignment.interval.ms");
         /// How long an empty streams group waits for more members.

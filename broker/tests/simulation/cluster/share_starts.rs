@@ -19,7 +19,7 @@ use kafka_protocol::protocol::Request;
 use super::client::{Client, Network, text};
 use super::nodes::Loss;
 use super::replicas::newest_image;
-use super::scene::{Scene, play, produced, sleep_ms};
+use super::scene::{Scene, TOPIC, play, produced, sleep_ms};
 use super::share_load::{GROUP, on_node};
 
 const JOBS: &str = "jobs";
@@ -180,6 +180,22 @@ fn a_partition_without_a_leader_at_the_join_starts_where_its_log_ended() {
         sleep_ms(15_000).await;
         queue.put(partition, 2).await;
         assert_eq!(queue.fetch(partition).await, [2, 3]);
+    });
+}
+
+#[test]
+fn a_member_whose_assignment_is_put_off_misses_nothing() {
+    play(&SETTINGS, &[], async |scene| {
+        let queue = Queue::new(scene, 1, 3).await;
+        Client::new(&queue.0.nodes).configure_group(GROUP, &[("share.assignment.interval.ms", "15000")]).await.unwrap();
+        for (member, topic) in [TOPIC; 17].into_iter().chain([JOBS]).enumerate() {
+            let request = ShareGroupHeartbeatRequest::default().with_group_id(text(GROUP).into()).with_member_id(text(&member.to_string()));
+            let answer = queue.ask_coordinator(1, request.with_subscribed_topic_names(Some(vec![text(topic).into()]))).await;
+            assert_eq!(answer.assignment.unwrap().topic_partitions.is_empty(), member >= 16);
+        }
+        queue.put(0, 1).await;
+        assert!(queue.described().await.contains(&2));
+        assert_eq!(queue.fetch(0).await, [2]);
     });
 }
 

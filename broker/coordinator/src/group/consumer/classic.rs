@@ -13,7 +13,7 @@ use super::draft::Draft;
 use super::heartbeat::{follow_regexes, replace_static};
 use super::reconcile::{reconcile, still_waits};
 use super::state::ConsumerState;
-use super::target::{follow_epoch, raise_epoch};
+use super::target::{epoch_of_a_join, follow_epoch, raise_epoch};
 use super::{Deadline, Verdict, View};
 use crate::cluster::Cluster;
 use crate::group::consumer::record::{ClassicValue, CurrentValue, MemberState, MemberValue, Partitions};
@@ -152,7 +152,7 @@ pub(super) fn sync(
     if type_differs || name_differs {
         return Verdict::refuse(ErrorCode::InconsistentGroupProtocol, "");
     }
-    if state.group_epoch() > current.epoch && current.state != MemberState::UnrevokedPartitions {
+    if epoch_of_a_join(view, state) > current.epoch && current.state != MemberState::UnrevokedPartitions {
         deadlines.push(Deadline::Rejoin(request.member_id.clone(), Some(rebalance_timeout_ms(state, &request.member_id))));
         return Ok(SyncAnswer::error(ErrorCode::RebalanceInProgress));
     }
@@ -176,11 +176,16 @@ pub(super) fn assignment(current: &CurrentValue, cluster: &Cluster, metadata: Op
 }
 
 /// Heartbeat: checks whether the member must join again.
-pub(super) fn heartbeat(state: &ConsumerState, request: &Heartbeat, deadlines: &mut Vec<Deadline>) -> Result<ErrorCode, Verdict> {
+pub(super) fn heartbeat(
+    view: &View<'_>,
+    state: &ConsumerState,
+    request: &Heartbeat,
+    deadlines: &mut Vec<Deadline>,
+) -> Result<ErrorCode, Verdict> {
     let (classic, current) = member(state, &request.member_id, request.instance_id.as_deref(), request.generation_id)?;
     deadlines.push(Deadline::Session(request.member_id.clone(), classic.session_timeout_ms));
     let may_get_more = current.state == MemberState::UnreleasedPartitions && !still_waits(state, &request.member_id);
-    if current.epoch < state.group_epoch() || current.state == MemberState::UnrevokedPartitions || may_get_more {
+    if current.epoch < epoch_of_a_join(view, state) || current.state == MemberState::UnrevokedPartitions || may_get_more {
         deadlines.push(Deadline::Rejoin(request.member_id.clone(), Some(rebalance_timeout_ms(state, &request.member_id))));
         return Ok(ErrorCode::RebalanceInProgress);
     }

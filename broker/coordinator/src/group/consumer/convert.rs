@@ -80,9 +80,12 @@ fn taken_over(view: &View<'_>, classic: &ClassicGroup, member: &Member) -> Resul
 /// policy does not allow it.
 pub(super) fn downgrade(view: &View<'_>, state: &ConsumerState, leaving: &[String]) -> Option<Box<ClassicGroup>> {
     let stays = |id: &&String| !leaving.contains(id);
-    let staying: Vec<&String> = state.members.keys().filter(stays).collect();
     let is_classic = |id: &String| state.members.get(id).is_some_and(|member| member.classic.is_some());
-    if staying.is_empty() || !staying.iter().all(|id| is_classic(id)) || leaving.iter().all(is_classic) {
+    if leaving.iter().all(is_classic) || !state.members.keys().filter(stays).all(is_classic) {
+        return None;
+    }
+    let staying: Vec<&String> = state.members.keys().filter(stays).collect();
+    if staying.is_empty() {
         return None;
     }
     if !view.config.migration.downgrades() || staying.len() > view.config.max_size {

@@ -1,6 +1,5 @@
 //! Deadlines of consumer groups: set by decisions or after a reload, and handled when they pass.
 
-use std::borrow::Cow;
 use std::rc::Rc;
 
 use super::draft::Draft;
@@ -86,10 +85,8 @@ impl Slot {
             && (!matches!(timer, Timer::Reconcile { .. }) || current.state == MemberState::UnrevokedPartitions);
         if is_over {
             tracing::info!(group = %group_id, %member, %timer, "a deadline has passed, the member is removed");
-            let view =
-                View { now: ctx.now, config: ctx.config, cluster: ctx.cluster, regexes: ctx.regexes, group_id: &group_id, stale: false };
-            let draft = Draft::new(&group_id, Cow::Borrowed(state));
-            let decision = self.fence(&view, draft, &[member], None);
+            let draft = Draft::new(&group_id, self.image.consumer.get_mut(&*group_id));
+            let decision = Slot::fence(&View::of(ctx, &group_id), draft, &[member], None);
             self.carry_out(ctx, &group_id, None, decision);
         }
         None
@@ -112,7 +109,7 @@ impl Slot {
 
     pub(super) fn session_timeout_ms(&self, ctx: &Context<'_>, group_id: &str, member: &str) -> i32 {
         let classic = self.image.consumer.get(group_id).and_then(|state| state.members.get(member)?.classic.as_ref());
-        let view = View { now: ctx.now, config: ctx.config, cluster: ctx.cluster, regexes: ctx.regexes, group_id, stale: false };
+        let view = View::of(ctx, group_id);
         classic.map_or_else(|| view.session_timeout_ms(), |classic| classic.session_timeout_ms)
     }
 }

@@ -1,22 +1,21 @@
 //! A decision in progress: the group's durable state, changed by the records that the decision will write.
 //!
-//! [`ConsumerState::replay`] defines the effect of each record, so it is implemented only once. The state is copied for the first record.
-
-use std::borrow::Cow;
+//! [`ConsumerState::replay`] defines the effect of each record, so it is implemented only once.
 
 use super::state::ConsumerState;
 use crate::group::consumer::record::{ConsumerRecord, CurrentValue, EpochValue, MemberValue, Partitions, RegexValue, TargetEpochValue};
+use crate::group::trial::{Reversible, Trial};
 
 /// A state and the records that lead to it.
 pub(super) struct Draft<'a> {
     group: &'a str,
-    state: Cow<'a, ConsumerState>,
+    state: Trial<'a, ConsumerState>,
     pub(super) records: Vec<ConsumerRecord>,
 }
 
 impl<'a> Draft<'a> {
-    pub(super) fn new(group: &'a str, state: Cow<'a, ConsumerState>) -> Self {
-        Draft { group, state, records: Vec::new() }
+    pub(super) fn new(group: &'a str, state: Option<&'a mut ConsumerState>) -> Self {
+        Draft { group, state: Trial::new(state), records: Vec::new() }
     }
 
     pub(super) fn state(&self) -> &ConsumerState {
@@ -24,7 +23,7 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn push(&mut self, record: ConsumerRecord) {
-        self.state.to_mut().replay(&record);
+        self.state.take(&record);
         self.records.push(record);
     }
 
@@ -61,5 +60,34 @@ impl<'a> Draft<'a> {
             Some(ConsumerRecord::Member { group: group(), member: member(), value: None }),
         ];
         records.into_iter().flatten().for_each(|record| self.push(record));
+    }
+}
+
+impl Reversible for ConsumerState {
+    type Step = ConsumerRecord;
+
+    fn take(&mut self, record: &ConsumerRecord) {
+        self.replay(record);
+    }
+
+    fn inverse(&self, record: &ConsumerRecord) -> ConsumerRecord {
+        // Replay does not look at the group's name.
+        let group = String::new();
+        match record {
+            ConsumerRecord::Epoch { .. } => ConsumerRecord::Epoch { group, value: self.epoch },
+            ConsumerRecord::TargetEpoch { .. } => ConsumerRecord::TargetEpoch { group, value: self.target_epoch },
+            ConsumerRecord::Member { member, .. } => {
+                ConsumerRecord::Member { group, member: member.clone(), value: self.members.get(member).cloned().map(Box::new) }
+            }
+            ConsumerRecord::Target { member, .. } => {
+                ConsumerRecord::Target { group, member: member.clone(), value: self.targets.get(member).cloned() }
+            }
+            ConsumerRecord::Current { member, .. } => {
+                ConsumerRecord::Current { group, member: member.clone(), value: self.current.get(member).cloned() }
+            }
+            ConsumerRecord::Regex { regex, .. } => {
+                ConsumerRecord::Regex { group, regex: regex.clone(), value: self.regexes.get(regex).cloned() }
+            }
+        }
     }
 }

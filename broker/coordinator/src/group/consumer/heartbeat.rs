@@ -78,7 +78,7 @@ pub(super) fn heartbeat(
     if changed || view.stale {
         raise_epoch(view, draft, changed);
     }
-    follow_epoch(view, draft);
+    let wait_ms = follow_epoch(view, draft);
     follow_target(draft, member_id, request, deadlines)?;
     deadlines.push(Deadline::Session(member_id.to_owned(), view.session_timeout_ms()));
 
@@ -93,7 +93,7 @@ pub(super) fn heartbeat(
         message: None,
         member_id: Some(member_id.to_owned()),
         member_epoch: now.epoch,
-        heartbeat_interval_ms: view.heartbeat_interval_ms(),
+        heartbeat_interval_ms: view.heartbeat_interval_ms().min(wait_ms.unwrap_or(i32::MAX)),
         assignment,
     })
 }
@@ -188,7 +188,7 @@ pub(super) fn follow_regexes(view: &View<'_>, draft: &mut Draft<'_>, member_id: 
     let mut changed = false;
     let known: Vec<String> = draft.state().regexes.keys().cloned().collect();
     for pattern in known {
-        if !draft.state().members.values().any(|member| member.regex.as_ref() == Some(&pattern)) {
+        if !draft.state().uses_pattern(&pattern) {
             draft.set_regex(&pattern, None);
             continue;
         }

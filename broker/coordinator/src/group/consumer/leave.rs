@@ -53,7 +53,7 @@ pub(super) fn remove(view: &View<'_>, draft: &mut Draft<'_>, members: &[String],
     }
     let used: Vec<String> = draft.state().regexes.keys().cloned().collect();
     for pattern in used {
-        if !draft.state().members.values().any(|member| member.regex.as_ref() == Some(&pattern)) {
+        if !draft.state().uses_pattern(&pattern) {
             draft.set_regex(&pattern, None);
         }
     }

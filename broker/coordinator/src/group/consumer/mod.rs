@@ -36,6 +36,8 @@ pub use regex::compile as compile_pattern;
 pub(super) use slot::{ConsumerWrite, Waiting};
 pub use state::{ConsumerGroupState, ConsumerState};
 
+use super::Context;
+use super::pacing::{Pacing, Sweep};
 use crate::Now;
 use crate::cluster::Cluster;
 use crate::config::GroupConfig;
@@ -49,12 +51,14 @@ pub struct ConsumerGroup {
     pub(super) stale: bool,
     /// Classic members that must rejoin and have a deadline for it.
     pub(super) rejoining: BTreeSet<String>,
+    pacing: Pacing,
+    sweep: Sweep,
 }
 
 impl ConsumerGroup {
     /// Creates the live data for a new or loaded group.
     pub(super) fn new(id: Rc<str>) -> Self {
-        ConsumerGroup { id, stale: true, rejoining: BTreeSet::new() }
+        ConsumerGroup { id, stale: true, rejoining: BTreeSet::new(), pacing: Pacing::default(), sweep: Sweep::default() }
     }
 }
 
@@ -67,9 +71,23 @@ struct View<'a> {
     group_id: &'a str,
     /// See [`ConsumerGroup::stale`].
     stale: bool,
+    pacing: Pacing,
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
+    /// For a decision that neither checks the subscribed topics nor computes an assignment.
+    fn of(ctx: &'a Context<'_>, group_id: &'a str) -> Self {
+        View {
+            now: ctx.now,
+            config: ctx.config,
+            cluster: ctx.cluster,
+            regexes: ctx.regexes,
+            group_id,
+            stale: false,
+            pacing: Pacing::default(),
+        }
+    }
+
     /// The session timeout of the group, or the broker's default.
     fn session_timeout_ms(&self) -> i32 {
         let config = self.config;

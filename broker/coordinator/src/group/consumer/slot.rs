@@ -3,7 +3,6 @@
 //! A request that needs a write while another write of its group is in flight waits, and is decided again after it. The same applies to all
 //! requests of a group that is changing its protocol. Requests without a write are answered at once, from durable state.
 
-use std::borrow::Cow;
 use std::rc::Rc;
 
 use coreline_metadata::protocol_text;
@@ -14,6 +13,7 @@ use super::draft::Draft;
 use super::{ConsumerGroup, ConsumerState, Deadline, Verdict, View, classic, convert, describe, heartbeat, leave};
 use crate::group::admin::append_parts;
 use crate::group::consumer::request::{ConsumerDescribeAnswer, ConsumerHeartbeatAnswer};
+use crate::group::pacing::{Epochs, Pacing};
 use crate::group::record::Record;
 use crate::group::write::{PendingWrite, Removal};
 use crate::group::{ClassicGroup, Context, Group, Slot, Timer, Token, append_error, search_later};
@@ -184,17 +184,19 @@ impl Slot {
 
     fn decide(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, request: &GroupRequest, nonce: [u8; 16]) -> Result<Decision, Verdict> {
         let (stale, searched) = self.check_topics(ctx, group_id);
-        let view = View { now: ctx.now, config: ctx.config, cluster: ctx.cluster, regexes: ctx.regexes, group_id, stale };
-        let known = self.image.consumer.get(&**group_id);
-        let nothing = ConsumerState::default();
-        let mut draft = Draft::new(group_id, known.map_or_else(|| Cow::Owned(ConsumerState::default()), Cow::Borrowed));
+        let pacing = match self.groups.get(group_id) {
+            Some(Group::Consumer(group)) => group.pacing.clone(),
+            _ => Pacing::default(),
+        };
+        let view = View { stale, pacing, ..View::of(ctx, group_id) };
+        let mut draft = Draft::new(group_id, self.image.consumer.get_mut(&**group_id));
         let mut deadlines = Vec::new();
         match request {
             GroupRequest::ConsumerHeartbeat(asked) if asked.member_epoch < 0 => {
                 let (gone, answer) = leave::leave(&view, &mut draft, asked)?;
                 let response = GroupResponse::ConsumerHeartbeat(answer);
                 match gone {
-                    Some(member) => Ok(self.fence(&view, draft, &[member], Some(response))),
+                    Some(member) => Ok(Slot::fence(&view, draft, &[member], Some(response))),
                     None => Ok(Decision::of(draft, response, deadlines)),
                 }
             }
@@ -222,7 +224,7 @@ impl Slot {
                 Ok(decision)
             }
             GroupRequest::Join(asked) => {
-                let state = known.unwrap_or(&nothing);
+                let state = draft.state();
                 if state.members.is_empty() {
                     return Ok(forget(state, group_id));
                 }
@@ -246,7 +248,7 @@ impl Slot {
                 Ok(Decision::answer(GroupResponse::Sync(answer), deadlines))
             }
             GroupRequest::Heartbeat(asked) => {
-                let error = classic::heartbeat(draft.state(), asked, &mut deadlines)?;
+                let error = classic::heartbeat(&view, draft.state(), asked, &mut deadlines)?;
                 Ok(Decision::answer(GroupResponse::Heartbeat(error), deadlines))
             }
             GroupRequest::Leave(asked) => {
@@ -255,7 +257,7 @@ impl Slot {
                 if gone.is_empty() {
                     Ok(Decision::answer(response, deadlines))
                 } else {
-                    Ok(self.fence(&view, draft, &gone, Some(response)))
+                    Ok(Slot::fence(&view, draft, &gone, Some(response)))
                 }
             }
             _ => Verdict::refuse(ErrorCode::InvalidRequest, ""),
@@ -263,7 +265,7 @@ impl Slot {
     }
 
     /// Removes members. If only classic members remain, the group becomes a classic group.
-    pub(super) fn fence(&self, view: &View<'_>, mut draft: Draft<'_>, members: &[String], response: Option<GroupResponse>) -> Decision {
+    pub(super) fn fence(view: &View<'_>, mut draft: Draft<'_>, members: &[String], response: Option<GroupResponse>) -> Decision {
         if let Some(group) = convert::downgrade(view, draft.state(), members) {
             return downgraded(draft.state(), group, response);
         }
@@ -377,8 +379,11 @@ impl Slot {
                 self.become_classic(ctx, &group_id, group);
             }
         }
-        if let Some(state) = self.image.consumer.get(&*group_id) {
-            state.check(&group_id);
+        if let (Some(Group::Consumer(group)), Some(state)) = (self.groups.get_mut(&group_id), self.image.consumer.get(&*group_id)) {
+            group.pacing.written(Epochs { group: state.group_epoch(), assignment: state.assignment_epoch() }, ctx.now.ticks_ms);
+            if group.sweep.is_due(state.members.len()) {
+                state.check(&group_id);
+            }
         }
         if let Some((token, response)) = answer {
             ctx.answer(token, response);

@@ -1,7 +1,7 @@
 //! The durable state of a consumer group: members, epochs, target and current assignments. Changed only by [`ConsumerState::replay`].
 //!
-//! Each kind of record has its own map, so that replay works in whatever order compaction leaves the records. The owners of partitions and
-//! the static members are derived from them.
+//! Each kind of record has its own map, so that replay works in whatever order compaction leaves the records. The owners of partitions,
+//! the static members and the tallies are derived from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,6 +11,7 @@ use coreline_wire::TopicId;
 use crate::group::consumer::record::{
     ConsumerRecord, CurrentValue, EpochValue, MemberState, MemberValue, OwnedPartitions, Partitions, RegexValue, TargetEpochValue,
 };
+use crate::group::tally::Tally;
 
 /// Epoch of a static member that has left temporarily.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
@@ -34,6 +35,9 @@ pub struct ConsumerState {
     pub regexes: BTreeMap<String, RegexValue>,
     owners: BTreeMap<TopicId, BTreeMap<i32, String>>,
     instances: BTreeMap<String, String>,
+    named_topics: Tally,
+    patterns: Tally,
+    assignors: Tally,
 }
 
 /// The group's state in ConsumerGroupDescribe and ListGroups.
@@ -81,7 +85,11 @@ impl ConsumerState {
     }
 
     fn replay_member(&mut self, member: &str, value: Option<&MemberValue>) {
-        let before = self.members.get(member).and_then(|value| value.instance_id.clone());
+        let old = self.members.get(member);
+        self.named_topics.exchange(old.into_iter().flat_map(|old| &old.topics), value.into_iter().flat_map(|new| &new.topics));
+        self.patterns.exchange(old.and_then(|old| old.regex.as_ref()), value.and_then(|new| new.regex.as_ref()));
+        self.assignors.exchange(old.and_then(|old| old.assignor.as_ref()), value.and_then(|new| new.assignor.as_ref()));
+        let before = old.and_then(|value| value.instance_id.clone());
         if let Some(instance) = before
             && self.instances.get(&instance).is_some_and(|current| current == member)
         {
@@ -133,6 +141,11 @@ impl ConsumerState {
         self.owners.get(&topic)?.get(&partition).map(String::as_str)
     }
 
+    /// The topics of which a member has a partition.
+    pub fn owned_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.owners.keys().copied()
+    }
+
     /// The member with this instance id.
     pub fn static_member(&self, instance: &str) -> Option<&str> {
         self.instances.get(instance).map(String::as_str)
@@ -165,7 +178,21 @@ impl ConsumerState {
 
     /// Whether any member subscribes to the topic, by name or by regular expression.
     pub fn subscribes(&self, topic: &str) -> bool {
-        self.members.values().any(|member| member.topics.contains(topic) || self.matched(member).is_some_and(|names| names.contains(topic)))
+        self.named_topics.count(topic) > 0 || self.matches_in_use().any(|names| names.contains(topic))
+    }
+
+    /// The topics of all members.
+    pub(super) fn subscribed(&self) -> BTreeSet<&str> {
+        self.named_topics.names().chain(self.matches_in_use().flatten()).map(String::as_str).collect()
+    }
+
+    fn matches_in_use(&self) -> impl Iterator<Item = &BTreeSet<String>> {
+        self.regexes.iter().filter(|(pattern, _)| !pattern.is_empty() && self.uses_pattern(pattern)).map(|(_, value)| &value.topics)
+    }
+
+    /// Whether a member subscribes by this regular expression.
+    pub(super) fn uses_pattern(&self, pattern: &str) -> bool {
+        self.patterns.count(pattern) > 0
     }
 
     /// The matches of a member's regular expression, if they are known.
@@ -186,12 +213,7 @@ impl ConsumerState {
 
     /// The assignor that most members prefer; with equal votes the first by name.
     pub fn preferred_assignor(&self) -> Option<&str> {
-        let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-        for name in self.members.values().filter_map(|member| member.assignor.as_deref()) {
-            *votes.entry(name).or_default() += 1;
-        }
-        let most = votes.values().copied().max()?;
-        votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name)
+        self.assignors.most_frequent().map(String::as_str)
     }
 
     /// The records that delete the group from the log.

@@ -40,10 +40,9 @@ pub(super) fn assignor_of(view: &View<'_>, state: &ConsumerState) -> Assignor {
 
 /// Hash of the names, ids and partition counts of all subscribed topics that exist; 0 if there are none.
 fn metadata_hash(state: &ConsumerState, cluster: &Cluster) -> i64 {
-    let names: BTreeSet<&str> = state.members.values().flat_map(|member| state.topics_of(member)).collect();
     let mut hash = 0xcbf2_9ce4_8422_2325u64;
     let mut any = false;
-    for name in names {
+    for name in state.subscribed() {
         let Some((id, partitions)) = cluster.topic(name) else { continue };
         any = true;
         for byte in name.bytes().chain([0]).chain(id.0).chain(partitions.to_be_bytes()) {
@@ -53,13 +52,32 @@ fn metadata_hash(state: &ConsumerState, cluster: &Cluster) -> i64 {
     if any { (hash ^ (hash >> 32)) as i64 | 1 } else { 0 }
 }
 
-/// Computes a new target assignment if the group's epoch is newer than the current one.
-pub(super) fn follow_epoch(view: &View<'_>, draft: &mut Draft<'_>) {
+/// How long an outdated target assignment still has to wait; `None` if it is due, or up to date.
+fn assignment_wait_ms(view: &View<'_>, state: &ConsumerState) -> Option<i32> {
+    if state.group_epoch() <= state.assignment_epoch() {
+        return None;
+    }
+    let interval_ms = view.cluster.group_settings(&view.config.defaults, view.group_id).consumer_assignment_interval_ms;
+    view.pacing.wait_ms(state.members.len(), || view.cluster.partition_count(state.subscribed()), interval_ms, view.now.ticks_ms)
+}
+
+/// The epoch that a member gets if it joins now.
+pub(super) fn epoch_of_a_join(view: &View<'_>, state: &ConsumerState) -> i32 {
+    if assignment_wait_ms(view, state).is_some() { state.assignment_epoch() } else { state.group_epoch() }
+}
+
+/// Computes a new target assignment if the group's epoch is newer than the current one. Returns the wait if that is put off.
+pub(super) fn follow_epoch(view: &View<'_>, draft: &mut Draft<'_>) -> Option<i32> {
+    let wait_ms = assignment_wait_ms(view, draft.state());
+    if wait_ms.is_none() && draft.state().group_epoch() > draft.state().assignment_epoch() {
+        assign(view, draft);
+    }
+    wait_ms
+}
+
+fn assign(view: &View<'_>, draft: &mut Draft<'_>) {
     let state = draft.state();
     let epoch = state.group_epoch();
-    if epoch <= state.assignment_epoch() {
-        return;
-    }
     let assignor = assignor_of(view, state);
     let assigned = assignor.assign(&spec(state, view.cluster));
     tracing::info!(

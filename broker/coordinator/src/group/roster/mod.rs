@@ -10,7 +10,6 @@ mod slot;
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::rc::Rc;
@@ -25,12 +24,21 @@ pub(super) use slot::RosterWrite;
 
 use super::Timer;
 use super::record::Record;
+use super::trial::{Reversible, Trial};
 use crate::cluster::Cluster;
 
 /// The value of a record.
 pub trait Value: Flexible + Clone + Eq + Debug + Default {}
 
 impl<T: Flexible + Clone + Eq + Debug + Default> Value for T {}
+
+/// What is derived from the members and their current assignments, so that a heartbeat need not visit them all.
+pub trait Index<Member, Current>: Clone + Eq + Debug + Default {
+    /// Follows a record of a member's description.
+    fn member_changed(&mut self, id: &str, old: Option<&Member>, new: Option<&Member>);
+    /// Follows a record of a member's current assignment.
+    fn current_changed(&mut self, id: &str, old: Option<&Current>, new: Option<&Current>);
+}
 
 /// The records of one kind of group.
 pub trait Kind: Clone + Eq + Debug + Default {
@@ -46,12 +54,14 @@ pub trait Kind: Clone + Eq + Debug + Default {
     type Target: Value;
     /// What a member has, and its epoch.
     type Current: Value;
+    /// Its look-ups.
+    type Index: Index<Self::Member, Self::Current>;
 
     /// The record as one of `__consumer_offsets`.
     fn record(record: RosterRecord<Self>) -> Record;
 }
 
-/// A group as the log has it. Values are shared, so that a copy costs little however large the assignment is.
+/// A group as the log has it. Values are shared with its records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Roster<K: Kind> {
     pub(super) epoch: Option<Arc<K::Epoch>>,
@@ -60,32 +70,16 @@ pub struct Roster<K: Kind> {
     pub(super) members: BTreeMap<String, Arc<K::Member>>,
     pub(super) targets: BTreeMap<String, Arc<K::Target>>,
     pub(super) current: BTreeMap<String, Arc<K::Current>>,
+    pub(super) index: K::Index,
 }
 
 impl<K: Kind> Roster<K> {
     /// Applies a record to the groups of its kind, and drops a group of which nothing is left.
     pub(super) fn replay(groups: &mut BTreeMap<String, Self>, record: &RosterRecord<K>) {
         let roster = groups.entry(record.group.clone()).or_default();
-        roster.set(&record.entry);
+        roster.take(&record.entry);
         if *roster == Roster::default() {
             groups.remove(&record.group);
-        }
-    }
-
-    fn set(&mut self, entry: &Entry<K>) {
-        fn of_member<T>(all: &mut BTreeMap<String, Arc<T>>, member: &str, value: Option<Arc<T>>) {
-            match value {
-                Some(value) => all.insert(member.to_owned(), value),
-                None => all.remove(member),
-            };
-        }
-        match entry {
-            Entry::Epoch(value) => self.epoch = value.clone(),
-            Entry::Topics(value) => self.topics = value.clone(),
-            Entry::TargetEpoch(value) => self.target_epoch = value.clone(),
-            Entry::Member(member, value) => of_member(&mut self.members, member, value.clone()),
-            Entry::Target(member, value) => of_member(&mut self.targets, member, value.clone()),
-            Entry::Current(member, value) => of_member(&mut self.current, member, value.clone()),
         }
     }
 
@@ -102,6 +96,44 @@ impl<K: Kind> Roster<K> {
     }
 }
 
+impl<K: Kind> Reversible for Roster<K> {
+    type Step = Entry<K>;
+
+    fn take(&mut self, entry: &Entry<K>) {
+        fn replace<T>(all: &mut BTreeMap<String, Arc<T>>, member: &str, value: Option<Arc<T>>) -> Option<Arc<T>> {
+            match value {
+                Some(value) => all.insert(member.to_owned(), value),
+                None => all.remove(member),
+            }
+        }
+        match entry {
+            Entry::Epoch(value) => self.epoch = value.clone(),
+            Entry::Topics(value) => self.topics = value.clone(),
+            Entry::TargetEpoch(value) => self.target_epoch = value.clone(),
+            Entry::Target(member, value) => _ = replace(&mut self.targets, member, value.clone()),
+            Entry::Member(member, value) => {
+                let old = replace(&mut self.members, member, value.clone());
+                self.index.member_changed(member, old.as_deref(), value.as_deref());
+            }
+            Entry::Current(member, value) => {
+                let old = replace(&mut self.current, member, value.clone());
+                self.index.current_changed(member, old.as_deref(), value.as_deref());
+            }
+        }
+    }
+
+    fn inverse(&self, entry: &Entry<K>) -> Entry<K> {
+        match entry {
+            Entry::Epoch(_) => Entry::Epoch(self.epoch.clone()),
+            Entry::Topics(_) => Entry::Topics(self.topics.clone()),
+            Entry::TargetEpoch(_) => Entry::TargetEpoch(self.target_epoch.clone()),
+            Entry::Member(member, _) => Entry::Member(member.clone(), self.members.get(member).cloned()),
+            Entry::Target(member, _) => Entry::Target(member.clone(), self.targets.get(member).cloned()),
+            Entry::Current(member, _) => Entry::Current(member.clone(), self.current.get(member).cloned()),
+        }
+    }
+}
+
 /// What a decision does.
 #[derive(Debug, Default)]
 #[must_use]
@@ -114,17 +146,17 @@ pub(super) struct Change {
 /// A decision in progress: the roster as it will be, and the change that leads there.
 pub(super) struct Draft<'a, K: Kind> {
     pub(super) group: Rc<str>,
-    pub(super) roster: Cow<'a, Roster<K>>,
+    pub(super) roster: Trial<'a, Roster<K>>,
     pub(super) change: Change,
 }
 
 impl<'a, K: Kind> Draft<'a, K> {
-    pub(super) fn new(groups: &'a BTreeMap<String, Roster<K>>, group: &Rc<str>) -> Self {
-        Draft { group: group.clone(), roster: groups.get(&**group).map(Cow::Borrowed).unwrap_or_default(), change: Change::default() }
+    pub(super) fn new(groups: &'a mut BTreeMap<String, Roster<K>>, group: &Rc<str>) -> Self {
+        Draft { group: group.clone(), roster: Trial::new(groups.get_mut(&**group)), change: Change::default() }
     }
 
     pub(super) fn push(&mut self, entry: Entry<K>) {
-        self.roster.to_mut().set(&entry);
+        self.roster.take(&entry);
         self.change.records.push(K::record(RosterRecord { group: self.group.to_string(), entry }));
     }
 

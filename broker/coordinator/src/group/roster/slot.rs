@@ -115,11 +115,11 @@ impl Slot {
         }
         match created.or(self.groups.get_mut(id)) {
             Some(Group::Share(group)) => {
-                let mut draft = Draft::new(&self.image.share, id);
+                let mut draft = Draft::new(&mut self.image.share, id);
                 decide_share(ctx, group, &mut draft, request).map(|then| (draft.change, then))
             }
             Some(Group::Streams(group)) => {
-                let mut draft = Draft::new(&self.image.streams, id);
+                let mut draft = Draft::new(&mut self.image.streams, id);
                 decide_streams(ctx, group, &mut draft, request).map(|then| (draft.change, then))
             }
             Some(_) => wrong_kind(id, request),
@@ -165,10 +165,10 @@ impl Slot {
             set_timers(ctx, write.timers);
             self.groups.extend(write.created.map(|group| (Rc::from(id), group)));
         }
-        match (self.groups.get_mut(id), self.image.streams.get(id)) {
-            (Some(Group::Share(group)), _) if self.image.share.contains_key(id) => group.written(outcome.is_ok()),
-            (Some(Group::Streams(group)), Some(roster)) => group.written(id, roster),
-            (Some(group @ (Group::Share(_) | Group::Streams(_))), _) => {
+        match (self.groups.get_mut(id), self.image.share.get(id), self.image.streams.get(id)) {
+            (Some(Group::Share(group)), Some(roster), _) => group.written(roster, outcome.is_ok(), ctx.now),
+            (Some(Group::Streams(group)), _, Some(roster)) => group.written(roster, ctx.now),
+            (Some(group @ (Group::Share(_) | Group::Streams(_))), ..) => {
                 *group = Group::Classic(ClassicGroup::new(id.into(), ctx.now.wall_ms))
             }
             _ => {}
@@ -188,12 +188,12 @@ impl Slot {
                 return None;
             }
             Some(Group::Share(_)) => {
-                let mut draft = Draft::new(&self.image.share, &group);
+                let mut draft = Draft::new(&mut self.image.share, &group);
                 is_session.then(|| share::remove(ctx, &mut draft, &member))?.ok()?;
                 draft.change
             }
             Some(Group::Streams(_)) => {
-                let mut draft = Draft::new(&self.image.streams, &group);
+                let mut draft = Draft::new(&mut self.image.streams, &group);
                 (is_session || draft.roster.current_of(&member).must_revoke()).then(|| streams::remove(&mut draft, &member))?.ok()?;
                 draft.change
             }
@@ -206,22 +206,23 @@ impl Slot {
 
     /// Creates the live groups after a reload: every member gets a full session and the full time to give up tasks.
     pub(in crate::group) fn resume_rosters(&mut self, ctx: &mut Context<'_>) {
+        let session = |group: &Rc<str>, member: &str| Timer::Session { group: group.clone(), member: member.into() };
         for (id, roster) in &self.image.share {
-            let mut draft = Draft::new(&self.image.share, &Rc::from(id.as_str()));
+            let group: Rc<str> = Rc::from(id.as_str());
             let timeout_ms = ctx.settings(id).share_session_timeout_ms;
-            roster.members.keys().for_each(|member| draft.session(member, Some(timeout_ms)));
-            set_timers(ctx, draft.change.timers);
-            self.groups.insert(draft.group, Group::Share(ShareGroup::default()));
+            roster.members.keys().for_each(|member| ctx.set_timer(session(&group, member), timeout_ms));
+            self.groups.insert(group, Group::Share(ShareGroup::default()));
         }
         for (id, roster) in &self.image.streams {
-            let mut draft = Draft::new(&self.image.streams, &Rc::from(id.as_str()));
+            let group: Rc<str> = Rc::from(id.as_str());
             let timeout_ms = ctx.settings(id).streams_session_timeout_ms;
             for (member, value) in &roster.members {
-                draft.session(member, Some(timeout_ms));
-                draft.revocation(member, roster.current_of(member).must_revoke().then_some(value.rebalance_timeout_ms));
+                ctx.set_timer(session(&group, member), timeout_ms);
+                if roster.current_of(member).must_revoke() {
+                    ctx.set_timer(Timer::Reconcile { group: group.clone(), member: member.as_str().into() }, value.rebalance_timeout_ms);
+                }
             }
-            set_timers(ctx, draft.change.timers);
-            self.groups.insert(draft.group, Group::Streams(Box::new(StreamsGroup::new(ctx.now))));
+            self.groups.insert(group, Group::Streams(Box::new(StreamsGroup::new(ctx.now))));
         }
     }
 
@@ -232,9 +233,11 @@ impl Slot {
             empty.filter(|id| !self.image.offsets.contains_key(*id) && !self.image.pending.has_group(id) && !ctx.writes.any_of_group(id));
         let room = ctx.config.max_pending_writes.saturating_sub(ctx.writes.len());
         for id in unused.take(room).map(Rc::from).collect::<Vec<Rc<str>>>() {
-            let mut draft = Draft::new(&self.image.streams, &id);
-            draft.delete();
-            let change = { draft }.change;
+            let change = {
+                let mut draft = Draft::new(&mut self.image.streams, &id);
+                draft.delete();
+                draft.change
+            };
             self.apply_change(ctx, &id, change, RosterWrite::default());
         }
     }

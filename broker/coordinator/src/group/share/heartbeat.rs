@@ -63,21 +63,29 @@ pub(in crate::group) fn heartbeat(
         raise_epoch(ctx, draft, resubscribed);
         group.topics_checked = draft.change.records.is_empty();
     }
-    let epoch = draft.roster.group_epoch();
-    if epoch > draft.roster.assignment_epoch() {
-        assign(ctx, draft, epoch);
+    let settings = ctx.settings(&draft.group);
+    let mut heartbeat_interval_ms = settings.share_heartbeat_interval_ms;
+    if draft.roster.group_epoch() > draft.roster.assignment_epoch() {
+        let partitions = || ctx.cluster.partition_count(draft.roster.subscribed().map(String::as_str));
+        match group.pacing.wait_ms(draft.roster.members.len(), partitions, settings.share_assignment_interval_ms, ctx.now.ticks_ms) {
+            Some(wait_ms) => {
+                heartbeat_interval_ms = heartbeat_interval_ms.min(wait_ms);
+                list_new_topics(ctx, draft, request);
+            }
+            None => assign(ctx, draft),
+        }
     }
+    let epoch = draft.roster.assignment_epoch();
     let target = draft.roster.target_of(id);
     if before.epoch != epoch {
         let current = Current { epoch, previous_epoch: before.epoch, state: 0, partitions: target.partitions.clone() };
         draft.push(Entry::Current(id.clone(), Some(current.into())));
     }
 
-    let settings = ctx.settings(&draft.group);
     draft.session(id, Some(settings.share_session_timeout_ms));
     let is_news = request.topics.is_some() || request.member_epoch != before.epoch || target.partitions != before.partitions;
     let assignment = is_news.then(|| target.partitions.clone());
-    Ok(ConsumerHeartbeatAnswer { member_epoch: epoch, heartbeat_interval_ms: settings.share_heartbeat_interval_ms, assignment, ..answer })
+    Ok(ConsumerHeartbeatAnswer { member_epoch: epoch, heartbeat_interval_ms, assignment, ..answer })
 }
 
 /// Removes a member. The next heartbeat of another one assigns its partitions.
@@ -98,11 +106,25 @@ fn raise_epoch(ctx: &Context<'_>, draft: &mut Draft<'_, Share>, resubscribed: bo
     }
 }
 
-fn assign(ctx: &Context<'_>, draft: &mut Draft<'_, Share>, epoch: i32) {
-    let topic =
-        |name: &String| ctx.cluster.topic(name).map(|(id, count)| StateTopic { id, name: name.clone(), partitions: (0..count).collect() });
-    let topics: Vec<StateTopic> = draft.roster.subscribed().into_iter().filter_map(topic).collect();
+fn assign(ctx: &Context<'_>, draft: &mut Draft<'_, Share>) {
+    let epoch = draft.roster.group_epoch();
+    let topics: Vec<StateTopic> = draft.roster.subscribed().filter_map(|name| state_topic(ctx, name)).collect();
     // In the same write, so that no member creates delivery state which the group does not list.
     admin::list_topics(ctx.cluster, draft, &topics, &[]);
     draft.set_targets(assignor::assign(&draft.roster, &topics), TargetEpoch { epoch, timestamp_ms: ctx.now.wall_ms });
+}
+
+/// The handler fixes the starts in a member's topics at once, even if the assignment waits. So the group must list them now.
+fn list_new_topics(ctx: &Context<'_>, draft: &mut Draft<'_, Share>, request: &ShareHeartbeat) {
+    // A topic with other subscribers was listed for those.
+    let own = request.topics.iter().flatten().filter(|name| draft.roster.index.count(name) == 1);
+    let topics: Vec<StateTopic> = own.filter_map(|name| state_topic(ctx, name)).collect();
+    if !topics.is_empty() {
+        admin::list_topics(ctx.cluster, draft, &topics, &[]);
+    }
+}
+
+fn state_topic(ctx: &Context<'_>, name: &str) -> Option<StateTopic> {
+    let (id, count) = ctx.cluster.topic(name)?;
+    Some(StateTopic { id, name: name.to_owned(), partitions: (0..count).collect() })
 }

@@ -15,8 +15,11 @@ pub(super) use admin::{administer, describe};
 pub(super) use heartbeat::{heartbeat, remove, validate};
 
 use super::consumer::record::Partitions;
+use super::pacing::{Epochs, Pacing};
 use super::record::Record;
-use super::roster::{FIRST_EPOCH, Keys, Kind, Roster, RosterRecord};
+use super::roster::{FIRST_EPOCH, Index, Keys, Kind, Roster, RosterRecord};
+use super::tally::Tally;
+use crate::Now;
 
 /// The type of these groups in ListGroups.
 pub(super) const NAME: &str = "share";
@@ -28,10 +31,12 @@ pub struct ShareGroup {
     pub(super) topics_checked: bool,
     /// Until when an administrator changes the delivery state, in ticks.
     held_until_ms: Option<i64>,
+    pacing: Pacing,
 }
 
 impl ShareGroup {
-    pub(super) fn written(&mut self, is_durable: bool) {
+    pub(super) fn written(&mut self, roster: &Roster<Share>, is_durable: bool, now: Now) {
+        self.pacing.written(Epochs { group: roster.group_epoch(), assignment: roster.assignment_epoch() }, now.ticks_ms);
         self.topics_checked = false;
         self.held_until_ms.take_if(|_| !is_durable);
     }
@@ -48,10 +53,20 @@ impl Kind for Share {
     type Member = Member;
     type Target = Target;
     type Current = Current;
+    type Index = Tally;
 
     fn record(record: RosterRecord<Self>) -> Record {
         Record::Share(record)
     }
+}
+
+/// The subscribers of each topic.
+impl Index<Member, Current> for Tally {
+    fn member_changed(&mut self, _: &str, old: Option<&Member>, new: Option<&Member>) {
+        self.exchange(old.into_iter().flat_map(|old| &old.topics), new.into_iter().flat_map(|new| &new.topics));
+    }
+
+    fn current_changed(&mut self, _: &str, _: Option<&Current>, _: Option<&Current>) {}
 }
 
 flexible! {
@@ -107,8 +122,8 @@ impl Roster<Share> {
         self.epoch.as_ref().map_or(FIRST_EPOCH, |value| value.epoch)
     }
 
-    fn subscribed(&self) -> BTreeSet<&String> {
-        self.members.values().flat_map(|member| &member.topics).collect()
+    fn subscribed(&self) -> impl Iterator<Item = &String> {
+        self.index.names()
     }
 
     /// The partitions that may have delivery state.

@@ -51,24 +51,31 @@ pub(in crate::group) fn heartbeat(
     if was_empty {
         group.delayed_until_ms = Some(ctx.now.ticks_ms.saturating_add(settings.streams_initial_rebalance_delay_ms.into()));
     }
-    group.delayed_until_ms.take_if(|until_ms| *until_ms <= ctx.now.ticks_ms);
+    let has_waited = group.delayed_until_ms.take_if(|until_ms| *until_ms <= ctx.now.ticks_ms).is_some();
     take_report(group, request, owned.clone());
     raise_epoch(draft, &layout, &settings, changed);
     let epoch = draft.roster.group_epoch();
-    if epoch > draft.roster.assignment_epoch() && group.delayed_until_ms.is_none() {
+    let is_outdated = epoch > draft.roster.assignment_epoch() && group.delayed_until_ms.is_none();
+    let tasks = || layout.tasks.values().map(|set| set.count as usize).sum();
+    let wait_ms = group.pacing.wait_ms(draft.roster.members.len(), tasks, settings.streams_assignment_interval_ms, ctx.now.ticks_ms);
+    let wait_ms = wait_ms.filter(|_| is_outdated && !has_waited);
+    if is_outdated && wait_ms.is_none() {
         let targets = assignor::assign(&draft.roster, &layout, &group.reports, &settings);
         draft.set_targets(targets, TargetEpoch { epoch, timestamp_ms: ctx.now.wall_ms });
     }
     if let Some(next) = reconcile(&draft.roster, id, owned.as_ref()) {
         draft.revocation(id, next.must_revoke().then_some(draft.roster.members[id].rebalance_timeout_ms));
         draft.push(Entry::Current(id.clone(), Some(next.into())));
+        if cfg!(debug_assertions) {
+            draft.roster.check_tasks_of(&draft.group, id);
+        }
     }
     draft.session(id, Some(settings.streams_session_timeout_ms));
 
     let response = Response {
-        heartbeat_interval_ms: settings.streams_heartbeat_interval_ms,
+        heartbeat_interval_ms: settings.streams_heartbeat_interval_ms.min(wait_ms.unwrap_or(i32::MAX)),
         status: Some(statuses(group, &draft.roster, id, &layout, &settings)),
-        ..respond(ctx, group, draft, request, &before)
+        ..respond(ctx, group, draft, request, &before, wait_ms.is_some())
     };
     Ok(StreamsAnswer { response, missing_topics: layout.missing_topics.clone() })
 }
@@ -103,6 +110,9 @@ pub(in crate::group) fn remove(draft: &mut Draft<'_, Streams>, member: &str) -> 
 
 /// Stores the topology of the first member. Diverges: Kafka keeps a topology even when the group is empty, until the group is deleted.
 fn adopt_topology(draft: &mut Draft<'_, Streams>, topology: &Topology) -> Result<(), Refusal> {
+    if draft.roster.topics.as_deref() == Some(topology) {
+        return Ok(());
+    }
     let mut topology = topology.clone();
     topology.subtopologies.sort_by(|a, b| a.id.cmp(&b.id));
     match draft.roster.topics.as_deref() {
@@ -116,8 +126,7 @@ fn adopt_topology(draft: &mut Draft<'_, Streams>, topology: &Topology) -> Result
 }
 
 fn static_member<'a>(roster: &'a Roster<Streams>, request: &Request) -> Option<&'a String> {
-    let instance = request.instance_id.as_ref()?;
-    roster.members.iter().find(|(_, member)| member.instance_id.as_ref() == Some(instance)).map(|(id, _)| id)
+    roster.index.static_member(request.instance_id.as_ref()?)
 }
 
 /// Finds a place for a member that joins. A static member that returns gets its target back under its new id.
@@ -250,7 +259,14 @@ fn statuses(group: &StreamsGroup, roster: &Roster<Streams>, id: &str, layout: &L
     all.into_iter().flatten().collect()
 }
 
-fn respond(ctx: &Context<'_>, group: &StreamsGroup, draft: &Draft<'_, Streams>, request: &Request, before: &Current) -> Response {
+fn respond(
+    ctx: &Context<'_>,
+    group: &StreamsGroup,
+    draft: &Draft<'_, Streams>,
+    request: &Request,
+    before: &Current,
+    is_put_off: bool,
+) -> Response {
     let current = draft.roster.current_of(&request.member_id);
     let assigned = current.assigned();
     // Tasks can change within an epoch, and a response can be lost. So they are repeated until the member reports them.
@@ -258,8 +274,12 @@ fn respond(ctx: &Context<'_>, group: &StreamsGroup, draft: &Draft<'_, Streams>, 
     let is_unchanged = request.member_epoch == before.epoch && current.active == before.active && current.standby == before.standby;
     let tasks = (request.member_epoch == 0 || !is_confirmed || !is_unchanged || current.must_revoke()).then_some(&assigned);
     let revision = group.revision.wrapping_add(u32::from(!draft.change.records.is_empty()));
-    let has_endpoints = draft.roster.members.values().any(|member| member.endpoint.is_some());
-    let endpoint_epoch = if has_endpoints { (revision % (1 << 30)) as i32 + 1 } else { 0 };
+    let endpoint_epoch = match draft.roster.index.has_endpoints() {
+        // The endpoints name every task, and the assignment that is put off will outdate them.
+        true if is_put_off => request.endpoint_information_epoch,
+        true => (revision % (1 << 30)) as i32 + 1,
+        false => 0,
+    };
     Response {
         member_id: request.member_id.clone(),
         member_epoch: current.epoch,

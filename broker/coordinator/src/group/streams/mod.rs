@@ -8,6 +8,7 @@
 mod assignor;
 mod describe;
 mod heartbeat;
+mod index;
 mod layout;
 mod offset;
 mod reconcile;
@@ -26,6 +27,7 @@ pub(super) use offset::{check_commit, check_fetch};
 pub use record::Streams;
 pub(super) use validate::validate;
 
+use super::pacing::{Epochs, Pacing, Sweep};
 use super::roster::{FIRST_EPOCH, Refusal, Roster};
 use crate::Now;
 use crate::cluster::Cluster;
@@ -49,7 +51,10 @@ pub struct StreamsGroup {
     shutdown_by: Option<String>,
     /// Changes with each write. It starts from the clock, so that a new coordinator does not repeat a number of the previous one.
     revision: u32,
+    /// Those of former members stay until the next sweep.
     reports: BTreeMap<String, Report>,
+    pacing: Pacing,
+    sweep: Sweep,
 }
 
 /// What a member has last said about its tasks.
@@ -69,13 +74,12 @@ impl StreamsGroup {
         self.layout = None;
     }
 
-    pub(super) fn written(&mut self, id: &str, roster: &Roster<Streams>) {
+    pub(super) fn written(&mut self, roster: &Roster<Streams>, now: Now) {
         self.revision = self.revision.wrapping_add(1);
-        self.reports.retain(|member, _| roster.members.contains_key(member));
+        self.pacing.written(Epochs { group: roster.group_epoch(), assignment: roster.assignment_epoch() }, now.ticks_ms);
         self.shutdown_by.take_if(|_| roster.members.is_empty());
-        // It visits every task, and a rebalance has several writes for each member.
-        if cfg!(debug_assertions) {
-            roster.check(id);
+        if self.sweep.is_due(roster.members.len()) {
+            self.reports.retain(|member, _| roster.members.contains_key(member));
         }
     }
 
@@ -113,6 +117,14 @@ impl Roster<Streams> {
         !self.members.is_empty() && self.reader_of(topic).is_some()
     }
 
+    /// The topics that the active tasks of members read.
+    pub(super) fn active_sources(&self) -> impl Iterator<Item = &String> {
+        let running: BTreeSet<&String> =
+            self.current.values().flat_map(|current| &current.active).map(|tasks| &tasks.subtopology).collect();
+        let parts = self.topics.iter().flat_map(|topology| &topology.subtopologies);
+        parts.filter(move |part| running.contains(&part.id)).flat_map(|part| part.sources())
+    }
+
     /// The subtopology that reads this topic.
     fn reader_of(&self, topic: &str) -> Option<&str> {
         self.topics.as_ref()?.subtopologies.iter().find(|part| part.sources().any(|source| source == topic)).map(|part| part.id.as_str())
@@ -122,16 +134,16 @@ impl Roster<Streams> {
         self.epoch.as_ref().map_or(FIRST_EPOCH, |value| value.epoch)
     }
 
-    /// Asserts the relations of the module documentation.
-    fn check(&self, id: &str) {
-        let (mut active, mut copies) = (BTreeSet::new(), BTreeSet::new());
-        for (member, current) in self.members.iter().filter_map(|(id, member)| Some((member, self.current.get(id)?))) {
-            for task in current.held_active() {
-                assert!(active.insert(task), "group {id}: task {task:?} has two active owners");
-            }
-            for task in current.held_active().chain(current.held_standby()) {
-                assert!(copies.insert((&member.process_id, task)), "group {id}: task {task:?} is twice in process {}", member.process_id);
-            }
+    /// Asserts the relations of the module documentation for the tasks of one member.
+    fn check_tasks_of(&self, group: &str, member: &str) {
+        let current = self.current_of(member);
+        let process_of = |member: &str| self.members.get(member).map(|member| &member.process_id);
+        let own_process = process_of(member);
+        for task in current.held_active().chain(current.held_standby()) {
+            let holders = self.index.holders(task);
+            assert!(holders.iter().filter(|holder| holder.is_active).count() <= 1, "group {group}: task {task:?} has two active owners");
+            let in_process = holders.iter().filter(|holder| process_of(&holder.member) == own_process).count();
+            assert!(in_process == 1, "group {group}: task {task:?} is {in_process} times in process {own_process:?}");
         }
     }
 }

@@ -49,16 +49,15 @@ pub(super) fn reconcile(roster: &Roster<Streams>, member: &str, owned: Option<&T
 }
 
 /// Removes the tasks for which the member must wait.
-fn keep_free<'a>(roster: &'a Roster<Streams>, member: &str, active: &mut BTreeSet<Task<'a>>, standby: &mut BTreeSet<Task<'a>>) {
-    let process = roster.members.get(member).map(|member| &member.process_id);
-    for (id, other) in roster.members.iter().filter(|(id, _)| *id != member) {
-        let Some(current) = roster.current.get(id) else { continue };
-        current.held_active().for_each(|task| _ = active.remove(&task));
-        if Some(&other.process_id) == process {
-            for task in current.held_active().chain(current.held_standby()) {
-                active.remove(&task);
-                standby.remove(&task);
-            }
-        }
-    }
+fn keep_free(roster: &Roster<Streams>, member: &str, active: &mut BTreeSet<Task<'_>>, standby: &mut BTreeSet<Task<'_>>) {
+    let process_of = |member: &str| roster.members.get(member).map(|member| &member.process_id);
+    let own_process = process_of(member);
+    let is_free = |task: Task<'_>, as_active: bool| {
+        roster.index.holders(task).iter().filter(|holder| *holder.member != *member).all(|holder| match process_of(&holder.member) {
+            None => true,
+            process => process != own_process && !(as_active && holder.is_active),
+        })
+    };
+    active.retain(|task| is_free(*task, true));
+    standby.retain(|task| is_free(*task, false));
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_wire::flexible;
 use coreline_wire::message::streams_group_heartbeat::{Endpoint, KeyValue, TaskIds, Topology};
 
+use super::index::Index;
 use crate::group::record::Record;
 use crate::group::roster::{FIRST_EPOCH, Keys, Kind, RosterRecord};
 
@@ -24,6 +25,7 @@ impl Kind for Streams {
     type Member = Member;
     type Target = Target;
     type Current = Current;
+    type Index = Index;
 
     fn record(record: RosterRecord<Self>) -> Record {
         Record::Streams(record)

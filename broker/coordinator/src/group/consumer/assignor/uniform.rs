@@ -88,46 +88,56 @@ impl<'a> Shares<'a> {
         // Start with the topics that have the fewest subscribers; the others can balance the loads later.
         let mut free: Vec<Partition> = std::mem::take(&mut self.free).into_iter().collect();
         free.sort_by_key(|(topic, partition)| (subscribers.get(topic).map_or(0, Vec::len), *topic, *partition));
-        for partition in free {
-            let takers = subscribers.get(&partition.0).into_iter().flatten();
-            let fewest = takers.min_by_key(|id| self.load(id)).copied();
-            if let Some(share) = fewest.and_then(|id| self.by_member.get_mut(id)) {
-                share.insert(partition);
+        for of_topic in free.chunk_by(|a, b| a.0 == b.0) {
+            let mut takers = self.by_load(subscribers.get(&of_topic[0].0).into_iter().flatten().copied());
+            for partition in of_topic {
+                let Some((load, fewest)) = takers.pop_first() else { break };
+                self.by_member.entry(fewest).or_default().insert(*partition);
+                takers.insert((load + 1, fewest));
             }
         }
         let mut moved = true;
         while moved {
             moved = false;
             for (topic, takers) in &subscribers {
-                while self.move_one(*topic, takers) {
-                    moved = true;
-                }
+                moved |= self.level(*topic, takers);
             }
         }
+    }
+
+    fn by_load(&self, members: impl Iterator<Item = &'a str>) -> BTreeSet<(usize, &'a str)> {
+        members.map(|id| (self.load(id), id)).collect()
     }
 
     fn load(&self, member: &str) -> usize {
         self.by_member.get(member).map_or(0, BTreeSet::len)
     }
 
-    /// Moves a partition of the topic from its most loaded owner to its least loaded subscriber, if that makes the loads more equal.
-    fn move_one(&mut self, topic: TopicId, takers: &[&'a str]) -> bool {
-        let of_topic = |share: &BTreeSet<Partition>| share.range((topic, 0)..=(topic, i32::MAX)).next_back().copied();
-        let owns = |id: &&&str| self.by_member.get(**id).is_some_and(|share| of_topic(share).is_some());
-        let most = takers.iter().filter(owns).max_by_key(|id| self.load(id)).copied();
-        let least = takers.iter().min_by_key(|id| self.load(id)).copied();
-        let (Some(most), Some(least)) = (most, least) else { return false };
-        if self.load(most) <= self.load(least) + 1 {
-            return false;
+    fn last_of(&self, member: &str, topic: TopicId) -> Option<Partition> {
+        self.by_member.get(member)?.range((topic, 0)..=(topic, i32::MAX)).next_back().copied()
+    }
+
+    /// Moves partitions of the topic from its most loaded owners to its least loaded subscribers, while that makes the loads more equal.
+    /// Returns whether any has moved.
+    fn level(&mut self, topic: TopicId, subscribers: &[&'a str]) -> bool {
+        let mut takers = self.by_load(subscribers.iter().copied());
+        let mut owners = self.by_load(subscribers.iter().copied().filter(|id| self.last_of(id, topic).is_some()));
+        let mut moved = false;
+        while let (Some(&(high, most)), Some(&(low, least))) = (owners.last(), takers.first())
+            && high > low + 1
+            && let Some(partition) = self.last_of(most, topic)
+        {
+            self.by_member.entry(most).or_default().remove(&partition);
+            self.by_member.entry(least).or_default().insert(partition);
+            for (id, before) in [(most, high), (least, low)] {
+                takers.remove(&(before, id));
+                owners.remove(&(before, id));
+                takers.insert((self.load(id), id));
+                owners.extend(self.last_of(id, topic).map(|_| (self.load(id), id)));
+            }
+            moved = true;
         }
-        let Some(partition) = self.by_member.get(most).and_then(of_topic) else { return false };
-        if let Some(share) = self.by_member.get_mut(most) {
-            share.remove(&partition);
-        }
-        if let Some(share) = self.by_member.get_mut(least) {
-            share.insert(partition);
-        }
-        true
+        moved
     }
 
     fn finish(self) -> BTreeMap<String, Partitions> {

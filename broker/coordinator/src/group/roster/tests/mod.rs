@@ -3,6 +3,7 @@
 mod model;
 mod share;
 mod streams;
+mod waves;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
