@@ -50,6 +50,7 @@ pub mod https;
 mod input;
 pub mod inspect;
 pub mod kafka_words;
+pub mod lag;
 pub mod latency;
 pub mod local;
 mod migrate;

@@ -69,7 +69,7 @@ pub(super) enum Reply {
     Quorum(QuorumView),
     /// The node's `Condition` as JSON.
     Condition(String),
-    /// The high watermarks of the partitions that the node leads.
+    /// The offsets of the logs that the node leads, as `TopicShare::to_ends` lists them.
     Ends(Vec<(TopicId, Vec<(i32, Offset)>)>),
     /// The leader epoch of a partition in the node's metadata.
     LeaderEpoch(LeaderEpoch),

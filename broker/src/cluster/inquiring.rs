@@ -42,13 +42,8 @@ impl<D: Disk> Node<D> {
             Inquiry::LeaderEpoch(partition) => Reply::LeaderEpoch(self.image().partition(partition)?.leader_epoch),
             Inquiry::Reaches(id) => Reply::Reaches(self.reaches(id).await),
             Inquiry::Ends => {
-                let (shares, image) = (topics::of_node(&shard).await?, shard.image());
-                let led = shares.into_iter().filter_map(|TopicShare { topic, mut ends, .. }| {
-                    let known = image.topic(topic)?;
-                    ends.retain(|(index, _)| known.partition(*index).is_some_and(|partition| partition.leader == shard.node_id()));
-                    (!ends.is_empty()).then_some((topic, ends))
-                });
-                Reply::Ends(led.collect())
+                let led = topics::of_node(&shard).await?.into_iter().filter(|share| !share.logs.is_empty());
+                Reply::Ends(led.map(|share| (share.topic, share.to_ends())).collect())
             }
         })
     }
@@ -141,7 +136,7 @@ impl<D: Disk> Node<D> {
     pub(super) async fn ends_of_others(&self) -> Vec<TopicShare> {
         let replies = self.inquire_of_all(Inquiry::Ends).await.into_iter();
         let ends = replies.filter_map(|(_, reply)| if let Ok(Some(Reply::Ends(ends))) = reply { Some(ends) } else { None });
-        ends.flatten().map(|(topic, ends)| TopicShare { topic, ends, ..TopicShare::default() }).collect()
+        ends.flatten().map(|(topic, ends)| TopicShare::of_ends(topic, &ends)).collect()
     }
 
     /// The lease stands in only for a node whose release cannot answer: the lead can move without the end of a session.

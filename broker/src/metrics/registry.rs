@@ -419,7 +419,7 @@ pub const TOPICS_LEFT_OUT: MetricSpec = MetricSpec {
 pub const GROUP_LAG: MetricSpec = MetricSpec {
     name: "kafka_consumergroup_lag",
     kind: MetricKind::Gauge,
-    help: "Records between a group's committed offsets and the end of the partitions, by group and topic.",
+    help: "Records that a group has yet to read, by group and topic. In a partition without an offset, all records count.",
 };
 /// Lags that are not reported.
 pub const GROUP_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
@@ -431,7 +431,7 @@ pub const GROUP_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
 pub const PARTITION_LAG: MetricSpec = MetricSpec {
     name: "kafka_consumergroup_partition_lag",
     kind: MetricKind::Gauge,
-    help: "Records after a group's committed offset, by group, topic and partition.",
+    help: "Records that a group has yet to read, by group, topic and partition.",
 };
 /// Lags of partitions that are not reported.
 pub const PARTITION_LAGS_LEFT_OUT: MetricSpec = MetricSpec {

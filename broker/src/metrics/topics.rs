@@ -3,6 +3,7 @@
 //! They have the names of Kafka's JMX exporter and of `kafka_exporter`, so that existing dashboards and alerts work.
 
 use std::fmt::Write;
+use std::ops::Range;
 
 use coreline_wire::TopicId;
 use coreline_wire::ids::Offset;
@@ -44,8 +45,28 @@ pub struct TopicShare {
     pub traffic: Traffic,
     /// Size of the logs that this shard owns, in bytes.
     pub log_bytes: u64,
-    /// The high watermark of each of them, by partition.
-    pub ends: Vec<(i32, Offset)>,
+    /// Log start offset and high watermark of those that this node leads, by partition.
+    pub logs: Vec<(i32, Range<Offset>)>,
+}
+
+impl TopicShare {
+    /// Its logs as they travel between nodes: each high watermark under its partition's number, followed by the log start offset under
+    /// the complement of that number. Releases that know only high watermarks pass over negative numbers.
+    pub fn to_ends(&self) -> Vec<(i32, Offset)> {
+        self.logs.iter().flat_map(|(partition, log)| [(*partition, log.end), (!partition, log.start)]).collect()
+    }
+
+    /// The reverse of [`TopicShare::to_ends`]. The logs of a node that sends no start offsets count from offset 0, as it counts itself.
+    pub fn of_ends(topic: TopicId, ends: &[(i32, Offset)]) -> TopicShare {
+        let mut logs: Vec<(i32, Range<Offset>)> = Vec::new();
+        for &(number, offset) in ends {
+            match logs.last_mut() {
+                Some((partition, log)) if number == !*partition => log.start = offset,
+                _ => logs.push((number, Offset::ZERO..offset)),
+            }
+        }
+        TopicShare { topic, logs, ..TopicShare::default() }
+    }
 }
 
 /// The metrics of a topic, over all shards.
@@ -55,8 +76,8 @@ pub struct TopicFigures {
     pub traffic: Traffic,
     /// Size of its logs, in bytes.
     pub log_bytes: u64,
-    /// High watermarks by partition; -1 if no shard reported it.
-    ends: Vec<Offset>,
+    /// Log start offset and high watermark of the partitions whose leader has reported them.
+    logs: HashMap<i32, Range<Offset>>,
 }
 
 impl TopicFigures {
@@ -64,19 +85,12 @@ impl TopicFigures {
     pub fn add(&mut self, share: &TopicShare) {
         self.traffic.add(&share.traffic);
         self.log_bytes += share.log_bytes;
-        for &(partition, end) in &share.ends {
-            let Ok(at) = usize::try_from(partition) else { continue };
-            if self.ends.len() <= at {
-                self.ends.resize(at + 1, Offset::NONE);
-            }
-            self.ends[at] = end;
-        }
+        self.logs.extend(share.logs.iter().cloned());
     }
 
-    /// The lag of a group with this committed offset; `None` if the partition does not exist.
-    pub fn lag(&self, partition: i32, committed: Offset) -> Option<u64> {
-        let end = *self.ends.get(usize::try_from(partition).ok()?)?;
-        (end >= Offset::ZERO).then(|| u64::try_from(end - committed).unwrap_or(0))
+    /// The offsets in a partition's log; `None` if its leader has not reported them.
+    pub fn log(&self, partition: i32) -> Option<Range<i64>> {
+        self.logs.get(&partition).map(|log| log.start.get()..log.end.get())
     }
 
     /// The order in which topics are kept: by traffic, then by size.
@@ -151,7 +165,7 @@ pub struct Lag {
     pub topic: String,
     /// One partition, or all of them.
     pub partition: Option<i32>,
-    /// Records after the committed offsets, over all partitions with one.
+    /// Records that the group has yet to read.
     pub records: u64,
 }
 
@@ -186,18 +200,17 @@ mod tests {
 
     fn share(topic: u8, bytes_in: u64, ends: &[(i32, Offset)]) -> TopicShare {
         let traffic = Traffic { bytes_in, produces: 1, ..Traffic::default() };
-        TopicShare { topic: TopicId([topic; 16]), traffic, log_bytes: 10, ends: ends.to_vec() }
+        TopicShare { traffic, log_bytes: 10, ..TopicShare::of_ends(TopicId([topic; 16]), ends) }
     }
 
     #[test]
-    fn shares_of_shards_add_up_and_tell_the_lag() {
+    fn shares_of_shards_and_nodes_add_up_and_tell_the_logs() {
         let mut figures = TopicFigures::default();
         figures.add(&share(1, 5, &[(2, Offset::new(100))]));
-        figures.add(&share(1, 7, &[(0, Offset::new(8))]));
+        let trimmed = TopicShare { logs: vec![(0, Offset::new(3)..Offset::new(8))], ..TopicShare::default() };
+        figures.add(&share(1, 7, &trimmed.to_ends()));
         assert_eq!((figures.traffic.bytes_in, figures.traffic.produces, figures.log_bytes), (12, 2, 20));
-        let lags = [(0, 3), (2, 100), (2, 101), (1, 0), (3, 0), (-1, 0)]
-            .map(|(partition, committed)| figures.lag(partition, Offset::new(committed)));
-        assert_eq!(lags, [Some(5), Some(0), Some(0), None, None, None]);
+        assert_eq!([0, 1, 2, 3, -1].map(|partition| figures.log(partition)), [Some(3..8), None, Some(0..100), None, None]);
     }
 
     #[test]

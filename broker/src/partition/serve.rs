@@ -35,8 +35,8 @@ pub trait Partitions<R> {
     fn sweep_watches(&self);
     /// One partition, for share groups.
     fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
-    /// Id, bytes of the log and high watermark of each.
-    fn ends(&self) -> Vec<(TopicPartition, u64, Offset)>;
+    /// Id and bytes of the log of each, with its log start offset and high watermark.
+    fn ends(&self) -> Vec<(TopicPartition, u64, std::ops::Range<Offset>)>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
     fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>;
 
@@ -104,8 +104,8 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         Ok(self.get(id)?)
     }
 
-    fn ends(&self) -> Vec<(TopicPartition, u64, Offset)> {
-        self.all().iter().map(|partition| (partition.id, partition.log.size_bytes(), partition.high_watermark.get())).collect()
+    fn ends(&self) -> Vec<(TopicPartition, u64, std::ops::Range<Offset>)> {
+        self.all().iter().map(|one| (one.id, one.log.size_bytes(), one.log.log_start_offset()..one.high_watermark.get())).collect()
     }
 
     fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)> {

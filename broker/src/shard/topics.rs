@@ -1,4 +1,4 @@
-//! Traffic, log sizes and high watermarks of a shard's topics, for `/metrics`. Computed on request; yields to other tasks in between.
+//! Traffic, sizes and offsets of the logs of a shard's topics, for `/metrics`. Computed on request; yields to other tasks in between.
 
 use std::time::Duration;
 
@@ -19,11 +19,14 @@ pub async fn shares(shard: &Shard) -> Vec<TopicShare> {
     pace.steps(traffic.len() / 4).await;
     let mut shares: HashMap<TopicId, TopicShare> =
         traffic.into_iter().map(|(topic, traffic)| (topic, TopicShare { topic, traffic, ..TopicShare::default() })).collect();
-    for (partition, log_bytes, high_watermark) in shard.partitions.ends() {
+    for (partition, log_bytes, offsets) in shard.partitions.ends() {
         let topic = partition.topic;
         let share = shares.entry(topic).or_insert_with(|| TopicShare { topic, ..TopicShare::default() });
         share.log_bytes += log_bytes;
-        share.ends.push((partition.partition, high_watermark));
+        // The offsets of a follower can be far behind, most of all while the partition has no leader.
+        if image.partition(partition).is_some_and(|known| known.leader == shard.node_id()) {
+            share.logs.push((partition.partition, offsets));
+        }
         pace.step().await;
     }
     shares.into_values().collect()

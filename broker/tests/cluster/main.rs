@@ -24,6 +24,7 @@ mod distance;
 mod failover;
 mod growth;
 mod identity;
+mod lag;
 mod latency;
 mod links;
 mod migrate;

@@ -10,6 +10,7 @@ mod cluster;
 mod downloads;
 mod forms;
 mod groups;
+mod lag;
 mod logins;
 #[allow(dead_code)]
 #[path = "../node/security/provider.rs"]

@@ -179,7 +179,7 @@ pub(super) fn of_classic(group: &str, node: i32, found: describe_groups_response
         client_id: m.client_id.to_string(),
         host: m.client_host.to_string(),
         // Groups of another protocol type have their own assignment format.
-        partitions: read_assignment(&m.member_assignment).unwrap_or_default(),
+        partitions: read_assignment(&m.member_assignment).filter(|_| *found.protocol_type == *"consumer").unwrap_or_default(),
         tasks: None,
     };
     Described {

@@ -25,6 +25,16 @@ pub(crate) struct ShareProgress {
     pub(crate) lag: Option<i64>,
 }
 
+/// What is known of a share group in a partition of its topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ShareStanding {
+    Started(ShareProgress),
+    /// The first fetch will choose its start offset.
+    NotStarted,
+    /// Its state cannot be read now.
+    Unavailable,
+}
+
 impl Cluster {
     /// Those groups of one coordinator that are share groups.
     pub(super) fn describe_share_groups(&mut self, node: i32, groups: &[&str]) -> Result<Vec<Described>, ClientError> {
@@ -56,12 +66,22 @@ impl Cluster {
 
     /// The partitions in which a share group has started.
     pub(crate) fn share_offsets(&mut self, group: &str) -> Result<BTreeMap<Partition, ShareProgress>, ClientError> {
-        self.retry(|cluster| cluster.share_offsets_once(group)?.into_iter().map(|(partition, found)| Ok((partition, found?))).collect())
+        self.retry(|cluster| {
+            let all = cluster.share_offsets_once(group)?.into_iter();
+            let started = all.filter(|(_, found)| !found.as_ref().is_ok_and(|at| at.start_offset < 0));
+            started.map(|(partition, found)| Ok((partition, found?))).collect()
+        })
     }
 
-    /// The same for display: partitions that are not available now have `None`.
-    pub(crate) fn known_share_offsets(&mut self, group: &str) -> Result<BTreeMap<Partition, Option<ShareProgress>>, ClientError> {
-        Ok(self.retry(|cluster| cluster.share_offsets_once(group))?.into_iter().map(|(partition, found)| (partition, found.ok())).collect())
+    /// All partitions that a share group lists, for display.
+    pub(crate) fn share_standings(&mut self, group: &str) -> Result<BTreeMap<Partition, ShareStanding>, ClientError> {
+        let standing = |found: Result<ShareProgress, ClientError>| match found {
+            Ok(at) if at.start_offset >= 0 => ShareStanding::Started(at),
+            Ok(_) => ShareStanding::NotStarted,
+            Err(_) => ShareStanding::Unavailable,
+        };
+        let found = self.retry(|cluster| cluster.share_offsets_once(group))?;
+        Ok(found.into_iter().map(|(partition, found)| (partition, standing(found))).collect())
     }
 
     fn share_offsets_once(&mut self, group: &str) -> Result<Vec<(Partition, Result<ShareProgress, ClientError>)>, ClientError> {
@@ -69,12 +89,12 @@ impl Cluster {
         let answer = self.call(&To::Coordinator(group.to_owned()), |_| Own(request))?.0.groups.pop().unwrap_or_default();
         is_found(group, answer.error.code(), answer.message.as_deref())?;
         let all = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (&topic.name, p)));
-        let started = all.filter(|(_, p)| p.start_offset >= 0 || !p.error.is_ok()).map(|(topic, p)| {
+        let found = all.map(|(topic, p)| {
             let what = || format!("offset of topic '{topic}' partition {} in group '{group}'", p.partition);
             let progress = ShareProgress { start_offset: p.start_offset, lag: Some(p.lag).filter(|lag| *lag >= 0) };
             ((topic.clone(), p.partition), ClientError::check(p.error.code(), p.message.as_deref(), what).map(|()| progress))
         });
-        Ok(started.collect())
+        Ok(found.collect())
     }
 
     /// Where a group goes on: the start offsets of a share group, or else the committed offsets.

@@ -247,7 +247,7 @@ impl Client {
         let mut readers = Vec::new();
         for some in self.groups()?.chunks(GROUPS_AT_ONCE) {
             for (group, committed) in self.0.survey(some)? {
-                let shared = if group.is_share() { self.0.known_share_offsets(&group.group)? } else { Default::default() };
+                let shared = if group.is_share() { self.0.share_standings(&group.group)? } else { Default::default() };
                 if committed
                     .keys()
                     .chain(shared.keys())

@@ -1,5 +1,6 @@
 //! `coreline group`: the arguments of list, describe, lag, members, delete and reset, and the delete command.
 
+mod partitions;
 mod reset;
 pub(crate) mod show;
 

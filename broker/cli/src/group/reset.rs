@@ -1,19 +1,24 @@
 //! `coreline group reset`: plans new committed offsets for a group, shows them, and commits them with `--execute`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::client::metadata::Topics;
+use super::partitions::Partitions;
+use crate::client::Partition;
 use crate::client::offsets::Committed;
-use crate::client::{ClientError, Cluster, Partition};
 use crate::failure::Failure;
 use crate::group::ResetArgs;
+use crate::lag::lag;
 use crate::offsets::file;
 use crate::out::{Row, harmless, or_dash, quoted};
 use crate::partition_list;
 use crate::range::{Bounds, Point, bounds, resolve};
 use crate::remote::Session;
+use crate::topic::show::count;
+
+/// Most partitions that one warning names.
+const NAMED_MAX: usize = 8;
 
 /// The new offsets of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,16 +49,6 @@ impl Row for ResetRow {
     }
 }
 
-/// Offsets of the partitions that exist.
-pub(crate) fn present(cluster: &mut Cluster, partitions: &[Partition]) -> Result<Vec<Partition>, ClientError> {
-    let names: BTreeSet<String> = partitions.iter().map(|p| p.0.clone()).collect();
-    let names: Vec<String> = names.into_iter().collect();
-    let metadata = cluster.metadata(Topics::Named(&names))?;
-    let led = metadata.topics.iter().flat_map(|t| t.partitions.iter().filter(|p| p.leader >= 0).map(|p| (t.name.as_str(), p.index)));
-    let led: BTreeSet<(&str, i32)> = led.collect();
-    Ok(partitions.iter().filter(|p| led.contains(&(p.0.as_str(), p.1))).cloned().collect())
-}
-
 /// Plans the new offsets and, with `--execute`, commits them.
 pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> Result<(), Failure> {
     let described = session.cluster.describe_group(&args.group)?;
@@ -70,7 +65,9 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
     }
     let committed: BTreeMap<Partition, i64> =
         session.cluster.positions(&args.group, is_share)?.into_iter().map(|(p, c)| (p, c.offset)).collect();
-    let partitions = chosen(session, args, target, &committed)?;
+    let in_file = if let Target::Offsets(offsets) = target { Some(offsets) } else { None };
+    let known = Partitions::of(&mut session.cluster, in_file.unwrap_or(&committed).keys().map(|(topic, _)| topic))?;
+    let partitions = chosen(session, args, target, &committed, &known)?;
     if partitions.is_empty() {
         return Err(Failure::Failed(format!("group '{}' has no committed offsets; name topics with --topic", args.group)));
     }
@@ -80,6 +77,14 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
         _ => BTreeMap::new(),
     };
     let rows = plan(target, &committed, &bounds, &resolved);
+    let mut warnings = Vec::from_iter(moved_into_log(target, &rows));
+    // Who names topics or partitions means just those.
+    if args.topics.is_empty() {
+        let left_out = Vec::from_iter(known.all().filter(|partition| !bounds.contains_key(partition)));
+        warnings.extend(without_offset(left_out.iter().filter(|partition| !committed.contains_key(partition))));
+        let leaderless = Vec::from_iter(left_out.iter().filter(|partition| in_file.is_none() && committed.contains_key(partition)));
+        warnings.extend((!leaderless.is_empty()).then(|| format!("warning: the reset leaves out {} without a leader", named(&leaderless))));
+    }
     if args.execute {
         let offsets =
             rows.iter().map(|r| ((r.topic.clone(), r.partition), Committed { offset: r.after, metadata: String::new() })).collect();
@@ -89,10 +94,16 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
         for row in &rows {
             session.out.line(&file::csv_line(&(row.topic.clone(), row.partition), row.after))?;
         }
-        return session.out.flush();
+    } else {
+        session.out.rows(&rows)?;
     }
-    session.out.rows(&rows)?;
     session.out.flush()?;
+    for warning in warnings {
+        note!("{}", harmless(&warning));
+    }
+    if args.export {
+        return Ok(());
+    }
     // A mistyped name would create a new group and leave the intended one unchanged.
     if described.is_none() {
         let (verb, group) = (if args.execute { "was created" } else { "does not exist yet" }, harmless(&args.group));
@@ -110,18 +121,18 @@ fn chosen(
     args: &ResetArgs,
     target: &Target,
     committed: &BTreeMap<Partition, i64>,
+    known: &Partitions,
 ) -> Result<Vec<Partition>, Failure> {
     if let Target::Offsets(offsets) = target {
         let wanted: Vec<Partition> = offsets.keys().cloned().collect();
-        let there = present(&mut session.cluster, &wanted)?;
-        return match wanted.iter().find(|p| !there.contains(p)) {
+        return match wanted.iter().find(|p| !known.is_led(p)) {
             None => Ok(wanted),
+            Some(p) if known.exists(p) => Err(Failure::Failed(format!("topic '{}' partition {} has no leader", p.0, p.1))),
             Some((topic, partition)) => Err(Failure::Failed(format!("topic '{topic}' has no partition {partition}"))),
         };
     }
     if args.topics.is_empty() {
-        let wanted: Vec<Partition> = committed.keys().cloned().collect();
-        return Ok(present(&mut session.cluster, &wanted)?);
+        return Ok(committed.keys().filter(|p| known.is_led(p)).cloned().collect());
     }
     let mut all = Vec::new();
     for spec in &args.topics {
@@ -152,9 +163,47 @@ fn plan(
             Target::Offsets(offsets) => offsets.get(p).copied().unwrap_or(b.start),
         };
         let after = wanted.clamp(b.start.min(b.end), b.end);
-        ResetRow { topic: p.0.clone(), partition: p.1, before, after, lag: b.end - after }
+        ResetRow { topic: p.0.clone(), partition: p.1, before, after, lag: lag(Some(after), b.start..b.end) }
     };
     bounds.iter().map(row).collect()
+}
+
+/// The warning about offsets that were asked for by number and are outside their logs.
+fn moved_into_log(target: &Target, rows: &[ResetRow]) -> Option<String> {
+    let moved = rows.iter().filter_map(|row| {
+        let asked = match target {
+            Target::Offsets(offsets) => *offsets.get(&(row.topic.clone(), row.partition))?,
+            Target::Point(Point::Offset(offset)) => *offset,
+            Target::Point(_) | Target::Shift(_) => return None,
+        };
+        let side = if asked > row.after { "beyond the end" } else { "before the start" };
+        (asked != row.after).then(|| format!("{}:{} gets {} instead of {asked}, which is {side}", row.topic, row.partition, row.after))
+    });
+    let moved: Vec<String> = moved.collect();
+    (!moved.is_empty())
+        .then(|| format!("warning: the offset is outside the log in {}: {}", count(moved.len(), "partition"), some_of(&moved, "; ")))
+}
+
+/// The warning about partitions of the group's topics that stay without an offset.
+fn without_offset<'a>(partitions: impl Iterator<Item = &'a Partition>) -> Option<String> {
+    let partitions: Vec<&Partition> = partitions.collect();
+    let (topic, _) = partitions.first()?;
+    Some(format!(
+        "warning: the group has no offset yet in {}, which the reset leaves out; its members start there by their own setting. \
+         To reset all partitions of a topic, name it: --topic {topic}",
+        named(&partitions)
+    ))
+}
+
+/// `2 partitions (a:0, b:3)`.
+fn named(partitions: &[&Partition]) -> String {
+    let names: Vec<String> = partitions.iter().map(|(topic, index)| format!("{topic}:{index}")).collect();
+    format!("{} ({})", count(names.len(), "partition"), some_of(&names, ", "))
+}
+
+fn some_of(items: &[String], separator: &str) -> String {
+    let first = items[..items.len().min(NAMED_MAX)].join(separator);
+    if items.len() > NAMED_MAX { format!("{first} and {} more", items.len() - NAMED_MAX) } else { first }
 }
 
 #[cfg(test)]

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::reset::present;
+use super::partitions::Partitions;
 use crate::client::groups::{Described, DescribedMember, Listed, Tasks};
-use crate::client::share_groups::ShareProgress;
+use crate::client::share_groups::ShareStanding;
 use crate::client::{Cluster, Partition};
 use crate::failure::Failure;
 use crate::group::no_group;
-use crate::out::{Row, list as numbers, or_dash};
+use crate::lag::lag;
+use crate::out::{Row, harmless, list as numbers, or_dash};
 use crate::pattern::Pattern;
 use crate::range::{Bounds, bounds};
 use crate::remote::Session;
@@ -83,7 +84,7 @@ pub struct LagRow {
     pub committed: Option<i64>,
     pub start: Option<i64>,
     pub end: Option<i64>,
-    /// Records from the committed offset, or the first offset if there is none, to the end. For a share group the unfinished ones.
+    /// See [`lag`]. Null if it is not known.
     pub lag: Option<i64>,
     pub member: Option<String>,
     pub client_id: Option<String>,
@@ -116,79 +117,117 @@ pub struct GroupDetail {
     pub assignor: String,
     pub coordinator: i32,
     pub members: usize,
+    /// The sum of the lags that are known.
     pub total_lag: i64,
     pub partitions: Vec<LagRow>,
 }
 
-/// Progress of groups in every partition with a committed offset or an assigned member. Requests cover all groups at once.
-pub(crate) fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<GroupDetail>, Failure> {
-    let surveyed = cluster.survey(groups)?;
-    let mut all: BTreeSet<Partition> = BTreeSet::new();
-    let mut shared = BTreeMap::new();
-    for (described, committed) in &surveyed {
-        if described.is_share() {
-            let progress = cluster.known_share_offsets(&described.group)?;
-            all.extend(progress.keys().cloned());
-            shared.insert(described.group.clone(), progress);
-        }
-        all.extend(committed.keys().cloned());
-        all.extend(described.members.iter().flat_map(|m| m.partitions.iter().cloned()));
+impl GroupDetail {
+    /// The number of partitions whose lag is not known, so that a sum is only a lower bound.
+    pub fn unknown_lags(&self) -> usize {
+        self.partitions.iter().filter(|row| row.lag.is_none()).count()
     }
-    let all: Vec<Partition> = all.into_iter().collect();
-    let present = present(cluster, &all)?;
-    let bounds = bounds(cluster, &present, false)?;
-    let detail = |(described, committed): (Described, BTreeMap<Partition, _>)| {
-        let committed = committed.into_iter().map(|(p, c): (_, crate::client::offsets::Committed)| (p, c.offset)).collect();
-        let rows = match shared.get(&described.group) {
-            Some(progress) => share_lag(&described, progress, &bounds),
-            None => lag(&described, &committed, &bounds),
+
+    /// The total with what a reader must know about it.
+    fn total_in_words(&self) -> String {
+        let mut text = match self.unknown_lags() {
+            0 => self.total_lag.to_string(),
+            unknown => format!("at least {}, not known in {}", self.total_lag, count(unknown, "partition")),
         };
-        GroupDetail {
-            group: described.group,
-            state: described.state,
-            kind: described.kind,
-            assignor: described.assignor,
-            coordinator: described.coordinator,
-            members: described.members.len(),
-            total_lag: rows.iter().filter_map(|r| r.lag).sum(),
-            partitions: rows,
+        let without_offset = self.partitions.iter().filter(|row| row.has_no_offset_yet()).count();
+        if without_offset > 0 {
+            text += &format!(", no offset yet in {}", count(without_offset, "partition"));
         }
-    };
-    Ok(surveyed.into_iter().map(detail).collect())
+        text
+    }
 }
 
-fn lag(described: &Described, committed: &BTreeMap<Partition, i64>, bounds: &BTreeMap<Partition, Bounds>) -> Vec<LagRow> {
-    let mut owners: BTreeMap<&Partition, Option<&DescribedMember>> = committed.keys().map(|p| (p, None)).collect();
-    owners.extend(described.members.iter().flat_map(|m| m.partitions.iter().map(move |p| (p, Some(m)))));
-    let row = |(p, owner): (&Partition, Option<&DescribedMember>)| {
-        let (committed, bounds) = (committed.get(p).copied(), bounds.get(p));
+impl LagRow {
+    /// Whether the group is known to have no offset here, so that the lag is the whole log.
+    pub fn has_no_offset_yet(&self) -> bool {
+        self.committed.is_none() && self.lag.is_some()
+    }
+}
+
+/// Progress of groups in every partition of their topics. Requests cover all groups at once.
+pub(crate) fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<GroupDetail>, Failure> {
+    let mut surveyed = Vec::new();
+    for (described, committed) in cluster.survey(groups)? {
+        let shared = if described.is_share() { cluster.share_standings(&described.group)? } else { BTreeMap::new() };
+        let offsets = committed.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
+        surveyed.push(Surveyed { described, offsets, shared });
+    }
+    let partitions = Partitions::of(cluster, surveyed.iter().flat_map(Surveyed::topics))?;
+    let bounds = bounds(cluster, &Vec::from_iter(partitions.all().filter(|partition| partitions.is_led(partition))), false)?;
+    Ok(surveyed.into_iter().map(|group| group.detail(&partitions, &bounds)).collect())
+}
+
+/// What its coordinator says about a group.
+struct Surveyed {
+    described: Described,
+    offsets: BTreeMap<Partition, i64>,
+    /// Only of a share group.
+    shared: BTreeMap<Partition, ShareStanding>,
+}
+
+impl Surveyed {
+    fn topics(&self) -> BTreeSet<&String> {
+        let assigned = self.described.members.iter().flat_map(|member| &member.partitions);
+        self.offsets.keys().chain(self.shared.keys()).chain(assigned).map(|(topic, _)| topic).collect()
+    }
+
+    fn detail(self, partitions: &Partitions, bounds: &BTreeMap<Partition, Bounds>) -> GroupDetail {
+        let others = self.topics().into_iter().flat_map(|topic| partitions.of_topic(topic)).chain(self.shared.keys().cloned());
+        let mut rows = rows(&self.described, &self.offsets, others, bounds);
+        for row in rows.iter_mut().filter(|_| !self.shared.is_empty()) {
+            match self.shared.get(&(row.topic.clone(), row.partition)) {
+                Some(ShareStanding::Started(at)) => {
+                    row.committed = Some(at.start_offset);
+                    // A share group finishes records out of order, so the broker counts, if its release can.
+                    row.lag = at.lag.or_else(|| Some(lag(row.committed, row.start?..row.end?)));
+                }
+                Some(ShareStanding::Unavailable) => row.lag = None,
+                Some(ShareStanding::NotStarted) | None => {}
+            }
+        }
+        GroupDetail {
+            group: self.described.group,
+            state: self.described.state,
+            kind: self.described.kind,
+            assignor: self.described.assignor,
+            coordinator: self.described.coordinator,
+            members: self.described.members.len(),
+            total_lag: rows.iter().filter_map(|row| row.lag).sum(),
+            partitions: rows,
+        }
+    }
+}
+
+/// A row for each partition with an offset or a member, and for the `others`. It names one of the members that read the partition.
+fn rows(
+    described: &Described,
+    committed: &BTreeMap<Partition, i64>,
+    others: impl IntoIterator<Item = Partition>,
+    bounds: &BTreeMap<Partition, Bounds>,
+) -> Vec<LagRow> {
+    let mut owners: BTreeMap<Partition, Option<&DescribedMember>> = committed.keys().cloned().chain(others).map(|p| (p, None)).collect();
+    owners.extend(described.members.iter().flat_map(|m| m.partitions.iter().map(move |p| (p.clone(), Some(m)))));
+    let row = |(p, owner): (Partition, Option<&DescribedMember>)| {
+        let committed = committed.get(&p).copied();
+        let bounds = bounds.get(&p);
         LagRow {
-            topic: p.0.clone(),
+            topic: p.0,
             partition: p.1,
             committed,
             start: bounds.map(|b| b.start),
             end: bounds.map(|b| b.end),
-            lag: bounds.map(|b| (b.end - committed.unwrap_or(b.start).max(b.start)).max(0)),
+            lag: bounds.map(|b| lag(committed, b.start..b.end)),
             member: owner.map(|m| m.id.clone()),
             client_id: owner.map(|m| m.client_id.clone()),
             host: owner.map(|m| m.host.clone()),
         }
     };
     owners.into_iter().map(row).collect()
-}
-
-/// A share group finishes records out of order, so the broker counts its lag. A row names one of the members that read the partition.
-fn share_lag(
-    described: &Described,
-    progress: &BTreeMap<Partition, Option<ShareProgress>>,
-    bounds: &BTreeMap<Partition, Bounds>,
-) -> Vec<LagRow> {
-    let starts = progress.iter().map(|(p, at)| (p.clone(), at.map_or(0, |at| at.start_offset))).collect();
-    let counted = |row: LagRow| {
-        let at = progress.get(&(row.topic.clone(), row.partition)).copied().flatten();
-        LagRow { committed: at.and(row.committed), lag: at.and_then(|at| at.lag.or(row.lag)), ..row }
-    };
-    lag(described, &starts, bounds).into_iter().map(counted).collect()
 }
 
 /// Prints groups with their partitions.
@@ -210,7 +249,7 @@ pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<()
                 detail.kind,
                 count(detail.members, "member"),
                 detail.coordinator,
-                detail.total_lag
+                detail.total_in_words()
             ))?;
             session.out.table(&detail.partitions)?;
         }
@@ -250,9 +289,17 @@ impl Row for SummaryRow {
 /// One row per group and topic.
 pub(crate) fn summary(session: &mut Session, patterns: &[Pattern]) -> Result<(), Failure> {
     let groups = chosen(session, patterns)?;
-    let rows: Vec<SummaryRow> = details(&mut session.cluster, &groups)?.iter().flat_map(summarize).collect();
-    session.out.rows(&rows)?;
-    session.out.flush()
+    let details = details(&mut session.cluster, &groups)?;
+    session.out.rows(&Vec::from_iter(details.iter().flat_map(summarize)))?;
+    session.out.flush()?;
+    for detail in details.iter().filter(|detail| detail.unknown_lags() > 0) {
+        let unknown = count(detail.unknown_lags(), "partition");
+        note!(
+            "group '{}' may be further behind: its lag is not known in {unknown}; see `coreline cluster health`",
+            harmless(&detail.group)
+        );
+    }
+    Ok(())
 }
 
 fn summarize(detail: &GroupDetail) -> Vec<SummaryRow> {
@@ -362,10 +409,13 @@ mod tests {
             members: vec![member],
         };
         let committed = BTreeMap::from([(p(0), 7), (p(2), 3), (p(3), 5)]);
-        let bounds = (0..3).map(|index| (p(index), Bounds { start: 5, end: 10 })).collect();
-        let rows = lag(&described, &committed, &bounds);
+        let bounds = [0, 1, 2, 4].into_iter().map(|index| (p(index), Bounds { start: 5, end: 10 })).collect();
+        let rows = rows(&described, &committed, [p(4)], &bounds);
         let shown: Vec<_> = rows.iter().map(|r| (r.committed, r.lag, r.client_id.as_deref())).collect();
-        assert_eq!(shown, [(Some(7), Some(3), None), (None, Some(5), Some("c")), (Some(3), Some(5), None), (Some(5), None, None)]);
+        assert_eq!(
+            shown,
+            [(Some(7), Some(3), None), (None, Some(5), Some("c")), (Some(3), Some(5), None), (Some(5), None, None), (None, Some(5), None)]
+        );
         assert_eq!((short(&[p(0), p(2), ("u".into(), 1)]), short(&[])), ("t:0,2 u:1".into(), "-".into()));
     }
 

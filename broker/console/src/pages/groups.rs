@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use coreline_cli::embed::{DescribedMember, LagRow, Listed, Peek};
+use coreline_cli::embed::{DescribedMember, GroupDetail, LagRow, Listed, Peek};
 use coreline_cli::now_ms;
 use maud::{Markup, html};
 
@@ -59,7 +59,7 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: &[Listed], topic: Option<&str>
             td.name { a href=(link("/group", &[("group", &group.group)])) { (name(&group.group)) } }
             td { (state(&group.state)) }
             @if let Some(detail) = details.iter().find(|detail| detail.group == group.group) {
-                td.n { (number(detail.partitions.iter().filter_map(|row| row.lag).sum())) }
+                td.n { (total_lag(detail)) }
                 td.n { (ages.of_group(visit, &detail.partitions)) }
                 td.n { (detail.members) }
                 @let topics = detail.partitions.chunk_by(|a, b| a.topic == b.topic).count();
@@ -72,6 +72,12 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: &[Listed], topic: Option<&str>
         } }
     };
     Ok(html! { (table(&["Group", "State", "#Lag", "#Behind by", "#Members", "Topics", "Type"], rows)) (pager) })
+}
+
+/// The sum over the partitions that are shown. It is a lower bound if the lag of one is not known.
+fn total_lag(detail: &GroupDetail) -> String {
+    let sum = number(detail.partitions.iter().filter_map(|row| row.lag).sum());
+    if detail.unknown_lags() > 0 { format!("≥ {sum}") } else { sum }
 }
 
 fn state(state: &str) -> Markup {
@@ -91,10 +97,11 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let listed =
         Listed { group: id.into(), state: group.state, kind: group.kind.into(), protocol: String::new(), coordinator: group.coordinator };
     let (detail, mut ages) = (visit.kafka()?.lag(&[listed])?.pop().ok_or_else(missing)?, Ages::new());
+    let lag = total_lag(&detail);
     let body = html! {
         (figures(&[
             ("State", detail.state),
-            ("Lag", number(detail.total_lag)),
+            ("Lag", lag),
             ("Behind by", ages.of_group(visit, &detail.partitions)),
             ("Type", detail.kind.into()),
             ("Assignor", known(Some(detail.assignor).filter(|name| !name.is_empty()))),
@@ -124,7 +131,7 @@ fn partitions(visit: &mut Visit<'_>, all: &[LagRow], offset: &str, ages: &mut Ag
                     a href=(link("/records", &[("topic", &row.topic), ("partitions", &partition), ("from", "offset"), ("at", &at)])) {
                         (at)
                     }
-                } @else { (NONE) }
+                } @else if row.has_no_offset_yet() { span.muted { "no offset yet" } } @else { (NONE) }
             }
             td.n { (known(row.end)) }
             td.n { (known(row.lag.map(number))) }

@@ -21,6 +21,7 @@ mod member;
 mod offset;
 mod pacing;
 mod pending;
+mod reading;
 mod rebalance;
 mod reborn;
 pub mod record;
@@ -50,6 +51,7 @@ pub use consumer::{Assignor, ConsumerGroup, ConsumerGroupState, ConsumerState, H
 pub use image::Image;
 pub use kind::Group;
 pub use member::Member;
+pub use reading::Reading;
 pub use state::ClassicState;
 
 use super::Now;

@@ -20,8 +20,19 @@ const BESIDE_EACH_OTHER: usize = 64;
 pub(super) struct ShareLag {
     pub(super) group: String,
     pub(super) topic: StateTopic,
-    /// The partitions in which it has started, each with its lag if that is known.
-    pub(super) lags: Vec<(i32, Option<u64>)>,
+    /// One for each partition.
+    pub(super) standings: Vec<Standing>,
+}
+
+/// A share group in one partition.
+#[derive(Clone, Copy)]
+pub(super) enum Standing {
+    /// So many records are not finished.
+    Counted(u64),
+    /// It has no start offset yet.
+    NotStarted,
+    /// A node has not answered.
+    Unknown,
 }
 
 pub(super) async fn collect(shard: &Rc<Shard>) -> Vec<ShareLag> {
@@ -34,7 +45,7 @@ pub(super) async fn collect(shard: &Rc<Shard>) -> Vec<ShareLag> {
                 all.extend(roster.state_topics().filter(|topic| image.topic_name(topic.id).is_some()).map(|topic| ShareLag {
                     group: group.clone(),
                     topic: topic.clone(),
-                    lags: admin::partitions_of(&image, topic.id).iter().map(|id| (id.partition, None)).collect(),
+                    standings: vec![Standing::Unknown; admin::partitions_of(&image, topic.id).len()],
                 }));
             }
         });
@@ -47,9 +58,10 @@ pub(super) async fn collect(shard: &Rc<Shard>) -> Vec<ShareLag> {
 async fn ask(shard: &Rc<Shard>, one: &mut ShareLag) {
     let partitions = admin::partitions_of(&shard.image(), one.topic.id);
     let answers = admin::offsets(shard, &one.group, &partitions).await;
-    let started = partitions.iter().map(|id| &id.partition).zip(answers).filter_map(|(partition, answer)| match answer {
-        Ok(progress) => progress.filter(|progress| progress.start_offset >= 0).map(|progress| (*partition, progress.lag.try_into().ok())),
-        Err(_) => Some((*partition, None)),
+    let standings = answers.into_iter().map(|answer| match answer {
+        Ok(Some(progress)) => u64::try_from(progress.lag).map_or(Standing::Unknown, Standing::Counted),
+        Ok(None) => Standing::NotStarted,
+        Err(_) => Standing::Unknown,
     });
-    one.lags = started.collect();
+    one.standings = standings.collect();
 }
