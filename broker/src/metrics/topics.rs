@@ -5,6 +5,7 @@
 use std::fmt::Write;
 use std::ops::Range;
 
+use coreline_cli::lag::lag;
 use coreline_wire::TopicId;
 use coreline_wire::ids::Offset;
 use hashbrown::HashMap;
@@ -88,9 +89,10 @@ impl TopicFigures {
         self.logs.extend(share.logs.iter().cloned());
     }
 
-    /// The offsets in a partition's log; `None` if its leader has not reported them.
-    pub fn log(&self, partition: i32) -> Option<Range<i64>> {
-        self.logs.get(&partition).map(|log| log.start.get()..log.end.get())
+    /// The lag of a group with this offset, which is -1 for none; `None` if the partition's leader has not reported its log.
+    pub fn lag(&self, partition: i32, committed: Offset) -> Option<u64> {
+        let log = self.logs.get(&partition)?;
+        Some(lag(Some(committed.get()).filter(|offset| *offset >= 0), log.start.get()..log.end.get()).unsigned_abs())
     }
 
     /// The order in which topics are kept: by traffic, then by size.
@@ -204,13 +206,15 @@ mod tests {
     }
 
     #[test]
-    fn shares_of_shards_and_nodes_add_up_and_tell_the_logs() {
+    fn shares_of_shards_and_nodes_add_up_and_tell_the_lag() {
         let mut figures = TopicFigures::default();
         figures.add(&share(1, 5, &[(2, Offset::new(100))]));
         let trimmed = TopicShare { logs: vec![(0, Offset::new(3)..Offset::new(8))], ..TopicShare::default() };
         figures.add(&share(1, 7, &trimmed.to_ends()));
         assert_eq!((figures.traffic.bytes_in, figures.traffic.produces, figures.log_bytes), (12, 2, 20));
-        assert_eq!([0, 1, 2, 3, -1].map(|partition| figures.log(partition)), [Some(3..8), None, Some(0..100), None, None]);
+        let lags = [(0, 4), (0, 1), (0, -1), (2, 100), (2, 101), (1, 0), (3, 0), (-1, 0)];
+        let lags = lags.map(|(partition, committed)| figures.lag(partition, Offset::new(committed)));
+        assert_eq!(lags, [Some(4), Some(5), Some(5), Some(0), Some(0), None, None, None]);
     }
 
     #[test]

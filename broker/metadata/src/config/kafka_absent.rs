@@ -206,6 +206,9 @@ pub static GONE: &[Absent] = &[
     passed_over(&["confluent.*"], "these belong to Confluent's additions to Kafka"),
 ];
 
+/// Unsupported group settings.
+pub static ABSENT_OF_GROUPS: &[Absent] = &[];
+
 /// Dynamic broker settings of Kafka without effect here: validated as in Kafka, stored, and listed where they are set.
 pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("background.threads", Kind::Int, Spec::unset().at_least(1)),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::kafka_absent::{self, matches};
+use super::kafka_absent::{self, ABSENT_OF_GROUPS, matches};
 use super::{Applies, BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, Key, TOPIC_KEYS, registry};
 
 /// Output of DescribeConfigs: resource type, name, type, whether it is dynamic, and `=` with the default or `-` for none.
@@ -22,7 +22,8 @@ fn every_setting_of_kafka_is_ours_or_explained() {
     let tables: BTreeMap<&str, &[Key]> =
         BTreeMap::from([("BROKER", BROKER_KEYS), ("TOPIC", TOPIC_KEYS), ("GROUP", GROUP_KEYS), ("CLIENT_METRICS", CLIENT_METRICS_KEYS)]);
     let different = patterns("Other defaults");
-    let explained = |kind: &str, name: &str| kind != "GROUP" && kafka_absent::find(name).is_some();
+    let of_groups = |name: &str| ABSENT_OF_GROUPS.iter().flat_map(|absent| absent.names).any(|pattern| matches(pattern, name));
+    let explained = |kind: &str, name: &str| if kind == "GROUP" { of_groups(name) } else { kafka_absent::find(name).is_some() };
     let mut complaints = Vec::new();
     let mut ours = 0;
     for line in KAFKA.lines() {

@@ -3,7 +3,6 @@
 
 use std::rc::Rc;
 
-use coreline_cli::lag::lag;
 use coreline_text::visible;
 use coreline_wire::TopicId;
 use coreline_wire::ids::{BrokerId, Offset};
@@ -101,7 +100,7 @@ async fn lags(shard: &Shard, topics: &Topics, shared: &[ShareLag], most: usize, 
 
 /// The lag at an offset; `None` if the partition's leader has not reported its log.
 fn lag_in(topics: &Topics, topic: TopicId, partition: i32, offset: Option<Offset>) -> Option<u64> {
-    Some(lag(offset.map(Offset::get), topics.get(&topic)?.log(partition)?).unsigned_abs())
+    topics.get(&topic)?.lag(partition, offset.unwrap_or(Offset::NONE))
 }
 
 /// The largest lags so far; at most twice the requested number are kept.

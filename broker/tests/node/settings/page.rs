@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use coreline_broker::config::kafka_absent::{ABSENT, Absent, GONE, NO_EFFECT_KEYS};
+use coreline_broker::config::kafka_absent::{ABSENT, ABSENT_OF_GROUPS, Absent, GONE, NO_EFFECT_KEYS};
 
 use super::allowed::ALLOWED;
 
@@ -52,6 +52,7 @@ pub(crate) fn check() {
     for (name, block) in [
         ("absent", absent("broker settings", ABSENT)),
         ("gone", absent("settings in older files", GONE)),
+        ("absent-of-groups", absent("group settings", ABSENT_OF_GROUPS)),
         ("carried", carried()),
         ("values", values()),
     ] {

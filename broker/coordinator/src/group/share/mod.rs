@@ -9,7 +9,7 @@ mod heartbeat;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_wire::{TopicId, flexible};
+use coreline_wire::{TopicId, TopicPartition, flexible};
 
 pub(super) use admin::{administer, describe};
 pub(super) use heartbeat::{heartbeat, remove, validate};
@@ -110,6 +110,13 @@ flexible! {
         id: TopicId = TopicId::ZERO,
         name: String,
         partitions: Vec<i32>,
+    }
+}
+
+impl StateTopic {
+    /// The partitions that are listed. The topic may have grown since.
+    pub fn ids(&self) -> impl Iterator<Item = TopicPartition> {
+        self.partitions.iter().map(|partition| TopicPartition { topic: self.id, partition: *partition })
     }
 }
 
