@@ -51,14 +51,15 @@ impl ClusterChange {
         let live = delta.topics_created.iter().chain(&delta.topics_renamed).chain(grown).filter_map(|id| image.topic_name(*id));
         let topics = live.chain(delta.topics_deleted.values().map(|topic| &topic.name));
         let topics: BTreeSet<String> = topics.map(|name| name.to_string()).collect();
-        let is_group = |resource: &ConfigResource| resource.kind == ConfigResourceKind::Group;
+        // Dynamic settings of brokers include defaults for groups.
+        let reaches_groups = |resource: &ConfigResource| matches!(resource.kind, ConfigResourceKind::Group | ConfigResourceKind::Broker);
         let rights_changed = delta.security_changed || delta.configs_changed.contains(&ConfigResource::broker_default());
         // The offsets of an earlier life may have outlasted its deletion, in a log that was offline or had no coordinator then.
         let offsets_topic = image.topic_id(GROUP_OFFSETS_TOPIC);
         let has_election = delta.partitions_changed.iter().any(|tp| Some(tp.topic) == offsets_topic);
         let reborn = image.imports.reborn.keys().filter(|id| has_election || delta.topics_created.contains(id));
         let reborn = Vec::from_iter(reborn.filter_map(|id| image.topic(*id)));
-        if topics.is_empty() && reborn.is_empty() && !rights_changed && !delta.configs_changed.iter().any(is_group) {
+        if topics.is_empty() && reborn.is_empty() && !rights_changed && !delta.configs_changed.iter().any(reaches_groups) {
             return None;
         }
         let names_changed = !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty();
