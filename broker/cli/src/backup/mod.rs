@@ -38,6 +38,7 @@ mod restore;
 mod restore_checks;
 mod restore_groups;
 mod restore_rules;
+mod retired;
 mod verify;
 
 use clap::{Args, Subcommand};

@@ -19,7 +19,7 @@ use super::pack::headers;
 use super::place::{Place, PlaceArgs};
 use super::restore_checks::{Chosen, Plan, Progress, Survey};
 use super::verify::{self, Findings};
-use super::{Choice, Summary, restore_groups, some_of};
+use super::{Choice, Summary, restore_groups, retired, some_of};
 use crate::acl::rights;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
@@ -310,12 +310,13 @@ fn fill(
     total: u64,
     progress: Progress,
 ) -> Result<Held, Failure> {
+    let retires_producers = begin.producers == Producers::Retire;
     let (run, ids) = send_begin(&mut session.cluster, begin)?;
     let held = Held { run, ids };
     if progress != Progress::default() {
         held.note(&mut session.cluster, progress)?;
     }
-    let mut target = Target { session, importer: Importer::new(run), logs: BTreeMap::new() };
+    let mut target = Target { session, importer: Importer::new(run), logs: BTreeMap::new(), retires_producers };
     for (topic, id) in manifest.topics.values().zip(&held.ids) {
         let partitions = (0..).map(|partition| (TopicPartition { topic: *id, partition }, LogState::default()));
         target.logs.extend(topic.partitions.iter().map(|log| log.id).zip(partitions));
@@ -375,6 +376,7 @@ struct Target<'a> {
     importer: Importer,
     /// By the id of their log in the backup.
     logs: BTreeMap<u64, (TopicPartition, LogState)>,
+    retires_producers: bool,
 }
 
 impl Target<'_> {
@@ -390,6 +392,7 @@ impl Target<'_> {
                 let Some(batches) = batches.filter(|_| extent.from <= cursor) else {
                     return Err(unread.unwrap_or_else(|| place.damage(&pack.name, "it has changed since it was verified")).into());
                 };
+                let batches = if self.retires_producers { retired::move_up(batches)? } else { batches };
                 let first = headers(&batches).find(|(header, _)| header.next_offset() > cursor);
                 left.extend(first.map(|(_, at)| (extent.log, batches.slice(at.start..))));
             }
