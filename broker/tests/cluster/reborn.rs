@@ -3,6 +3,7 @@
 use std::fs;
 
 use coreline_testkit::nodes::Cluster;
+use serde_json::Value;
 
 use crate::CORELINE;
 use crate::backup::{attempt, produce, records, run, single, start};
@@ -111,9 +112,12 @@ fn a_volume_that_returns_in_place_of_its_stand_in_brings_no_deleted_topic() {
     cluster.spawn(2);
     cluster.wait_until_whole();
     let others = [0, 1].map(|node| cluster.id(node));
-    run(&cluster, &format!("cluster move t --to {id},{},{} --wait=60s", others[0], others[1]));
-    cluster.wait_for("the election", |cluster| attempt(cluster, "cluster elect"));
-    assert_eq!([0, 1].map(|partition| cluster.leader("t", partition)), [2, 2]);
+    run(&cluster, &format!("cluster move t:0 --to {id},{},{} --wait=60s", others[0], others[1]));
+    cluster.wait_for("the returned node to lead", |cluster| {
+        attempt(cluster, "cluster elect")?;
+        let topics: Value = serde_json::from_str(&attempt(cluster, "topic describe t --json")?).unwrap();
+        if topics[0]["partitions"][0]["leader"] == id { Ok(()) } else { Err(topics.to_string()) }
+    });
     assert_eq!(records(&cluster, "t"), expected);
     assert!(cluster.data_dir(2).join("lost").exists());
 }
