@@ -3,7 +3,7 @@
 //! Such a log may have lost entries and votes. Together with a voter that was behind, it would be a majority for old metadata. So it stays
 //! closed until the others have a leader, or until all voters are there and cannot do without it. Caller: `joining.rs`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coreline_storage::io::Disk;
@@ -25,6 +25,8 @@ pub(super) struct CopiedLog {
     voters: Vec<BTreeSet<u64>>,
     nodes: Arc<MetadataImage>,
     addresses: BTreeSet<String>,
+    /// The addresses of `--join`.
+    join: BTreeSet<String>,
 }
 
 /// The next step for the log.
@@ -39,16 +41,24 @@ pub(super) enum Verdict {
 }
 
 impl CopiedLog {
-    /// Decides while no leader is known, from the Hellos of the nodes that answer.
-    fn decide(&self, here: &[Hello]) -> Verdict {
-        let has_log = |voter: &&u64| here.iter().any(|other| other.member == Some(**voter));
+    /// Decides while no leader is known, from the Hellos of the nodes that answer, by the address that was dialled.
+    fn decide(&self, answers: &BTreeMap<String, Hello>) -> Verdict {
+        let here = || answers.values();
+        let has_log = |voter: &&u64| here().any(|other| other.member == Some(**voter));
         if self.voters.iter().all(|voters| 2 * voters.iter().filter(has_log).count() > voters.len()) {
             return Verdict::Wait("a leader of the metadata quorum".to_owned());
         }
+        let registered: BTreeSet<&String> = self.nodes.brokers().filter_map(|broker| Some(&broker.node.as_ref()?.address)).collect();
+        let silent: Vec<&String> = self.join.iter().filter(|address| !answers.contains_key(*address)).collect();
+        let empty: BTreeSet<&String> = here().filter(|other| other.node_id.get() < 0).map(|other| &other.address).collect();
+        // An empty node has no vote. It only shows that a voter's disk is lost, if no other place is left where that disk may start.
+        let has_no_other_place = silent.is_empty() && self.join.len() == self.nodes.brokers().count();
+        let may_have_moved = silent.iter().any(|address| !registered.contains(address));
         let others = self.voters.iter().flatten().filter(|voter| **voter != self.member).filter_map(|voter| node_of(&self.nodes, *voter));
         let absent = others.filter_map(|broker| {
             let facts = broker.node.as_ref()?;
-            let is_here = here.iter().any(|other| other.node_id == broker.id || other.node_id.get() < 0 && other.address == facts.address);
+            let is_lost = !empty.is_empty() && has_no_other_place || empty.contains(&facts.address) && !may_have_moved;
+            let is_here = is_lost || here().any(|other| other.node_id == broker.id);
             (!is_here).then(|| format!("node {} ({})", broker.id, facts.address))
         });
         let absent = Vec::from_iter(absent.collect::<BTreeSet<String>>());
@@ -100,19 +110,56 @@ impl<D: Disk> Node<D> {
         let (nodes, mut addresses) = (quorum.brokers_of_whole_log(), self.known_addresses());
         addresses.extend(nodes.brokers().filter_map(|broker| Some(broker.node.as_ref()?.address.clone())));
         self.close_log().await;
-        Some(CopiedLog { member, voters, nodes, addresses })
+        Some(CopiedLog { member, voters, nodes, addresses, join: self.config.join_addresses().into_iter().collect() })
     }
 
     /// Asks the other nodes once.
     pub(super) async fn judge_copied_log(&self, log: &CopiedLog) -> Verdict {
-        let (mut asking, mut here) = (log.addresses.iter().map(|address| self.ask(address)).collect::<FuturesUnordered<_>>(), Vec::new());
-        while let Some(answer) = asking.next().await {
+        let mut asking: FuturesUnordered<_> = log.addresses.iter().map(async |address| (address, self.ask(address).await)).collect();
+        let mut answers = BTreeMap::new();
+        while let Some((address, answer)) = asking.next().await {
             match answer {
                 Ok((_, found)) if found.leads => return Verdict::Replace,
-                Ok((link, _)) => here.push(link.other().clone()),
+                Ok((link, _)) => drop(answers.insert(address.clone(), link.other().clone())),
                 Err(_) => {}
             }
         }
-        log.decide(&here)
+        log.decide(&answers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::testing::World;
+
+    /// Stands for an empty node.
+    const EMPTY: i32 = -1;
+
+    /// The verdict on the copy of node 1 of three, where node N had host N. `running` has pairs of node and host.
+    fn verdict(join: &[i32], running: &[(i32, i32)]) -> Verdict {
+        let address = |host: &i32| format!("n{host}:9093");
+        let hello = |(id, host): &(i32, i32)| {
+            let member = (*id > 1).then(|| 100 + *id as u64);
+            (address(host), Hello { node_id: (*id).into(), member, ..Hello::new(address(host), [*host as u8; 16], 1) })
+        };
+        let log = CopiedLog {
+            member: 101,
+            voters: vec![[101, 102, 103].into()],
+            nodes: Arc::new(World::cluster(3).image),
+            addresses: BTreeSet::new(),
+            join: join.iter().map(address).collect(),
+        };
+        log.decide(&running.iter().map(hello).collect())
+    }
+
+    #[test]
+    fn an_empty_node_shows_a_lost_disk_only_if_that_disk_can_be_nowhere_else() {
+        let waits_for_3 = Verdict::Wait("node 3 (n3:9093)".to_owned());
+        assert_eq!(verdict(&[1, 2, 3], &[(1, 1), (2, 2)]), waits_for_3);
+        assert_eq!(verdict(&[1, 2, 3], &[(1, 1), (2, 2), (EMPTY, 3)]), Verdict::Keep);
+        assert_eq!(verdict(&[1, 2, 3], &[(1, 1), (2, 3), (EMPTY, 2)]), Verdict::Keep, "the addresses are swapped");
+        assert_eq!(verdict(&[1, 2, 3, 4], &[(1, 1), (2, 2), (EMPTY, 3)]), waits_for_3, "it may start at the silent address");
+        assert_eq!(verdict(&[1, 2, 3, 4], &[(1, 1), (2, 2), (EMPTY, 4)]), waits_for_3);
     }
 }

@@ -24,13 +24,15 @@ struct Machines {
     nodes: Vec<Option<(SimulatedBroker, Main)>>,
     /// The first letter of the host names.
     prefix: &'static str,
+    /// How long each waits before its start.
+    delays: [Duration; 3],
 }
 
 fn simulate(history: impl AsyncFnOnce(Machines) + 'static) {
     let simulation = Simulation::new(1);
     let main = spawn_on(0, async {
         let (network, disks) = (MemoryNetwork::new(Duration::from_micros(200)), (0..3).map(SimDisk::new).collect());
-        history(Machines { network, disks, nodes: vec![None, None, None], prefix: "a" }).await;
+        history(Machines { network, disks, nodes: vec![None, None, None], prefix: "a", delays: [Duration::ZERO; 3] }).await;
     });
     assert_eq!(simulation.run(main), Some(()));
 }
@@ -44,7 +46,9 @@ impl Machines {
                 ["log.dirs=/data", "journal.file.bytes=65536", "journal.memory.bytes=524288", "journal.max.bytes=1048576", &host, &join];
             let config = Config::with(&settings[..settings.len() - usize::from(!joins)]).unwrap();
             let (disk, network) = (self.disks[*i].clone(), self.network.clone());
+            let delay = self.delays[*i];
             spawn_on(*i as u32 + 1, async move {
+                clock::sleep(delay).await;
                 if !joins {
                     return SimulatedBroker::start(config, &disk, 2).await;
                 }
@@ -148,6 +152,42 @@ fn a_copy_from_the_time_of_one_voter_does_not_lead_by_itself() {
             machines.start(&[0], true).await;
             machines.agree().await;
             assert_eq!(machines.image(0).topic_count(), 2);
+        });
+    }
+}
+
+#[test]
+fn an_empty_node_replaces_the_lost_one_whatever_the_addresses_and_the_order_of_starts() {
+    const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
+    for (round, starts) in ORDERS.into_iter().enumerate() {
+        simulate(async move |mut machines| {
+            machines.start(&[0, 1, 2], true).await;
+            let topic = NewTopic { partitions: 3, replication_factor: 1, ..NewTopic::with_defaults("single") };
+            machines.submit(0, ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false }).await;
+            machines.agree().await;
+            machines.delays = starts.map(|place| Duration::from_secs(2 * place as u64));
+            // The node id of the disk in each machine. The same node loses its disk each time.
+            let mut ids = [1, 2, 3];
+            let lost = ids[round % 3];
+            // Two of the six ways to change addresses, so that each meets two orders of starts.
+            for (turn, moves) in ORDERS.into_iter().cycle().skip(round).step_by(3).take(2).enumerate() {
+                (0..3).for_each(|i| machines.kill(i));
+                ids = moves.map(|from| ids[from]);
+                machines.disks = moves.map(|from| machines.disks[from].clone()).into();
+                machines.disks[ids.iter().position(|id| *id == lost).unwrap()] = SimDisk::new(10 + turn as u64);
+                machines.start(&[0, 1, 2], true).await;
+                machines.agree().await;
+                let image = machines.image(0);
+                assert_eq!(image.brokers().count(), 3, "starts {starts:?}, nodes {ids:?}");
+                for (i, id) in ids.into_iter().enumerate() {
+                    let address = &image.broker(id.into()).unwrap().node.as_ref().unwrap().address;
+                    assert_eq!(*address, format!("a{i}:9093"), "starts {starts:?}, nodes {ids:?}");
+                }
+                for (_, partition) in image.partitions() {
+                    let holder = partition.replicas[0].get();
+                    assert_eq!(partition.leader.get(), if holder == lost { -1 } else { holder }, "starts {starts:?}, nodes {ids:?}");
+                }
+            }
         });
     }
 }
