@@ -1,5 +1,6 @@
 //! The production disk on the file system of the temporary directory.
 
+use std::cell::Cell;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,6 +13,16 @@ use crate::io::SendFile;
 use crate::io::closer::tests::{closed, inode};
 use crate::io::{Disk, DiskBuffer, DiskFile, GlommioDisk, IoOp, OpenMode};
 use crate::segment::files::FileCache;
+
+thread_local! {
+    /// The reads of this thread stop at each multiple of this.
+    static EXTENT_BYTES: Cell<u64> = const { Cell::new(u64::MAX) };
+}
+
+/// How much of a read the kernel is asked for.
+pub(super) fn until_end_of_extent(position: u64, len: usize) -> usize {
+    (len as u64).min(EXTENT_BYTES.get() - position % EXTENT_BYTES.get()) as usize
+}
 
 fn on_glommio(body: impl AsyncFnOnce(GlommioDisk, std::path::PathBuf) + Send + 'static) {
     let dir = tempfile::tempdir().unwrap();
@@ -57,6 +68,24 @@ fn files_are_written_read_and_flushed() {
         assert_eq!(dsync.size().await.unwrap(), a as u64);
         let stats = disk.stats();
         assert_eq!((stats.writes, stats.bytes_written, stats.syncs, stats.errors), (3, 4 * a as u64, 1, 0));
+    });
+}
+
+#[test]
+fn a_read_that_stops_at_the_end_of_an_extent_is_not_the_end_of_the_file() {
+    on_glommio(async |disk, root| {
+        let path = root.join("file");
+        let content: Vec<u8> = (0..(1 << 20) + 50_001).map(|at| (at % 251) as u8).collect();
+        std::fs::write(&path, &content).unwrap();
+        let file = disk.open(&path, OpenMode::Read).await.unwrap();
+        for blocks in [1, 3, 64] {
+            EXTENT_BYTES.set(blocks * disk.alignment() as u64);
+            for range in [0..content.len(), 5..9_000, 12_287..12_290, 1_000_000..5_000_000, content.len()..content.len() + 1] {
+                let read = file.read_at(range.start as u64, range.len()).await.unwrap();
+                let expected = &content[range.start..range.end.min(content.len())];
+                assert!(read == expected, "{} bytes of {range:?} with extents of {blocks} blocks", read.len());
+            }
+        }
     });
 }
 

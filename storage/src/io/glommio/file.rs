@@ -50,9 +50,16 @@ impl FileInner {
         Ok(all.len() as u64)
     }
 
+    /// One read on the ring, which may stop anywhere.
+    async fn read_once(&self, position: u64, len: usize) -> io::Result<DmaBuffer> {
+        #[cfg(test)]
+        let len = crate::io::glommio_tests::until_end_of_extent(position, len);
+        self.file.read_at(position, len).await
+    }
+
     /// Reads an aligned range. The result is shorter only at the end of the file.
     async fn read_piece(&self, position: u64, len: usize) -> io::Result<DmaBuffer> {
-        let first = self.file.read_at(position, len).await?;
+        let first = self.read_once(position, len).await?;
         if first.len() == len {
             return Ok(first);
         }
@@ -64,7 +71,7 @@ impl FileInner {
         let mut whole = coreline_reactor::allocate_dma_buffer(len);
         whole.as_bytes_mut()[..first.len()].copy_from_slice(first.as_bytes());
         let read = async |from: usize| {
-            let rest = self.file.read_at(position + from as u64, len - from).await?;
+            let rest = self.read_once(position + from as u64, len - from).await?;
             whole.as_bytes_mut()[from..from + rest.len()].copy_from_slice(rest.as_bytes());
             Ok(rest.len())
         };
