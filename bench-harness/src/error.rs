@@ -2,10 +2,11 @@
 //!
 //! | code | meaning |
 //! |---|---|
-//! | 0 | done, and the result is valid |
+//! | 0 | done, and the result is valid; with `run --objective`: it is met |
 //! | 1 | measured, but the result is invalid or an objective was missed |
 //! | 2 | wrong command line, scenario file or objective; nothing was measured |
 //! | 3 | the target could not be reached, started or kept alive, or refused the set-up |
+//! | 4 | `run --objective` cannot tell whether the objective holds |
 //! | 130 | interrupted; the incomplete result is written and marked |
 
 use std::io;
@@ -18,6 +19,8 @@ pub const EXIT_INVALID: u8 = 1;
 pub const EXIT_USAGE: u8 = 2;
 /// Exit code of a target that cannot be reached, started or kept.
 pub const EXIT_TARGET: u8 = 3;
+/// Exit code of a run that proves neither that its objective is met nor that it is missed.
+pub const EXIT_CANNOT_TELL: u8 = 4;
 /// Exit code of an interrupted run.
 pub const EXIT_INTERRUPTED: u8 = 130;
 

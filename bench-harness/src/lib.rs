@@ -16,6 +16,7 @@
 //! | [`cost`], [`stages`], [`probe`] | cost for server and host; stages of slow requests; the host and its disk |
 //! | [`session`] | one run with these measurements |
 //! | [`objective`], [`stats`], [`history`] | objectives; ratios with intervals; results over time |
+//! | [`conclusion`] | whether a run met its objective, and why not |
 //! | [`error`], [`interrupt`], [`clock`] | errors and exit codes; Ctrl-C; clocks |
 
 pub mod adapter;
@@ -23,6 +24,7 @@ pub mod cli;
 pub mod client;
 pub mod clock;
 pub mod compare;
+pub mod conclusion;
 pub mod cost;
 pub mod cpus;
 pub mod delivery;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::conclusion::Conclusion;
 use crate::floor::distance::{Distance, Limit};
 use crate::latency::Latency;
 use crate::quiet::Quiet;
@@ -47,6 +48,9 @@ pub struct RunResult {
     pub interrupted: bool,
     /// Whether it is valid.
     pub verdict: Verdict,
+    /// Whether it met `--objective`, and why not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objective: Option<Conclusion>,
     /// Parts of the time line, in order.
     pub phases: Vec<Phase>,
     /// The measured phase.

@@ -4,20 +4,24 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_cli::out::harmless;
 use serde::Serialize;
 
 use crate::adapter::{Server, Watch};
+use crate::conclusion::conclude;
 use crate::cost::{HostCounts, Moment, ServerCost, SyscallCounter};
 use crate::disk::Layout;
 use crate::error::BenchError;
 use crate::figures::SHARE_OF_CAP;
 use crate::floor::distance::Limit;
 use crate::interrupt::{self, Flag};
+use crate::objective::Objective;
 use crate::probe::{self, DiskProbes};
 use crate::result::RunResult;
 use crate::run::{self, Progress};
 use crate::scenario::Scenario;
-use crate::stages::{Scrape, StageReport};
+use crate::stages::nodes::{Asking, Sampled, Unsampled};
+use crate::stages::{Scrape, StageReport, measured};
 use crate::target::Target;
 
 /// How much longer an interrupted run waits for the server's metrics.
@@ -36,11 +40,23 @@ pub struct Around {
     pub admin: Option<String>,
     /// The loop device with the data, for the report.
     pub disk: Option<Layout>,
+    /// Ask every node for its stages, over the Kafka protocol.
+    pub asks_nodes: bool,
+    /// What the run is judged by.
+    pub objective: Option<Objective>,
 }
 
 impl Default for Around {
     fn default() -> Around {
-        Around { probe: Some(Duration::from_secs(1)), probe_dir: std::env::temp_dir(), count_calls: false, admin: None, disk: None }
+        Around {
+            probe: Some(Duration::from_secs(1)),
+            probe_dir: std::env::temp_dir(),
+            count_calls: false,
+            admin: None,
+            disk: None,
+            asks_nodes: false,
+            objective: None,
+        }
     }
 }
 
@@ -95,9 +111,17 @@ pub fn measure(
         ..Observer::default()
     };
     let count_calls = around.count_calls;
+    let bootstrap = server.target().bootstrap();
+    let access = server.target().tls().cloned();
+    // A scenario of starts has no requests to speak of.
+    let asks_nodes = around.asks_nodes && scenario.start_up.is_none();
+    let mut asking = None;
     let outcome = run::run(scenario, server.target(), flag, &mut |event| {
         match event {
-            Progress::PhaseStarted("measured") => observer.begin(count_calls),
+            Progress::PhaseStarted("measured") => {
+                asking = asks_nodes.then(|| Asking::begin(bootstrap.clone(), access.clone()));
+                observer.begin(count_calls);
+            }
             Progress::PhaseEnded("measured") => observer.end(),
             _ => {}
         }
@@ -124,7 +148,36 @@ pub fn measure(
             result.target.died.get_or_insert(why);
         }
     }
+    let is_complete = !result.interrupted && result.target.died.is_none();
+    let sampled = asking.filter(|_| is_complete).map_or(Err(Unsampled::NotKept), |asking| asking.end(flag));
+    if asks_nodes {
+        add_stages(&mut result, &sampled);
+    }
+    result.objective = around.objective.as_ref().map(|objective| conclude(&result, objective, &sampled));
     Ok(result)
+}
+
+/// Puts the stages of all nodes in the place of those from one node's metrics.
+fn add_stages(result: &mut RunResult, sampled: &Result<Sampled, Unsampled>) {
+    let of_metrics: Option<StageReport> = result.stages.clone().and_then(|stages| serde_json::from_value(stages).ok());
+    let is_cluster = result.target.brokers > 1;
+    let notes = &mut result.verdict.notes;
+    match (sampled, of_metrics) {
+        // The metrics of a single node lack nothing, and reach back further than its samples.
+        (_, Some(_)) if !is_cluster => {}
+        (Ok(sampled), of_metrics) => {
+            notes.extend(sampled.samples.missing.iter().map(|it| format!("no stages of node {}: {}", it.node, harmless(&it.why))));
+            notes.extend(sampled.inexact.iter().cloned());
+            for node in sampled.samples.nodes.iter().filter(|node| node.shards.iter().any(|shard| shard.silent)) {
+                notes.push(format!("the stages of node {} lack the newest requests of a shard that does not respond", node.node));
+            }
+            notes.extend(of_metrics.is_some().then(|| "the stages are those of the cluster, the pauses those of one node".to_owned()));
+            result.stages = json(&StageReport { apis: measured::apis(&sampled.samples), ..of_metrics.unwrap_or_default() });
+        }
+        (Err(_), Some(_)) => notes.push("the stages are those of one node only".to_owned()),
+        (Err(Unsampled::Failed(why)), None) => notes.push(format!("no stages: {}", harmless(why))),
+        (Err(Unsampled::NotKept), None) => {}
+    }
 }
 
 /// An error of a run against a server that died meanwhile says that, and how.

@@ -3,6 +3,7 @@
 mod compare;
 mod history;
 mod merge;
+mod objective;
 mod progress;
 mod run;
 mod series;
@@ -32,7 +33,8 @@ const SCHEMA: &str = include_str!("../../schema/result-v1.json");
 
 /// Load tester for Kafka-protocol servers.
 ///
-/// Exit code 0: done and valid; 1: result invalid or objective missed; 2: wrong input; 3: target or host failed; 130: interrupted.
+/// Exit code 0: done and valid; 1: result invalid or objective missed; 2: wrong input; 3: target or host failed;
+/// 4: cannot tell whether the objective holds; 130: interrupted.
 #[derive(Parser)]
 #[command(name = "coreline-bench", version)]
 struct Cli {
@@ -42,7 +44,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs a scenario once and prints the result.
+    /// Runs a scenario once and prints the result; with --objective, whether that is met and why not.
     Run(run::Arguments),
     /// Finds the highest rate that meets an objective.
     Slo(slo::Arguments),
@@ -220,7 +222,9 @@ struct TargetArguments {
 impl TargetArguments {
     fn spec(&self) -> Result<Option<Spec>, BenchError> {
         match &self.brokers {
-            Some(list) => Spec::brokers(list).map(Some).map_err(|error| BenchError::Config(error.to_string())),
+            Some(list) => {
+                Spec::brokers(list).map(Some).map_err(|error| BenchError::Config(format!("{error}; for example: -b n1:9092,n2:9092")))
+            }
             None => self.target.as_deref().map(spec).transpose(),
         }
     }
@@ -276,8 +280,8 @@ struct ServerArguments {
     /// Do not measure the disk before and after the run.
     #[arg(long)]
     no_probe: bool,
-    /// `HOST:PORT` of the metrics of a running Coreline broker.
-    #[arg(long, value_name = "HOST:PORT")]
+    /// `HOST:PORT` of the metrics of a running Coreline broker, for its pauses and counters.
+    #[arg(long, value_name = "HOST:PORT", value_parser = objective::admin_address)]
     admin: Option<String>,
     /// Do not show progress.
     #[arg(long, short)]

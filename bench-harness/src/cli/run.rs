@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use clap::builder::ArgPredicate;
 
+use super::objective;
 use super::progress::Live;
 use super::{
     ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, is_bounded, print, to_json, warn_of_sharing,
     write_files,
 };
 use crate::adapter::Spec;
-use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
+use crate::conclusion::{Holds, decide};
+use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::floor::distance::distances;
 use crate::interrupt::Flag;
 use crate::report::{hdr, html, omb, openmetrics, terminal};
@@ -20,9 +23,15 @@ use crate::session::Around;
 use crate::{probe, run as runs, session};
 
 #[derive(Args)]
+#[command(mut_arg("scenario", |scenario| {
+    scenario.required(false).required_unless_present("objective").default_value_if("objective", ArgPredicate::IsPresent, objective::SCENARIO)
+}))]
 pub(super) struct Arguments {
     #[command(flatten)]
     scenario: ScenarioArguments,
+    /// Ends with met (exit code 0), missed (1) or cannot tell (4), such as 'p99(e2e) < 5ms'. The default scenario is then end-to-end.
+    #[arg(long)]
+    objective: Option<String>,
     #[command(flatten)]
     target: TargetArguments,
     /// Repeats the load on a server that stores nothing, and shows how many times worse the target is.
@@ -92,6 +101,7 @@ pub(super) fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
+    let objective = arguments.objective.as_deref().map(objective::parse).transpose()?;
     let scenario = arguments.scenario.load(&arguments.server, arguments.target.spec()?.as_slice())?;
     let named = super::target_of(arguments.target.text(), &scenario).to_owned();
     arguments.outputs.check()?;
@@ -100,6 +110,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     if (arguments.floor || target == Spec::Floor) && (scenario.restart.is_some() || scenario.start_up.is_some()) {
         return Err(BenchError::Config(format!("{} restarts the server, and the floor forgets its topics", scenario.name)));
     }
+    objective.iter().try_for_each(|objective| objective::check(&scenario, objective))?;
+    arguments.server.admin.as_deref().map(objective::reach_admin).transpose()?;
     warn_of_sharing(&target, is_bounded(&scenario));
     let flag = interrupt()?;
     let disk = arguments.server.make_disk()?;
@@ -107,15 +119,21 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let _ = probe::own_sha256();
     let mut live = Live::new(arguments.server.quiet);
     live.line(&format!("{}: {}\ntarget {}", scenario.name, scenario.title, named));
+    let around = Around { asks_nodes: true, objective, ..arguments.server.around() };
     let mut server = None;
-    let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
-        session::run_fresh(&scenario, server.insert(prepared), &arguments.server.around(), &flag, &mut |event| live.show(&event))
-    });
+    let outcome = arguments
+        .server
+        .prepare(&target, disk.as_ref(), &flag)
+        .and_then(|prepared| session::run_fresh(&scenario, server.insert(prepared), &around, &flag, &mut |event| live.show(&event)));
     live.end();
     let mut result = match outcome {
         Err(BenchError::Interrupted) => runs::interrupted(&scenario, &target.to_string()),
         outcome => outcome?,
     };
+    if result.objective.is_none() {
+        // The run was interrupted before it began.
+        result.objective = around.objective.as_ref().map(|objective| decide(&result, objective).conclusion);
+    }
     if arguments.floor && !result.interrupted {
         live.line("target floor");
         match on_floor(scenario, &arguments.server, &flag, &mut live) {
@@ -125,10 +143,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         live.end();
     }
     arguments.outputs.write(&result)?;
-    Ok(match (result.interrupted, &result.target.died, result.verdict.valid) {
-        (true, _, _) => EXIT_INTERRUPTED,
-        (false, Some(_), _) => EXIT_TARGET,
-        (false, None, true) => EXIT_OK,
-        (false, None, false) => EXIT_INVALID,
+    Ok(match result.objective.as_ref().map(|conclusion| conclusion.holds) {
+        _ if result.interrupted => EXIT_INTERRUPTED,
+        _ if result.target.died.is_some() => EXIT_TARGET,
+        Some(Holds::Met) => EXIT_OK,
+        Some(Holds::CannotTell) => EXIT_CANNOT_TELL,
+        None if result.verdict.valid => EXIT_OK,
+        Some(Holds::Missed) | None => EXIT_INVALID,
     })
 }

@@ -7,11 +7,11 @@ use clap::Args;
 use super::progress::Live;
 use super::{ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, to_json, warn_of_sharing, write_files};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
-use crate::objective::Objective;
 use crate::probe;
+use crate::report::conclusion::{search_page, trial_line};
 use crate::report::terminal;
 use crate::run::Progress;
-use crate::slo::{self, Plan, Sure, Trial};
+use crate::slo::{self, Plan, Sure};
 use crate::units;
 
 #[derive(Args)]
@@ -23,7 +23,7 @@ pub(super) struct Arguments {
     objective: String,
     #[command(flatten)]
     target: TargetArguments,
-    /// Exit with 1 if the rate is below this, records per second.
+    /// Exit with 1 if the rate is below this, records per second. Lower rates are not tried.
     #[arg(long, value_name = "RATE", value_parser = units::rate)]
     at_least: Option<f64>,
     /// Lowest rate to try.
@@ -43,24 +43,28 @@ pub(super) struct Arguments {
     /// Writes the search as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
+    /// Writes a report for the browser.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
 }
 
 /// Default duration of a trial, seconds.
 const TRIAL_S: u32 = 10;
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
-    let objective = Objective::parse(&arguments.objective).map_err(|error| BenchError::Config(error.to_string()))?;
+    let objective = super::objective::parse(&arguments.objective)?;
     let mut scenario = arguments.scenario.load(&arguments.server, arguments.target.spec()?.as_slice())?;
     let named = super::target_of(arguments.target.text(), &scenario).to_owned();
     scenario.title = scenario.heading_without_rate();
     let plan = Plan {
-        floor: arguments.min_rate,
+        // A miss at --at-least answers the question.
+        floor: arguments.at_least.map_or(arguments.min_rate, |least| least.min(arguments.max_rate).max(arguments.min_rate)),
         ceiling: arguments.max_rate,
         trial_s: arguments.trial.or(arguments.scenario.duration).unwrap_or(TRIAL_S),
         warmup_s: arguments.trial_warmup,
     };
     slo::check(&scenario, &objective, &plan)?;
-    check_writable(&[&arguments.json])?;
+    check_writable(&[&arguments.json, &arguments.html])?;
     let target = arguments.target.spec_for(&scenario)?;
     arguments.server.check(&[&target])?;
     // A search loads the target up to its limit.
@@ -76,7 +80,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         let server = server.insert(prepared);
         server.start_fresh()?;
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);
-        slo::run(&scenario, &objective, &plan, server, &flag, &mut show, &mut |trial| live.borrow_mut().line(&line(trial)))
+        slo::run(&scenario, &objective, &plan, server, &flag, &mut show, &mut |trial| live.borrow_mut().line(&trial_line(trial)))
     });
     live.borrow_mut().end();
     let result = match outcome {
@@ -87,17 +91,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         let _ = server.stop();
     }
     print(&terminal::slo(&result))?;
-    write_files(&[(&arguments.json, &|| to_json(&result))], result.interrupted)?;
+    write_files(&[(&arguments.json, &|| to_json(&result)), (&arguments.html, &|| Ok(search_page(&result)))], result.interrupted)?;
     Ok(match result.answer.rate {
         _ if result.interrupted => EXIT_INTERRUPTED,
         _ if result.ended.is_some() => EXIT_TARGET,
         Some(rate) if result.answer.sure != Sure::Never && arguments.at_least.is_none_or(|least| rate >= least) => EXIT_OK,
         _ => EXIT_INVALID,
     })
-}
-
-fn line(trial: &Trial) -> String {
-    let terms: Vec<String> = trial.terms.iter().map(|term| format!("{} ({})", term.term, term.shown)).collect();
-    let reasons = if trial.reasons.is_empty() { String::new() } else { format!("; {}", trial.reasons.join("; ")) };
-    format!("{:>10.0}/s {} {}{reasons}", trial.rate, if trial.met { "met   " } else { "missed" }, terms.join(", "))
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `admin` | set-up and tear-down over one blocking connection |
 //! | `coordinators` | the part of it that concerns transactional ids, groups and topics that exist already |
+//! | `samples` | the part of it that asks a Coreline node about its latency |
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
 //! | `access`, `login` | what a server with TLS or SASL needs; logging in |
@@ -19,6 +20,7 @@ pub mod fetch;
 mod login;
 pub mod poll;
 pub mod produce;
+pub(crate) mod samples;
 pub mod stream;
 pub mod topology;
 pub mod versions;

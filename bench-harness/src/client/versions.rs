@@ -3,7 +3,7 @@
 use coreline_wire::ApiKey;
 
 /// API and the versions this client speaks. Those of classic groups and of transactions end before the flexible ones.
-const SPOKEN: [(ApiKey, i16, i16); 21] = [
+const SPOKEN: [(ApiKey, i16, i16); 23] = [
     (ApiKey::Produce, 3, 13),
     (ApiKey::Fetch, 4, 18),
     (ApiKey::ListOffsets, 1, 7),
@@ -24,6 +24,8 @@ const SPOKEN: [(ApiKey, i16, i16); 21] = [
     (ApiKey::DeleteGroups, 0, 2),
     (ApiKey::AddPartitionsToTxn, 0, 2),
     (ApiKey::EndTxn, 0, 2),
+    (ApiKey::DescribeCluster, 0, 2),
+    (ApiKey::DescribeLogDirs, 1, 4),
     (ApiKey::ApiVersions, 0, 0),
 ];
 

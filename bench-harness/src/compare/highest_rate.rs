@@ -34,7 +34,9 @@ pub(super) fn search(
         if result.target.died.is_some() {
             return Ok(result);
         }
-        let met = slo::judge(&result, objective, rate, slo::Purpose::Climb).met;
+        let trial = slo::judge(&result, objective, rate, slo::Purpose::Climb);
+        // The figures of this run are compared too, so it must be valid and must have delivered its rate in time.
+        let met = trial.met && result.verdict.valid && trial.delivered >= crate::conclusion::DELIVERED_MIN;
         if met {
             result.figures.insert(FIGURE.into(), rate);
             best = Some(result.clone());

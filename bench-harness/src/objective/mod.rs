@@ -142,10 +142,7 @@ impl Objective {
 
     /// Its latencies.
     pub fn latencies(&self) -> impl Iterator<Item = Latency> {
-        self.terms.iter().filter_map(|term| match term.figure {
-            Figure::Quantile(latency, _) | Figure::Mean(latency) | Figure::Max(latency) => Some(latency),
-            _ => None,
-        })
+        self.terms.iter().filter_map(|term| term.figure.latency())
     }
 
     /// Its highest quantile; 0: none.
@@ -168,6 +165,14 @@ impl Comparison {
 }
 
 impl Figure {
+    /// The latency that it is a figure of.
+    pub fn latency(self) -> Option<Latency> {
+        match self {
+            Figure::Quantile(latency, _) | Figure::Mean(latency) | Figure::Max(latency) => Some(latency),
+            _ => None,
+        }
+    }
+
     /// A value of it, for people.
     pub fn show(self, value: f64) -> String {
         match self {

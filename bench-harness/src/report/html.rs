@@ -18,6 +18,7 @@ pub fn run(result: &RunResult) -> String {
     if let Some(host) = &result.host {
         body.push_str(&format!("<p class=\"soft\">{}</p>", escape(&host_line(host))));
     }
+    body.extend(result.objective.iter().map(super::conclusion::html));
     verdict(&mut body, result.verdict.valid, result.interrupted, &result.verdict.reasons, &result.verdict.notes);
     body.push_str(&figures(result));
     body.push_str(&latency(result));

@@ -1,6 +1,7 @@
 //! Output formats: tables for the terminal, an HTML file, JSON of OpenMessaging Benchmark, HdrHistogram logs, OpenMetrics, results over
 //! time.
 
+pub(crate) mod conclusion;
 mod cost_rows;
 pub mod hdr;
 pub mod history;

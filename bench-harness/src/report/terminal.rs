@@ -90,6 +90,9 @@ pub fn run(result: &RunResult) -> String {
         let _ = writeln!(out, "floor       {}: {}, distance {:.2}", distance.figure, number(distance.floor), distance.times);
     }
     verdict(&mut out, result);
+    if let Some(conclusion) = &result.objective {
+        let _ = write!(out, "\n{}", super::conclusion::text(conclusion));
+    }
     out
 }
 
@@ -253,6 +256,15 @@ fn verdict(out: &mut String, result: &RunResult) {
 
 /// The result of a search.
 pub fn slo(result: &SloResult) -> String {
+    let mut out = slo_answer(result);
+    if let Some(unmet) = &result.lowest_unmet {
+        let _ = write!(out, "\nat {} records/s:\n{}", number(unmet.rate), super::conclusion::text(&unmet.conclusion));
+    }
+    out
+}
+
+/// The rate that a search found, and how sure it is.
+pub(super) fn slo_answer(result: &SloResult) -> String {
     let mut out = String::new();
     let _ = writeln!(out, "\n{}: {}", result.scenario, result.title);
     let _ = writeln!(out, "target      {}, {}", result.target, result.durability);

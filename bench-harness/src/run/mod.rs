@@ -29,6 +29,7 @@ use crate::result::{Counts, Metric, RunResult, SCHEMA, TargetInfo};
 use crate::scenario::{Acks, Preload, Scenario, Shape};
 use crate::target::Target;
 
+pub(crate) use verdict::{LATE, UNSENT, is_bound};
 pub use verdict::{is_late, is_only_late};
 
 /// How long an interrupted run waits for each answer while it deletes its topics.

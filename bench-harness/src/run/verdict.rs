@@ -108,12 +108,14 @@ pub(super) fn errors(outcome: &Outcome) -> BTreeMap<String, u64> {
 }
 
 /// Whether a load thread was busy nearly all the time. With spinning that is always so and means nothing.
-fn is_bound(generator: &GeneratorCheck) -> bool {
+pub(crate) fn is_bound(generator: &GeneratorCheck) -> bool {
     generator.spin_us == 0 && generator.busiest_thread.is_some_and(|share| share > BUSY_SHARE)
 }
 
 /// Beginning of the reason that concerns only the load generator.
-const LATE: &str = "the generator was late";
+pub(crate) const LATE: &str = "the generator was late";
+/// Part of the reason that the schedule was not kept.
+pub(crate) const UNSENT: &str = "of the schedule was sent";
 
 /// Whether the load generator was late.
 pub fn is_late(verdict: &Verdict) -> bool {
@@ -168,7 +170,7 @@ pub(super) fn judge(
     }
     if generator.sent_share < scenario.generator.sent_share_min {
         v.reasons.push(format!(
-            "only {} % of the schedule was sent, {} % are required; {}",
+            "only {} % {UNSENT}, {} % are required; {}",
             share_percent(generator.sent_share),
             share_percent(scenario.generator.sent_share_min),
             if is_bound(generator) { "the server or the generator did not keep up" } else { "the server did not keep up" }

@@ -7,20 +7,18 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::adapter::Server;
+use crate::conclusion::{Conclusion, Holds, backlog_slope, decide};
 use crate::error::BenchError;
 use crate::figures::metric;
 use crate::interrupt::{self, Flag};
-use crate::objective::{Figures, Objective, Outcome, share_percent};
+use crate::objective::{Figures, Objective, Outcome};
 use crate::result::RunResult;
 use crate::run::Progress;
 use crate::scenario::{Scenario, Shape};
 use crate::session::{self, Around};
-use crate::stats;
 
 pub use search::{Answer, Purpose, Search, Step, Sure};
 
-/// Share of the schedule that a rate must deliver, whatever the objective says.
-const DELIVERED_MIN: f64 = 0.995;
 /// Longest trial, seconds. High quantiles need long trials at low rates.
 const TRIAL_SECONDS_MAX: f64 = 300.0;
 /// Safety factor for the duration that the highest quantile needs.
@@ -50,14 +48,37 @@ pub struct Trial {
     pub purpose: Purpose,
     /// Whether everything below held.
     pub met: bool,
+    /// Whether it proves neither that nor a miss.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cannot_tell: bool,
     /// The objective's terms.
     pub terms: Vec<Outcome>,
     /// Acknowledged over scheduled.
     pub delivered: f64,
     /// Growth of the backlog, records per second; `None` with too few windows.
     pub backlog_slope: Option<f64>,
-    /// Further reasons why it counts as missed.
+    /// Further reasons for its outcome.
     pub reasons: Vec<String>,
+}
+
+impl Trial {
+    /// Its outcome.
+    pub fn holds(&self) -> Holds {
+        match (self.met, self.cannot_tell) {
+            (true, _) => Holds::Met,
+            (false, true) => Holds::CannotTell,
+            (false, false) => Holds::Missed,
+        }
+    }
+}
+
+/// A trial that did not meet the objective, with its explanation.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Unmet {
+    /// Records per second that were scheduled.
+    pub rate: f64,
+    /// Why it did not.
+    pub conclusion: Conclusion,
 }
 
 /// A finished search.
@@ -84,6 +105,9 @@ pub struct SloResult {
     pub ended: Option<String>,
     /// Every trial in order.
     pub trials: Vec<Trial>,
+    /// The lowest rate that did not meet the objective.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lowest_unmet: Option<Unmet>,
     /// When it began, milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_unix_ms: Option<i64>,
@@ -158,11 +182,12 @@ pub fn run(
     // Below this rate a trial would take too long.
     let floor = plan.floor.max(seconds_for(objective, 1.0) / TRIAL_SECONDS_MAX);
     let mut search = Search::new(scenario.load.rate.unwrap_or(plan.floor.max(1000.0)), floor, plan.ceiling);
-    let around = Around { probe: None, ..Around::default() };
+    let around = Around { probe: None, asks_nodes: true, objective: Some(objective.clone()), ..Around::default() };
+    let mut lowest_unmet: Option<Unmet> = None;
     let (mut trials, mut durability) = (Vec::new(), String::new());
     let (answer, interrupted, ended) = loop {
         let (rate, purpose) = match search.next() {
-            Step::Done(answer) => break (answer, false, None),
+            Step::Done(answer) => break (qualified(answer, &trials), false, None),
             Step::Try { rate, purpose } => (rate, purpose),
         };
         let scenario = at_rate(scenario, rate, objective, plan, trials.is_empty());
@@ -176,6 +201,9 @@ pub fn run(
         }
         let trial = judge(&result, objective, rate, purpose);
         search.record(rate, purpose, trial.met);
+        if !trial.met && lowest_unmet.as_ref().is_none_or(|lowest| rate < lowest.rate) {
+            lowest_unmet = result.objective.map(|conclusion| Unmet { rate, conclusion });
+        }
         tell(&trial);
         trials.push(trial);
         if let Some(why) = result.target.died {
@@ -184,7 +212,7 @@ pub fn run(
         }
     };
     let target_sha256 = server.local().and_then(|local| local.sha256()).map(str::to_string);
-    Ok(SloResult { durability, answer, interrupted, ended, trials, target_sha256, ..begun })
+    Ok(SloResult { durability, answer, interrupted, ended, trials, lowest_unmet, target_sha256, ..begun })
 }
 
 const INTERRUPTED: &str = "interrupted before the end of the search";
@@ -207,6 +235,7 @@ pub fn interrupted_before(scenario: &Scenario, objective: &Objective, target: &s
         interrupted: true,
         ended: None,
         trials: Vec::new(),
+        lowest_unmet: None,
         started_unix_ms: Some(crate::clock::unix_ms()),
         overrides: scenario.overrides.clone(),
         target_sha256: None,
@@ -229,39 +258,31 @@ pub(crate) fn at_rate(scenario: &Scenario, rate: f64, objective: &Objective, pla
 
 /// Whether a run met the objective and kept its schedule.
 pub fn judge(result: &RunResult, objective: &Objective, rate: f64, purpose: Purpose) -> Trial {
-    let terms = objective.judge(result);
-    let delivered = result.figure(crate::objective::Figure::Delivered).unwrap_or(0.0);
-    let mut reasons = result.verdict.reasons.clone();
-    if delivered < DELIVERED_MIN {
-        reasons.push(format!(
-            "only {} % of the schedule was delivered, {} % are required",
-            share_percent(delivered),
-            share_percent(DELIVERED_MIN)
-        ));
+    let Conclusion { holds, terms, reasons, .. } = decide(result, objective).conclusion;
+    Trial {
+        rate,
+        seconds: result.measured.seconds,
+        purpose,
+        met: holds == Holds::Met,
+        cannot_tell: holds == Holds::CannotTell,
+        terms,
+        delivered: result.figure(crate::objective::Figure::Delivered).unwrap_or(0.0),
+        backlog_slope: backlog_slope(result).map(|(slope, _)| slope),
+        reasons,
     }
-    let slope = backlog_slope(result);
-    if let Some((slope, half)) = slope
-        && slope - half > 0.0
-        && slope * result.measured.seconds > (1.0 - DELIVERED_MIN) * result.measured.counts.scheduled as f64
-    {
-        reasons.push(format!("the backlog grows by {slope:.0} records/s"));
-    }
-    let met = reasons.is_empty() && result.verdict.valid && terms.iter().all(|term| term.met);
-    Trial { rate, seconds: result.measured.seconds, purpose, met, terms, delivered, backlog_slope: slope.map(|(slope, _)| slope), reasons }
 }
 
-/// Growth of the backlog (scheduled but not acknowledged) in the measured phase, with half its interval, records per second.
-fn backlog_slope(result: &RunResult) -> Option<(f64, f64)> {
-    let phase = result.phases.iter().find(|phase| phase.name == "measured")?;
-    let mut backlog = 0.0;
-    let windows = result.timeline.iter().filter(|window| window.from_s >= phase.from_s && window.from_s + window.seconds <= phase.to_s);
-    let points: Vec<(f64, f64)> = windows
-        .map(|window| {
-            backlog += window.counts.scheduled as f64 - window.counts.acked as f64 - window.counts.failed as f64;
-            (f64::from(window.from_s + window.seconds), backlog)
-        })
-        .collect();
-    stats::slope(&points)
+/// The search takes a trial that cannot tell for a miss. An answer that rests on such trials must not claim a limit of the server.
+fn qualified(mut answer: Answer, trials: &[Trial]) -> Answer {
+    let lowest = trials.iter().filter(|trial| !trial.met).min_by(|a, b| a.rate.total_cmp(&b.rate));
+    let Some(lowest) = lowest.filter(|trial| trial.cannot_tell) else { return answer };
+    let doubt = format!("cannot tell at {:.0} records/s: {}", lowest.rate, lowest.reasons.join("; "));
+    answer.why = if answer.sure == Sure::Never { doubt } else { format!("{}; {doubt}", answer.why) };
+    answer.sure = match answer.sure {
+        Sure::Confirmed | Sure::LowerBound => Sure::LowerBound,
+        Sure::Unsteady | Sure::Never => Sure::Unsteady,
+    };
+    answer
 }
 
 #[cfg(test)]
@@ -295,8 +316,20 @@ mod tests {
         assert!(!behind.met && behind.reasons.iter().any(|r| r.contains("backlog grows")), "{behind:?}");
         assert!(behind.reasons.iter().any(|r| r.contains("of the schedule was delivered")), "{behind:?}");
         let mut invalid = result(999);
-        invalid.verdict = Verdict { valid: false, reasons: vec!["the generator was late".into()], notes: Vec::new() };
+        invalid.verdict = Verdict { valid: false, reasons: vec!["3 records were given up".into()], notes: Vec::new() };
         assert!(!judge(&invalid, &objective, 1000.0, Purpose::Climb).met);
+        invalid.verdict.reasons = vec!["the generator was late".into()];
+        assert!(judge(&invalid, &objective, 1000.0, Purpose::Climb).met, "lateness causes no errors");
+    }
+
+    #[test]
+    fn a_search_that_ends_at_a_trial_that_cannot_tell_claims_no_limit() {
+        let trial = |objective| judge(&result(999), &Objective::parse(objective).expect("parses"), 500.0, Purpose::Climb);
+        let answer = |sure, objective| qualified(Answer { sure, ..no_answer("missed") }, &[trial(objective)]);
+        assert_eq!(answer(Sure::Never, "errors > 5").sure, Sure::Never);
+        assert_eq!(answer(Sure::Confirmed, "p99(e2e) < 5ms").sure, Sure::LowerBound);
+        let open = answer(Sure::Never, "p99(e2e) < 5ms");
+        assert!(open.sure == Sure::Unsteady && open.why.starts_with("cannot tell at 500 records/s: "), "{open:?}");
     }
 
     #[test]

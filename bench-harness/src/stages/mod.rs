@@ -1,9 +1,11 @@
-//! The stages in which slow requests spent their time in the server, from Coreline's `/metrics` before and after a run.
+//! The stages in which slow requests spent their time in the server, from Coreline's samples or `/metrics` before and after a run.
 //!
 //! Coreline groups Produce and Fetch requests into bands of active time (the time without waiting for data) and sums each stage per band.
 //! The difference of two samples shows the share of each stage for the requests at and beyond a quantile. A separate distribution for each
 //! stage could not show this, because a slow flush may belong to another request than a slow Produce.
 
+pub(crate) mod measured;
+pub(crate) mod nodes;
 mod pauses;
 mod scrape;
 

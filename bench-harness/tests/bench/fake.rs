@@ -239,6 +239,8 @@ impl Fake {
                 self.lock().offsets_asked += 1;
                 self.state.1.notify_all();
             }
+            // As Kafka does, it ignores the question for samples of latency.
+            ApiKey::DescribeCluster => put(&mut out, &kp::DescribeClusterResponse::default(), v),
             ApiKey::InitProducerId => {
                 let mut state = self.lock();
                 state.next_id += 1;

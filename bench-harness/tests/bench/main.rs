@@ -11,6 +11,7 @@ mod fake_coordinator;
 mod features;
 mod floor;
 mod interrupt;
+mod objective;
 mod planted;
 mod queue;
 mod schema;

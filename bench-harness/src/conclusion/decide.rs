@@ -1,0 +1,245 @@
+//! Decides whether a run met an objective, missed it or cannot tell. Pure.
+//!
+//! A late load generator only adds to the measured times. So it cannot fake "met", and it leaves a miss open only if it can account for it.
+
+use super::{Conclusion, Holds};
+use crate::figures::metric;
+use crate::latency::{Latency as Histogram, SAMPLES_BEYOND};
+use crate::objective::{Comparison, Figure, Figures, Objective, Term, share_percent, show_time};
+use crate::result::{Metric, RunResult};
+use crate::run::{LATE, UNSENT, is_bound, is_late};
+use crate::stats;
+
+/// Share of the schedule that a run must deliver.
+pub(crate) const DELIVERED_MIN: f64 = 0.995;
+/// A generator without its CPU delays a record twice: when it sends it, and when it reads the answer.
+const DELAYS_PER_RECORD: f64 = 2.0;
+/// A lateness below this share of a term's limit casts no doubt on a miss.
+const NEGLIGIBLE: f64 = 0.1;
+const ON_TIME: &str =
+    "Run it on a host or CPU of its own (--set generator.cpus=N), or at a real-time priority (--set generator.realtime=50)";
+
+/// A conclusion that has no explanation yet.
+pub(crate) struct Decision {
+    pub(crate) conclusion: Conclusion,
+    /// The first latency that is surely too high.
+    pub(crate) missed_latency: Option<Figure>,
+}
+
+pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
+    let terms = objective.judge(result);
+    let mut faults = Vec::new();
+    let mut doubts = Vec::new();
+    let mut missed = Vec::new();
+    let is_complete = !result.interrupted && result.target.died.is_none();
+    if is_complete {
+        for (term, outcome) in objective.terms.iter().zip(&terms).filter(|(_, outcome)| !outcome.met) {
+            match outcome.measured {
+                None => doubts.push(too_few(result, term).unwrap_or_else(|| format!("{} was {}", term.figure, outcome.shown))),
+                Some(_) => match excusing_lateness(result, term) {
+                    Some(late_ns) => doubts.push(format!(
+                        "the load generator was late by {}, which can account for {} of {}. {ON_TIME}",
+                        show_time(late_ns),
+                        term.figure,
+                        outcome.shown
+                    )),
+                    None => missed.push(term),
+                },
+            }
+        }
+        let is_harm = |reason: &&String| !reason.starts_with(LATE) && !reason.contains(UNSENT);
+        faults.extend(result.verdict.reasons.iter().filter(is_harm).cloned());
+        let shortfalls = shortfalls(result, objective);
+        match generator_fell_behind(result).filter(|_| !shortfalls.is_empty()) {
+            Some(why) => doubts.push(why),
+            None => faults.extend(shortfalls),
+        }
+    } else {
+        let why = result.target.died.as_ref().map_or("it was interrupted".to_owned(), |why| format!("the target died: {why}"));
+        doubts.push(format!("the run is incomplete, because {why}"));
+    }
+    let (holds, reasons) = match () {
+        () if !missed.is_empty() || !faults.is_empty() => (Holds::Missed, faults),
+        () if !doubts.is_empty() => (Holds::CannotTell, doubts),
+        () if is_late(&result.verdict) => {
+            (Holds::Met, vec!["the load generator was late, so the times are too high to quote; the objective holds even so".to_owned()])
+        }
+        () => (Holds::Met, Vec::new()),
+    };
+    Decision {
+        conclusion: Conclusion { objective: objective.text.clone(), holds, terms, reasons, time: Vec::new(), hosts: Vec::new() },
+        missed_latency: missed.into_iter().find(|term| is_latency_limit(term)).map(|term| term.figure),
+    }
+}
+
+fn is_latency_limit(term: &Term) -> bool {
+    term.figure.latency().is_some() && matches!(term.comparison, Comparison::AtMost | Comparison::Below)
+}
+
+/// How long a run would have to be for a quantile that has too few records.
+fn too_few(result: &RunResult, term: &Term) -> Option<String> {
+    let Figure::Quantile(latency, quantile) = term.figure else { return None };
+    let records = result.latency(metric(latency)).map(Histogram::count).filter(|records| *records > 0)?;
+    let needed = (SAMPLES_BEYOND / (1.0 - quantile)).round();
+    // A tenth more, because the number of records varies a little.
+    let seconds = (1.1 * needed / records as f64 * result.measured.seconds).ceil();
+    Some(format!("{} needs {needed} records, and the run has {records}. Use --duration {seconds} or a higher rate", term.figure))
+}
+
+/// The generator's lateness in nanoseconds, if the term might have held without it.
+fn excusing_lateness(result: &RunResult, term: &Term) -> Option<f64> {
+    let measured = result.latency(metric(term.figure.latency().filter(|_| is_latency_limit(term))?))?;
+    let lateness = result.latency(Metric::Lateness)?;
+    let late_ns = match term.figure {
+        Figure::Quantile(_, quantile) => lateness.quantile(quantile).or(lateness.max())? as f64,
+        Figure::Mean(_) => lateness.mean()?,
+        _ => lateness.max()? as f64,
+    };
+    let is_sure = match term.figure {
+        Figure::Quantile(_, quantile) => misses_anyway(measured, lateness, quantile, term.value),
+        figure => result.figure(figure).ok()? - DELAYS_PER_RECORD * late_ns > term.value,
+    };
+    (!is_sure && late_ns >= NEGLIGIBLE * term.value).then_some(late_ns)
+}
+
+/// Whether too many records are above the limit even if the latest ones are left out and all others are granted their lateness.
+fn misses_anyway(measured: &Histogram, lateness: &Histogram, quantile: f64, limit_ns: f64) -> bool {
+    let share_above = |histogram: &Histogram, ns: f64| histogram.count_above(ns as u64) as f64 / histogram.count().max(1) as f64;
+    let grants = [0.1, 0.25].into_iter().filter_map(|low| lateness.quantile(low));
+    let grants = grants.chain(lateness.quantiles().into_iter().map(|(_, ns)| ns)).chain(lateness.max());
+    grants
+        .map(|ns| ns as f64)
+        .any(|grant| share_above(measured, limit_ns + DELAYS_PER_RECORD * grant) - share_above(lateness, grant) > 1.0 - quantile)
+}
+
+/// The ways in which the run did not keep its schedule.
+fn shortfalls(result: &RunResult, objective: &Objective) -> Vec<String> {
+    let mut all: Vec<String> = result.verdict.reasons.iter().filter(|reason| reason.contains(UNSENT)).cloned().collect();
+    if result.settings.get("load.rate").is_some_and(|rate| rate == "max") {
+        return all;
+    }
+    let delivered = result.figure(Figure::Delivered).unwrap_or(0.0);
+    // Records that are on their way at the end are in the histograms, so a limit of latency judges them already.
+    if delivered < DELIVERED_MIN && !objective.terms.iter().any(is_latency_limit) {
+        let required = share_percent(DELIVERED_MIN);
+        all.push(format!("only {} % of the schedule was delivered, {required} % are required", share_percent(delivered)));
+    }
+    if let Some((slope, half)) = backlog_slope(result)
+        && slope - half > 0.0
+        && slope * result.measured.seconds > (1.0 - DELIVERED_MIN) * result.measured.counts.scheduled as f64
+    {
+        all.push(format!("the backlog grows by {slope:.0} records/s"));
+    }
+    all
+}
+
+/// Why a shortfall may be the load generator's own.
+fn generator_fell_behind(result: &RunResult) -> Option<String> {
+    if is_bound(&result.generator) {
+        return Some("the rate was not kept, and a load thread was always busy. Raise generator.threads and producers.count".to_owned());
+    }
+    let behind_s = (1.0 - result.figure(Figure::Delivered).ok()?) * result.measured.seconds;
+    let late_us = result.generator.late_max_us.filter(|us| is_late(&result.verdict) && DELAYS_PER_RECORD * us / 1e6 >= behind_s)?;
+    Some(format!("the rate was not kept, and the load generator was late by up to {}. {ON_TIME}", show_time(late_us * 1e3)))
+}
+
+/// Growth of the backlog (scheduled but not acknowledged) in the measured phase, with half its interval, records per second.
+pub(crate) fn backlog_slope(result: &RunResult) -> Option<(f64, f64)> {
+    let phase = result.phases.iter().find(|phase| phase.name == "measured")?;
+    let mut backlog = 0.0;
+    let windows = result.timeline.iter().filter(|window| window.from_s >= phase.from_s && window.from_s + window.seconds <= phase.to_s);
+    let points: Vec<(f64, f64)> = windows
+        .map(|window| {
+            backlog += window.counts.scheduled as f64 - window.counts.acked as f64 - window.counts.failed as f64;
+            (f64::from(window.from_s + window.seconds), backlog)
+        })
+        .collect();
+    stats::slope(&points)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::latency::Recorder;
+
+    /// Records and their time in microseconds.
+    type Times<'a> = &'a [(u64, u64)];
+
+    pub(in crate::conclusion) fn histogram(times: Times<'_>) -> Histogram {
+        let mut recorder = Recorder::default();
+        times.iter().for_each(|(records, us)| recorder.record(us * 1_000, *records));
+        recorder.take().unwrap()
+    }
+
+    /// Ten seconds in which the schedule was kept.
+    pub(in crate::conclusion) fn run(e2e: Times<'_>, late: Times<'_>) -> RunResult {
+        let mut result = RunResult::default();
+        let lateness = histogram(late);
+        result.measured.seconds = 10.0;
+        result.measured.counts.scheduled = lateness.count();
+        result.measured.counts.acked = lateness.count();
+        result.generator.late_max_us = lateness.max().map(|ns| ns as f64 / 1e3);
+        result.verdict.reasons.extend((lateness.quantile(0.99) > Some(1_000_000)).then(|| LATE.to_owned()));
+        result.measured.latency = [(Metric::E2eResponse, histogram(e2e)), (Metric::Lateness, lateness)].into();
+        result
+    }
+
+    fn concluded(result: &RunResult, objective: &str) -> Conclusion {
+        decide(result, &Objective::parse(objective).unwrap()).conclusion
+    }
+
+    const PUNCTUAL: Times<'static> = &[(10_000, 20)];
+    const OFTEN_LATE: Times<'static> = &[(9_000, 20), (1_000, 15_000)];
+
+    #[test]
+    fn lateness_leaves_a_miss_open_only_if_it_can_account_for_it() {
+        let cases: [(Times<'_>, Times<'_>, &str, Holds); 11] = [
+            (&[(10_000, 900)], PUNCTUAL, "p99(e2e) < 5ms", Holds::Met),
+            (&[(9_800, 900), (200, 5_020)], PUNCTUAL, "p99(e2e) < 5ms", Holds::Missed),
+            (&[(9_000, 900), (1_000, 16_800)], OFTEN_LATE, "p99(e2e) < 1s", Holds::Met),
+            (&[(9_000, 900), (1_000, 16_800)], OFTEN_LATE, "p99(e2e) < 5ms", Holds::CannotTell),
+            (&[(9_000, 900), (1_000, 16_800)], OFTEN_LATE, "max(e2e) < 5ms", Holds::CannotTell),
+            (&[(9_000, 900), (1_000, 16_800)], OFTEN_LATE, "mean(e2e) < 2ms", Holds::CannotTell),
+            // The records that were sent in time miss it too.
+            (&[(9_000, 8_000), (1_000, 23_000)], OFTEN_LATE, "p99(e2e) < 5ms", Holds::Missed),
+            (&[(9_000, 900), (1_000, 455_000)], OFTEN_LATE, "p99(e2e) < 5ms", Holds::Missed),
+            // A run can be valid and still too late for a tight limit, or for a higher quantile.
+            (&[(9_000, 100), (1_000, 900)], &[(9_000, 20), (1_000, 800)], "p99(e2e) < 500us", Holds::CannotTell),
+            (&[(9_950, 100), (50, 9_000)], &[(9_950, 20), (50, 8_900)], "p99.9(e2e) < 5ms", Holds::CannotTell),
+            // One sure miss decides.
+            (&[(9_000, 900), (1_000, 16_800)], OFTEN_LATE, "p99(e2e) < 5ms and throughput > 2000/s", Holds::Missed),
+        ];
+        for (e2e, late, objective, wanted) in cases {
+            let conclusion = concluded(&run(e2e, late), objective);
+            assert_eq!(conclusion.holds, wanted, "{objective} with {e2e:?}");
+            assert!(wanted != Holds::CannotTell || conclusion.reasons[0].contains("generator.cpus"), "{conclusion:?}");
+        }
+    }
+
+    #[test]
+    fn too_few_records_name_the_duration_that_would_do() {
+        let conclusion = concluded(&run(&[(3_000, 900)], &[(3_000, 20)]), "p99.9(e2e) < 5ms");
+        assert_eq!(conclusion.holds, Holds::CannotTell);
+        assert_eq!(conclusion.reasons, ["p99.9(e2e) needs 10000 records, and the run has 3000. Use --duration 37 or a higher rate"]);
+    }
+
+    #[test]
+    fn good_times_of_a_bad_run_meet_nothing() {
+        let holds = |late, change: fn(&mut RunResult)| {
+            let mut result = run(&[(10_000, 900)], late);
+            change(&mut result);
+            concluded(&result, "p99(e2e) < 1s").holds
+        };
+        assert_eq!(holds(PUNCTUAL, |run| run.verdict.reasons.push("tail: 3 acknowledged records are lost".into())), Holds::Missed);
+        assert_eq!(holds(PUNCTUAL, |run| run.interrupted = true), Holds::CannotTell);
+        assert_eq!(holds(PUNCTUAL, |run| run.target.died = Some("killed".into())), Holds::CannotTell);
+        assert_eq!(holds(OFTEN_LATE, |run| leave_unsent(run, 1_000)), Holds::Missed, "15 ms do not explain a second");
+        assert_eq!(holds(&[(9_000, 20), (1_000, 90_000)], |run| leave_unsent(run, 100)), Holds::CannotTell);
+        assert_eq!(holds(PUNCTUAL, |run| run.measured.counts.acked = 9_900), Holds::Met, "the last answers came in the drain");
+    }
+
+    fn leave_unsent(run: &mut RunResult, records: u64) {
+        run.measured.counts.acked -= records;
+        run.verdict.reasons.push(format!("too little {UNSENT}"));
+    }
+}

@@ -1,0 +1,73 @@
+//! `Conclusion`: whether a run met its objective, missed it or cannot tell, and why.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `decide` | met, missed or cannot tell |
+//! | `explain` | where the time of a missed latency went |
+//! | `hosts` | the findings of the host check that bear on it |
+
+mod decide;
+mod explain;
+mod hosts;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use decide::{DELIVERED_MIN, backlog_slope, decide};
+
+use crate::objective::{Objective, Outcome};
+use crate::result::RunResult;
+use crate::stages::nodes::{Sampled, Unsampled};
+
+/// The answer to "does it hold?".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Holds {
+    /// Every term held, and the server kept up.
+    Met,
+    /// A term did not hold, or the server lost records or fell behind.
+    Missed,
+    /// The run proves neither.
+    CannotTell,
+}
+
+impl Holds {
+    /// For people.
+    pub fn words(self) -> &'static str {
+        match self {
+            Holds::Met => "met",
+            Holds::Missed => "missed",
+            Holds::CannotTell => "cannot tell",
+        }
+    }
+}
+
+/// What a run says about an objective.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Conclusion {
+    /// The text of the objective.
+    pub objective: String,
+    /// The answer.
+    pub holds: Holds,
+    /// Each term with its measured value.
+    pub terms: Vec<Outcome>,
+    /// What else made it miss, or what keeps the run from telling and what would make it tell.
+    pub reasons: Vec<String>,
+    /// Where the time of a missed latency went, in sentences.
+    pub time: Vec<String>,
+    /// What is known of the nodes' hosts and bears on that, in sentences.
+    pub hosts: Vec<String>,
+}
+
+/// Judges a run and explains a missed latency. For that it checks this host, if nodes run here.
+pub(crate) fn conclude(result: &RunResult, objective: &Objective, sampled: &Result<Sampled, Unsampled>) -> Conclusion {
+    let decision = decide(result, objective);
+    let mut conclusion = decision.conclusion;
+    if let Some(figure) = decision.missed_latency {
+        let explanation = explain::explain(result, figure, sampled);
+        conclusion.time = explanation.sentences;
+        if let Ok(sampled) = sampled {
+            conclusion.hosts = hosts::sentences(sampled, explanation.groups, hosts::check);
+        }
+    }
+    conclusion
+}

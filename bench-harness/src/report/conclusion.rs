@@ -1,0 +1,58 @@
+//! The answer to an objective as text and as HTML, and the page of a search.
+
+use std::fmt::Write;
+
+use super::html::{head, section};
+use super::page::{escape, page};
+use super::{number, terminal};
+use crate::conclusion::{Conclusion, Holds};
+use crate::slo::{SloResult, Trial};
+
+/// The labelled lines between the objective and the answer.
+fn lines(conclusion: &Conclusion) -> Vec<(&'static str, String)> {
+    let terms = conclusion.terms.iter().map(|term| ("term", format!("{}: {}", term.term, term.shown)));
+    let mut lines: Vec<_> = terms.collect();
+    for (label, sentences) in [("why", &conclusion.reasons), ("time", &conclusion.time), ("hosts", &conclusion.hosts)] {
+        lines.extend(sentences.iter().map(|sentence| (label, sentence.clone())));
+    }
+    lines
+}
+
+/// Its last line is the answer.
+pub(super) fn text(conclusion: &Conclusion) -> String {
+    let mut out = String::new();
+    let mut before = "";
+    for (label, line) in lines(conclusion) {
+        let _ = writeln!(out, "{:<12}{line}", if label == before { "" } else { label });
+        before = label;
+    }
+    let _ = writeln!(out, "{}: {}", conclusion.holds.words(), conclusion.objective);
+    out
+}
+
+pub(super) fn html(conclusion: &Conclusion) -> String {
+    let class = if conclusion.holds == Holds::Met { "verdict" } else { "verdict bad" };
+    let items: String = lines(conclusion).iter().map(|(_, line)| format!("<li>{}</li>", escape(line))).collect();
+    let answer = format!("Objective {}: {}", conclusion.objective, conclusion.holds.words());
+    format!("<div class=\"{class}\" id=\"objective\"><strong>{}</strong><ul>{items}</ul></div>", escape(&answer))
+}
+
+/// A trial of a search in one line.
+pub(crate) fn trial_line(trial: &Trial) -> String {
+    let terms: Vec<String> = trial.terms.iter().map(|term| format!("{} ({})", term.term, term.shown)).collect();
+    let reasons = if trial.reasons.is_empty() { String::new() } else { format!("; {}", trial.reasons.join("; ")) };
+    format!("{:>10.0}/s {:<6} {}{reasons}", trial.rate, trial.holds().words(), terms.join(", "))
+}
+
+/// The report of a search.
+pub(crate) fn search_page(result: &SloResult) -> String {
+    let mut body = String::new();
+    head(&mut body, &result.title, &format!("{}: {}; {}", result.scenario, result.target, result.durability));
+    body.push_str(&section("Answer", &format!("<pre>{}</pre>", escape(terminal::slo_answer(result).trim()))));
+    if let Some(unmet) = &result.lowest_unmet {
+        body.push_str(&section(&format!("At {} records/s", number(unmet.rate)), &html(&unmet.conclusion)));
+    }
+    let trials: Vec<String> = result.trials.iter().map(trial_line).collect();
+    body.push_str(&section("Trials", &format!("<pre>{}</pre>", escape(&trials.join("\n")))));
+    page(&format!("{}: {}", result.scenario, result.target), &body, result, &format!("{}.json", result.scenario))
+}

@@ -1,0 +1,119 @@
+//! Cuts the nodes' samples of latency down to the measured seconds, and adds them up. Pure.
+//!
+//! A node counts in intervals of 5 s. What the first interval held when the measured phase began is subtracted, so no clocks must agree.
+
+use std::time::Duration;
+
+use coreline_cli::latency::samples::Band as NodeBand;
+use coreline_cli::latency::{Api, BOUNDS_US, INTERVAL_MS, NodeSamples, Samples, Window};
+
+use super::{ApiStages, Band, api_stages};
+
+/// The window that begins with the same interval as `before`, which the node gave so long ago.
+pub(super) fn window(before: &NodeSamples, elapsed: Duration) -> Window {
+    let since_interval_ms = before.until_ms.saturating_sub(before.from_ms).saturating_add(elapsed.as_millis() as i64);
+    // Aims at the middle of the interval, which leaves room for the time that the question takes.
+    Window { last_ms: since_interval_ms.saturating_sub(INTERVAL_MS / 2).max(1), until_ms: None }
+}
+
+/// Subtracts the requests of `before`. If that is not possible, the error says which seconds the samples cover instead.
+pub(super) fn leave_out(samples: &mut NodeSamples, before: Option<&NodeSamples>) -> Result<(), String> {
+    let node = samples.node;
+    let Some(before) = before else {
+        return Err(format!("the stages of node {node} include up to 5 s before the measured phase, at whose start it did not answer"));
+    };
+    if samples.started_ms != before.started_ms {
+        return Err(format!("the stages of node {node} begin with its restart"));
+    }
+    if samples.from_ms != before.from_ms {
+        let seconds = samples.until_ms.saturating_sub(samples.from_ms) / 1_000;
+        return Err(format!("the stages of node {node} are those of the last {seconds} s; a node keeps 15 minutes"));
+    }
+    samples.slowest.retain(|request| request.at_ms >= before.until_ms);
+    for (shard, earlier) in samples.shards.iter_mut().zip(&before.shards) {
+        for band in &mut shard.bands {
+            let Some(old) = earlier.bands.iter().find(|old| old.api == band.api && old.band == band.band) else { continue };
+            band.requests = band.requests.saturating_sub(old.requests);
+            for (stage, us) in &mut band.stage_us {
+                *us = us.saturating_sub(old.stage_us.get(stage).copied().unwrap_or(0));
+            }
+        }
+        shard.bands.retain(|band| band.requests > 0);
+        // Only the longest pause of a task has its length, and that one may be from before.
+        shard.pauses.retain(|new| !earlier.pauses.iter().any(|old| old.task == new.task && old.longest_us == new.longest_us));
+    }
+    Ok(())
+}
+
+/// The requests of all nodes in every band, also in the empty ones.
+pub(crate) fn bands(samples: &Samples, api: Api) -> Vec<Band> {
+    let bounds = BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::INFINITY]);
+    let mut sums: Vec<Band> = bounds.map(|to_s| Band { to_s, ..Band::default() }).collect();
+    let all = samples.nodes.iter().flat_map(|node| &node.shards).flat_map(|shard| &shard.bands);
+    for NodeBand { band, requests, stage_us, .. } in all.filter(|band| band.api == api) {
+        let sum = &mut sums[usize::from(*band).min(BOUNDS_US.len())];
+        sum.requests += f64::from(*requests);
+        for (stage, us) in stage_us {
+            *sum.stage_s.entry(coreline_cli::out::harmless(stage)).or_default() += *us as f64 / 1e6;
+        }
+    }
+    sums
+}
+
+/// The stages of the whole cluster.
+pub(crate) fn apis(samples: &Samples) -> Vec<ApiStages> {
+    Api::ALL.into_iter().map(|api| api_stages(api.name(), &bands(samples, api))).filter(|api| api.requests > 0).collect()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use coreline_cli::latency::samples::ShardSamples;
+
+    use super::*;
+
+    /// So many Produce requests that each spent `us` in one stage.
+    pub(crate) fn band(requests: u32, stage: &str, us: u64) -> NodeBand {
+        let band = BOUNDS_US.partition_point(|bound| *bound < us) as u8;
+        NodeBand { api: Api::Produce, band, requests, stage_us: [(stage.to_owned(), us * u64::from(requests))].into() }
+    }
+
+    pub(crate) fn node(node: i32, bands: Vec<NodeBand>) -> NodeSamples {
+        let shards = vec![ShardSamples { bands, ..ShardSamples::default() }];
+        NodeSamples { node, from_ms: 10_000, until_ms: 14_000, shards, ..NodeSamples::default() }
+    }
+
+    #[test]
+    fn slow_requests_of_the_warm_up_do_not_count_and_nodes_add_up() {
+        let before = node(1, vec![band(100, "flush", 90_000), band(50, "send", 100)]);
+        let mut after = node(1, vec![band(100, "flush", 90_000), band(1_050, "send", 100)]);
+        assert_eq!(leave_out(&mut after, Some(&before)), Ok(()));
+        assert_eq!(after.shards[0].bands, [band(1_000, "send", 100)]);
+        let samples = Samples { nodes: vec![after, node(2, vec![band(30, "replica_wait", 4_000)])], missing: Vec::new() };
+        let [produce] = &apis(&samples)[..] else { panic!("nothing was fetched") };
+        assert_eq!(produce.requests, 1_030);
+        assert_eq!(produce.quantiles[1].stages[0].stage, "replica_wait");
+        assert_eq!(produce.quantiles[1].from_s, 0.003);
+    }
+
+    #[test]
+    fn samples_of_other_seconds_are_kept_whole_and_said_to_be_so() {
+        let before = node(1, vec![band(5, "send", 100)]);
+        let restarted = NodeSamples { started_ms: 12_000, ..before.clone() };
+        let long_run = NodeSamples { from_ms: 100_000, until_ms: 1_000_000, ..before.clone() };
+        for (mut after, wanted) in [(restarted, "restart"), (long_run, "last 900 s")] {
+            assert!(leave_out(&mut after, Some(&before)).is_err_and(|why| why.contains(wanted)));
+            assert_eq!(after.shards, before.shards);
+        }
+    }
+
+    #[test]
+    fn the_second_question_begins_with_the_interval_of_the_first() {
+        for into_ms in [1, 2_499, 2_500, 5_000] {
+            for elapsed_ms in [0, 1_000, 4_999, 60_000] {
+                let before = NodeSamples { until_ms: 10_000 + into_ms, ..node(1, Vec::new()) };
+                let last_ms = window(&before, Duration::from_millis(elapsed_ms as u64)).last_ms;
+                assert!((10_000..15_000).contains(&(before.until_ms + elapsed_ms - last_ms)), "{into_ms} {elapsed_ms}");
+            }
+        }
+    }
+}
