@@ -60,6 +60,7 @@ pub mod out;
 mod outcome;
 mod password;
 mod pattern;
+mod planted;
 mod produce;
 mod profile;
 mod quota;

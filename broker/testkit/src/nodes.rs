@@ -55,6 +55,8 @@ pub struct Cluster {
     pub rng: Rng,
     /// Further arguments of the nodes that start from now on.
     pub arguments: Vec<String>,
+    /// Further variables in their environment.
+    pub environment: Vec<(String, String)>,
     /// The shards of the first nodes. The others have one or two.
     pub shards: Vec<usize>,
     /// Another program for the nodes that start from now on.
@@ -79,6 +81,7 @@ impl Cluster {
             sockets: Sockets::new(),
             seed,
             rng: Rng::new(seed),
+            environment: Vec::new(),
             shards: Vec::new(),
             program: None,
             arguments,
@@ -157,6 +160,7 @@ impl Cluster {
                 command.args(["--cluster-listen", cluster_listen].iter().filter(|_| self.namespaces.is_none()));
             }
             command.args(SETTINGS.iter().flat_map(|setting| ["--set", setting])).args(&self.arguments);
+            command.envs(self.environment.clone());
         }
         let mut addresses = self.sockets.addresses.lock().unwrap();
         if !addresses.contains(listen) {

@@ -66,19 +66,24 @@ impl Transactor {
 
     /// Writes one record in the open transaction, or in a new one.
     pub fn write(&mut self, topic: &str, partition: i32, value: &str) -> Result<(), Failed> {
+        self.write_record(topic, partition, None, Some(value)).map(drop)
+    }
+
+    /// The same for a record with a key, or a tombstone. Returns its offset.
+    pub fn write_record(&mut self, topic: &str, partition: i32, key: Option<&str>, value: Option<&str>) -> Result<i64, Failed> {
         if !self.is_tv2 {
             self.add(topic, partition)?;
         }
         let sequence = self.sequences.entry((topic.to_owned(), partition)).or_default();
         let mut batch = BatchBuilder::new().producer(self.producer_id, self.epoch, *sequence).transactional();
         *sequence += 1;
-        batch.push(self.client.network.timestamp(), None, Some(value.as_bytes()), &[]);
+        batch.push(self.client.network.timestamp(), key.map(str::as_bytes), value.map(str::as_bytes), &[]);
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.build().unwrap()));
         let topics = vec![TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data])];
         let request = ProduceRequest::default().with_transactional_id(Some(self.name())).with_acks(-1).with_topic_data(topics);
         let (request, version) = (request.with_timeout_ms(RESPONSE.as_millis() as i32), 11 + i16::from(self.is_tv2));
         self.ask(To::Leader(topic, partition), version, &request, |response| response.responses[0].partition_responses[0].error_code)
-            .map(drop)
+            .map(|response| response.responses[0].partition_responses[0].base_offset)
     }
 
     /// Commits an offset of partition 0 in the transaction.

@@ -13,6 +13,7 @@
 mod abandoned;
 mod actor;
 mod addresses;
+mod any_order;
 mod backup;
 mod backup_bucket;
 mod backup_past;

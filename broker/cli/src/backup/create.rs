@@ -31,6 +31,7 @@ use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition};
 use crate::failure::Failure;
 use crate::out::harmless;
+use crate::planted::Fault;
 use crate::remote::{Remote, Session};
 use crate::transfer::meter::Meter;
 use crate::transfer::{checks, groups, queues, rules, settings};
@@ -246,6 +247,7 @@ impl<'a> Writer<'a> {
                 let position = Position { topic_id: Uuid::from_bytes(topic.id.0), ..Position::new((name.clone(), index), log.start) };
                 let fetches = self.fetches.get(&log.id).map_or(&[][..], Vec::as_slice);
                 let outcome = match &located {
+                    _ if Fault::BackupTrustsGaps.is_planted() => Ok(Proof::Sound),
                     _ if !is_compared(log) => Err(Obstacle::Unproven),
                     Ok(all) => proof::prove(session, self.place, position, log, all.get(&log.id).map_or(&[], Vec::as_slice), fetches),
                     Err(flaw) => Err(Obstacle::Stored(flaw.clone())),

@@ -16,6 +16,7 @@ use crate::client::Cluster;
 use crate::client::metadata::Metadata;
 use crate::failure::Failure;
 use crate::out::{Out, harmless, quoted};
+use crate::planted::Fault;
 use crate::transfer::queues;
 use crate::transfer::rules::{self, Rules};
 
@@ -200,7 +201,7 @@ fn scope(args: &Restore, chosen: &Chosen, survey: &Survey, progress: Progress) -
         None
     } else if progress.has_rules {
         Some("it may have been removed since this restore added its rules")
-    } else if args.with_rules {
+    } else if args.with_rules || Fault::RestoreAddsRules.is_planted() {
         None
     } else if progress.is_in_use {
         Some("the cluster is in use")

@@ -12,6 +12,7 @@ use super::track::Track;
 use super::trouble::{Outcome, Place};
 use super::verify::Verifier;
 use crate::client::Partition;
+use crate::planted::Fault;
 
 /// How often one command copies a topic anew because the source's compaction was faster.
 const TRIES_MAX: u32 = 3;
@@ -59,6 +60,9 @@ impl Migration<'_> {
     }
 
     fn difference(&mut self, of_topic: &[Doubted]) -> Outcome<Option<String>> {
+        if Fault::MigrationTrustsGaps.is_planted() {
+            return Ok(None);
+        }
         for doubted in of_topic {
             if let Some(offset) = doubted.lacks_marker_of {
                 return Ok(Some(format!("{}: the end of the transaction at offset {offset} may be gone", named(&doubted.partition))));

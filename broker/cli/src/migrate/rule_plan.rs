@@ -10,6 +10,7 @@ use std::ops::Bound;
 use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 use super::marks::{Agreed, Digest, Marks, Origin, digest, mark_of};
+use crate::planted::Fault;
 use crate::transfer::rule_changes::{Entries, Rule, RuleChange};
 
 type Names = BTreeSet<String>;
@@ -177,6 +178,9 @@ fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, scope: 
     if source.is_none() && target != last {
         // The operator has added it, or given it a value of its own.
         return Verdict { action: Action::Nothing, agreed: None };
+    }
+    if Fault::WaveUndoesOperator.is_planted() {
+        return Verdict { action: Action::Change, agreed };
     }
     let reason = match origin {
         None if target.is_some() => Reason::OwnValue,

@@ -15,6 +15,7 @@ use coreline_wire::TopicId;
 
 use super::plan::Log;
 use crate::client::partitioner::murmur2;
+use crate::planted::Fault;
 use crate::topic::show::count;
 
 /// Most keys in the table, which then takes about 150 MB. More keys take further passes over the records.
@@ -251,6 +252,9 @@ impl Pass {
 impl Findings {
     /// Why the shrink must not go on, if that is so.
     pub(super) fn refusal(&self, is_compacted: bool, ignores_keys: bool) -> Option<String> {
+        if Fault::ShrinkMixesKeys.is_planted() {
+            return None;
+        }
         let harm = self.harm()?;
         if is_compacted {
             let remedy = "choose a number that keeps these partitions apart, or copy the newest value of each key into a new topic";

@@ -1,0 +1,24 @@
+//! Deliberate faults of shrink, backup and migration, which the test of operations in any order must find.
+//!
+//! Commands run in processes of their own, so the variable `CORELINE_PLANTED_FAULT` chooses one. A release build has none of them.
+
+/// A fault that can be planted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fault {
+    /// A shrink merges partitions that have the same key.
+    ShrinkMixesKeys,
+    /// A backup takes every gap in the offsets for harmless.
+    BackupTrustsGaps,
+    /// So does a migration.
+    MigrationTrustsGaps,
+    /// A restore into a cluster in use adds the backup's rules.
+    RestoreAddsRules,
+    /// A wave of a migration writes the source's rules over those of the operator.
+    WaveUndoesOperator,
+}
+
+impl Fault {
+    pub(crate) fn is_planted(self) -> bool {
+        cfg!(debug_assertions) && std::env::var("CORELINE_PLANTED_FAULT").is_ok_and(|chosen| chosen == format!("{self:?}"))
+    }
+}

@@ -1,0 +1,94 @@
+//! Operations in any order on real clusters, against a model of what clients must see.
+//!
+//! A seed draws operations from `operation.rs`, and after each one compares every topic's records and offsets with `model.rs`. Workers check
+//! finished jobs, and `rights.rs` judges ACLs, quotas and group settings. A new feature adds its operations to `Operation` and `THEMES`.
+//!
+//! A seed fixes the operations, but not the timing of the processes. `CORELINE_SEEDS` takes a number or a range, such as `100..200`.
+
+mod backups;
+mod disks;
+mod groups;
+mod migration;
+mod model;
+mod operation;
+mod planted;
+mod queue;
+mod records;
+mod rights;
+mod shrink;
+mod site;
+mod transactions;
+mod world;
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+use std::time::Instant;
+
+use coreline_testkit::nodes::{number, report};
+use coreline_testkit::turn;
+
+use self::world::{Counts, World};
+
+const STEPS: usize = 30;
+const SEEDS: u64 = 4;
+/// Seeds that run at once. They wait for timers and processes much of the time.
+const THREADS: usize = 2;
+
+#[test]
+fn clients_see_what_the_model_says() {
+    let seeds = seeds();
+    let left = Mutex::new(seeds.clone());
+    let outcomes = Mutex::new(Vec::new());
+    let next = || left.lock().unwrap().next();
+    std::thread::scope(|scope| {
+        for _ in 0..THREADS {
+            // A cluster names its thread in the command that repeats it.
+            let thread = std::thread::Builder::new().name(std::thread::current().name().unwrap_or_default().to_owned());
+            let work = || {
+                while let Some(seed) = next() {
+                    let began = Instant::now();
+                    let outcome = run(seed, None);
+                    let verdict = if outcome.is_ok() { "passed" } else { "FAILED" };
+                    report(&format!("seed {seed} of operations in any order {verdict} after {} s", began.elapsed().as_secs()));
+                    outcomes.lock().unwrap().push(outcome);
+                }
+            };
+            thread.spawn_scoped(scope, work).unwrap();
+        }
+    });
+    let mut counts = Counts::new();
+    let mut failures = Vec::new();
+    for outcome in outcomes.into_inner().unwrap() {
+        match outcome {
+            Ok(of_seed) => of_seed.into_iter().for_each(|(event, count)| *counts.entry(event).or_default() += count),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    report(&format!("operations in any order: seeds {seeds:?}, {} failed; {counts:?}", failures.len()));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Runs one seed. The error names it.
+fn run(seed: u64, planted: Option<&'static str>) -> Result<Counts, String> {
+    let _turn = turn::shared();
+    let ran = catch_unwind(AssertUnwindSafe(|| {
+        let mut world = World::start(seed, planted);
+        world.run(STEPS);
+        std::mem::take(&mut world.counts)
+    }));
+    ran.map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+        format!("CORELINE_SEED={seed}: {}", text.unwrap_or_default())
+    })
+}
+
+fn seeds() -> Range<u64> {
+    if let Some(seed) = number("CORELINE_SEED") {
+        return seed..seed + 1;
+    }
+    match std::env::var("CORELINE_SEEDS").unwrap_or_default().split_once("..") {
+        Some((from, to)) => from.parse().expect("FROM..TO")..to.parse().expect("FROM..TO"),
+        None => 0..number("CORELINE_SEEDS").unwrap_or(SEEDS),
+    }
+}

@@ -1,0 +1,52 @@
+//! The operations, and the mix of them that a seed draws from.
+
+use coreline_testkit::random::Random;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    Produce,
+    Transaction,
+    Commit,
+    Work,
+    Grow,
+    Shrink,
+    MakeAnew,
+    ChangePolicy,
+    Purge,
+    Trim,
+    ChangeRule,
+    Backup,
+    Restore,
+    Replace,
+    Migrate,
+    CutOver,
+    CancelMigration,
+    Kill,
+    MoveFolder,
+    DiskAway,
+}
+
+/// Operations that often meet. A seed draws from a few of these, so that it gets deep into them within few steps.
+const THEMES: [&[Operation]; 8] = {
+    use Operation::*;
+    [
+        &[Grow, Shrink, Produce],
+        &[Work, Work, Commit, Grow],
+        &[Transaction, Transaction, Commit],
+        &[Purge, Purge, ChangePolicy, Trim],
+        &[Backup, Backup, Restore, Restore, Replace, ChangeRule],
+        &[Migrate, Migrate, CutOver, CancelMigration, ChangeRule, ChangeRule, ChangeRule],
+        &[Kill, MoveFolder, DiskAway],
+        &[MakeAnew, Trim, Commit, Kill],
+    ]
+};
+
+/// The operations of a seed. One that stands here twice is drawn twice as often.
+pub(super) fn mix(seed: u64) -> Vec<Operation> {
+    let mut random = Random::new(!seed);
+    let mut operations = vec![Operation::Produce; 2];
+    for _ in 0..2 + random.below(3) {
+        operations.extend(THEMES[random.below(THEMES.len() as u64) as usize]);
+    }
+    operations
+}
