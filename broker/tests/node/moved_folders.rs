@@ -62,6 +62,36 @@ fn all_folders_move_to_a_new_directory_after_a_kill_with_or_without_links() {
 }
 
 #[test]
+fn a_folder_with_its_first_bulk_data_is_served_on_the_disk_that_it_had_left() {
+    let root = dir();
+    let disks = ["first", "second"].map(|name| root.path().join(name));
+    let move_folder = || {
+        let from = disks.iter().position(|disk| !folders(disk).is_empty()).unwrap();
+        let folder = folders(&disks[from]).remove(0);
+        fs::rename(&folder, disks[1 - from].join("topics").join(folder.file_name().unwrap())).unwrap();
+    };
+    let second = format!("--data-dir={}", disks[1].display());
+    let start = || Broker::start(CORELINE, &disks[0], &[&second, "--shards=1", "--set=journal.bypass.bytes=4096"]);
+    let broker = start();
+    run(&broker, "topic create t -p 1", "");
+    run(&broker, "consume t -e", "");
+    broker.stop();
+    move_folder();
+    let broker = start();
+    // The journal has only the checksums of these, and no checkpoint is due before the kill.
+    let records = format!("{}\n", "x".repeat(200_000)).repeat(4);
+    run(&broker, "produce t", &records);
+    broker.kill();
+
+    move_folder();
+    let verify = command(CORELINE).args(["log", "verify"]).args(&disks).output().unwrap();
+    assert!(String::from_utf8_lossy(&verify.stderr).contains("was moved or linked by hand"), "{verify:?}");
+    let broker = start();
+    assert!(run(&broker, "consume t -e", "") == records);
+    broker.stop();
+}
+
+#[test]
 fn a_linked_folder_is_served_waited_for_and_deleted_with_its_topic() {
     let root = dir();
     let [data, outside, unmounted] = ["data", "outside", "unmounted"].map(|name| root.path().join(name));

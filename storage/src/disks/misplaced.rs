@@ -120,7 +120,10 @@ impl Placement {
             }
             claims.push(Claim { disk, reach: holdings.reach(tp), met_by });
         }
-        whereabouts::decide(&claims, &Vec::from_iter(folders.keys().copied()))
+        let folders = Vec::from_iter(folders.keys().copied());
+        let has_left = |index: &usize| self.disks[index].table.get(&tp).is_some_and(CheckpointEntry::voids_all_files);
+        let left = Vec::from_iter(folders.iter().copied().filter(has_left));
+        whereabouts::returned(&claims, &folders, &left).unwrap_or_else(|| whereabouts::decide(&claims, &folders))
     }
 
     /// Whether the recovery of this disk must leave the partition alone, because its log may be in another place.

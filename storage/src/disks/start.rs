@@ -144,7 +144,7 @@ impl<D: Disk> OpenDisks<D> {
                 Some(offline) => {
                     format!("the folder is not there; it may be in {}, which is offline", self.node.volumes[offline].dir.absolute())
                 }
-                None => "this is no folder, or a link that leads nowhere: mount its disk or put the folder back".to_owned(),
+                None => "the folder is missing, or a link that leads nowhere: mount its disk or put the folder back".to_owned(),
             };
             all.fenced.entry(tp).or_insert(why);
         }

@@ -107,8 +107,11 @@ pub(crate) async fn recover_without<D: Disk>(
     let folders = BTreeSet::from_iter(dir.list_partitions(disk).await?);
     let blocked = BTreeSet::from_iter(dir.list_blocked(disk).await?);
     let waits = |tp| exists(tp) && (blocked.contains(&tp) || is_away(tp));
+    // The operator may put these folders back, and their last records have to go into them then.
+    let with_records = merged.iter().filter(|(_, entry)| entry.point.offset > entry.log_start && !entry.is_given_up());
+    let gone = BTreeSet::from_iter(with_records.map(|(tp, _)| *tp).filter(|tp| !folders.contains(tp)));
     // The files of an unknown partition are kept in case the metadata are the wrong ones, and so its last records must be.
-    let defers = |tp| if exists(tp) { waits(tp) } else { folders.contains(&tp) };
+    let defers = |tp| if exists(tp) { waits(tp) || gone.contains(&tp) } else { folders.contains(&tp) };
     finish_cuts(disk, dir, &merged, &|tp| blocked.contains(&tp) || waits(tp)).await?;
     let mut drained = Vec::new();
     report.journals = dir.list_journals(disk).await?;
@@ -145,6 +148,8 @@ pub(crate) async fn recover_without<D: Disk>(
         redos.append(&mut resumed);
     }
     deferrals.save(disk, dir, &mut merged).await?;
+    let with_deferred = BTreeSet::from_iter(dir.list_deferred(disk).await?);
+    let waits = |tp| waits(tp) || exists(tp) && gone.contains(&tp) && with_deferred.contains(&tp);
     for (tp, entry) in merged.iter_mut().filter(|(tp, entry)| entry.producers.file().is_some() && exists(**tp) && !waits(**tp)) {
         if let Some(folded) = producers_file::fold(disk, &dir.partition(*tp), &entry.producers).await {
             entry.producers = folded;
@@ -164,7 +169,6 @@ pub(crate) async fn recover_without<D: Disk>(
     report.waiting = traces.into_iter().collect();
     report.absent = merged.keys().copied().filter(|tp| !present.contains(tp)).collect();
     report.memory_loss = lost_memory::last(disk, dir).await?;
-    let with_deferred = dir.list_deferred(disk).await?;
     unknown.extend(present.iter().chain(&blocked).chain(&with_deferred).copied().filter(|tp| !exists(*tp)));
     if !planted!(RecoveryTableBeforeSync) {
         disk.sync_all().await?;

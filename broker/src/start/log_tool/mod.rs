@@ -158,6 +158,10 @@ fn sink(target: &Target, records: bool, lines: Lines, names: Names) -> Box<dyn S
 fn walk(target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Totals, Failure> {
     let mut dirs: Vec<DataDir> = [&target.dir].into_iter().chain(&target.more).map(DataDir::new).collect();
     let _locks = dirs.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
+    if !dump && let Some(path) = block_on(coreline_storage::disks::first_unsettled(&OfflineDisk, &dirs)) {
+        let how = "start the node once, and verify then. If it fences the partition, put its files into the folder that the log names";
+        return Err(Failure::Failed(format!("cannot verify {}, because it was moved or linked by hand: {how}", path.display())));
+    }
     let mut found = Found::default();
     several::read_metadata(&mut dirs, target.topic.is_some(), &mut found)?;
     let dir = dirs[0].clone();

@@ -170,6 +170,26 @@ fn a_folder_that_is_put_back_after_a_move_by_the_node_is_not_emptied() {
 }
 
 #[test]
+fn a_folder_that_is_missing_for_some_starts_gets_the_records_of_the_journal_when_it_is_back() {
+    for count in [1, 2] {
+        let mut disks = filled(count, End::Kill);
+        let shelf = disks[0].fork(1);
+        let all = files(&shelf, &folder(0));
+        remove(&disks[0], &folder(0), &all);
+        for _ in 0..2 {
+            assert!(refusal(&disks).contains("put the folder back"));
+            disks = after_power_cut(&disks);
+        }
+        disks[0].mkdir(folder(0));
+        for name in &all {
+            let bytes = block_on(shelf.read_file(&folder(0).join(name), usize::MAX)).unwrap().unwrap();
+            block_on(disks[0].write_file(&folder(0).join(name), &bytes)).unwrap();
+        }
+        serves(&mut disks, 0, RECORDS);
+    }
+}
+
+#[test]
 fn of_two_folders_the_whole_one_is_served_and_the_other_is_kept() {
     for end in [End::Stop, End::Kill] {
         let whole = filled(2, end);
