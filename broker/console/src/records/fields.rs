@@ -270,7 +270,14 @@ impl Leaf<'_> {
         if let Some(wanted_ms) = wanted.instant
             && let Some(ms) = self.instant()
         {
-            return Some(ms.cmp(&wanted_ms));
+            // `created=2026-04-01` may mean the whole day, and a time without fractions its whole minute or second.
+            let span_ms = match wanted.text.trim_end_matches('Z').len() {
+                ..=10 => 86_400_000,
+                11..=16 => 60_000,
+                _ => 1_000,
+            };
+            let is_within = strictness == Strictness::Loose && (0..span_ms).contains(&ms.saturating_sub(wanted_ms));
+            return Some(if is_within { Ordering::Equal } else { ms.cmp(&wanted_ms) });
         }
         match self {
             Leaf::Object => None,
@@ -285,6 +292,8 @@ impl Leaf<'_> {
                 Some(order) => Some(order),
                 None if is_ordering && wanted.number.is_some() && !wanted.is_quoted => None,
                 None if is_ordering && (wanted.instant.is_some() || Number::parse(text).is_some()) => None,
+                // `2026-04` sorts like the text of a date, but `2026/04/01` and `2026-4-1` do not.
+                None if is_ordering && instant(text).is_some() && !is_written_alike(text, wanted.text.as_bytes()) => None,
                 None if strictness == Strictness::Loose => Some(folded(text).trim().cmp(folded(wanted.text.as_bytes()).trim())),
                 None => Some(text.cmp(wanted.text.as_bytes())),
             },
@@ -304,6 +313,11 @@ impl Leaf<'_> {
         };
         Some(ms.round() as i64)
     }
+}
+
+/// Whether the two have digits in the same places and the same signs between them, as far as the shorter one goes.
+fn is_written_alike(one: &[u8], other: &[u8]) -> bool {
+    one.iter().zip(other).all(|(one, other)| one == other || one.is_ascii_digit() && other.is_ascii_digit())
 }
 
 fn is_null(value: &Value) -> bool {

@@ -259,7 +259,8 @@ impl Parser<'_> {
         let is_field = text.trim_start_matches(['$', '@']).strip_prefix('.').is_some_and(|name| name.starts_with(char::is_alphabetic));
         let is_expression =
             text.starts_with('^') || text.ends_with('$') || text.starts_with('/') && text.trim_end_matches('i').ends_with('/');
-        if is_field || is_expression || text.contains(|c| SIGNS.contains(c) || closing_quote(c).is_some()) {
+        let is_sql = [" limit ", " order by ", " group by "].iter().any(|clause| text.to_lowercase().contains(clause));
+        if is_field || is_expression || is_sql || text.contains(|c| SIGNS.contains(c) || closing_quote(c).is_some()) {
             return Err(format!(
                 "`{text}` is not a plain value. If it is meant as text, put it in quotes. Join conditions with `and` or `or`; \
                  for patterns, choose Regex."

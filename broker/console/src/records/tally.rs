@@ -94,7 +94,8 @@ impl Doubt {
             Doubt::AsWords => "would match if the order of the words, spaces, quotes, wildcards and accents did not count.",
             Doubt::AsLooseRegex => "would match without enclosing slashes, or with `(?ims)`, which ignores case and reads across lines.",
             Doubt::AsLooseFields => {
-                "would match if case, accents and the depth of the field did not count, or a missing field were null. \
+                "would match if case, accents and the depth of the field did not count, a date stood for its whole day, \
+                 or a missing field were null. \
                  Write `..name` for a field at any depth."
             }
             Doubt::OtherType => "could not be compared, because the field has another type than the value, such as a number and text.",
