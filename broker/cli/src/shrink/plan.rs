@@ -112,7 +112,11 @@ impl Plan {
         }
         let committed = |index: usize| group.offsets.get(&(index as i32));
         for target in 0..self.to {
-            let Some(first) = self.sources_of(target).find_map(|(index, _)| committed(index)) else { continue };
+            let Some(first) = self.sources_of(target).find_map(|(index, _)| committed(index)) else {
+                // A partition without an offset counts with its whole log, as in `coreline group lag`.
+                moved.lag += self.end_of(target) - self.sources[target].start;
+                continue;
+            };
             let read = |index, source: &Source| committed(index).map_or(source.start, |at| at.offset.clamp(source.start, source.end));
             let all = self.sources_of(target).map(|(index, source)| (index, source, read(index, source)));
             let mut behind = all.skip_while(|(_, source, read)| *read >= source.read_end);
