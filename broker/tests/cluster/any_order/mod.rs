@@ -31,9 +31,12 @@ use coreline_testkit::turn;
 use self::world::{Counts, World};
 
 const STEPS: usize = 30;
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 8;
 /// Seeds that run at once. They wait for timers and processes much of the time.
-const THREADS: usize = 2;
+const THREADS: usize = 3;
+/// A run of [`MANY_SEEDS`] has had each of these. Otherwise a command refuses everything, or the test has stopped trying it.
+const OUTCOMES: [&str; 8] = ["shrunk", "shrink refused", "purged", "restored", "replaced", "copied", "cut over", "cancelled"];
+const MANY_SEEDS: u64 = 64;
 
 #[test]
 fn clients_see_what_the_model_says() {
@@ -67,6 +70,9 @@ fn clients_see_what_the_model_says() {
     }
     report(&format!("operations in any order: seeds {seeds:?}, {} failed; {counts:?}", failures.len()));
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    if seeds.end - seeds.start >= MANY_SEEDS {
+        OUTCOMES.iter().for_each(|outcome| assert!(counts.contains_key(*outcome), "no seed has {outcome}"));
+    }
 }
 
 /// Runs one seed. The error names it.

@@ -95,7 +95,7 @@ impl Partition {
     /// The visible records that compaction must leave.
     pub(super) fn kept(&self, was_compacted: bool) -> impl Iterator<Item = &Record> {
         let is_replaced = |old: &Record| self.visible().any(|new| new.stored.key == old.stored.key && new.serial > old.serial);
-        self.visible().filter(move |record| !record.is_purged && !(was_compacted && is_replaced(record)))
+        self.visible().filter(move |record| !(record.is_purged || was_compacted && is_replaced(record)))
     }
 
     /// Compares what a reader of committed records has got, from the log start to the end.

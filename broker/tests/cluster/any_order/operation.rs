@@ -45,7 +45,9 @@ const THEMES: [&[Operation]; 8] = {
 pub(super) fn mix(seed: u64) -> Vec<Operation> {
     let mut random = Random::new(!seed);
     let mut operations = vec![Operation::Produce; 2];
-    for _ in 0..2 + random.below(3) {
+    // Any eight seeds in a row have all themes.
+    operations.extend(THEMES[seed as usize % THEMES.len()]);
+    for _ in 0..1 + random.below(3) {
         operations.extend(THEMES[random.below(THEMES.len() as u64) as usize]);
     }
     operations

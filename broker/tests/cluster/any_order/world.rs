@@ -19,8 +19,8 @@ use super::site::{GROUP_SETTING, QUOTA, Site};
 const NAMES: [&str; 3] = ["orders", "jobs", "audit"];
 const KEYS: usize = 12;
 const PARTITIONS_MAX: usize = 6;
-/// How long a purge waits for compaction. The model does not depend on whether that has finished.
-const PURGE_TIME: Duration = Duration::from_secs(3);
+/// How long a purge waits for compaction, which needs two passes with a checkpoint before each. The model allows an unfinished purge.
+const PURGE_TIME: Duration = Duration::from_secs(7);
 
 /// How often something has happened, such as `Shrink` or `shrink refused`.
 pub(super) type Counts = BTreeMap<String, u64>;
@@ -234,7 +234,7 @@ impl World {
                 let filler = Stored { offset: -1, key: format!("key-{key}"), value: Some(self.next_serial().to_string()) };
                 self.append(name, *partition, vec![filler]);
             }
-            sleep(Duration::from_millis(120));
+            sleep(Duration::from_millis(400));
             left.retain(|partition| {
                 let read = self.site(name).read(name, *partition);
                 let tombstones = read.records.iter().filter(|record| record.value.is_none()).map(|record| record.offset);
