@@ -84,11 +84,13 @@ fn a_folder_with_its_first_bulk_data_is_served_on_the_disk_that_it_had_left() {
     broker.kill();
 
     move_folder();
-    let verify = command(CORELINE).args(["log", "verify"]).args(&disks).output().unwrap();
-    assert!(String::from_utf8_lossy(&verify.stderr).contains("was moved or linked by hand"), "{verify:?}");
     let broker = start();
     assert!(run(&broker, "consume t -e", "") == records);
     broker.stop();
+
+    move_folder();
+    let verify = command(CORELINE).args(["log", "verify"]).args(&disks).output().unwrap();
+    assert!(String::from_utf8_lossy(&verify.stderr).contains("was moved or linked by hand"), "{verify:?}");
 }
 
 #[test]

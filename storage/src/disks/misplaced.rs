@@ -136,6 +136,20 @@ impl Placement {
         !own.folders.contains(&tp) && (may_be_on_missing_disk || self.folders_of(tp).next().is_some())
     }
 
+    /// The disks whose table voids the files of a partition that no other disk has a folder of.
+    pub(super) fn disks_that_empty_an_only_folder(&self) -> BTreeSet<usize> {
+        let empties_one = |own: &Holdings| {
+            let mut voided = own.table.iter().filter(|(tp, entry)| entry.voids_all_files() && own.folders.contains(tp));
+            voided.any(|(tp, _)| self.folders_of(*tp).count() == 1)
+        };
+        self.disks.iter().filter(|(_, own)| empties_one(own)).map(|(index, _)| *index).collect()
+    }
+
+    /// Adds the moved folders that a later look has found.
+    pub(super) fn add_moves(&mut self, later: Placement) {
+        self.misplaced.extend(later.misplaced.into_iter().filter(|(_, whereabouts)| matches!(whereabouts, Whereabouts::Moved { .. })));
+    }
+
     pub(super) fn note_adopted(&mut self, adopted: &BTreeMap<TopicPartition, usize>) {
         self.adopted.extend(adopted);
     }

@@ -92,13 +92,18 @@ impl<D: Disk> OpenDisks<D> {
         let counts = |tp, index| exists(tp) && staged.get(&(tp, index)).is_none_or(|staged| *staged == Staged::Ready);
         let in_use = self.format_filled(now_ms).await?;
         let mut placement = self.find_folders(&in_use, &counts).await?;
-        let mut reports = self.recover_each(&in_use, &counts, &placement, now_ms).await?;
+        // A folder that recovery would empty may have been put back by hand, with bulk data that only another disk's journal knows of.
+        // So its disk comes last, when the other disks have such partitions in their tables.
+        let last = placement.disks_that_empty_an_only_folder();
+        let mut reports = self.recover_each(&(&in_use - &last), &counts, &placement, now_ms).await?;
+        for index in last {
+            placement.add_moves(Placement::find(&self.sites(&in_use), &counts, self.node.offline().is_some()).await);
+            reports.extend(self.recover_each(&[index].into(), &counts, &placement, now_ms).await?);
+        }
         let is_unjudged = |tp| !placement.misplaced.contains_key(tp) && placement.folders_of(*tp).next().is_some();
         if reports.values().flat_map(|report| &report.waiting).any(is_unjudged) {
             // Only now do the tables have the partitions that were in a journal alone.
-            let again = Placement::find(&self.sites(&in_use), &counts, self.node.offline().is_some()).await;
-            let moved = again.misplaced.into_iter().filter(|(_, whereabouts)| matches!(whereabouts, Whereabouts::Moved { .. }));
-            placement.misplaced.extend(moved);
+            placement.add_moves(Placement::find(&self.sites(&in_use), &counts, self.node.offline().is_some()).await);
         }
         let adopted = self.follow_folders(&in_use, &mut placement, now_ms).await?;
         let adopters = adopted.values().copied().collect();
