@@ -17,11 +17,13 @@ struct Planted {
 }
 
 const RETURNED: &[&str] = &["a deleted key has a value again", "an aborted or uncommitted record is read"];
+/// With `--verify`, the cutover finds the difference itself.
+const RETURNED_OR_DIFFERS: &[&str] = &[RETURNED[0], RETURNED[1], "the target differs from the source"];
 
 const FAULTS: [Planted; 5] = [
     Planted { name: "ShrinkMixesKeys", needs: &[Operation::Shrink], complaints: &["an old value wins"] },
     Planted { name: "BackupTrustsGaps", needs: &[Operation::Backup, Operation::Purge], complaints: RETURNED },
-    Planted { name: "MigrationTrustsGaps", needs: &[Operation::Migrate, Operation::Purge], complaints: RETURNED },
+    Planted { name: "MigrationTrustsGaps", needs: &[Operation::Migrate, Operation::Purge], complaints: RETURNED_OR_DIFFERS },
     Planted { name: "RestoreAddsRules", needs: &[Operation::Restore], complaints: &["rights have changed"] },
     Planted { name: "WaveUndoesOperator", needs: &[Operation::Migrate], complaints: &["undone a change of the operator"] },
 ];

@@ -61,6 +61,11 @@ impl Rule {
 }
 
 impl Migrated {
+    /// The last copy was cancelled before any topic was served. What follows is a new migration, which copies all rules again.
+    pub(super) fn start_anew(&mut self) {
+        self.shared.extend(std::mem::take(&mut self.left).into_keys());
+    }
+
     /// Checks what a command has done to the target's rules, and remembers it.
     pub(super) fn follow(&mut self, wave: &Wave<'_>) -> Verdict {
         let all = [wave.source, wave.before, wave.after, &self.left];

@@ -59,6 +59,10 @@ impl World {
             self.story.push(format!("create {name}"));
             self.create(name);
             self.produce(name);
+            // Only a rule that was there before can be revoked, and come back.
+            if operations.contains(&Operation::ChangeRule) {
+                (0..3).for_each(|_| self.change_rule(name));
+            }
         }
         for _ in 0..steps {
             let operation = self.pick(&operations);
