@@ -71,7 +71,7 @@ mod tests {
     fn every_witness_can_refute_a_gap() {
         let gap = Evidence { first: Some(2), newest: Some(9), returns_first: true };
         assert!(gap.shows_gap_from(10));
-        assert!(Evidence { first: None, newest: None, returns_first: false, ..gap }.shows_gap_from(0), "no record is left");
+        assert!(Evidence { first: None, newest: None, returns_first: false }.shows_gap_from(0), "no record is left");
         assert!(!gap.shows_gap_from(9), "the newest record is still to come");
         assert!(!Evidence { first: Some(10), newest: None, ..gap }.shows_gap_from(10));
         assert!(!Evidence { returns_first: false, ..gap }.shows_gap_from(10), "the leader returns nothing at all");
