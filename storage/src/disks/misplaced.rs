@@ -120,10 +120,7 @@ impl Placement {
             }
             claims.push(Claim { disk, reach: holdings.reach(tp), met_by });
         }
-        let folders = Vec::from_iter(folders.keys().copied());
-        let has_left = |index: &usize| self.disks[index].table.get(&tp).is_some_and(CheckpointEntry::voids_all_files);
-        let left = Vec::from_iter(folders.iter().copied().filter(has_left));
-        whereabouts::returned(&claims, &folders, &left).unwrap_or_else(|| whereabouts::decide(&claims, &folders))
+        whereabouts::decide(&claims, &Vec::from_iter(folders.keys().copied()))
     }
 
     /// Whether the recovery of this disk must leave the partition alone, because its log may be in another place.
@@ -143,6 +140,18 @@ impl Placement {
             voided.any(|(tp, _)| self.folders_of(*tp).count() == 1)
         };
         self.disks.iter().filter(|(_, own)| empties_one(own)).map(|(index, _)| *index).collect()
+    }
+
+    /// Adds the folders that a later look has found on this disk, if another disk's journal has placed bulk data in them. Without that
+    /// proof the folder may be of a log that was begun anew here, and the other journal has all its records anyway.
+    pub(super) async fn add_returns<D: Disk>(&mut self, later: Placement, sites: &BTreeMap<usize, Site<'_, D>>, index: usize) {
+        for (tp, whereabouts) in later.misplaced {
+            let Whereabouts::Moved { from, to } = whereabouts else { continue };
+            let Site { disk, dir } = sites[&from];
+            if to == index && Deferred::read(disk, dir, tp).await.ok().flatten().is_some_and(|deferred| deferred.has_placed()) {
+                self.misplaced.insert(tp, whereabouts);
+            }
+        }
     }
 
     /// Adds the moved folders that a later look has found.

@@ -97,7 +97,9 @@ impl<D: Disk> OpenDisks<D> {
         let last = placement.disks_that_empty_an_only_folder();
         let mut reports = self.recover_each(&(&in_use - &last), &counts, &placement, now_ms).await?;
         for index in last {
-            placement.add_moves(Placement::find(&self.sites(&in_use), &counts, self.node.offline().is_some()).await);
+            let sites = self.sites(&in_use);
+            let later = Placement::find(&sites, &counts, self.node.offline().is_some()).await;
+            placement.add_returns(later, &sites, index).await;
             reports.extend(self.recover_each(&[index].into(), &counts, &placement, now_ms).await?);
         }
         let is_unjudged = |tp| !placement.misplaced.contains_key(tp) && placement.folders_of(*tp).next().is_some();

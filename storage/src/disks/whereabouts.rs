@@ -53,13 +53,6 @@ pub(super) fn decide(claims: &[Claim], folders: &[usize]) -> Whereabouts {
     }
 }
 
-/// The only folder is on a disk that the log had `left`, whose recovery would empty it. The log's present disk has no record in its table
-/// yet, but its journal may refer to bulk data in these files. So the folder was put back by hand, and the entry has to follow it.
-pub(super) fn returned(claims: &[Claim], folders: &[usize], left: &[usize]) -> Option<Whereabouts> {
-    let ([claim], &[to]) = (claims, folders) else { return None };
-    (claim.reach.is_none() && left.contains(&to)).then_some(Whereabouts::Moved { from: claim.disk, to })
-}
-
 #[cfg(test)]
 mod tests {
     use super::Whereabouts::{InPlace, Incomplete, Moved};
@@ -68,14 +61,6 @@ mod tests {
     fn claim(disk: usize, end: i64, met_by: &[usize]) -> Claim {
         let reach = (end > 0).then(|| Reach { epoch: LeaderEpoch::new(1), end: Offset::new(end) });
         Claim { disk, reach, met_by: met_by.to_vec() }
-    }
-
-    #[test]
-    fn a_folder_on_a_disk_that_its_log_had_left_was_put_back() {
-        assert_eq!(returned(&[claim(1, 0, &[0])], &[0], &[0]), Some(Moved { from: 1, to: 0 }));
-        assert_eq!(returned(&[claim(1, 0, &[0, 1])], &[0, 1], &[0]), None, "a move that has not removed its source yet");
-        assert_eq!(returned(&[], &[0], &[0]), None, "a log that was begun anew");
-        assert_eq!(returned(&[claim(1, 9, &[])], &[0], &[0]), None, "begun anew beside an entry without files");
     }
 
     #[test]

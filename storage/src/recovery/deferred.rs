@@ -13,7 +13,7 @@ use crate::checkpoint::table::{CheckpointEntry, CheckpointTable, RecoveryPoint};
 use crate::data_dir::{DataDir, lost};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
-use crate::journal::{EntryHeader, copied};
+use crate::journal::{EntryHeader, EntryKind, copied};
 use crate::snapshot_file::{SnapshotKind, open_envelope, seal_envelope};
 
 const KIND: SnapshotKind = *b"DEFR";
@@ -38,6 +38,13 @@ impl Deferred {
         let content = open_envelope(&path, &file, KIND, VERSION)?.bytes;
         let deferred = Deferred::decode(&content).ok_or_else(|| StorageError::corrupt(&path, None, "the recovery point is cut short"))?;
         Ok(Some(deferred))
+    }
+
+    /// Whether some entry refers to bytes that are only in the partition's folder.
+    pub(crate) fn has_placed(&self) -> bool {
+        let mut has_placed = false;
+        let walked = copied::each(&self.entries, |header, _| has_placed |= header.kind == EntryKind::Placed);
+        has_placed || walked.is_err()
     }
 
     fn decode(content: &[u8]) -> Option<Deferred> {
