@@ -108,7 +108,7 @@ impl Verifier {
                 Some(format!("the target starts at offset {start_here}, the source at {start}"))
             } else {
                 let mut show = |bytes| meter.show(bytes, total);
-                self.compare_one(clusters, partition, range, settings.is_compacted().then_some(stable[partition]), &mut show)?
+                self.compare_one(clusters, partition, range, stable[partition], settings.is_compacted(), &mut show)?
             };
             match difference {
                 Some(why) => differences.push(format!("{}: {why}", named(partition))),
@@ -118,13 +118,14 @@ impl Verifier {
         Ok(differences)
     }
 
-    /// `stable` is the last stable offset if the topic is compacted.
+    /// `stable` is the last stable offset, and `is_compacted` the present policy.
     fn compare_one(
         &mut self,
         clusters: &mut Clusters,
         partition: &Partition,
         range: Range<i64>,
-        stable: Option<i64>,
+        stable: i64,
+        is_compacted: bool,
         show: &mut dyn FnMut(u64),
     ) -> Outcome<Difference> {
         let (mut leftovers, bytes_before) = (Leftovers::new(KEYS_MAX), self.bytes);
@@ -135,7 +136,7 @@ impl Verifier {
                 clusters.go_on()?;
                 both(clusters, |side, cluster| readers[side].fill(cluster))?;
                 if readers[0].is_silent {
-                    self.pass_silence(clusters, &mut readers[0], stable.is_some())?;
+                    self.pass_silence(clusters, &mut readers[0], is_compacted)?;
                 }
                 if readers[1].is_silent {
                     return Err(readers[1].silence("target"));
@@ -155,7 +156,10 @@ impl Verifier {
                     }
                     // It fills a gap, or was deleted meanwhile.
                     _ if pair.iter().flatten().all(|(header, _)| header.record_count == 0 || header.next_offset() <= start) => None,
-                    _ if stable.is_some() => leftovers.take_unequal(&pair).err(),
+                    _ if is_compacted => leftovers.take_unequal(&pair).err(),
+                    // The source may have been compacted under an earlier policy. That only removes records, and leaves gaps.
+                    [Some(theirs), Some(ours)] if theirs.0.record_count <= ours.0.record_count => leftovers.take_unequal(&pair).err(),
+                    [None, Some(_)] if readers[0].head.is_some() => leftovers.take_unequal(&pair).err(),
                     [Some(_), Some(_)] => Some("differs".to_owned()),
                     [theirs, _] => Some(format!("is only on the {}", SIDES[usize::from(theirs.is_none())])),
                 };
@@ -164,7 +168,8 @@ impl Verifier {
                 }
             }
             self.keys += leftovers.last.len();
-            if let Some(offset) = leftovers.compare_keys(clusters, partition, stable.unwrap_or(0), self.unread.get(partition))? {
+            let keys_end = if is_compacted || !leftovers.last.is_empty() { stable } else { 0 };
+            if let Some(offset) = leftovers.compare_keys(clusters, partition, keys_end, self.unread.get(partition))? {
                 return Ok(Some(format!("the key of offset {offset} does not have the same last value on both sides")));
             }
             if !leftovers.next_pass() {
