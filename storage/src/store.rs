@@ -1,6 +1,6 @@
 //! `Store`: all logs of one shard with their journal, checkpoints and cleaner. What the broker calls.
 //!
-//! The shell spawns `run_journal` and `run_flusher` once each. Appends are synchronous (`log/appender.rs`); the flusher (`log/flusher.rs`)
+//! The shell spawns `run_journal` and `run_flusher` once each. Appends are synchronous (`log/write/appender.rs`); the flusher (`log/write/flusher.rs`)
 //! moves bytes into segments, checkpoints (`checkpoint/cycle.rs`) make that durable and release the journal. Single-threaded; no borrow is
 //! held across an await.
 
@@ -25,8 +25,8 @@ use crate::data_dir::{DataDir, JournalId};
 use crate::error::StorageError;
 use crate::io::{Disk, Poison};
 use crate::journal::{FrameCost, Journal, JournalConfig, JournalCosts, JournalStats, JournalUsage, Ticket};
-use crate::log::bulk::binder;
 use crate::log::shard_logs::ShardLogs;
+use crate::log::write::bulk::binder;
 use crate::log::{Log, ReadError};
 use crate::recovery::open_log::open_log;
 use crate::recovery::run::SegmentListing;

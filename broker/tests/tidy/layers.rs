@@ -257,10 +257,10 @@ mod tests {
     #[test]
     fn folders_of_storage_are_strictly_ordered() {
         let up = |path: &str, text: &str| storage_modules(&[Source::new(path, text)]).len();
-        assert_eq!(up("storage/src/log/reader.rs", "use crate::checkpoint::table::CheckpointFile;\n"), 1);
-        assert_eq!(up("storage/src/log/reader.rs", "let x = crate::store::open();\n"), 1);
-        assert_eq!(up("storage/src/log/reader.rs", "use crate::Store;\n"), 1, "a root export hides the arrow");
-        assert_eq!(up("storage/src/log/reader.rs", "use crate::journal::Ticket;\nuse crate::io::Disk;\n"), 0);
+        assert_eq!(up("storage/src/log/read/reader.rs", "use crate::checkpoint::table::CheckpointFile;\n"), 1);
+        assert_eq!(up("storage/src/log/read/reader.rs", "let x = crate::store::open();\n"), 1);
+        assert_eq!(up("storage/src/log/read/reader.rs", "use crate::Store;\n"), 1, "a root export hides the arrow");
+        assert_eq!(up("storage/src/log/read/reader.rs", "use crate::journal::Ticket;\nuse crate::io::Disk;\n"), 0);
         assert_eq!(up("storage/src/brand_new.rs", ""), 1, "a module without a layer is found");
     }
 

@@ -10,9 +10,9 @@ use crate::error::StorageError;
 use crate::io::Disk;
 use crate::journal::{JournalStats, Ticket};
 use crate::log::Log;
-use crate::log::flusher::{FlushMode, flush_all, has_large_write};
 use crate::log::shard_logs::ShardLogs;
-use crate::log::write_size::{WriteSize, write_bytes_for};
+use crate::log::write::flusher::{FlushMode, flush_all, has_large_write};
+use crate::log::write::write_size::{WriteSize, write_bytes_for};
 
 /// Ends when the store closes, or with the device's error.
 pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {

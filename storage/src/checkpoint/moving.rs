@@ -12,7 +12,7 @@ use crate::error::StorageResult;
 use crate::io::Disk;
 use crate::journal::{FrameId, Ticket};
 use crate::log::LogInner;
-use crate::log::write_size::WriteSize;
+use crate::log::write::write_size::WriteSize;
 
 impl<D: Disk> Checkpoints<D> {
     /// Brings the records that a log has now into its files.

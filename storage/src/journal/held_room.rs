@@ -1,7 +1,7 @@
 //! What the journal does for batches that get their entries later: it holds room for these, and keeps the batches in the arena meanwhile.
 //!
 //! Without held room a full journal would block the entries, and they the checkpoint that frees it. An entry takes less than twice its
-//! size, with the end of a file that it does not fit into. Caller: `log/bulk/`.
+//! size, with the end of a file that it does not fit into. Caller: `log/write/bulk/`.
 
 use super::arena::Arena;
 use super::frame::entry_bytes;

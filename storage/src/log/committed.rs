@@ -6,11 +6,11 @@ use coreline_wire::ids::{Offset, ProducerId};
 use coreline_wire::record::BatchHeader;
 
 use super::aborted::{Aborted, AbortedIndex};
-use super::append_plan::producer_batch;
 use super::producer_state::{ActiveProducer, ProducerVerdict};
-use super::read_plan::ReadRequest;
+use super::read::read_plan::ReadRequest;
 use super::shard_logs::ShardLogs;
 use super::transactions::Transaction;
+use super::write::append_plan::producer_batch;
 use super::{Log, LogInner, ReadError, ReadPlan, Reader, aborted_file};
 use crate::error::StorageError;
 use crate::io::Disk;

@@ -7,7 +7,7 @@ use std::ops::Range;
 use coreline_wire::ids::Offset;
 
 use super::LogInner;
-use super::locate::locate;
+use super::read::locate::locate;
 use super::saved::RecoveryPoint;
 use crate::error::StorageError;
 use crate::io::Disk;

@@ -4,13 +4,14 @@
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
-use super::flusher::segment_file;
+use super::LogInner;
 use super::producer_state::{PRODUCERS_MAX, ProducerTable};
 use super::producers_file::load_producers;
+use super::read::locate;
 use super::saved::SavedProducers;
 use super::shard_logs::ShardLogs;
 use super::state::BlockHead;
-use super::{LogInner, locate};
+use super::write::flusher::segment_file;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile};
 use crate::segment::name;

@@ -11,9 +11,9 @@ use coreline_wire::record::BatchHeader;
 use coreline_wire::record::control::EndTransactionMarker;
 use hashbrown::HashMap;
 
-use super::append_plan::producer_batch;
 use super::fields::Fields;
 use super::transactions::{Transaction, Transactions};
+use super::write::append_plan::producer_batch;
 
 /// Batches remembered per producer: what a client may have in flight at once.
 pub const BATCHES_KEPT: usize = 5;

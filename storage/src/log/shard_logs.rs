@@ -14,14 +14,14 @@ use std::time::Duration;
 use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::future::{Either, select};
 
-use super::acks::Acks;
-use super::bulk::Bulk;
-use super::bulk::pace::Pace;
 use super::cut::CutQueue;
 use super::damage::Damage;
 use super::open_files::OpenFiles;
-use super::pieces::Pieces;
+use super::read::pieces::Pieces;
 use super::tail_memory::TailMemory;
+use super::write::acks::Acks;
+use super::write::bulk::Bulk;
+use super::write::bulk::pace::Pace;
 use super::{Log, LogInner};
 use crate::config::StoreConfig;
 use crate::data_dir::DataDir;

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
-use super::ack_progress::AckProgress;
-use super::bulk::loose::Loose;
 use super::cut::Cuts;
 use super::saved::{CheckpointEntry, RecoveryPoint};
 use super::tail::{Tail, TailBatch};
+use super::write::ack_progress::AckProgress;
+use super::write::bulk::loose::Loose;
 use crate::journal::Ticket;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::ProducerTable;

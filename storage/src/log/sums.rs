@@ -12,8 +12,9 @@ use coreline_wire::ids::{Offset, Position};
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
-use super::flusher::segment_file;
-use super::{LogInner, reader, scan};
+use super::LogInner;
+use super::read::{reader, scan};
+use super::write::flusher::segment_file;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, page_cache};
 use crate::limits::READ_AHEAD_BYTES;

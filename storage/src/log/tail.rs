@@ -12,7 +12,7 @@ use bytes::Bytes;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::BatchHeader;
 
-use super::early_sums::EarlySums;
+use super::write::early_sums::EarlySums;
 use crate::io::{Chunk, ChunkPool, Slice};
 use crate::journal::{EntryData, Ticket};
 use crate::limits::ALIGNMENT_MIN;

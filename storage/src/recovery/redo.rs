@@ -13,7 +13,7 @@ use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
 use crate::checkpoint::table::RecoveryPoint;
 use crate::journal::{EntryHeader, EntryKind};
-use crate::log::bulk::placed::Placed;
+use crate::log::write::bulk::placed::Placed;
 use crate::recovery::journal_end::is_beyond;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SavedSums, SegmentSums};
 

@@ -12,7 +12,7 @@ use crate::error::StorageResult;
 use crate::io::{Disk, DiskFile, OfflineDisk};
 use crate::journal::EntryKind;
 use crate::journal::salvage::{self, Part};
-use crate::log::bulk::placed::Placed;
+use crate::log::write::bulk::placed::Placed;
 
 /// Beyond this many pieces, later partitions are left to another reading.
 const PIECES_MAX: usize = 1 << 20;

@@ -2,7 +2,7 @@
 //!
 //! An entry says "every batch before this position has timestamps of at most this value", so a search for a time may start at the newest
 //! entry whose value is below it. 16 bytes an entry. A cache: rebuilt from the segment when missing or bad. Callers: appender,
-//! `log/timestamp.rs`, flusher.
+//! `log/read/timestamp.rs`, flusher.
 
 /// Largest timestamp before a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

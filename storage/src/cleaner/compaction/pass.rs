@@ -22,7 +22,8 @@ use super::{CompactionConfig, CompactionReport, facts};
 use crate::cleaner::Cleaner;
 use crate::error::StorageError;
 use crate::io::Disk;
-use crate::log::{LogInner, committed, load, scan};
+use crate::log::read::scan;
+use crate::log::{LogInner, committed, load};
 use crate::segment::name;
 
 /// Makes the pass. `None` when it ended early because the log was changed meanwhile (deleted, shortened).

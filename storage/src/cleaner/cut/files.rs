@@ -11,8 +11,9 @@ use crate::cleaner::compaction::swap::judged;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskBuffer, DiskFile, IoResult, OpenMode};
 use crate::log::index_loader::{self, IndexToSave};
+use crate::log::read::scan;
 use crate::log::shard_logs::ShardLogs;
-use crate::log::{LogInner, scan, sums};
+use crate::log::{LogInner, sums};
 use crate::segment::name::{self, FileKind};
 use crate::segment::sums::{SUM_BLOCK_BYTES, sign};
 

@@ -26,9 +26,9 @@ use crate::error::{IoError, IoOp, StorageError};
 use crate::io::Disk;
 use crate::journal::FrameId;
 use crate::log::cut::{Cut, CutQueue, CutRequest};
-use crate::log::flusher::{FlushMode, flush_all};
 use crate::log::shard_logs::ShardLogs;
-use crate::log::write_size::WriteSize;
+use crate::log::write::flusher::{FlushMode, flush_all};
+use crate::log::write::write_size::WriteSize;
 use prepare::{Prepared, prepare};
 
 /// Logs whose files are read or changed at the same time.

@@ -13,11 +13,12 @@ use crate::cleaner::compaction::swap;
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::cut::Cut;
-use crate::log::locate::locate;
 use crate::log::producer_state::ProducerTable;
+use crate::log::read::locate::locate;
+use crate::log::read::scan;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::state::BlockHead;
-use crate::log::{LogInner, index_loader, load, scan};
+use crate::log::{LogInner, index_loader, load};
 use crate::segment::sums::{SUM_BLOCK_BYTES, SegmentSums};
 use crate::segment::{Segment, name};
 

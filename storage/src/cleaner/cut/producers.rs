@@ -10,11 +10,11 @@ use coreline_wire::ids::{Offset, Position, ProducerId};
 use crate::checkpoint::table::{RecoveryPoint, SavedProducers};
 use crate::error::StorageError;
 use crate::io::Disk;
-use crate::log::append_plan::producer_batch;
-use crate::log::locate::locate;
 use crate::log::producer_state::ProducerTable;
 use crate::log::producers_file::save_producers;
+use crate::log::read::locate::locate;
 use crate::log::shard_logs::ShardLogs;
+use crate::log::write::append_plan::producer_batch;
 use crate::log::{LogInner, index_loader, load};
 
 /// Bytes before the cut that are searched at most.

@@ -3,8 +3,8 @@
 use coreline_wire::ids::Offset;
 
 use super::prepare::Prepared;
-use crate::log::ack_progress::AckProgress;
 use crate::log::state::LogState;
+use crate::log::write::ack_progress::AckProgress;
 
 /// What the log no longer uses.
 pub(super) struct Released {

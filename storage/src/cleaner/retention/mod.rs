@@ -17,8 +17,9 @@ use crate::config::CleanupPolicy;
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::cut::Cuts;
+use crate::log::read::scan;
 use crate::log::shard_logs::ShardLogs;
-use crate::log::{LogInner, index_loader, scan};
+use crate::log::{LogInner, index_loader};
 use crate::segment::{Segment, name};
 use plan::{RetentionPlan, SegmentAge, plan};
 

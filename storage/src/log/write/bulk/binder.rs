@@ -20,8 +20,8 @@ use crate::error::StorageError;
 use crate::io::{Disk, DiskFile};
 use crate::journal::{EntryHeader, EntryKind};
 use crate::log::LogInner;
-use crate::log::flusher::{SegmentWrite, gather, reserve_space, segment_file, write_to};
 use crate::log::shard_logs::ShardLogs;
+use crate::log::write::flusher::{SegmentWrite, gather, reserve_space, segment_file, write_to};
 
 /// Ends only with an error of the device or the journal.
 pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> Result<Infallible, StorageError> {

@@ -11,7 +11,7 @@ const LARGE_BATCH_BYTES: usize = STREAMED_BYTES_MIN;
 
 /// See the module documentation.
 #[derive(Debug, Default)]
-pub(super) struct EarlySums {
+pub(in crate::log) struct EarlySums {
     /// Number and sum of blocks that end in the chunk.
     whole: Vec<(u32, u32)>,
     begun: Option<PrefixSum>,
@@ -19,12 +19,12 @@ pub(super) struct EarlySums {
 
 impl EarlySums {
     /// For the next chunk of the same segment.
-    pub(super) fn continued(&self) -> EarlySums {
+    pub(in crate::log) fn continued(&self) -> EarlySums {
         EarlySums { whole: Vec::new(), begun: self.begun }
     }
 
     /// A batch was appended at this position.
-    pub(super) fn extend(&mut self, at: u32, batch: EntryData<'_>) {
+    pub(in crate::log) fn extend(&mut self, at: u32, batch: EntryData<'_>) {
         let ([head, rest], is_large) = (batch.0, batch.len() >= LARGE_BATCH_BYTES);
         self.extend_by_part(at, head, is_large);
         self.extend_by_part(at + head.len() as u32, rest, is_large);
@@ -45,7 +45,7 @@ impl EarlySums {
     }
 
     /// The sum of a block, if it was taken.
-    pub(super) fn of_block(&self, block: u32) -> Option<u32> {
+    pub(in crate::log) fn of_block(&self, block: u32) -> Option<u32> {
         self.whole.binary_search_by_key(&block, |(number, _)| *number).ok().map(|index| self.whole[index].1)
     }
 }

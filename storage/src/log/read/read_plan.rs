@@ -1,13 +1,13 @@
 //! Decides which bytes answer a read: whole batches, from the one that contains the offset. Pure.
 //!
 //! The answer comes from memory if the offset is there, otherwise from one segment, by its index. If the index is not loaded or a batch
-//! boundary is not known exactly, the plan says what is missing; the reader loads it and plans again. Caller: `log/reader.rs`.
+//! boundary is not known exactly, the plan says what is missing; the reader loads it and plans again. Caller: `log/read/reader.rs`.
 
 use coreline_wire::ids::{Offset, Position};
 
-use super::ReadError;
-use super::state::LogState;
 use crate::error::StorageError;
+use crate::log::ReadError;
+use crate::log::state::LogState;
 
 /// A read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,7 +118,7 @@ pub fn plan(state: &LogState, request: &ReadRequest, hint: Option<&ScanHint>, pr
 }
 
 /// Whether the log has this offset and a read of it is answered from the tail.
-pub(super) fn is_from_memory(state: &LogState, offset: Offset, prefer: Prefer) -> bool {
+pub(in crate::log) fn is_from_memory(state: &LogState, offset: Offset, prefer: Prefer) -> bool {
     let is_held =
         !state.deleted && state.tail.first_offset().is_some_and(|first| (first.max(state.log_start)..state.log_end()).contains(&offset));
     is_held && (prefer == Prefer::Memory || !is_flushed(state, offset))
@@ -134,7 +134,7 @@ fn is_flushed(state: &LogState, offset: Offset) -> bool {
 }
 
 /// Passes the ranges of the answer to `found`, in order and one per segment. Returns the offset after them.
-pub(super) fn from_memory(state: &LogState, request: &ReadRequest, mut found: impl FnMut(SegmentRange)) -> Offset {
+pub(in crate::log) fn from_memory(state: &LogState, request: &ReadRequest, mut found: impl FnMut(SegmentRange)) -> Offset {
     let mut range: Option<SegmentRange> = None;
     let mut next_offset = request.offset;
     let mut bytes = 0u64;

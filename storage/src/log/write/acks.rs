@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use coreline_wire::ids::Offset;
 
-use super::LogInner;
 use crate::io::Disk;
 use crate::journal::Ticket;
+use crate::log::LogInner;
 use crate::notify::Notify;
 
 /// Appends reported to their logs in one step. A frame with more of them is reported in several steps, so that the shard's other tasks run

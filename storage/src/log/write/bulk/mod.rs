@@ -19,9 +19,9 @@ pub(crate) mod placed;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use super::LogInner;
 use crate::io::Disk;
 use crate::journal::Ticket;
+use crate::log::LogInner;
 use crate::notify::Notify;
 use pace::Pace;
 
@@ -41,7 +41,7 @@ pub(crate) struct Bulk<D: Disk> {
     placed_bytes: Cell<u64>,
     work: Notify,
     /// A round or a write has ended, or the store has failed.
-    pub(super) progress: Notify,
+    pub(in crate::log) progress: Notify,
 }
 
 impl<D: Disk> Bulk<D> {
@@ -61,13 +61,13 @@ impl<D: Disk> Bulk<D> {
     }
 
     /// A log has got its first loose batch for the next round.
-    pub(super) fn enlist(&self, log: &Rc<LogInner<D>>) {
+    pub(in crate::log) fn enlist(&self, log: &Rc<LogInner<D>>) {
         self.waiting.borrow_mut().push(log.clone());
         self.work.notify();
     }
 
     /// Has everything that is loose now bound without delay. Returns the round that does so.
-    pub(super) fn hasten(&self) -> u64 {
+    pub(in crate::log) fn hasten(&self) -> u64 {
         let needs_another = !self.waiting.borrow().is_empty();
         if needs_another && !self.is_urgent.replace(true) {
             self.work.notify();
@@ -76,7 +76,7 @@ impl<D: Disk> Bulk<D> {
     }
 
     /// Whether a round has pushed its entries.
-    pub(super) fn is_done(&self, round: u64) -> bool {
+    pub(in crate::log) fn is_done(&self, round: u64) -> bool {
         self.rounds_done.get() >= round
     }
 
@@ -94,14 +94,14 @@ impl<D: Disk> Bulk<D> {
     }
 
     /// Sets a flag for as long as the result lives.
-    pub(super) fn raise<'a>(&'a self, flag: &'a Cell<bool>) -> Raised<'a> {
+    pub(in crate::log) fn raise<'a>(&'a self, flag: &'a Cell<bool>) -> Raised<'a> {
         assert!(!flag.replace(true), "two tasks write the same files");
         Raised { flag, lowered: &self.progress }
     }
 }
 
 /// See [`Bulk::raise`].
-pub(super) struct Raised<'a> {
+pub(in crate::log) struct Raised<'a> {
     flag: &'a Cell<bool>,
     lowered: &'a Notify,
 }

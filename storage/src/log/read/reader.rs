@@ -11,12 +11,13 @@ use coreline_wire::ids::{Offset, Position};
 use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::read_plan::{self, KnownBatch, Prefer, ReadDecision, ReadRequest, ScanHint, SegmentRange};
-use super::state::LogState;
-use super::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader, locate, read_size, scan, sums, uncached};
+use super::{locate, read_size, scan, uncached};
 use crate::error::StorageError;
 use crate::io::{Disk, IoError, IoOp, Slice, descriptors};
 use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
+use crate::log::state::LogState;
+use crate::log::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader, sums};
 use crate::segment::name;
 
 /// Who gets bytes of files.
@@ -31,7 +32,7 @@ pub enum Reader {
 }
 
 /// Reads without waiting, when the answer is in memory.
-pub(super) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest, mut found: impl FnMut(Slice)) -> Option<Offset> {
+pub(in crate::log) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest, mut found: impl FnMut(Slice)) -> Option<Offset> {
     let prefer = prefer(&*log.store().ok()?);
     let state = log.state.borrow();
     let found = |range: SegmentRange| state.tail.shares(range.segment_base, range.from, range.to).for_each(&mut found);
@@ -39,7 +40,11 @@ pub(super) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest, 
 }
 
 /// Reads.
-pub(super) async fn read<D: Disk>(log: &Rc<LogInner<D>>, mut request: ReadRequest, mut reader: Reader) -> Result<ReadPlan, ReadError> {
+pub(in crate::log) async fn read<D: Disk>(
+    log: &Rc<LogInner<D>>,
+    mut request: ReadRequest,
+    mut reader: Reader,
+) -> Result<ReadPlan, ReadError> {
     let store = log.store()?;
     let asked = request.offset;
     let mut hint: Option<ScanHint> = None;
@@ -209,7 +214,7 @@ async fn segment_plan<D: Disk>(
     let SegmentRange { segment_base, from, to } = range;
     // Positions mean nothing any more once compaction has put another file in this one's place.
     let begun = scan::generation(log, segment_base);
-    super::load::load_head_for(store, log, segment_base, to).await?;
+    crate::log::load::load_head_for(store, log, segment_base, to).await?;
     let sends = !is_direct && may_send(store, log, next_offset);
     let file = match sends {
         true => {
@@ -261,7 +266,7 @@ fn single_batch<D: Disk>(log: &LogInner<D>, range: SegmentRange) -> bool {
 }
 
 /// The segment's descriptor for `sendfile`; `None` when this disk has none, or when the file is gone.
-pub(super) async fn send_file<D: Disk>(
+pub(in crate::log) async fn send_file<D: Disk>(
     store: &ShardLogs<D>,
     log: &LogInner<D>,
     base: Offset,

@@ -14,14 +14,14 @@ use coreline_wire::ids::Offset;
 use futures_util::lock::Mutex;
 use futures_util::stream::StreamExt;
 
-use super::state::{BlockHead, LogState};
 use super::write_size::WriteSize;
-use super::{Log, LogInner};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskBuffer, DiskFile, Gathered, OpenMode};
 use crate::journal::Ticket;
 use crate::limits::ALIGNMENT_MIN;
 use crate::log::shard_logs::ShardLogs;
+use crate::log::state::{BlockHead, LogState};
+use crate::log::{Log, LogInner};
 use crate::segment::name;
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
@@ -249,7 +249,7 @@ async fn write_step<D: Disk>(
 }
 
 /// Writes to an open segment, with errors as in `write_step`.
-pub(super) async fn write_to<D: Disk>(
+pub(in crate::log) async fn write_to<D: Disk>(
     store: &ShardLogs<D>,
     file: &D::File,
     position: u32,
@@ -268,7 +268,7 @@ pub(super) async fn write_to<D: Disk>(
 }
 
 /// The bytes of a write: what the last block held already, then batches from the tail, then padding.
-pub(super) fn gather<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) -> Gathered<D::Buffer> {
+pub(in crate::log) fn gather<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) -> Gathered<D::Buffer> {
     let len = (step.to - step.from) as usize;
     let mut buffer = store.open.buffers().take(&store.disk, len.next_multiple_of(store.disk.alignment()));
     let bytes = buffer.bytes_mut();
@@ -364,7 +364,7 @@ pub(crate) async fn segment_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
 
 /// Reserves space ahead of a segment that has grown beyond a megabyte, in doubling steps. A failure is not an error: the write itself may
 /// still succeed.
-pub(super) async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, step: &SegmentWrite) {
+pub(in crate::log) async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, step: &SegmentWrite) {
     let end = u64::from(step.to).next_multiple_of(store.disk.alignment() as u64);
     let (allocated, sealed) = match log.state.borrow().segments.get(step.segment_base) {
         Some(segment) => (segment.allocated, segment.sealed),

@@ -6,10 +6,10 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
 use super::scan::{generation, read_range, read_sound, scan};
-use super::{LogInner, sums};
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
+use crate::log::{LogInner, sums};
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
 /// A batch, or a range that contains damage: reading such a range returns the error.

@@ -14,28 +14,28 @@ use futures_util::future::{LocalBoxFuture, Shared};
 use crate::io::slabs::{SLAB_BYTES, Slab};
 use crate::io::{Chunk, ChunkPool};
 
-pub(super) const KEPT: Duration = Duration::from_secs(5);
+pub(in crate::log) const KEPT: Duration = Duration::from_secs(5);
 /// Buffers have a multiple of this size, so that the next read can use them again. It also bounds the number of pieces.
 const BUFFER_STEP_BYTES: usize = 256 << 10;
 
 /// One content of a segment's file. Compaction and cuts make another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Source {
-    pub(super) tp: TopicPartition,
-    pub(super) base: Offset,
-    pub(super) generation: u32,
-    pub(super) swaps: u64,
+pub(in crate::log) struct Source {
+    pub(in crate::log) tp: TopicPartition,
+    pub(in crate::log) base: Offset,
+    pub(in crate::log) generation: u32,
+    pub(in crate::log) swaps: u64,
 }
 
 /// Whole blocks of a segment.
 #[derive(Clone)]
-pub(super) struct Piece {
-    pub(super) source: Source,
-    pub(super) range: Range<u32>,
+pub(in crate::log) struct Piece {
+    pub(in crate::log) source: Source,
+    pub(in crate::log) range: Range<u32>,
     /// When its reader has last come.
-    pub(super) used: Duration,
+    pub(in crate::log) used: Duration,
     /// `None` if they cannot be read or are not what was written.
-    pub(super) checked: Shared<LocalBoxFuture<'static, Option<Rc<Chunk>>>>,
+    pub(in crate::log) checked: Shared<LocalBoxFuture<'static, Option<Rc<Chunk>>>>,
 }
 
 /// See the module documentation.
@@ -46,17 +46,17 @@ pub(crate) struct Pieces {
 }
 
 impl Pieces {
-    pub(super) fn new(budget_bytes: usize) -> Pieces {
+    pub(in crate::log) fn new(budget_bytes: usize) -> Pieces {
         Pieces { memory: ChunkPool::new(budget_bytes), all: RefCell::default(), last_begun: Cell::new(None) }
     }
 
     /// The piece with this position.
-    pub(super) fn find(&self, source: Source, position: u32) -> Option<Piece> {
+    pub(in crate::log) fn find(&self, source: Source, position: u32) -> Option<Piece> {
         self.all.borrow().iter().find(|piece| piece.range.contains(&position) && piece.source == source).cloned()
     }
 
     /// Memory for a new piece, if the budget has it.
-    pub(super) fn buffer(&self, bytes: usize) -> Option<Chunk> {
+    pub(in crate::log) fn buffer(&self, bytes: usize) -> Option<Chunk> {
         let slabs = self.memory.slabs();
         if slabs.free_bytes() == 0
             && slabs.bytes() + SLAB_BYTES <= self.memory.budget_bytes()
@@ -68,32 +68,32 @@ impl Pieces {
         self.memory.chunk(bytes.next_multiple_of(BUFFER_STEP_BYTES))
     }
 
-    pub(super) fn has_room(&self, bytes: usize) -> bool {
+    pub(in crate::log) fn has_room(&self, bytes: usize) -> bool {
         self.memory.room_bytes() >= bytes
     }
 
     /// Reading ahead leaves a quarter of the budget to reads that are waited for.
-    pub(super) fn may_read_ahead(&self) -> bool {
+    pub(in crate::log) fn may_read_ahead(&self) -> bool {
         self.has_room(self.memory.budget_bytes() / 4)
     }
 
-    pub(super) fn add(&self, piece: Piece) {
+    pub(in crate::log) fn add(&self, piece: Piece) {
         self.last_begun.set(Some(piece.used));
         self.all.borrow_mut().push(piece);
     }
 
     /// Drops a partition's pieces up to a segment and position.
-    pub(super) fn pass(&self, tp: TopicPartition, end: (Offset, u32)) {
+    pub(in crate::log) fn pass(&self, tp: TopicPartition, end: (Offset, u32)) {
         self.all.borrow_mut().retain(|piece| piece.source.tp != tp || (piece.source.base, piece.range.end) > end);
     }
 
     /// Notes that the reader of a segment has come.
-    pub(super) fn keep(&self, source: Source, now: Duration) {
+    pub(in crate::log) fn keep(&self, source: Source, now: Duration) {
         self.all.borrow_mut().iter_mut().filter(|piece| piece.source == source).for_each(|piece| piece.used = now);
     }
 
     /// Drops all of a partition's pieces.
-    pub(super) fn forget(&self, tp: TopicPartition) {
+    pub(in crate::log) fn forget(&self, tp: TopicPartition) {
         self.pass(tp, (Offset::MAX, u32::MAX));
     }
 

@@ -6,11 +6,11 @@ use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 
-use super::flusher::segment_file;
-use super::{LogInner, sums};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::log::shard_logs::ShardLogs;
+use crate::log::write::flusher::segment_file;
+use crate::log::{LogInner, sums};
 use crate::segment::name;
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
@@ -66,7 +66,7 @@ async fn read<D: Disk>(
     let alignment = store.disk.alignment() as u32;
     // The caller's positions are of this generation: no other task ran in between.
     let (wanted, swaps) = (generation(log, base), log.swaps.get());
-    super::load::load_head_for(store, log, base, to).await?;
+    crate::log::load::load_head_for(store, log, base, to).await?;
     let (mark, memory) = {
         let state = log.state.borrow();
         let Some(segment) = state.segments.get(base).filter(|s| !state.deleted && Some(s.generation) == wanted && to <= s.size) else {
@@ -170,7 +170,7 @@ pub(crate) async fn scan<D: Disk>(
 }
 
 /// As [`read_range`]; of a range with damage what lies before that, if it is enough for a header.
-pub(super) async fn read_sound<D: Disk>(
+pub(in crate::log) async fn read_sound<D: Disk>(
     store: &ShardLogs<D>,
     log: &LogInner<D>,
     base: Offset,

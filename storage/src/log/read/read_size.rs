@@ -7,9 +7,10 @@ use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::read_plan::{KnownBatch, ScanHint};
-use super::shard_logs::ShardLogs;
-use super::{Log, LogInner, index_loader, reader, scan, sums};
+use super::{reader, scan};
 use crate::io::{Disk, page_cache};
+use crate::log::shard_logs::ShardLogs;
+use crate::log::{Log, LogInner, index_loader, sums};
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
 impl<D: Disk> Log<D> {
@@ -42,7 +43,7 @@ impl<D: Disk> Log<D> {
 /// The batches from the one with `offset` to the next entry of the index, found from the batch at `from` on. Their block comes through
 /// the page cache, where it serves this short read and the next ones; a scan would read it from the disk each time.
 /// `None` if the scan has to answer, which also reports damage. The log may have changed then.
-pub(super) async fn cached_batches<D: Disk>(
+pub(in crate::log) async fn cached_batches<D: Disk>(
     store: &ShardLogs<D>,
     log: &LogInner<D>,
     (base, from): (Offset, u32),

@@ -23,7 +23,7 @@ impl WriteSize {
     ///
     /// The journal's next flush waits for all writes before it. So those that give way are together one chunk, and more only as far as
     /// the flusher has fallen behind.
-    pub(super) fn at_once(self, config: &StoreConfig, unwritten: impl ExactSizeIterator<Item = u64>) -> usize {
+    pub(in crate::log) fn at_once(self, config: &StoreConfig, unwritten: impl ExactSizeIterator<Item = u64>) -> usize {
         // Larger writes put no more bytes into the device's queue.
         let most = config.flush_concurrency.div_ceil(self.bytes.div_ceil(config.flush_chunk_bytes));
         let logs = unwritten.len();

@@ -11,13 +11,14 @@ use std::time::Duration;
 use coreline_wire::ids::Offset;
 use futures_util::FutureExt;
 
-use super::flusher::segment_file;
 use super::pieces::{KEPT, Piece, Source};
 use super::read_plan::SegmentRange;
-use super::{LogInner, ReadSpan, reader, scan, sums};
+use super::{reader, scan};
 use crate::io::{Disk, DiskFile, page_cache};
 use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
+use crate::log::write::flusher::segment_file;
+use crate::log::{LogInner, ReadSpan, sums};
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
 /// Whole blocks are read and checked, which wastes too much on a shorter range, unless its reader goes on.
@@ -29,7 +30,7 @@ const READING: Duration = Duration::from_secs(1);
 
 /// Where and when the last read past the page cache ended.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Front {
+pub(in crate::log) struct Front {
     end: (Offset, u32),
     at: Duration,
 }
@@ -47,7 +48,7 @@ impl Front {
 }
 
 /// The checked bytes of a range; `None` if they have to come through the page cache. The log may have changed then.
-pub(super) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, range: SegmentRange) -> Option<Vec<ReadSpan>> {
+pub(in crate::log) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, range: SegmentRange) -> Option<Vec<ReadSpan>> {
     let SegmentRange { segment_base: base, from, to } = range;
     let source = source_of(log, base)?;
     let is_same = || source_of(log, base) == Some(source);

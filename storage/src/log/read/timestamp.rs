@@ -12,14 +12,14 @@ use coreline_wire::record::{Compression, TimestampType};
 
 use super::locate::locate;
 use super::scan::{self, ScannedBatch};
-use super::{LogInner, TimestampOffset, index_loader};
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
+use crate::log::{LogInner, TimestampOffset, index_loader};
 use crate::segment::{Segment, name};
 
 /// First record in `log start..upper` whose timestamp is at least `timestamp_ms`.
-pub(super) async fn first_at_or_after<D: Disk>(
+pub(in crate::log) async fn first_at_or_after<D: Disk>(
     log: &Rc<LogInner<D>>,
     timestamp_ms: i64,
     upper: Offset,
@@ -68,7 +68,7 @@ async fn try_first_at_or_after<D: Disk>(
 }
 
 /// First record with the largest timestamp of `log start..upper`.
-pub(super) async fn largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
+pub(in crate::log) async fn largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
     for _ in 0..ATTEMPTS_MAX {
         let swaps = log.steady().await;
         let found = try_largest(log, upper).await;

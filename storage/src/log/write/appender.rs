@@ -12,19 +12,19 @@ use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
 use super::bulk::loose::Run;
-use super::moving::Stage;
-use super::state::LogState;
-use super::tail::{NoRoom, TailBatch};
-use super::{AppendContext, AppendError, Appended, LogInner};
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::journal::{AckAfter, EntryData, EntryHeader, EntryKind, Ticket};
+use crate::log::moving::Stage;
 use crate::log::producer_state::{BatchMark, PRODUCERS_MAX};
 use crate::log::shard_logs::{EVICT_SCAN_MAX, ShardLogs};
+use crate::log::state::LogState;
+use crate::log::tail::{NoRoom, TailBatch};
+use crate::log::{AppendContext, AppendError, Appended, LogInner};
 
 /// Appends a batch.
-pub(super) fn append<D: Disk>(
+pub(in crate::log) fn append<D: Disk>(
     log: &Rc<LogInner<D>>,
     store: &ShardLogs<D>,
     batch: &ValidBatch,

@@ -1,14 +1,14 @@
 //! Decides about one append: whether it is a retry, whether it is valid, its offsets, epoch and timestamp, and whether the segment rolls
 //! first. Pure.
 //!
-//! Caller: `log/appender.rs`, which executes the plan.
+//! Caller: `log/write/appender.rs`, which executes the plan.
 
 use coreline_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_wire::record::{BatchHeader, TimestampType};
 
-use super::{AppendContext, AppendError, AppendOrigin};
 use crate::config::LogConfig;
 use crate::log::producer_state::{BatchMark, ProducerBatch, ProducerError, ProducerTable, ProducerVerdict};
+use crate::log::{AppendContext, AppendError, AppendOrigin};
 use crate::segment::Segment;
 
 /// The parts of a log that an append depends on.
@@ -192,11 +192,11 @@ fn refused(producer_id: ProducerId, error: ProducerError) -> AppendError {
 }
 
 impl AppendOrigin {
-    pub(super) fn is_replica(self) -> bool {
+    pub(in crate::log) fn is_replica(self) -> bool {
         matches!(self, AppendOrigin::Replica | AppendOrigin::ReplicaOfCoordinator)
     }
 
-    pub(super) fn uses_reserve(self) -> bool {
+    pub(in crate::log) fn uses_reserve(self) -> bool {
         matches!(self, AppendOrigin::Coordinator | AppendOrigin::ReplicaOfCoordinator)
     }
 }
