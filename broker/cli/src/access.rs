@@ -40,7 +40,8 @@ impl Protection {
             properties.0.insert(PROTOCOL.into(), "SASL_PLAINTEXT".into());
         }
         // The caller has no option -X.
-        let security = Security::new(&properties).map_err(|why| format!("{}: {}", path.display(), why.replace("with -X ", "with ")))?;
+        let security = Security::new(&properties, crate::password::prompt());
+        let security = security.map_err(|why| format!("{}: {}", path.display(), why.replace("with -X ", "with ")))?;
         Ok(Protection { tls: security.tls, login: security.sasl.map(Dialogue::new) })
     }
 }

@@ -177,6 +177,11 @@ pub fn exit_code(result: Result<(), Failure>) -> i32 {
     }
 }
 
+/// Passes a notice of the Kafka client on to the user.
+fn notify(text: &str) {
+    note!("{}", out::harmless(text));
+}
+
 /// Milliseconds since 1970.
 pub fn now_ms() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone};
+pub use coreline_text::figures::show_bytes;
 
 /// Parses a duration: a number with `ms`, `s`, `m`, `h` or `d`, in seconds without a unit, or in the form of Kafka's tools, `P1DT2H`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
@@ -120,18 +121,6 @@ pub fn show_time(ms: i64) -> String {
     at.map_or_else(|| ms.to_string(), |at| at.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string())
 }
 
-/// A readable size in bytes.
-pub fn show_bytes(bytes: i64) -> String {
-    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-    let mut value = bytes as f64;
-    let mut unit = 0;
-    while value.abs() >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    if unit == 0 { format!("{bytes} B") } else { format!("{value:.1} {}", UNITS[unit]) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,13 +182,12 @@ mod tests {
     }
 
     #[test]
-    fn durations_and_sizes() {
+    fn durations_are_read() {
         let millis = |text| parse_duration(text).map(|d| d.as_millis());
         assert_eq!((millis("30"), millis("1.5s"), millis("2m"), millis("250ms")), (Ok(30_000), Ok(1500), Ok(120_000), Ok(250)));
         assert_eq!((millis("PT1H30M"), millis("P1DT0.5S")), (Ok(5_400_000), Ok(86_400_500)));
         assert!(millis("P1M").is_err() && millis("PT1").is_ok());
         assert!(millis("x").is_err() && millis("3y").is_err() && millis("").is_err());
-        assert_eq!((show_bytes(1023), show_bytes(1536), show_bytes(3 << 30)), ("1023 B".into(), "1.5 KiB".into(), "3.0 GiB".into()));
     }
 
     proptest! {

@@ -2,6 +2,7 @@
 
 use std::io::{IsTerminal, Write};
 
+pub use coreline_text::figures::list;
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -161,11 +162,6 @@ pub fn harmless_json(text: &str) -> String {
 pub fn quoted(name: &str) -> String {
     let plain = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "._-:@".contains(c));
     if plain { name.to_string() } else { format!("'{}'", name.replace('\'', r"'\''")) }
-}
-
-/// Comma-separated numbers; `-` for none.
-pub fn list<T: std::fmt::Display>(all: &[T]) -> String {
-    if all.is_empty() { "-".into() } else { all.iter().map(T::to_string).collect::<Vec<_>>().join(",") }
 }
 
 /// The value, or `-` for none.

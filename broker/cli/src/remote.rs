@@ -218,6 +218,7 @@ impl Remote {
             stop: Stop::default(),
             security,
             host: None,
+            notify: crate::notify,
         })
     }
 
@@ -235,7 +236,7 @@ impl Remote {
         let protocol =
             protocol.unwrap_or_else(|| if sasl::names_user(&properties, self.tls) { "SASL_PLAINTEXT" } else { "PLAINTEXT" }.into());
         properties.0.insert(PROTOCOL.into(), if self.tls { protocol.replace("PLAINTEXT", "SSL") } else { protocol });
-        Security::new(&properties)
+        Security::new(&properties, crate::password::prompt())
     }
 }
 

@@ -15,7 +15,6 @@ use super::backoff::Backoff;
 use super::cluster::Lane;
 use super::connection::Sent;
 use super::{ClientError, Cluster, Partition, To, topic_name};
-use crate::out::harmless;
 
 /// Most bytes of one response. A larger batch is returned alone (KIP-74).
 pub(crate) const RESPONSE_BYTES: usize = 8 << 20;
@@ -192,7 +191,8 @@ impl Cluster {
         }
         let (topic, index) = &chunk.partition;
         let offsets = format!("offsets {} to {}", chunk.offset, chunk.high_watermark - 1);
-        note!("topic '{}' partition {index}: {offsets} are skipped, because compaction has left no record there", harmless(topic));
+        let notice = format!("topic '{topic}' partition {index}: {offsets} are skipped, because compaction has left no record there");
+        (self.settings.notify)(&notice);
         chunk.next_offset = chunk.high_watermark;
         Ok(())
     }

@@ -11,9 +11,9 @@ use coreline_auth::scram::{self, Hash};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse};
 
+use super::password;
 use super::sasl::Sasl;
 use super::text;
-use crate::password;
 
 /// Rounds of PBKDF2 that a broker may ask for. Fewer would make it cheap to guess the password from the proof.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;

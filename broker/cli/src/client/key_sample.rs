@@ -7,8 +7,8 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use super::offsets::{EARLIEST, LATEST};
+use super::peek::Peek;
 use super::{ClientError, Cluster, Partition, To, topic_name};
-use crate::embed::Peek;
 
 /// A key that a partition has.
 #[derive(Clone, Debug)]

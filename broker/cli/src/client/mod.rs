@@ -44,7 +44,8 @@ pub(crate) mod member;
 pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod partitioner;
-mod peek;
+pub(crate) mod password;
+pub(crate) mod peek;
 pub(crate) mod produce;
 pub(crate) mod records;
 pub(crate) mod sasl;
@@ -88,6 +89,8 @@ pub(crate) struct Settings {
     pub(crate) security: Security,
     /// Set if the client runs inside a broker.
     pub(crate) host: Option<Host>,
+    /// Tells the user something that is no error. Names in the text are not escaped.
+    pub(crate) notify: fn(&str),
 }
 
 /// Longest wait for a connection.

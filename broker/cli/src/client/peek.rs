@@ -1,6 +1,7 @@
 //! One small fetch from one partition, without a group and without waiting, within the memory of a client's host.
 
 use std::convert::Infallible;
+use std::ops::Range;
 
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::FetchRequest;
@@ -11,10 +12,33 @@ use super::host::{NO_ROOM, cost_of_response};
 use super::offsets::EARLIEST;
 use super::records::{Aborted, Fetched, WalkError, Want, walk};
 use super::{ClientError, Cluster, Partition, To, topic_name};
-use crate::embed::{Peek, Peeked};
 
 /// Limits of a decompressed batch, in bytes. Memory for the second is asked for only when a batch exceeds the first.
 const UNPACKED_MAX: [usize; 2] = [2 << 20, 16 << 20];
+
+/// What to fetch from a partition.
+#[derive(Clone, Debug)]
+pub struct Peek {
+    /// The offsets of interest.
+    pub offsets: Range<i64>,
+    /// Most bytes; a larger batch comes alone.
+    pub bytes: i32,
+    /// Leave out open and aborted transactions.
+    pub committed: bool,
+}
+
+/// The result of a fetch.
+#[derive(Clone, Debug)]
+pub struct Peeked {
+    /// Where to go on: after the first offset of interest, and at most at their end.
+    pub next: i64,
+    /// How much was read.
+    pub bytes: usize,
+    /// The offsets of a batch that is too large to decompress.
+    pub skipped: Option<Range<i64>>,
+    /// The leader's log ends before the offsets of interest do.
+    pub is_short: bool,
+}
 
 impl Cluster {
     /// Passes records to `each` while it returns true.

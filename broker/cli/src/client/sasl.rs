@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::IsTerminal;
 use std::path::Path;
 
 use coreline_auth::scram::Hash;
 
+use super::password::{self, Ask};
 use super::security::SecurityProperties;
-use crate::password;
 
 const JAAS: &str = "sasl.jaas.config";
 const USER: &str = "sasl.username";
@@ -42,8 +41,8 @@ pub(crate) enum Sasl {
 }
 
 impl Sasl {
-    /// Reads the settings. At a terminal it asks for a password that is missing.
-    pub(super) fn new(properties: &SecurityProperties) -> Result<Sasl, String> {
+    /// Reads the settings. `ask` is called for a password that is missing.
+    pub(super) fn new(properties: &SecurityProperties, ask: Option<Ask>) -> Result<Sasl, String> {
         let jaas = properties.get(JAAS).filter(|_| properties.get(USER).is_none());
         let (module, options) = jaas.map(parse_jaas).transpose().map_err(|why| format!("{JAAS}: {why}"))?.unwrap_or_default();
         let of_module = match module.rsplit('.').next() {
@@ -66,10 +65,10 @@ impl Sasl {
         let password = match (properties.get(PASSWORD_FILE), option("password").or(properties.get(PASSWORD))) {
             (Some(path), _) => password::of_file(Path::new(path)).map_err(|why| format!("{PASSWORD_FILE}: {why}"))?,
             (None, Some(password)) => password.to_owned(),
-            (None, None) if std::io::stderr().is_terminal() && !crate::completions::is_completing() => {
-                password::ask(&format!("Password of {user}: "))?
-            }
-            (None, None) => return Err(format!("SASL needs the password of {user}: name its file with -X {PASSWORD_FILE}=FILE")),
+            (None, None) => match ask {
+                Some(ask) => ask(&format!("Password of {user}: "))?,
+                None => return Err(format!("SASL needs the password of {user}: name its file with -X {PASSWORD_FILE}=FILE")),
+            },
         };
         let by_token = option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         Ok(match hash {
@@ -174,7 +173,7 @@ mod tests {
     use super::*;
 
     fn read(pairs: &[(&str, &str)]) -> Result<Sasl, String> {
-        Sasl::new(&SecurityProperties(pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()))
+        Sasl::new(&SecurityProperties(pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()), None)
     }
 
     #[test]

@@ -9,6 +9,7 @@ use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
 
+use super::password::Ask;
 use super::sasl::Sasl;
 
 /// The setting that chooses among [`PROTOCOLS`].
@@ -59,14 +60,14 @@ pub(crate) struct Security {
 }
 
 impl Security {
-    /// Checks the settings and reads their files.
-    pub(crate) fn new(properties: &SecurityProperties) -> Result<Security, String> {
+    /// Checks the settings and reads their files. Without `ask`, a missing password is an error.
+    pub(crate) fn new(properties: &SecurityProperties, ask: Option<Ask>) -> Result<Security, String> {
         let protocol = properties.get(PROTOCOL).unwrap_or("PLAINTEXT").to_ascii_uppercase();
         if !PROTOCOLS.contains(&protocol.as_str()) {
             return Err(format!("{PROTOCOL}={protocol} is not one of {}", PROTOCOLS.join(", ")));
         }
         let tls = protocol.ends_with("SSL").then(|| tls(properties)).transpose()?;
-        Ok(Security { tls, sasl: protocol.starts_with("SASL").then(|| Sasl::new(properties)).transpose()?, local: None })
+        Ok(Security { tls, sasl: protocol.starts_with("SASL").then(|| Sasl::new(properties, ask)).transpose()?, local: None })
     }
 }
 

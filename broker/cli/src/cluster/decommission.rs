@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::nodes::switch;
-use super::state::{Disk, LEAVING, Node, Placed, State, size, some_of};
+use super::state::{self, Disk, LEAVING, Node, Placed, State, size, some_of};
 use super::wait::WaitArg;
 use crate::client::ClientError;
 use crate::failure::Failure;
@@ -60,15 +60,15 @@ impl Progress {
 /// Starts, follows or cancels a decommission. Repeating the command shows the progress.
 pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Result<(), Failure> {
     let id = args.node;
-    let state = State::read(&mut session.cluster)?;
-    let was_leaving = state.node(id)?.leaving;
-    if State::hides_topics(&mut session.cluster)? {
+    let state = state::read(&mut session.cluster)?;
+    let was_leaving = state::named_node(&state, id)?.leaving;
+    if state::hides_topics(&mut session.cluster)? {
         eprintln!(
             "coreline: this user may not describe all topics, so node {id} may hold more than is shown; keep it running until it is out"
         );
     }
     if !was_leaving && !args.cancel {
-        check_room(&state, &state.disks(&mut session.cluster, true), id)?;
+        check_room(&state, &state::disks(&state, &mut session.cluster, true), id)?;
     }
     if was_leaving == args.cancel {
         switch(session, &state, id, LEAVING, !args.cancel)?;
@@ -78,8 +78,8 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     }
     let (mut wait, mut samples) = (args.wait.start(), VecDeque::new());
     let progress = loop {
-        let state = State::read(&mut session.cluster)?;
-        let mut progress = progress(&state, &state.disks(&mut session.cluster, true), id);
+        let state = state::read(&mut session.cluster)?;
+        let mut progress = progress(&state, &state::disks(&state, &mut session.cluster, true), id);
         if args.cancel && was_leaving {
             progress.status = "cancelled";
         }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use serde::Serialize;
 
-use super::state::{self, Placed, State, selection, some_of};
+use super::state::{self, Placed, selection, some_of};
 use crate::client::offsets::by_topic;
 use crate::client::{ClientError, Partition, To, topic_name};
 use crate::failure::Failure;
@@ -51,13 +51,13 @@ impl Row for ElectionRow {
 /// Holds elections. Unclean ones are only shown unless `--execute` is given.
 pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failure> {
     let chosen = args.partitions.as_deref().map(selection).transpose()?;
-    let state = State::read(&mut session.cluster)?;
-    let mut due = chosen.map_or_else(|| Ok(state.partitions.iter().collect()), |chosen| state.select(&chosen))?;
+    let state = state::read(&mut session.cluster)?;
+    let mut due = chosen.map_or_else(|| Ok(state.partitions.iter().collect()), |chosen| state::select(&state, &chosen))?;
     due.retain(|p| if args.unclean { p.leader.is_none() } else { p.leader != p.target().first().copied() });
     let leaderless: Vec<&Placed> = due.iter().copied().filter(|p| p.leader.is_none()).collect();
     let mut awaited = state::awaited(&mut session.cluster, &leaderless)?;
     let only_shown = args.unclean && !args.execute;
-    let codes = if only_shown || due.is_empty() { BTreeMap::new() } else { hold(session, &state.receiver(), &due, args.unclean)? };
+    let codes = if only_shown || due.is_empty() { BTreeMap::new() } else { hold(session, &state::receiver(&state), &due, args.unclean)? };
     let mut failed = Vec::new();
     let rows = due.iter().map(|p| {
         let status = match codes.get(&p.name) {
@@ -82,7 +82,7 @@ pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failu
     });
     let rows: Vec<ElectionRow> = rows.collect();
     if rows.is_empty() && !session.out.json {
-        let seen = if State::hides_topics(&mut session.cluster)? { " that this user may describe" } else { "" };
+        let seen = if state::hides_topics(&mut session.cluster)? { " that this user may describe" } else { "" };
         let leader = if args.unclean { "a leader" } else { "its preferred leader" };
         return session.out.line(&format!("every partition{seen} has {leader}"));
     }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{DescribeClusterRequest, MetadataRequest};
 
 use super::exposure;
 use super::quorum;
-use super::state::{self, Placed, State};
+use super::state::{self, Placed};
 use crate::client::{ClientError, Cluster, To, topic_name};
 use crate::health::{Condition, Facts, Health, Report, finding, judge};
 
@@ -44,7 +44,7 @@ fn missing_right(cluster: &mut Cluster) -> Result<Option<&'static str>, ClientEr
 }
 
 fn gather(cluster: &mut Cluster) -> Result<Facts, ClientError> {
-    let (mut state, mut facts) = (State::read(cluster)?, Facts::default());
+    let (mut state, mut facts) = (state::read(cluster)?, Facts::default());
     let is_cluster = state.is_coreline && state.nodes.len() > 1;
     if is_cluster {
         let quorum = cluster.briefly(quorum::read).ok();
@@ -52,7 +52,7 @@ fn gather(cluster: &mut Cluster) -> Result<Facts, ClientError> {
         facts.following =
             state.nodes.iter().map(|node| node.id).filter(|id| quorum.iter().any(|quorum| quorum.is_followed_by(*id))).collect();
     }
-    let disks = if is_cluster { state.disks(cluster, false) } else { Default::default() };
+    let disks = if is_cluster { state::disks(&state, cluster, false) } else { Default::default() };
     let short = state.partitions.iter().filter(|p| p.leader.is_none() || p.in_sync.len() < p.replicas.len());
     let (led, leaderless): (Vec<&Placed>, Vec<&Placed>) = short.partition(|p| p.leader.is_some());
     (facts.min_isr, facts.awaited) = (state::min_isr(cluster, &led)?, state::awaited(cluster, &leaderless)?);

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::plan::{self, Plan, changed};
 use super::reassignment_file::{self, Reassignment};
-use super::state::{Placed, State, selection, size, some_of};
+use super::state::{self, Placed, State, selection, size, some_of};
 use super::wait::WaitArg;
 use crate::client::offsets::by_topic;
 use crate::client::{ClientError, Partition, To, topic_name};
@@ -129,7 +129,7 @@ pub(crate) fn move_partitions(session: &mut Session, args: &MoveArgs) -> Result<
     let is_file = |name: &&str| args.to.is_empty() && (name.ends_with(".json") || Path::new(name).is_file());
     let named_file = args.partitions.as_deref().filter(is_file);
     let chosen = args.partitions.as_deref().filter(|_| named_file.is_none()).map(selection).transpose()?;
-    let state = State::read(&mut session.cluster)?;
+    let state = state::read(&mut session.cluster)?;
     // A topic may be called `plan.json` too, and then its name means the topic.
     let named_topic = named_file.filter(|name| state.partitions.iter().any(|p| p.name.0 == *name));
     let chosen = chosen.or(named_topic.map(|name| (name.to_owned(), None)));
@@ -142,7 +142,7 @@ pub(crate) fn move_partitions(session: &mut Session, args: &MoveArgs) -> Result<
             plan.into_iter().map(|(p, _)| p).collect()
         }
         None if args.execute => return Err(Failure::Usage("--execute is for a file; name one with --file".into())),
-        None => chosen.map_or_else(|| Ok(state.partitions.iter().collect()), |chosen| state.select(&chosen))?,
+        None => chosen.map_or_else(|| Ok(state.partitions.iter().collect()), |chosen| state::select(&state, &chosen))?,
     };
     if args.to.is_empty() {
         let moving = partitions.into_iter().filter(|p| p.moving_to.is_some());
@@ -197,13 +197,13 @@ pub(crate) fn replace(session: &mut Session, args: &ReplaceArgs) -> Result<(), F
             "a node cannot replace itself; start it with an empty data directory to copy its replicas again".into(),
         ));
     }
-    let state = State::read_whole(&mut session.cluster)?;
+    let state = state::read_whole(&mut session.cluster)?;
     let (both, held): (Vec<&Placed>, Vec<&Placed>) =
         state.partitions.iter().filter(|p| p.target().contains(&old)).partition(|p| p.target().contains(&new));
     if held.is_empty() && both.is_empty() {
-        state.node(old)?;
+        state::named_node(&state, old)?;
     }
-    state.node(new)?;
+    state::named_node(&state, new)?;
     let plan = held.into_iter().map(|p| (p, p.target().iter().map(|id| if *id == old { new } else { *id }).collect())).collect();
     carry_out(session, &state, plan, args.plan.action(), &args.plan)?;
     if !both.is_empty() {
@@ -217,13 +217,13 @@ pub(crate) fn replace(session: &mut Session, args: &ReplaceArgs) -> Result<(), F
 
 /// Evens out replicas, bytes and leaders.
 pub(crate) fn balance(session: &mut Session, args: &PlanArgs) -> Result<(), Failure> {
-    let state = State::read_whole(&mut session.cluster)?;
+    let state = state::read_whole(&mut session.cluster)?;
     // The plan would be for a cluster that is about to change, and would copy the same partitions twice.
     if let Some(node) = state.nodes.iter().find(|node| !node.takes_replicas()) {
         let (id, why) = (node.id, if node.leaving { "being decommissioned" } else { "down" });
         return Err(Failure::Failed(format!("node {id} is {why}; balance when it is back or out of the cluster")));
     }
-    let disks = state.disks(&mut session.cluster, true);
+    let disks = state::disks(&state, &mut session.cluster, true);
     let plan = plan::balance(&state, &|p| size(&disks, p.leader, &p.name).unwrap_or(0));
     carry_out(session, &state, plan, args.action(), args)
 }
@@ -231,7 +231,7 @@ pub(crate) fn balance(session: &mut Session, args: &PlanArgs) -> Result<(), Fail
 /// Changes the replication factor of topics. Fewer replicas are only shown unless `--execute` is given.
 pub(crate) fn replicas(session: &mut Session, args: &ReplicasArgs) -> Result<(), Failure> {
     let (pattern, factor) = (Pattern::parse(args.topic.as_deref().unwrap_or("*"), false)?, usize::from(args.replicas));
-    let state = if args.all { State::read_whole(&mut session.cluster)? } else { State::read(&mut session.cluster)? };
+    let state = if args.all { state::read_whole(&mut session.cluster)? } else { state::read(&mut session.cluster)? };
     let chosen: Vec<&Placed> = state.partitions.iter().filter(|p| pattern.fits(&p.name.0) && !(p.internal && pattern.is_open())).collect();
     if chosen.is_empty() && !args.all {
         return Err(no_topic_fits(&pattern));
@@ -251,7 +251,7 @@ pub(crate) fn replicas(session: &mut Session, args: &ReplicasArgs) -> Result<(),
 }
 
 fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Action, args: &PlanArgs) -> Result<(), Failure> {
-    let disks = if plan.is_empty() { BTreeMap::new() } else { state.disks(&mut session.cluster, true) };
+    let disks = if plan.is_empty() { BTreeMap::new() } else { state::disks(state, &mut session.cluster, true) };
     let mut arriving: BTreeMap<i32, i64> = BTreeMap::new();
     let mut rows = Vec::new();
     for (p, to) in &plan {
@@ -266,7 +266,7 @@ fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Actio
         rows.push(MoveRow { topic, partition, from: p.replicas.clone(), to: to.clone(), bytes, status, message: None });
     }
     for (id, bytes) in arriving {
-        let node = state.node(id)?;
+        let node = state::named_node(state, id)?;
         let why = match disks.get(&id).and_then(|disk| disk.as_ref().ok()?.free_bytes) {
             _ if node.fenced => "is down".to_string(),
             _ if node.leaving => "is being decommissioned".to_string(),
@@ -277,7 +277,8 @@ fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Actio
         return Err(Failure::Failed(format!("nothing was moved: node {id} {why}")));
     }
     if matches!(action, Action::Start | Action::Cancel) {
-        rows.chunks_mut(PARTITIONS_AT_ONCE).try_for_each(|some| submit(session, &state.receiver(), some, action == Action::Cancel))?;
+        rows.chunks_mut(PARTITIONS_AT_ONCE)
+            .try_for_each(|some| submit(session, &state::receiver(state), some, action == Action::Cancel))?;
     }
     let waited = if action == Action::Show("would move") { Ok(()) } else { follow(session, &mut rows, args) };
     if rows.is_empty() && !session.out.json {
@@ -324,7 +325,7 @@ fn follow(session: &mut Session, rows: &mut [MoveRow], args: &PlanArgs) -> Resul
     // The node that answers may not know the moves yet, so one look does not show that a move was cancelled.
     let mut looks_without_moves = 0;
     loop {
-        let state = State::read(&mut session.cluster)?;
+        let state = state::read(&mut session.cluster)?;
         let now: BTreeMap<&Partition, &Placed> = state.partitions.iter().map(|p| (&p.name, p)).collect();
         let mut open = Vec::new();
         for row in rows.iter_mut().filter(|row| row.status == "moving") {

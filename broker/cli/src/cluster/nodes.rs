@@ -62,13 +62,13 @@ impl Row for NodeRow {
 
 /// Lists the nodes.
 pub(crate) fn nodes(session: &mut Session) -> Result<(), Failure> {
-    let state = State::read(&mut session.cluster)?;
+    let state = state::read(&mut session.cluster)?;
     session.out.rows(&node_rows(&mut session.cluster, &state))
 }
 
 pub(crate) fn node_rows(cluster: &mut Cluster, state: &State) -> Vec<NodeRow> {
     let quorum = cluster.briefly(quorum::read).ok();
-    let disks = state.disks(cluster, true);
+    let disks = state::disks(state, cluster, true);
     let rows = state.nodes.iter().map(|node| {
         let id = node.id;
         let member = quorum.as_ref().and_then(|quorum| quorum.replicas.iter().find(|member| member.node == id));
@@ -100,7 +100,7 @@ pub(crate) fn node_rows(cluster: &mut Cluster, state: &State) -> Vec<NodeRow> {
 
 /// Sets or removes a switch of a node. The request goes to any node, since that one may be down.
 pub(crate) fn switch(session: &mut Session, state: &State, id: i32, key: &str, on: bool) -> Result<(), Failure> {
-    state.node(id)?;
+    state::named_node(state, id)?;
     // Kafka would store the unknown setting and do nothing.
     if !state.is_coreline {
         return Err(Failure::Failed("only a Coreline cluster can drain and decommission nodes".into()));
@@ -117,12 +117,12 @@ pub(crate) fn switch(session: &mut Session, state: &State, id: i32, key: &str, o
 
 /// Drains a node. Succeeds only when stopping it harms no client, so that `drain N && stop` is safe.
 pub(crate) fn drain(session: &mut Session, id: i32) -> Result<(), Failure> {
-    let state = State::read_whole(&mut session.cluster)?;
+    let state = state::read_whole(&mut session.cluster)?;
     switch(session, &state, id, DRAINED, true)?;
     let min_isr = state::min_isr(&mut session.cluster, &state.partitions.iter().filter(|p| p.is_on(id)).collect::<Vec<_>>())?;
     let mut wait = Wait::at_most(Some(session.cluster.timeout()));
     loop {
-        let state = State::read(&mut session.cluster)?;
+        let state = state::read(&mut session.cluster)?;
         let voters = session.cluster.retry(quorum::read)?.voters();
         let Some((harm, may_pass)) = harm_of_stopping(&state, id, &min_isr, &voters) else { break };
         if !may_pass || wait.pause(&harm).is_err() {
@@ -161,12 +161,16 @@ fn harm_of_stopping(state: &State, id: i32, min_isr: &BTreeMap<Partition, usize>
 
 /// Lets a drained node lead again.
 pub(crate) fn resume(session: &mut Session, id: i32) -> Result<(), Failure> {
-    let state = State::read(&mut session.cluster)?;
-    if state.node(id)?.leaving {
+    let state = state::read(&mut session.cluster)?;
+    if state::named_node(&state, id)?.leaving {
         return Err(Failure::Failed(format!("node {id} is being decommissioned; `coreline cluster decommission {id} --cancel` ends that")));
     }
     switch(session, &state, id, DRAINED, false)?;
-    report(&mut session.out, "node", &[Outcome::done(&id.to_string(), if state.node(id)?.drained { "resumed" } else { "not drained" })])
+    report(
+        &mut session.out,
+        "node",
+        &[Outcome::done(&id.to_string(), if state::named_node(&state, id)?.drained { "resumed" } else { "not drained" })],
+    )
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use kafka_protocol::messages::DescribeQuorumRequest;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use serde::Serialize;
 
-use super::state::State;
+use super::state;
 use super::wait::Wait;
 use crate::client::{ClientError, Cluster, To, topic_name};
 use crate::coding::kafka_id;
@@ -118,7 +118,7 @@ pub(crate) fn read(cluster: &mut Cluster) -> Result<Quorum, ClientError> {
 
 /// Sets the number of voters, and waits until the quorum has it.
 fn set_voters(session: &mut Session, count: usize) -> Result<(), Failure> {
-    let state = State::read(&mut session.cluster)?;
+    let state = state::read(&mut session.cluster)?;
     let live = state.nodes.iter().filter(|node| node.takes_replicas()).count();
     if !state.is_coreline {
         return Err(Failure::Failed("only a Coreline cluster chooses its voters by their number".into()));

@@ -101,6 +101,18 @@ pub struct State {
     pub partitions: Vec<Placed>,
 }
 
+impl State {
+    /// The node with this id.
+    pub(crate) fn find(&self, id: i32) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    /// True if the node is registered and not fenced.
+    pub(crate) fn is_live(&self, id: i32) -> bool {
+        self.find(id).is_some_and(|node| !node.fenced)
+    }
+}
+
 /// What a node reports about its data directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
@@ -109,97 +121,84 @@ pub(crate) struct Disk {
     pub(crate) bytes: BTreeMap<Partition, i64>,
 }
 
-impl State {
-    /// Reads the state, and retries if the node that answers fails.
-    pub(crate) fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
-        cluster.retry(|cluster| {
-            // Reassignments first: one that ends in between then still shows its target.
-            let mut moves = reassignments(cluster)?;
-            let all = cluster.metadata(Topics::All)?;
-            let node =
-                |id, host: &str, port, rack, fenced| Node { id, address: address::join(host, port), rack, fenced, ..Node::default() };
-            let mut nodes: Vec<Node> = all.brokers.iter().map(|b| node(b.id, &b.host, b.port, b.rack.clone(), false)).collect();
-            if cluster.supports::<DescribeClusterRequest>(&To::Any)? {
-                let answer =
-                    cluster.call(&To::Any, |version| DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2))?;
-                ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the cluster's brokers".into())?;
-                let listed = answer.brokers.iter();
-                nodes =
-                    listed.map(|b| node(*b.broker_id, &b.host, b.port, b.rack.as_ref().map(ToString::to_string), b.is_fenced)).collect();
-                nodes.sort_by_key(|node| node.id);
-            }
-            let is_coreline = read_settings(cluster, &mut nodes)?;
-            let mut partitions = Vec::new();
-            for (topic, p) in all.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p))) {
-                let name = (topic.name.clone(), p.index);
-                let (replicas, moving_to) = moves.remove(&name).map_or((p.replicas.clone(), None), |(from, to)| (from, Some(to)));
-                let leader = Some(p.leader).filter(|leader| *leader >= 0);
-                partitions.push(Placed { name, internal: topic.internal, leader, replicas, in_sync: p.in_sync.clone(), moving_to });
-            }
-            Ok(State { controller: all.controller, is_coreline, nodes, partitions })
-        })
-    }
-
-    /// The same for a plan or a verdict that would be wrong without some of the partitions.
-    pub(crate) fn read_whole(cluster: &mut Cluster) -> Result<State, Failure> {
-        if State::hides_topics(cluster)? {
-            return Err(Failure::Failed("this command must see every partition, but this user may not describe all topics".into()));
+/// Reads the state, and retries if the node that answers fails.
+pub(crate) fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
+    cluster.retry(|cluster| {
+        // Reassignments first: one that ends in between then still shows its target.
+        let mut moves = reassignments(cluster)?;
+        let all = cluster.metadata(Topics::All)?;
+        let node = |id, host: &str, port, rack, fenced| Node { id, address: address::join(host, port), rack, fenced, ..Node::default() };
+        let mut nodes: Vec<Node> = all.brokers.iter().map(|b| node(b.id, &b.host, b.port, b.rack.clone(), false)).collect();
+        if cluster.supports::<DescribeClusterRequest>(&To::Any)? {
+            let answer = cluster.call(&To::Any, |version| DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2))?;
+            ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the cluster's brokers".into())?;
+            let listed = answer.brokers.iter();
+            nodes = listed.map(|b| node(*b.broker_id, &b.host, b.port, b.rack.as_ref().map(ToString::to_string), b.is_fenced)).collect();
+            nodes.sort_by_key(|node| node.id);
         }
-        Ok(State::read(cluster)?)
-    }
-
-    /// True if a state lacks the topics that this user may not describe.
-    pub(crate) fn hides_topics(cluster: &mut Cluster) -> Result<bool, ClientError> {
-        let answer = cluster.retry(|cluster| ask_coreline(cluster, &To::Any, ASK_NODE))?;
-        Ok(matches!(answer, Some((_, Some(Answer { hides_topics: true, .. })))))
-    }
-
-    pub(crate) fn find(&self, id: i32) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.id == id)
-    }
-
-    /// A node that the user has named.
-    pub(crate) fn node(&self, id: i32) -> Result<&Node, Failure> {
-        self.find(id).ok_or_else(|| Failure::Failed(format!("there is no node {id}; `coreline cluster nodes` lists them")))
-    }
-
-    /// The receiver of changes. Coreline's nodes answer when they show the change themselves, so the next look sees it.
-    pub(crate) fn receiver(&self) -> To {
-        if self.is_coreline { To::Any } else { To::Controller }
-    }
-
-    pub(crate) fn is_live(&self, id: i32) -> bool {
-        self.find(id).is_some_and(|node| !node.fenced)
-    }
-
-    /// The partitions of `TOPIC` or `TOPIC:LIST`.
-    pub(crate) fn select(&self, (topic, only): &Selection) -> Result<Vec<&Placed>, Failure> {
-        let all: Vec<&Placed> = self.partitions.iter().filter(|p| p.name.0 == *topic).collect();
-        let Some(last) = all.last().map(|p| p.name.1) else { return Err(ClientError::NoTopic { topic: topic.clone() }.into()) };
-        match only.iter().flatten().find(|index| **index > last) {
-            Some(index) => Err(Failure::Failed(format!("topic '{topic}' has no partition {index}, only 0 to {last}"))),
-            None => Ok(all.into_iter().filter(|p| only.as_ref().is_none_or(|only| only.binary_search(&p.name.1).is_ok())).collect()),
+        let is_coreline = read_settings(cluster, &mut nodes)?;
+        let mut partitions = Vec::new();
+        for (topic, p) in all.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p))) {
+            let name = (topic.name.clone(), p.index);
+            let (replicas, moving_to) = moves.remove(&name).map_or((p.replicas.clone(), None), |(from, to)| (from, Some(to)));
+            let leader = Some(p.leader).filter(|leader| *leader >= 0);
+            partitions.push(Placed { name, internal: topic.internal, leader, replicas, in_sync: p.in_sync.clone(), moving_to });
         }
-    }
+        Ok(State { controller: all.controller, is_coreline, nodes, partitions })
+    })
+}
 
-    /// The disks of the live nodes, or why a node cannot tell. Sizes of partitions are read only if `sizes` is set.
-    pub(crate) fn disks(&self, cluster: &mut Cluster, sizes: bool) -> BTreeMap<i32, Result<Disk, ClientError>> {
-        let read = |cluster: &mut Cluster, id: i32| {
-            let answer = cluster.call(&To::Node(id), |_| DescribeLogDirsRequest::default().with_topics((!sizes).then(Vec::new)))?;
-            let mut disk = Disk::default();
-            let has_working = answer.results.iter().any(|directory| directory.error_code == 0);
-            for directory in answer.results.into_iter().filter(|directory| directory.error_code == 0 || !has_working) {
-                ClientError::check(directory.error_code, None, || format!("directory {}", &*directory.log_dir))?;
-                disk.free_bytes = disk.free_bytes.max(Some(directory.usable_bytes).filter(|bytes| *bytes >= 0));
-                disk.total_bytes = disk.total_bytes.max(Some(directory.total_bytes).filter(|bytes| *bytes > 0));
-                for topic in &directory.topics {
-                    disk.bytes.extend(topic.partitions.iter().map(|p| ((topic.name.to_string(), p.partition_index), p.partition_size)));
-                }
-            }
-            Ok(disk)
-        };
-        self.nodes.iter().filter(|node| !node.fenced).map(|node| (node.id, cluster.briefly(|cluster| read(cluster, node.id)))).collect()
+/// The same for a plan or a verdict that would be wrong without some of the partitions.
+pub(crate) fn read_whole(cluster: &mut Cluster) -> Result<State, Failure> {
+    if hides_topics(cluster)? {
+        return Err(Failure::Failed("this command must see every partition, but this user may not describe all topics".into()));
     }
+    Ok(read(cluster)?)
+}
+
+/// True if a state lacks the topics that this user may not describe.
+pub(crate) fn hides_topics(cluster: &mut Cluster) -> Result<bool, ClientError> {
+    let answer = cluster.retry(|cluster| ask_coreline(cluster, &To::Any, ASK_NODE))?;
+    Ok(matches!(answer, Some((_, Some(Answer { hides_topics: true, .. })))))
+}
+
+/// A node that the user has named.
+pub(crate) fn named_node(state: &State, id: i32) -> Result<&Node, Failure> {
+    state.find(id).ok_or_else(|| Failure::Failed(format!("there is no node {id}; `coreline cluster nodes` lists them")))
+}
+
+/// The receiver of changes. Coreline's nodes answer when they show the change themselves, so the next look sees it.
+pub(crate) fn receiver(state: &State) -> To {
+    if state.is_coreline { To::Any } else { To::Controller }
+}
+
+/// The partitions of `TOPIC` or `TOPIC:LIST`.
+pub(crate) fn select<'a>(state: &'a State, (topic, only): &Selection) -> Result<Vec<&'a Placed>, Failure> {
+    let all: Vec<&Placed> = state.partitions.iter().filter(|p| p.name.0 == *topic).collect();
+    let Some(last) = all.last().map(|p| p.name.1) else { return Err(ClientError::NoTopic { topic: topic.clone() }.into()) };
+    match only.iter().flatten().find(|index| **index > last) {
+        Some(index) => Err(Failure::Failed(format!("topic '{topic}' has no partition {index}, only 0 to {last}"))),
+        None => Ok(all.into_iter().filter(|p| only.as_ref().is_none_or(|only| only.binary_search(&p.name.1).is_ok())).collect()),
+    }
+}
+
+/// The disks of the live nodes, or why a node cannot tell. Sizes of partitions are read only if `sizes` is set.
+pub(crate) fn disks(state: &State, cluster: &mut Cluster, sizes: bool) -> BTreeMap<i32, Result<Disk, ClientError>> {
+    let read = |cluster: &mut Cluster, id: i32| {
+        let answer = cluster.call(&To::Node(id), |_| DescribeLogDirsRequest::default().with_topics((!sizes).then(Vec::new)))?;
+        let mut disk = Disk::default();
+        let has_working = answer.results.iter().any(|directory| directory.error_code == 0);
+        for directory in answer.results.into_iter().filter(|directory| directory.error_code == 0 || !has_working) {
+            ClientError::check(directory.error_code, None, || format!("directory {}", &*directory.log_dir))?;
+            disk.free_bytes = disk.free_bytes.max(Some(directory.usable_bytes).filter(|bytes| *bytes >= 0));
+            disk.total_bytes = disk.total_bytes.max(Some(directory.total_bytes).filter(|bytes| *bytes > 0));
+            for topic in &directory.topics {
+                disk.bytes.extend(topic.partitions.iter().map(|p| ((topic.name.to_string(), p.partition_index), p.partition_size)));
+            }
+        }
+        Ok(disk)
+    };
+    state.nodes.iter().filter(|node| !node.fenced).map(|node| (node.id, cluster.briefly(|cluster| read(cluster, node.id)))).collect()
 }
 
 /// DescribeCluster with a question that only Coreline answers; `None` if the broker does not have that request.

@@ -3,7 +3,6 @@
 pub(crate) mod hosted;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ pub use crate::client::Partition;
 pub use crate::client::groups::{Described, DescribedMember, Listed};
 pub use crate::client::host::{OwnNode, Room};
 pub use crate::client::metadata::{Topic, TopicPartition};
+pub use crate::client::peek::{Peek, Peeked};
 pub use crate::client::records::Fetched;
 pub use crate::client::transactions::Transaction;
 pub use crate::cluster::nodes::NodeRow;
@@ -86,30 +86,6 @@ pub enum NoClient {
     Unreachable(String),
 }
 
-/// What to fetch from a partition.
-#[derive(Clone, Debug)]
-pub struct Peek {
-    /// The offsets of interest.
-    pub offsets: Range<i64>,
-    /// Most bytes; a larger batch comes alone.
-    pub bytes: i32,
-    /// Leave out open and aborted transactions.
-    pub committed: bool,
-}
-
-/// The result of a fetch.
-#[derive(Clone, Debug)]
-pub struct Peeked {
-    /// Where to go on: after the first offset of interest, and at most at their end.
-    pub next: i64,
-    /// How much was read.
-    pub bytes: usize,
-    /// The offsets of a batch that is too large to decompress.
-    pub skipped: Option<Range<i64>>,
-    /// The leader's log ends before the offsets of interest do.
-    pub is_short: bool,
-}
-
 /// The connections of one user.
 #[derive(Debug)]
 pub struct Client(Cluster);
@@ -125,6 +101,7 @@ impl Client {
             stop: Stop::default(),
             security: Security { tls: route.tls, sasl: login.0.clone(), local: None },
             host: Some(Host { node: route.node, room }),
+            notify: crate::notify,
         };
         Cluster::connect(settings).map(Client).map_err(|error| match error {
             ClientError::Login { .. } => NoClient::Refused,
@@ -157,7 +134,7 @@ impl Client {
 
     /// As `cluster nodes`, with the partitions and their moves.
     pub fn nodes(&mut self) -> Result<(Vec<NodeRow>, State), Failure> {
-        let state = State::read(&mut self.0)?;
+        let state = cluster::state::read(&mut self.0)?;
         Ok((cluster::nodes::node_rows(&mut self.0, &state), state))
     }
 

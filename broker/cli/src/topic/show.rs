@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) use coreline_text::figures::count;
 use serde::Serialize;
 
 use crate::client::metadata::{Topic, Topics};
@@ -162,25 +163,10 @@ pub(crate) fn describe(session: &mut Session, all_configs: bool, patterns: &[Pat
     session.out.flush()
 }
 
-/// `1 partition`, `2 partitions`.
-pub(crate) fn count(n: usize, noun: &str) -> String {
-    if n == 1 { format!("1 {noun}") } else { format!("{n} {noun}s") }
-}
-
 /// The error for a pattern or name without a topic.
 pub(crate) fn no_topic_fits(pattern: &Pattern) -> Failure {
     if !pattern.is_open() {
         return ClientError::NoTopic { topic: pattern.text().to_string() }.into();
     }
     Failure::Failed(format!("no topic matches '{}'; list topics with `coreline topic list`", pattern.text()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn counts_are_words() {
-        assert_eq!((count(1, "replica"), count(0, "partition")), ("1 replica".into(), "0 partitions".into()));
-    }
 }
