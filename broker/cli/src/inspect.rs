@@ -1,20 +1,14 @@
 //! Asks a running broker through its operator socket for its settings, metrics and recent log, for `coreline debug bundle`.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+pub use coreline_status::inspect::{Files, TAG};
 use kafka_protocol::messages::DescribeClusterRequest;
 
 use crate::client::{Cluster, Settings, To};
 use crate::failure::Failure;
 use crate::remote::Remote;
-
-/// The tagged field of DescribeCluster: empty in the request, [`Files`] as JSON in the response. Only the operator socket answers it.
-pub const TAG: i32 = 17_230;
-
-/// Texts by the name of their file.
-pub type Files = BTreeMap<String, String>;
 
 /// The files of the broker at this socket; `None` from a release that has none.
 pub fn files(socket: &Path, timeout: Duration) -> Result<Option<Files>, Failure> {

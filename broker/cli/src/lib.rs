@@ -2,6 +2,7 @@
 //!
 //! Exit codes: 0 success, 1 the cluster is unreachable or returned an error, or the requested thing does not exist, 2 wrong usage. Every
 //! command prints a table, or JSON with `--json`; `cli.md` documents fields and formats.
+//! The Kafka client is in `coreline_client`, and the rules of health, latency and placement are in `coreline_status`.
 //!
 //! | file | owns |
 //! |---|---|
@@ -16,10 +17,9 @@
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
-//! | `backup/`, `https` | backups; HTTP clients for their buckets and for the broker |
+//! | `backup/` | backups |
 //! | `shrink/` | fewer partitions, also for the simulation |
-//! | `health/` | the rules of health, also for the broker |
-//! | `latency/` | why requests are slow, also for the console |
+//! | `latency/` | the latency samples of all nodes, also for the console |
 //! | `inspect` | what a running broker adds to a debug bundle |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
@@ -32,7 +32,6 @@ macro_rules! note {
 pub mod access;
 mod acl;
 mod backup;
-mod client;
 mod client_config;
 mod cluster;
 pub mod coding;
@@ -44,13 +43,10 @@ pub mod embed;
 pub mod examples;
 pub mod failure;
 mod group;
-pub mod health;
 pub mod help;
-pub mod https;
 mod input;
 pub mod inspect;
 pub mod kafka_words;
-pub mod lag;
 pub mod latency;
 pub mod local;
 mod migrate;
@@ -78,9 +74,12 @@ mod user;
 
 pub use client::metadata::LEDGER_PREFIX;
 pub use coreline_auth::{self as tls, scram};
+pub use coreline_http as https;
+pub use coreline_status::{health, lag};
 pub use coreline_text::{nearest, properties};
 
 use clap::Subcommand;
+use coreline_client as client;
 
 use crate::client::Partition;
 use crate::client::metadata::Topic;

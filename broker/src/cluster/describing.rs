@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_cli::health::Facts;
+use coreline_status::health::Facts;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};

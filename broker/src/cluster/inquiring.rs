@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_cli::health::{Apart, Condition, Facts, Report, finding};
+use coreline_status::health::{Apart, Condition, Facts, Report, finding};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};

@@ -11,9 +11,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coreline_cli::health::{ASK_CALLER, ASK_HEALTH, Answer, Caller, Health, TAG};
-use coreline_cli::inspect;
-use coreline_cli::latency::samples;
+use coreline_status::health::{ASK_CALLER, ASK_HEALTH, Answer, Caller, Health, TAG};
+use coreline_status::inspect;
+use coreline_status::latency::samples;
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;

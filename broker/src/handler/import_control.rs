@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use coreline_cli::health::ANY_RUN;
 use coreline_controller::import::{check_feature, describe};
+use coreline_status::health::ANY_RUN;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::import::{self, Begin, Control, Imports, Refusal};

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_cli::latency::samples::{
+use coreline_status::latency::samples::{
     self, Api, BANDS, Band, INTERVAL_MS, Interval, KEPT_MS, NodeSamples, ShardSamples, SlowRequest, StageTimes, Window,
 };
 
@@ -232,7 +232,7 @@ fn named(time_us: impl Fn(Stage) -> u64) -> StageTimes {
 
 #[cfg(test)]
 mod tests {
-    use coreline_cli::latency::Cause;
+    use coreline_status::latency::Cause;
 
     use super::*;
 

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use coreline_cli::latency::Api;
-use coreline_cli::latency::samples::BANDS;
 use coreline_metadata::access::Principal;
+use coreline_status::latency::Api;
+use coreline_status::latency::samples::BANDS;
 use coreline_wire::TopicId;
 
 use super::history::{PAUSES_MAX, Pause, Row, SLOWEST_PER_INTERVAL, Sample, Slow};

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use coreline_cli::latency::{Api, BOUNDS_US};
+use coreline_status::latency::{Api, BOUNDS_US};
 use coreline_wire::TopicId;
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::error_code::ErrorCode;

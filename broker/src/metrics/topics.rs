@@ -5,7 +5,7 @@
 use std::fmt::Write;
 use std::ops::Range;
 
-use coreline_cli::lag::lag;
+use coreline_status::lag::lag;
 use coreline_wire::TopicId;
 use coreline_wire::ids::Offset;
 use hashbrown::HashMap;

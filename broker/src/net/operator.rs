@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_cli::local::{SOCKET_NAME, with_short_path};
+use coreline_client::local::{SOCKET_NAME, with_short_path};
 use coreline_reactor::PollableFd;
 use nix::sys::socket::{getsockopt, sockopt};
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};

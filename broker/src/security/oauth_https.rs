@@ -25,7 +25,7 @@ pub(super) fn get(
     };
     let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).timeout_global(Some(within));
     let config = config.user_agent("coreline").accept("application/json").build();
-    let agent = coreline_cli::https::agent(config, Some((Arc::clone(tls), host.clone())));
+    let agent = coreline_http::agent(config, Some((Arc::clone(tls), host.clone())));
     // The name is looked up on a thread, which may outlast the call.
     let mut answer = without_signals(|| agent.get(url).header("Connection", "close").call()).map_err(failed)?;
     match answer.status().as_u16() {

@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_auth as tls;
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
-use coreline_cli::tls;
 use coreline_text::text_file;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;

@@ -1,6 +1,6 @@
 //! What the log and `coreline cluster health` say of one of several data directories that does not work.
 
-use coreline_cli::health::{Finding, finding};
+use coreline_status::health::{Finding, finding};
 use coreline_storage::disks::{Trouble, Volume};
 
 /// `None` while it works.

@@ -1,11 +1,11 @@
 //! Gathers the facts of health on the metadata shard: from the metadata, this node's shards and the other nodes. Nothing runs unless
-//! somebody asks. The rules are in `coreline_cli::health`.
+//! somebody asks. The rules are in `coreline_status::health`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_cli::health::{self, Condition, Facts, Health, Node, Placed, Report};
+use coreline_status::health::{self, Condition, Facts, Health, Node, Placed, Report};
 use coreline_storage::io::in_flight::{self, Work};
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
@@ -217,7 +217,7 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
     }
     facts.state.partitions = sorted.into_values().collect();
     // The ledger of a migration stays closed between its waves, and no client waits for it.
-    facts.closed.retain(|name, _| !name.starts_with(coreline_cli::LEDGER_PREFIX));
+    facts.closed.retain(|name, _| !name.starts_with(coreline_client::metadata::LEDGER_PREFIX));
 }
 
 fn label(image: &MetadataImage, tp: TopicPartition) -> Option<String> {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coreline_cli::latency::{INTERVAL_MS, NodeSamples, Window};
+use coreline_status::latency::{INTERVAL_MS, NodeSamples, Window};
 use futures_util::future::join_all;
 
 use super::{Shard, ShardReply, ShardRequest};

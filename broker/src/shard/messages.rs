@@ -7,7 +7,7 @@ use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use coreline_cli::health::{Condition, Facts};
+use coreline_status::health::{Condition, Facts};
 use coreline_wire::ids::BrokerId;
 use futures_util::FutureExt;
 

@@ -27,7 +27,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use coreline_cli::inspect::Files;
+use coreline_status::inspect::Files;
 use coreline_storage::StorageError;
 use coreline_storage::disks::{NodeDisks, Trouble};
 use coreline_wire::ids::BrokerId;

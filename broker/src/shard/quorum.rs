@@ -1,6 +1,6 @@
 //! What a shard may ask about the metadata quorum and the other nodes of a cluster. `cluster/` answers on the metadata shard.
 
-use coreline_cli::health::Facts;
+use coreline_status::health::Facts;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_util::future::LocalBoxFuture;

@@ -3,7 +3,7 @@
 //! Logs, offsets and delivery state do not say which life they are of. Any node may have some, also one without a replica of the new
 //! topic, which it may get later. Caller: `handler/import_control.rs`.
 
-use coreline_cli::health::{Facts, Report};
+use coreline_status::health::{Facts, Report};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::import::{Begin, Imports};
 

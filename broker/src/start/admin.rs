@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use coreline_cli::health::Health;
-use coreline_cli::inspect::Files;
 use coreline_reactor::PollableFd;
+use coreline_status::health::Health;
+use coreline_status::inspect::Files;
 use socket2::{SockRef, Socket};
 
 pub use guard::Guard;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use coreline_cli::failure::Failure;
 use coreline_cli::inspect::{self, Files};
-use coreline_cli::local::SOCKET_NAME;
+use coreline_client::local::SOCKET_NAME;
 use coreline_tuning::Facts;
 use coreline_tuning::sysfs::Root;
 use flate2::write::GzEncoder;

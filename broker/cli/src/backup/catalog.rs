@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use coreline_http::Entry;
 
 use super::flaw::Flaw;
-use super::listing::Entry;
 use super::manifest::{self, Manifest, Pack};
 use super::place::Place;
 use crate::failure::Failure;

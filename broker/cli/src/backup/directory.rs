@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::listing::Entry;
+use coreline_http::Entry;
 
 const LOCK: &str = "lock";
 /// How the name of a file that is being written begins and ends.

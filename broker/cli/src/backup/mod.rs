@@ -2,8 +2,7 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `place`, `directory`, `bucket` | named files in a directory or a bucket |
-//! | `endpoint`, `listing` | a bucket's address, and the pages of its listing; pure |
+//! | `place`, `directory` | named files in a directory or a bucket |
 //! | `flaw` | the difference between a damaged file and one that cannot be read |
 //! | `manifest`, `pack` | the two kinds of files; `storage/FORMAT.md` has their bytes |
 //! | `catalog` | which backups a place has, and their removal |
@@ -17,18 +16,15 @@
 //! | `restore_checks` | the checks and the report that a restore and its dry run share |
 //! | `create`, `verify`, `restore` | the commands |
 
-mod bucket;
 mod catalog;
 mod closed;
 mod comparison;
 mod create;
 mod directory;
-mod endpoint;
 mod flaw;
 mod group_offsets;
 mod increment;
 mod instant;
-mod listing;
 mod manifest;
 mod pack;
 mod place;

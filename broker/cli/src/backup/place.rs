@@ -10,12 +10,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Args;
+use coreline_http::{Addressing, Bucket, Entry};
 
-use super::bucket::Bucket;
 use super::directory::{self, Lock};
-use super::endpoint::Addressing;
 use super::flaw::Flaw;
-use super::listing::Entry;
 use crate::failure::Failure;
 use crate::moment::show_bytes;
 

@@ -7,7 +7,6 @@ mod facts;
 pub(crate) mod health;
 pub(crate) mod moves;
 pub(crate) mod nodes;
-mod plan;
 mod quorum;
 mod reassignment_file;
 pub(crate) mod state;

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use coreline_status::plan::{self, Plan, changed};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
 use serde::Serialize;
 
-use super::plan::{self, Plan, changed};
 use super::reassignment_file::{self, Reassignment};
 use super::state::{self, Placed, State, selection, size, some_of};
 use super::wait::WaitArg;

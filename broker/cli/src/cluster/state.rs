@@ -1,7 +1,8 @@
-//! `State`: the nodes, partitions and reassignments of a cluster, as the commands that operate it read them.
+//! Reads the [`State`] of a cluster and the disks of its nodes, for the commands that operate it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use coreline_status::state::{Node, Placed, State, some_of};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::{
@@ -25,93 +26,6 @@ const FULL: &str = "broker.disk.full";
 const DAMAGED: &str = "broker.damaged.replicas";
 /// A setting that only Coreline's brokers have.
 const OWN_SETTING: &str = "log.durability.class";
-
-/// A registered node.
-#[derive(Clone, Debug, Default)]
-pub struct Node {
-    /// Its id.
-    pub id: i32,
-    /// Where clients reach it.
-    pub address: String,
-    /// Its rack.
-    pub rack: Option<String>,
-    /// It is down or starting.
-    pub fenced: bool,
-    /// Leaders are kept off it.
-    pub drained: bool,
-    /// It is being decommissioned.
-    pub leaving: bool,
-    /// Its disk takes no records.
-    pub full: bool,
-    /// As `TOPIC:PARTITION`.
-    pub damaged: BTreeSet<String>,
-}
-
-impl Node {
-    /// True if replicas may be moved to it.
-    pub(crate) fn takes_replicas(&self) -> bool {
-        !self.fenced && !self.leaving
-    }
-}
-
-/// A partition.
-#[derive(Clone, Debug, Default)]
-pub struct Placed {
-    /// Topic and number.
-    pub name: Partition,
-    /// Its topic is internal.
-    pub internal: bool,
-    /// Its leader.
-    pub leader: Option<i32>,
-    /// The replicas, without those that a reassignment adds.
-    pub replicas: Vec<i32>,
-    /// The ISR.
-    pub in_sync: Vec<i32>,
-    /// The replicas after its reassignment, if it has one.
-    pub moving_to: Option<Vec<i32>>,
-}
-
-impl Placed {
-    /// The replicas when no reassignment is left.
-    pub(crate) fn target(&self) -> &[i32] {
-        self.moving_to.as_deref().unwrap_or(&self.replicas)
-    }
-
-    /// True if the node has a replica or is getting one.
-    pub(crate) fn is_on(&self, node: i32) -> bool {
-        self.replicas.contains(&node) || self.target().contains(&node)
-    }
-
-    /// `TOPIC:PARTITION`, as commands accept it.
-    pub(crate) fn label(&self) -> String {
-        format!("{}:{}", self.name.0, self.name.1)
-    }
-}
-
-/// A cluster at one moment.
-#[derive(Clone, Debug, Default)]
-pub struct State {
-    /// The controller.
-    pub controller: Option<i32>,
-    /// False for other implementations of the Kafka protocol.
-    pub is_coreline: bool,
-    /// Sorted by id.
-    pub nodes: Vec<Node>,
-    /// Sorted by name.
-    pub partitions: Vec<Placed>,
-}
-
-impl State {
-    /// The node with this id.
-    pub(crate) fn find(&self, id: i32) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.id == id)
-    }
-
-    /// True if the node is registered and not fenced.
-    pub(crate) fn is_live(&self, id: i32) -> bool {
-        self.find(id).is_some_and(|node| !node.fenced)
-    }
-}
 
 /// What a node reports about its data directory.
 #[derive(Clone, Debug, Default)]
@@ -303,34 +217,5 @@ pub(crate) fn awaited(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<B
         }
         let Some(next) = page.next_cursor else { return Ok(found) };
         cursor = Some(Cursor::default().with_topic_name(next.topic_name).with_partition_index(next.partition_index));
-    }
-}
-
-/// The number of partitions, with the first few of them.
-pub(crate) fn some_of(partitions: &[&Placed]) -> String {
-    some_labelled(partitions, Placed::label)
-}
-
-/// The same with other labels.
-pub(crate) fn some_labelled(partitions: &[&Placed], label: impl Fn(&Placed) -> String) -> String {
-    let named: Vec<String> = partitions.iter().take(3).map(|p| label(p)).collect();
-    let more = if partitions.len() > named.len() { ", ..." } else { "" };
-    format!("{} ({}{more})", crate::topic::show::count(partitions.len(), "partition"), named.join(", "))
-}
-
-#[cfg(test)]
-impl State {
-    /// Live nodes from 1 in these racks, and the topic `t` with these replicas, all in sync.
-    pub(crate) fn sample(racks: &[&str], replicas: &[&[i32]]) -> State {
-        let node = |(id, rack): (i32, &&str)| Node { id, rack: Some(rack.to_string()).filter(|rack| !rack.is_empty()), ..Node::default() };
-        let placed = |(index, on): (i32, &&[i32])| Placed {
-            name: ("t".into(), index),
-            leader: on.first().copied(),
-            replicas: on.to_vec(),
-            in_sync: on.to_vec(),
-            ..Placed::default()
-        };
-        let (nodes, partitions) = ((1..).zip(racks).map(node).collect(), (0..).zip(replicas).map(placed).collect());
-        State { controller: Some(1), is_coreline: true, nodes, partitions }
     }
 }

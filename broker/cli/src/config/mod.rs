@@ -2,5 +2,16 @@
 
 pub mod command;
 mod overview;
-pub mod rows;
 pub(crate) mod units;
+
+pub use coreline_client::configs as rows;
+
+use crate::out::{Row, or_dash};
+
+impl Row for rows::ConfigRow {
+    const HEAD: &'static [&'static str] = &["CONFIG", "VALUE", "SOURCE"];
+    fn cells(&self) -> Vec<String> {
+        let value = if self.sensitive { "(hidden)".to_string() } else { or_dash(self.value.as_ref().filter(|v| !v.is_empty())) };
+        vec![self.name.clone(), value, self.source.to_string()]
+    }
+}

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
-use super::report::SLOWEST_MAX;
-use super::{Api, KEPT_MS, Missing, Report, ShardRow, SlowRow, Stack, StageShare, Window, analyze, fetch, show_share, show_us};
+use super::{
+    Api, KEPT_MS, Missing, Report, SLOWEST_MAX, ShardRow, SlowRow, Stack, StageShare, Window, analyze, fetch, show_share, show_us,
+};
 use crate::failure::Failure;
 use crate::moment::{parse_duration, parse_time, say_zone, show_time};
 use crate::out::{Out, Row, or_dash};

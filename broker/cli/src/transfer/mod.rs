@@ -24,8 +24,7 @@ pub(crate) mod rule_changes;
 pub(crate) mod rules;
 pub(crate) mod settings;
 
-/// How the source of a topic that is being restored begins.
-pub(crate) const RESTORE_SOURCE: &str = "backup ";
+pub(crate) use coreline_status::health::RESTORE_SOURCE;
 /// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.
 const UNUSED_NAME: &str = "-coreline-unused-name";
 /// Topics, groups or other names in one request.

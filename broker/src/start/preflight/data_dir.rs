@@ -19,7 +19,7 @@ use crate::security::oauth::KEPT_KEYS_DIR;
 /// Files that Coreline creates before it writes the directory's identity (`storage/FORMAT.md`), and the ballast file of `coreline-tune`.
 const OURS: [&str; 14] = [
     "lock",
-    coreline_cli::local::SOCKET_NAME,
+    coreline_client::local::SOCKET_NAME,
     "journal",
     "topics",
     "quorum",

@@ -1,0 +1,326 @@
+//! `Cluster`: all connections to a cluster. Routes each request to the right broker and retries where that can help.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::{ApiVersionsResponse, FindCoordinatorRequest};
+use kafka_protocol::protocol::Request;
+
+use super::address;
+use super::backoff::Backoff;
+use super::connection::{Connection, Sent};
+use super::{ClientError, Partition, Settings, text};
+
+/// The receiver of a request.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum To {
+    /// Any broker.
+    Any,
+    /// The controller, or a broker that forwards to it.
+    Controller,
+    /// This broker.
+    Node(i32),
+    /// The coordinator of this group.
+    Coordinator(String),
+}
+
+/// The purpose of a connection: long polls must not delay the heartbeats of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    /// Produce, and requests that are answered immediately.
+    Short,
+    /// Fetch.
+    Long,
+    /// Group membership.
+    Group,
+}
+
+/// Leader of a partition and its epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leader {
+    /// The broker that leads.
+    pub node: i32,
+    /// The leader epoch.
+    pub epoch: i32,
+}
+
+/// A cluster.
+#[derive(Debug)]
+pub struct Cluster {
+    pub(super) settings: Settings,
+    connections: BTreeMap<(i32, Lane), Connection>,
+    /// Advertised addresses by broker.
+    pub(super) nodes: BTreeMap<i32, String>,
+    pub(super) controller: Option<i32>,
+    pub(super) leaders: BTreeMap<Partition, Leader>,
+    coordinators: BTreeMap<String, i32>,
+}
+
+/// Id for the bootstrap broker, whose real id is not known.
+const BOOTSTRAP: i32 = -1;
+/// Longest wait for a response that a command can do without.
+const BRIEF_ANSWER: Duration = Duration::from_secs(5);
+
+impl Cluster {
+    /// Connects to the first reachable address. There are no retries if all fail, because the address is most likely wrong. Later outages
+    /// of the cluster are retried.
+    pub fn connect(settings: Settings) -> Result<Cluster, ClientError> {
+        let mut cluster = Cluster {
+            settings,
+            connections: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            controller: None,
+            leaders: BTreeMap::new(),
+            coordinators: BTreeMap::new(),
+        };
+        cluster.bootstrap()?;
+        Ok(cluster)
+    }
+
+    /// Connects to the first reachable address, trying the configured addresses before the advertised ones.
+    fn bootstrap(&mut self) -> Result<(), ClientError> {
+        let (mut tried, mut refused) = (Vec::new(), None);
+        let addresses: Vec<String> = self.settings.brokers.iter().chain(self.nodes.values()).cloned().collect();
+        for at in &addresses {
+            match Connection::open(at, &self.settings) {
+                Ok(connection) => {
+                    self.connections.insert((BOOTSTRAP, Lane::Short), connection);
+                    return Ok(());
+                }
+                Err(ClientError::Interrupted) => return Err(ClientError::Interrupted),
+                Err(error @ (ClientError::Tls { .. } | ClientError::Login { .. })) => refused = Some(error),
+                Err(error) => tried.push(error.to_string()),
+            }
+        }
+        tried.dedup();
+        Err(refused.unwrap_or(ClientError::Unreachable { tried }))
+    }
+
+    /// A client of the same cluster for another thread. It connects when it is used.
+    pub fn sibling(&self) -> Cluster {
+        let (settings, nodes, leaders) = (self.settings.clone(), self.nodes.clone(), BTreeMap::new());
+        Cluster { settings, connections: BTreeMap::new(), nodes, controller: None, leaders, coordinators: BTreeMap::new() }
+    }
+
+    /// Whether it is reached through the operator socket.
+    pub fn is_local(&self) -> bool {
+        self.settings.security.local.is_some()
+    }
+
+    /// The user with whose password the client logs in.
+    pub fn own_user(&self) -> Option<&str> {
+        self.settings.security.sasl.as_ref()?.user()
+    }
+
+    /// The time limit of an operation.
+    pub fn timeout(&self) -> Duration {
+        self.settings.timeout
+    }
+
+    /// Changes the time limits of operations and responses.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        (self.settings.timeout, self.settings.answer) = (timeout, timeout);
+    }
+
+    /// The time limit in milliseconds, for requests with a timeout field.
+    pub fn timeout_ms(&self) -> i32 {
+        i32::try_from(self.settings.timeout.as_millis()).unwrap_or(i32::MAX)
+    }
+
+    /// Runs requests that wait at most [`BRIEF_ANSWER`] for each response, because their receiver may hang.
+    pub fn briefly<T>(&mut self, run: impl FnOnce(&mut Cluster) -> T) -> T {
+        let usual = self.settings.answer;
+        self.settings.answer = usual.min(BRIEF_ANSWER);
+        let result = run(self);
+        self.settings.answer = usual;
+        result
+    }
+
+    /// Runs operations that each end after `limit` at the latest, with their retries.
+    pub(super) fn within<T>(&mut self, limit: Duration, run: impl FnOnce(&mut Cluster) -> T) -> T {
+        let usual_timeout = self.settings.timeout;
+        let usual_answer = self.settings.answer;
+        self.set_timeout(limit.min(usual_timeout));
+        let result = run(self);
+        self.settings.timeout = usual_timeout;
+        self.settings.answer = usual_answer;
+        result
+    }
+
+    /// The versions and features of a broker.
+    pub fn about(&mut self, to: &To) -> Result<ApiVersionsResponse, ClientError> {
+        let node = self.route(to)?;
+        Ok(self.connection(node, Lane::Short)?.about().clone())
+    }
+
+    /// Whether a broker supports the API.
+    pub fn supports<R: Request>(&mut self, to: &To) -> Result<bool, ClientError> {
+        let node = self.route(to)?;
+        Ok(self.connection(node, Lane::Short)?.version::<R>().is_ok())
+    }
+
+    /// Sends a request without retries.
+    pub fn call<R: Request>(&mut self, to: &To, make: impl FnOnce(i16) -> R) -> Result<R::Response, ClientError> {
+        let node = self.route(to)?;
+        self.call_node(node, Lane::Short, self.settings.answer, make)
+    }
+
+    /// Sends a request and retries while `check` returns a retriable error, within the operation's time limit.
+    pub fn ask<R: Request, T>(
+        &mut self,
+        to: &To,
+        mut make: impl FnMut(i16) -> R,
+        mut check: impl FnMut(R::Response) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        self.retry(|cluster| cluster.call(to, &mut make).and_then(&mut check))
+    }
+
+    /// Retries an operation on retriable errors, within its time limit.
+    pub fn retry<T>(&mut self, run: impl FnMut(&mut Cluster) -> Result<T, ClientError>) -> Result<T, ClientError> {
+        let mut backoff = Backoff::until(Instant::now() + self.settings.timeout);
+        self.retry_within(&mut backoff, run)
+    }
+
+    /// The same until a given deadline.
+    pub(super) fn retry_within<T>(
+        &mut self,
+        backoff: &mut Backoff,
+        mut run: impl FnMut(&mut Cluster) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        loop {
+            match run(self) {
+                Err(error) if error.is_retriable() => {
+                    self.forget_routes();
+                    if !self.pause(backoff)? {
+                        return Err(error);
+                    }
+                }
+                done => return done,
+            }
+        }
+    }
+
+    /// Waits before the next try; false after the deadline.
+    pub(super) fn pause(&self, backoff: &mut Backoff) -> Result<bool, ClientError> {
+        match backoff.wait(Instant::now()) {
+            None => Ok(false),
+            Some(wait) => {
+                #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
+                std::thread::sleep(wait);
+                if self.settings.stop.ends_wait() { Err(ClientError::Interrupted) } else { Ok(true) }
+            }
+        }
+    }
+
+    /// Forgets leaders and coordinators.
+    pub fn forget_routes(&mut self) {
+        self.controller = None;
+        self.leaders.clear();
+        self.coordinators.clear();
+    }
+
+    /// Sends a request over a lane and waits for its response.
+    pub(super) fn call_node<R: Request>(
+        &mut self,
+        node: i32,
+        lane: Lane,
+        wait: Duration,
+        make: impl FnOnce(i16) -> R,
+    ) -> Result<R::Response, ClientError> {
+        let sent = self.send(node, lane, make)?;
+        self.receive::<R>(node, lane, sent, wait)
+    }
+
+    /// Sends a request; [`Cluster::receive`] returns the response.
+    pub(super) fn send<R: Request>(&mut self, node: i32, lane: Lane, make: impl FnOnce(i16) -> R) -> Result<Sent, ClientError> {
+        let connection = self.connection(node, lane)?;
+        let result = connection.send(make);
+        self.after(node, lane, result)
+    }
+
+    /// Sends a request without a response.
+    pub(super) fn send_unanswered<R: Request>(&mut self, node: i32, lane: Lane, make: impl FnOnce(i16) -> R) -> Result<(), ClientError> {
+        let connection = self.connection(node, lane)?;
+        let result = connection.send_unanswered(make);
+        self.after(node, lane, result)
+    }
+
+    /// Waits for the response to a sent request.
+    pub(super) fn receive<R: Request>(&mut self, node: i32, lane: Lane, sent: Sent, wait: Duration) -> Result<R::Response, ClientError> {
+        let Some(connection) = self.connections.get_mut(&(node, lane)) else {
+            return Err(ClientError::Io { at: format!("broker {node}"), error: std::io::ErrorKind::NotConnected.into() });
+        };
+        let result = connection.receive::<R>(sent, wait);
+        self.after(node, lane, result)
+    }
+
+    /// Drops a connection after an error; after an interrupted wait it stays usable.
+    pub(super) fn after<T>(&mut self, node: i32, lane: Lane, result: Result<T, ClientError>) -> Result<T, ClientError> {
+        if let Err(ClientError::Io { .. } | ClientError::Tls { .. } | ClientError::Protocol { .. } | ClientError::Timeout { .. }) = &result
+        {
+            self.connections.remove(&(node, lane));
+        }
+        result
+    }
+
+    pub(super) fn connection(&mut self, node: i32, lane: Lane) -> Result<&mut Connection, ClientError> {
+        if !self.connections.contains_key(&(node, lane)) {
+            if node == BOOTSTRAP {
+                self.bootstrap()?;
+            } else {
+                let Some(at) = self.nodes.get(&node).cloned() else {
+                    return Err(ClientError::kafka(8, Some("it is not in the cluster's metadata"), format!("broker {node}")));
+                };
+                let connection = Connection::open(&at, &self.settings)?;
+                self.connections.insert((node, lane), connection);
+            }
+        }
+        // The connection was just opened if it was missing; the bootstrap connection exists in the short lane only.
+        let lane = if node == BOOTSTRAP { Lane::Short } else { lane };
+        let gone = || ClientError::Io { at: format!("broker {node}"), error: std::io::ErrorKind::NotConnected.into() };
+        self.connections.get_mut(&(node, lane)).ok_or_else(gone)
+    }
+
+    /// The id of the broker that receives a request.
+    pub(super) fn route(&mut self, to: &To) -> Result<i32, ClientError> {
+        match to {
+            _ if self.is_local() => Ok(BOOTSTRAP),
+            To::Any => Ok(BOOTSTRAP),
+            To::Controller => {
+                if self.controller.is_none() {
+                    self.refresh_nodes()?;
+                }
+                // If the metadata name no controller, the brokers forward the request.
+                Ok(self.controller.unwrap_or(BOOTSTRAP))
+            }
+            To::Node(node) => {
+                if !self.nodes.contains_key(node) {
+                    self.refresh_nodes()?;
+                }
+                Ok(*node)
+            }
+            To::Coordinator(group) => self.coordinator(group),
+        }
+    }
+
+    /// The coordinator of a group.
+    pub fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
+        if let Some(node) = self.coordinators.get(group) {
+            return Ok(*node);
+        }
+        let make = |version| {
+            let request = FindCoordinatorRequest::default();
+            if version >= 4 { request.with_coordinator_keys(vec![text(group)]) } else { request.with_key(text(group)) }
+        };
+        let answer = self.call_node(BOOTSTRAP, Lane::Short, self.settings.answer, make)?;
+        let what = || format!("the coordinator of group '{group}'");
+        let (code, message, node, host, port) = match answer.coordinators.into_iter().next() {
+            Some(found) => (found.error_code, found.error_message, found.node_id, found.host, found.port),
+            None => (answer.error_code, answer.error_message, answer.node_id, answer.host, answer.port),
+        };
+        ClientError::check(code, message.as_deref(), what)?;
+        self.nodes.insert(*node, address::join(&host, port));
+        self.coordinators.insert(group.to_string(), *node);
+        Ok(*node)
+    }
+}

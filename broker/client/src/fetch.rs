@@ -1,0 +1,244 @@
+//! `Fetcher`: reads partitions from all their leaders in parallel, passes on each record, and tracks the position in each partition.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use coreline_wire::ErrorCode;
+use kafka_protocol::messages::{
+    FetchRequest, FetchResponse,
+    fetch_request::{FetchPartition, FetchTopic},
+};
+
+use super::backoff::Backoff;
+use super::cluster::Lane;
+use super::offsets::{EARLIEST, LATEST, by_topic};
+use super::records::{Aborted, Fetched, WalkError, Want, walk};
+use super::{BATCH_BYTES_MAX, ClientError, Cluster, Partition, topic_name};
+
+/// Most bytes of one response, and of one partition in it. A larger batch is returned alone (KIP-74).
+pub(super) const ANSWER_BYTES_MAX: i32 = 32 << 20;
+const PARTITION_BYTES_MAX: i32 = 4 << 20;
+/// Added to the broker's maximum wait to get the timeout of a fetch.
+pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(30);
+/// Longest wait at each of several leaders. A poll ends with the last response, so an idle leader delays the records of the others.
+pub(super) const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// What to do if a position is not in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OutOfRange {
+    /// Continue at the first offset.
+    Earliest,
+    /// Continue at the end.
+    Latest,
+    /// Return an error.
+    Fail,
+}
+
+/// Settings of a fetcher.
+#[derive(Clone, Copy, Debug)]
+pub struct Reading {
+    /// Read only committed records.
+    pub committed: bool,
+    /// Longest wait for new records.
+    pub wait: Duration,
+    /// What to do at an offset that is not in the log.
+    pub out_of_range: OutOfRange,
+}
+
+/// The position in each partition.
+#[derive(Debug)]
+pub struct Fetcher {
+    reading: Reading,
+    positions: BTreeMap<Partition, i64>,
+    scratch: Vec<u8>,
+    /// The partition that is first in the next request, so that none starves when responses are full.
+    turn: usize,
+    /// Set while a leader cannot be read from: the deadline for it to recover.
+    outage: Option<Backoff>,
+    /// Whether the last poll got records. The next one then waits at none of several leaders.
+    is_flowing: bool,
+}
+
+/// Why a poll failed.
+#[derive(Debug)]
+pub enum PollError<E> {
+    /// Reading from the cluster failed.
+    Client(ClientError),
+    /// The receiver of the records failed.
+    Each(E),
+}
+
+impl<E> PollError<E> {
+    pub(super) fn of_walk(error: WalkError<E>, partition: &Partition) -> Self {
+        match error {
+            WalkError::Each(error) => PollError::Each(error),
+            WalkError::TooLarge { offsets } => PollError::Client(ClientError::Protocol {
+                at: format!("topic '{}' partition {} at offset {}", partition.0, partition.1, offsets.start),
+                why: format!("the decompressed batch has more than {BATCH_BYTES_MAX} bytes"),
+            }),
+            WalkError::Batch { topic, partition, offset, why } => PollError::Client(ClientError::Protocol {
+                at: format!("topic '{topic}' partition {partition} at offset {offset}"),
+                why: format!("the batch is damaged: {why}"),
+            }),
+        }
+    }
+}
+
+impl<E> From<ClientError> for PollError<E> {
+    fn from(error: ClientError) -> Self {
+        PollError::Client(error)
+    }
+}
+
+impl Fetcher {
+    /// A fetcher without partitions.
+    pub fn new(reading: Reading) -> Fetcher {
+        Fetcher { reading, positions: BTreeMap::new(), scratch: Vec::new(), turn: 0, outage: None, is_flowing: false }
+    }
+
+    /// Replaces the partitions to read.
+    pub fn assign(&mut self, positions: BTreeMap<Partition, i64>) {
+        self.positions = positions;
+    }
+
+    /// Stops reading a partition.
+    pub fn drop_partition(&mut self, partition: &Partition) {
+        self.positions.remove(partition);
+    }
+
+    /// The next offset of each partition.
+    pub fn positions(&self) -> &BTreeMap<Partition, i64> {
+        &self.positions
+    }
+
+    /// Sends one fetch to every leader and passes each record to `each`. Returns false once `each` wants no more. Failures of a leader
+    /// become an error only after the time limit of an operation.
+    pub fn poll<E>(&mut self, cluster: &mut Cluster, mut each: impl FnMut(&Fetched<'_>) -> Result<Want, E>) -> Result<bool, PollError<E>> {
+        let partitions: Vec<Partition> = self.positions.keys().cloned().collect();
+        if partitions.is_empty() {
+            return Ok(true);
+        }
+        self.turn = (self.turn + 1) % partitions.len();
+        let turn = self.turn;
+        let patience = Instant::now() + cluster.timeout();
+        let mut backoff = self.outage.take().unwrap_or_else(|| Backoff::until(patience));
+        let by_node = cluster.retry_within(&mut backoff, |cluster| cluster.by_leader(&partitions))?;
+        let wait = match (by_node.len(), std::mem::take(&mut self.is_flowing)) {
+            (1, _) => self.reading.wait,
+            (_, true) => Duration::ZERO,
+            (_, false) => self.reading.wait.min(SHARED_WAIT_MAX),
+        };
+        let mut sent = Vec::new();
+        let mut lost = None;
+        for (node, mut partitions) in by_node {
+            let turn = turn % partitions.len();
+            partitions.rotate_left(turn);
+            match cluster.send::<FetchRequest>(node, Lane::Long, |version| self.request(&partitions, wait, version)) {
+                Ok(one) => sent.push((node, one)),
+                Err(error) if error.is_retriable() => lost = Some(error),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let mut more = true;
+        for (node, one) in sent {
+            match cluster.receive::<FetchRequest>(node, Lane::Long, one, wait + ANSWER_GRACE) {
+                // Unread records are fetched again from the same position.
+                Ok(answer) if more => more = self.take(cluster, answer, &mut lost, &mut each)?,
+                Ok(_) => {}
+                Err(error) if error.is_retriable() => lost = Some(error),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if let Some(error) = lost.filter(|_| more) {
+            cluster.forget_routes();
+            if !cluster.pause(&mut backoff)? {
+                return Err(error.into());
+            }
+            self.outage = Some(backoff);
+        }
+        Ok(more)
+    }
+
+    fn request(&self, partitions: &[Partition], wait: Duration, version: i16) -> FetchRequest {
+        let topics = by_topic(
+            partitions,
+            |p| {
+                FetchPartition::default()
+                    .with_partition(p.1)
+                    .with_current_leader_epoch(-1)
+                    .with_fetch_offset(self.positions.get(p).copied().unwrap_or(0))
+                    .with_log_start_offset(-1)
+                    .with_partition_max_bytes(PARTITION_BYTES_MAX)
+            },
+            |name, partitions| FetchTopic::default().with_topic(topic_name(name)).with_partitions(partitions),
+        );
+        let request = FetchRequest::default()
+            .with_replica_id((-1).into())
+            .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
+            .with_min_bytes(1)
+            .with_max_bytes(ANSWER_BYTES_MAX)
+            .with_isolation_level(i8::from(self.reading.committed))
+            .with_topics(topics);
+        // No fetch session: every request lists all partitions.
+        if version >= 7 { request.with_session_id(0).with_session_epoch(-1) } else { request }
+    }
+
+    fn take<E>(
+        &mut self,
+        cluster: &mut Cluster,
+        answer: FetchResponse,
+        lost: &mut Option<ClientError>,
+        each: &mut impl FnMut(&Fetched<'_>) -> Result<Want, E>,
+    ) -> Result<bool, PollError<E>> {
+        ClientError::check(answer.error_code, None, || "fetching".into())?;
+        for topic in answer.responses {
+            for p in topic.partitions {
+                let partition = (topic.topic.to_string(), p.partition_index);
+                let Some(position) = self.positions.get(&partition).copied() else { continue };
+                match ErrorCode::from_code(p.error_code) {
+                    ErrorCode::None => {}
+                    ErrorCode::OffsetOutOfRange => {
+                        let offset = self.reset(cluster, &partition, position)?;
+                        self.positions.insert(partition, offset);
+                        continue;
+                    }
+                    code => {
+                        let what = format!("cannot fetch topic '{}' partition {}", partition.0, partition.1);
+                        let error = ClientError::kafka(code.code(), None, what);
+                        if !code.is_retriable() {
+                            return Err(error.into());
+                        }
+                        *lost = Some(error);
+                        continue;
+                    }
+                }
+                let Some(bytes) = p.records.filter(|bytes| !bytes.is_empty()) else { continue };
+                let aborted: Aborted = match &p.aborted_transactions {
+                    Some(all) if self.reading.committed => all.iter().map(|a| (*a.producer_id, a.first_offset)).collect(),
+                    _ => Vec::new(),
+                };
+                let walked = walk(bytes, &partition.0, partition.1, position, aborted, (&mut self.scratch, BATCH_BYTES_MAX), &mut *each);
+                let (next, want) = walked.map_err(|error| PollError::of_walk(error, &partition))?;
+                self.is_flowing |= next > position;
+                self.positions.insert(partition, next);
+                if want == Want::Enough {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn reset(&self, cluster: &mut Cluster, partition: &Partition, position: i64) -> Result<i64, ClientError> {
+        let time = match self.reading.out_of_range {
+            OutOfRange::Earliest => EARLIEST,
+            OutOfRange::Latest => LATEST,
+            OutOfRange::Fail => {
+                let what = format!("topic '{}' partition {}: offset {position}", partition.0, partition.1);
+                return Err(ClientError::kafka(ErrorCode::OffsetOutOfRange.code(), None, what));
+            }
+        };
+        let found = cluster.offsets_at(std::slice::from_ref(partition), time, self.reading.committed)?;
+        Ok(found.get(partition).map_or(0, |at| at.offset))
+    }
+}

@@ -1,0 +1,105 @@
+//! Sends Coreline's own requests for closed topics. `coreline_wire::message::import` says what they mean.
+
+use bytes::Bytes;
+use coreline_wire::ApiKey;
+use coreline_wire::message::import::{self, Append, AppendResponse, Control, ControlResponse, Imports, LogState, Part, Refusal, Run};
+use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
+use serde::de::DeserializeOwned;
+
+use super::cluster::Lane;
+use super::connection::Sent;
+use super::{ClientError, Cluster, To};
+
+const CONTROL: i16 = ApiKey::ImportControl.code();
+const APPEND: i16 = ApiKey::ImportAppend.code();
+
+impl Cluster {
+    /// Whether the cluster has the APIs for imports.
+    pub fn can_import(&mut self) -> Result<bool, ClientError> {
+        self.retry(|cluster| cluster.supports::<Body<CONTROL, 1>>(&To::Any))
+    }
+
+    /// Sends an ImportControl request to one broker, without retries.
+    pub fn import_control_at(&mut self, node: i32, control: &Control) -> Result<Imports, ClientError> {
+        self.call(&To::Node(node), |_| Body::<CONTROL, 1>(vec![import::encode(control)]))?.read::<ControlResponse>()?.map_err(refused)
+    }
+
+    /// Sends an ImportControl request, with retries.
+    pub fn import_control(&mut self, control: &Control) -> Result<Imports, ClientError> {
+        let body = import::encode(control);
+        self.ask(&To::Any, |_| Body::<CONTROL, 1>(vec![body.clone()]), |answer| answer.read::<ControlResponse>()?.map_err(refused))
+    }
+
+    /// Sends an ImportAppend request to the leader of its partitions, without retries.
+    pub fn import_send(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Appending, ClientError> {
+        let timeout_ms = i32::try_from(self.settings.answer.as_millis() / 2).unwrap_or(i32::MAX);
+        let (node, append) = (self.route(&To::Node(node))?, Append { run, timeout_ms, parts });
+        Ok(Appending { node, sent: self.send(node, Lane::Short, |_| Body::<APPEND, 1>(append.encode()))?, parts: append.parts.len() })
+    }
+
+    /// Waits for its response.
+    pub fn import_receive(&mut self, appending: Appending) -> Result<Vec<Result<LogState, Refusal>>, ClientError> {
+        let Appending { node, sent, parts } = appending;
+        let body = self.receive::<Body<APPEND, 1>>(node, Lane::Short, sent, self.settings.answer)?;
+        let states = body.read::<AppendResponse>()?.map_err(refused)?;
+        if states.len() != parts {
+            let why = format!("{} answers to an import into {parts} partitions", states.len());
+            return Err(ClientError::Protocol { at: format!("broker {node}"), why });
+        }
+        Ok(states)
+    }
+}
+
+/// An ImportAppend request in flight.
+pub struct Appending {
+    node: i32,
+    sent: Sent,
+    parts: usize,
+}
+
+fn refused(refusal: Refusal) -> ClientError {
+    ClientError::kafka(refusal.code.code(), Some(&refusal.message), "the cluster refuses".into())
+}
+
+/// The encoded body of a request or response, with the version of its header.
+struct Body<const KEY: i16, const HEADER: i16>(Vec<Bytes>);
+
+impl<const KEY: i16> Body<KEY, 0> {
+    fn read<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
+        import::decode(&self.0.concat()).map_err(|error| ClientError::Protocol { at: super::api_name(KEY), why: error.to_string() })
+    }
+}
+
+impl<const KEY: i16> Request for Body<KEY, 1> {
+    const KEY: i16 = KEY;
+    type Response = Body<KEY, 0>;
+}
+
+impl<const KEY: i16, const HEADER: i16> Message for Body<KEY, HEADER> {
+    const VERSIONS: VersionRange = VersionRange { min: 0, max: 0 };
+    const DEPRECATED_VERSIONS: Option<VersionRange> = None;
+}
+
+impl<const KEY: i16, const HEADER: i16> HeaderVersion for Body<KEY, HEADER> {
+    fn header_version(_: i16) -> i16 {
+        HEADER
+    }
+}
+
+impl<const KEY: i16, const HEADER: i16> Encodable for Body<KEY, HEADER> {
+    fn encode<B: ByteBufMut>(&self, buf: &mut B, _: i16) -> anyhow::Result<()> {
+        self.0.iter().for_each(|piece| buf.put_slice(piece));
+        Ok(())
+    }
+
+    fn compute_size(&self, _: i16) -> anyhow::Result<usize> {
+        Ok(self.0.iter().map(Bytes::len).sum())
+    }
+}
+
+impl<const KEY: i16, const HEADER: i16> Decodable for Body<KEY, HEADER> {
+    fn decode<B: ByteBuf>(buf: &mut B, _: i16) -> anyhow::Result<Self> {
+        Ok(Body(vec![buf.copy_to_bytes(buf.remaining())]))
+    }
+}

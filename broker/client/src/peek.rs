@@ -1,0 +1,114 @@
+//! One small fetch from one partition, without a group and without waiting, within the memory of a client's host.
+
+use std::convert::Infallible;
+use std::ops::Range;
+
+use coreline_wire::ErrorCode;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+
+use super::host::{NO_ROOM, cost_of_response};
+use super::offsets::EARLIEST;
+use super::records::{Aborted, Fetched, WalkError, Want, walk};
+use super::{ClientError, Cluster, Partition, To, topic_name};
+
+/// Limits of a decompressed batch, in bytes. Memory for the second is asked for only when a batch exceeds the first.
+const UNPACKED_MAX: [usize; 2] = [2 << 20, 16 << 20];
+
+/// What to fetch from a partition.
+#[derive(Clone, Debug)]
+pub struct Peek {
+    /// The offsets of interest.
+    pub offsets: Range<i64>,
+    /// Most bytes; a larger batch comes alone.
+    pub bytes: i32,
+    /// Leave out open and aborted transactions.
+    pub committed: bool,
+}
+
+/// The result of a fetch.
+#[derive(Clone, Debug)]
+pub struct Peeked {
+    /// Where to go on: after the first offset of interest, and at most at their end.
+    pub next: i64,
+    /// How much was read.
+    pub bytes: usize,
+    /// The offsets of a batch that is too large to decompress.
+    pub skipped: Option<Range<i64>>,
+    /// The leader's log ends before the offsets of interest do.
+    pub is_short: bool,
+}
+
+impl Cluster {
+    /// Passes records to `each` while it returns true.
+    pub fn peek(&mut self, partition: &Partition, peek: &Peek, each: &mut dyn FnMut(&Fetched<'_>) -> bool) -> Result<Peeked, ClientError> {
+        let (mut from, end) = (peek.offsets.start, peek.offsets.end);
+        let data = self.retry(|cluster| cluster.fetch_one(partition, peek))?;
+        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+            let first = self.offsets_at(std::slice::from_ref(partition), EARLIEST, false)?.get(partition).map_or(0, |at| at.offset);
+            return Ok(Peeked { next: if first > from { first.min(end) } else { end }, bytes: 0, skipped: None, is_short: first <= from });
+        }
+        let (batches, mut skipped) = (data.records.unwrap_or_default(), None);
+        // After an election, the new leader may not yet offer all that the old one did.
+        let readable_end = if peek.committed && data.last_stable_offset >= 0 { data.last_stable_offset } else { data.high_watermark };
+        let is_short = batches.is_empty() && readable_end < end;
+        let aborted: Aborted =
+            data.aborted_transactions.iter().flatten().filter(|_| peek.committed).map(|a| (*a.producer_id, a.first_offset)).collect();
+        let failed = |offset, why| ClientError::Protocol {
+            at: format!("topic '{}' partition {} at offset {offset}", partition.0, partition.1),
+            why,
+        };
+        for limit in UNPACKED_MAX {
+            if self.settings.host.as_ref().is_some_and(|host| !host.room.admit(cost_of_response("Fetch", batches.len() + limit))) {
+                return Err(failed(from, NO_ROOM.into()));
+            }
+            // A large buffer that grew step by step would leave its earlier copies with the allocator.
+            let mut scratch = Vec::with_capacity(if skipped.is_some() { limit + UNPACKED_MAX[0] } else { 0 });
+            let take = |record: &Fetched<'_>| match record.offset < end {
+                true => Ok::<_, Infallible>(if each(record) && record.offset + 1 < end { Want::More } else { Want::Enough }),
+                false => Ok(Want::NotThis),
+            };
+            match walk(batches.clone(), &partition.0, partition.1, from, aborted.clone(), (&mut scratch, limit), take) {
+                // An empty response: the last offsets hold no record.
+                Ok((next, _)) => {
+                    return Ok(Peeked {
+                        next: if next > from { next.min(end) } else { end },
+                        bytes: batches.len(),
+                        skipped: None,
+                        is_short,
+                    });
+                }
+                Err(WalkError::TooLarge { offsets }) => (from, skipped) = (from.max(offsets.start), Some(offsets)),
+                Err(WalkError::Batch { offset, why, .. }) => return Err(failed(offset, format!("the batch is damaged: {why}"))),
+            }
+        }
+        Ok(Peeked {
+            next: skipped.as_ref().map_or(end, |offsets| offsets.end.min(end)),
+            bytes: batches.len() + UNPACKED_MAX[0],
+            skipped,
+            is_short,
+        })
+    }
+
+    fn fetch_one(&mut self, partition: &Partition, peek: &Peek) -> Result<PartitionData, ClientError> {
+        let leader = self.by_leader(std::slice::from_ref(partition))?.into_keys().next().map_or(To::Any, To::Node);
+        let asked = FetchPartition::default()
+            .with_partition(partition.1)
+            .with_fetch_offset(peek.offsets.start)
+            .with_partition_max_bytes(peek.bytes);
+        let topic = FetchTopic::default().with_topic(topic_name(&partition.0)).with_partitions(vec![asked]);
+        let request =
+            FetchRequest::default().with_max_bytes(peek.bytes).with_isolation_level(peek.committed.into()).with_topics(vec![topic]);
+        let answer = self.call(&leader, |_| request)?;
+        let what = || format!("cannot fetch topic '{}' partition {}", partition.0, partition.1);
+        ClientError::check(answer.error_code, None, what)?;
+        // A client above its quota gets no partition at all, which must not pass for the end of the log.
+        let throttled = || ClientError::kafka(ErrorCode::ThrottlingQuotaExceeded.code(), None, what());
+        let data = answer.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(throttled)?;
+        if data.error_code != ErrorCode::OffsetOutOfRange.code() {
+            ClientError::check(data.error_code, None, what)?;
+        }
+        Ok(data)
+    }
+}

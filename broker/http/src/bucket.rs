@@ -1,0 +1,222 @@
+//! `Bucket`: the objects below a prefix of an S3 bucket. `rusty-s3` signs and parses, and `ureq` sends.
+//!
+//! Only the endpoint is contacted: keys come from the environment, and neither redirects nor proxies are followed.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::{self, ErrorKind, Read};
+use std::time::Duration;
+
+use base64::Engine;
+use coreline_auth::pem::Pem;
+use coreline_auth::trust::Trust;
+use md5::{Digest, Md5};
+use rustls::pki_types::ServerName;
+use rusty_s3::{Credentials, S3Action};
+use ureq::http::Response;
+use ureq::{Agent, Body};
+
+use super::endpoint::{self, Addressing};
+use super::listing::{self, Entry, Next};
+
+/// How long a signature is valid, which covers all tries.
+const VALID: Duration = Duration::from_secs(2 * 3600);
+/// The pauses between tries, in milliseconds.
+const PAUSES: [u64; 6] = [100, 400, 1000, 2000, 4000, 8000];
+/// Errors that pass although their status, 400, says otherwise. After the last two the body was damaged on its way.
+const PASSING_CODES: [&str; 7] = [
+    "RequestTimeout",
+    "RequestTimeoutException",
+    "PriorRequestNotComplete",
+    "Throttling",
+    "ThrottlingException",
+    "IncompleteBody",
+    "BadDigest",
+];
+
+/// A bucket and a prefix in it. Names of objects are relative to the prefix.
+pub struct Bucket {
+    bucket: rusty_s3::Bucket,
+    /// Empty, or with a slash at its end.
+    prefix: String,
+    keys: Credentials,
+    agent: Agent,
+}
+
+impl Bucket {
+    /// `path` is `BUCKET/PREFIX`.
+    pub fn new(path: &str, endpoint: Option<String>, addressing: Option<Addressing>) -> Result<Bucket, String> {
+        let variable = |names: &[&str]| names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
+        let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
+        let folders = prefix.split('/').filter(|folder| !folder.is_empty());
+        if name.is_empty() || folders.clone().any(|folder| matches!(folder, "." | "..")) {
+            return Err(format!("'s3://{path}' is not of the form s3://BUCKET/PREFIX"));
+        }
+        let keys = Credentials::from_env().ok_or("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the bucket's keys")?;
+        let region = variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]);
+        let endpoint = endpoint.or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]));
+        let bucket = endpoint::locate(name, endpoint.as_deref(), region.as_deref(), addressing)?;
+        let mut tls = None;
+        if bucket.base_url().scheme() == "https" {
+            let trust = variable(&["AWS_CA_BUNDLE"]).map_or_else(coreline_auth::system_trust, |file| Trust::new(&Pem::read(&file)?))?;
+            let host = ServerName::try_from(bucket.base_url().host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned());
+            let host = host.map_err(|why| format!("cannot use bucket '{name}' at '{}' ({why})", bucket.base_url()))?;
+            tls = Some((coreline_auth::client_config(trust, None)?, host));
+        }
+        let seconds = |count| Some(Duration::from_secs(count));
+        let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).user_agent("coreline");
+        let agent = crate::agent(config.timeout_connect(seconds(10)).timeout_global(seconds(300)).build(), tls);
+        Ok(Bucket { bucket, prefix: folders.flat_map(|folder| [folder, "/"]).collect(), keys, agent })
+    }
+
+    /// The objects below `folder`, by `FOLDER/NAME`.
+    pub fn list(&self, folder: &str) -> io::Result<BTreeMap<String, Entry>> {
+        let mut all = BTreeMap::new();
+        let mut next = None;
+        loop {
+            let mut action = self.bucket.list_objects_v2(Some(&self.keys));
+            action.with_prefix(format!("{}{folder}/", self.prefix));
+            match next.clone() {
+                Some(Next::Token(token)) => action.with_continuation_token(token),
+                Some(Next::After(key)) => {
+                    action.query_mut().insert("marker", key.clone());
+                    action.with_start_after(key);
+                }
+                None => {}
+            }
+            let url = action.sign(VALID);
+            let read = |answer: &mut Response<Body>| answer.body_mut().read_to_string().map_err(ureq::Error::into_io);
+            let text = self.send(|_| self.agent.get(url.as_str()).call(), read)?;
+            let page = listing::parse(&text).map_err(|why| io::Error::other(format!("the answer is no S3 listing: {why}")))?;
+            all.extend(page.entries.into_iter().filter_map(|(key, entry)| Some((key.strip_prefix(&self.prefix)?.to_owned(), entry))));
+            if page.next.is_none() {
+                return Ok(all);
+            }
+            if page.next == next {
+                return Err(io::Error::other("the service repeats a page of the listing"));
+            }
+            next = page.next;
+        }
+    }
+
+    /// Fills `bytes`, which is not empty, from this position of an object.
+    pub fn read(&self, name: &str, position: u64, bytes: &mut [u8]) -> io::Result<()> {
+        let url = self.bucket.get_object(Some(&self.keys), &self.key(name)).sign(VALID);
+        let range = format!("bytes={position}-{}", position + bytes.len() as u64 - 1);
+        let read = |answer: &mut Response<Body>| {
+            // A server may ignore the range and send the whole object (RFC 9110, 14.2).
+            let unwanted = if answer.status().as_u16() == 200 && !answer.headers().contains_key("content-range") { position } else { 0 };
+            let mut body = answer.body_mut().as_reader();
+            io::copy(&mut body.by_ref().take(unwanted), &mut io::sink())?;
+            body.read_exact(bytes)
+        };
+        self.send(|_| self.agent.get(url.as_str()).header("Range", &range).call(), read)
+    }
+
+    /// Writes a whole object. With `is_new` it does not replace another one, if the service can check that.
+    pub fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
+        // A bucket with Object Lock takes no object without a checksum.
+        let checksum = base64::engine::general_purpose::STANDARD.encode(Md5::digest(bytes));
+        let key = self.key(name);
+        let mut action = self.bucket.put_object(Some(&self.keys), &key);
+        action.headers_mut().insert("content-md5", checksum.as_str());
+        let url = action.sign(VALID);
+        let request = |was_cut_off: bool| {
+            let mut request =
+                self.agent.put(url.as_str()).header("Content-Type", "application/octet-stream").header("Content-MD5", &checksum);
+            if is_new {
+                request = request.header("If-None-Match", "*");
+            }
+            // A server may refuse an upload and close before it has the body. Its answer is read only by a client that asks first,
+            // which costs a round trip, or a second where the server does not answer the question.
+            if was_cut_off {
+                request = request.header("Expect", "100-continue");
+            }
+            request.send(bytes)
+        };
+        match self.send(request, |_| Ok(())) {
+            Err(error) if is_new && error.kind() == ErrorKind::Unsupported => self.write(name, bytes, false),
+            // The answer to an earlier try may have been lost.
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                let mut stored = vec![0; bytes.len().min(64)];
+                self.read(name, 0, &mut stored)?;
+                if bytes.starts_with(&stored) { Ok(()) } else { Err(io::Error::other("another backup has written it meanwhile")) }
+            }
+            written => written,
+        }
+    }
+
+    /// Deletes an object.
+    pub fn remove(&self, name: &str) -> io::Result<()> {
+        let url = self.bucket.delete_object(Some(&self.keys), &self.key(name)).sign(VALID);
+        self.send(|_| self.agent.delete(url.as_str()).call(), |_| Ok(()))
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    /// Repeats a request after failures of the network or the service. `request` is told whether the last try got no answer.
+    fn send<T>(
+        &self,
+        request: impl Fn(bool) -> Result<Response<Body>, ureq::Error>,
+        mut read: impl FnMut(&mut Response<Body>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut pauses = PAUSES.into_iter();
+        let mut was_cut_off = false;
+        loop {
+            let answer = request(was_cut_off).map_err(ureq::Error::into_io);
+            was_cut_off = answer.is_err();
+            let (error, is_final) = match answer {
+                Ok(mut answer) if answer.status().is_success() => match read(&mut answer) {
+                    Ok(value) => return Ok(value),
+                    Err(error) => (error, false),
+                },
+                Ok(mut answer) => {
+                    let status = answer.status().as_u16();
+                    let text = answer.body_mut().read_to_string().unwrap_or_default();
+                    (refusal(status, &text), !is_passing(status, &text))
+                }
+                Err(error) => match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                    Some(tls) => (io::Error::other(format!("{} (AWS_CA_BUNDLE names an authority)", rustls::Error::to_string(tls))), true),
+                    None => (error, false),
+                },
+            };
+            let Some(ms) = pauses.next().filter(|_| !is_final) else {
+                return Err(io::Error::new(error.kind(), format!("{}: {error}", self.bucket.base_url().origin().ascii_serialization())));
+            };
+            #[allow(clippy::disallowed_methods)] // Every call of a bucket blocks, so none is made on a shard.
+            std::thread::sleep(Duration::from_millis(ms));
+        }
+    }
+}
+
+impl fmt::Display for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(format!("s3://{}/{}", self.bucket.name(), self.prefix).trim_end_matches('/'))
+    }
+}
+
+/// Whether the same request may succeed later. 417 refuses only the header `Expect`, which the next try lacks.
+fn is_passing(status: u16, body: &str) -> bool {
+    matches!(status, 408 | 409 | 417 | 429 | 500 | 502..) || element(body, "<Code>").is_some_and(|code| PASSING_CODES.contains(&code))
+}
+
+/// The status, with the code and message of the body. The rest of that may repeat the signature.
+fn refusal(status: u16, body: &str) -> io::Error {
+    let said = ["<Code>", "<Message>"].into_iter().filter_map(|tag| element(body, tag));
+    let mut sentence = said.fold(format!("HTTP {status}"), |all, more| format!("{all}: {more}"));
+    if element(body, "<Code>") == Some("InvalidObjectState") {
+        sentence.push_str(" (restore the object from the bucket's archive first)");
+    }
+    let kind = match status {
+        412 => ErrorKind::AlreadyExists,
+        501 => ErrorKind::Unsupported,
+        _ => ErrorKind::Other,
+    };
+    io::Error::new(kind, sentence)
+}
+
+fn element<'a>(body: &'a str, tag: &str) -> Option<&'a str> {
+    body.split_once(tag)?.1.split('<').next()
+}

@@ -1,0 +1,199 @@
+//! The health of a cluster: the facts, and the verdict that follows from them. Pure.
+//!
+//! A broker gathers the facts and judges them for `coreline cluster health`, `/cluster/health` and `/metrics`. The command judges by itself
+//! only for Kafka and for releases that do not. What could not be seen makes the verdict "unknown", never "healthy".
+
+mod closed;
+mod judge;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coreline_wire::message::import::Run;
+use serde::{Deserialize, Serialize};
+
+pub use crate::state::{Node, Placed, State};
+pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE};
+pub use judge::judge;
+
+/// Coreline's tagged field in DescribeCluster, far above Kafka's. A request has [`ASK_NODE`] or [`ASK_HEALTH`], a response an [`Answer`].
+pub const TAG: i32 = 17_228;
+/// Asks only who answers.
+pub const ASK_NODE: &[u8] = b"node";
+/// Asks for the verdict too.
+pub const ASK_HEALTH: &[u8] = b"health";
+/// Asks who the client is; the response has a [`Caller`].
+pub const ASK_CALLER: &[u8] = b"caller";
+
+/// A client as the broker sees it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Caller {
+    /// The name of its user.
+    pub user: String,
+    /// A rule for single hosts applies to that user.
+    pub is_bound_to_hosts: bool,
+}
+
+/// The content of [`TAG`] in a response, as JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Answer {
+    /// The node that answers.
+    pub node: i32,
+    /// The client may operate the cluster, but not describe all topics.
+    pub hides_topics: bool,
+    /// The verdict, if it was asked for.
+    pub health: Option<Health>,
+}
+
+/// Everything that is judged.
+#[derive(Debug, Default)]
+pub struct Facts {
+    /// The controller is the quorum's leader. Partitions that are in sync, at rest, intact and replicated may be left out.
+    pub state: State,
+    /// The number of all partitions.
+    pub partitions: usize,
+    /// The voters of the quorum, if it is Coreline's and has a leader.
+    pub voters: Option<Vec<i32>>,
+    /// The nodes that have all metadata and answer the quorum's leader.
+    pub following: Vec<i32>,
+    /// What was learned from each live node.
+    pub reports: BTreeMap<i32, Report>,
+    /// The replicas that a partition needs in sync.
+    pub min_isr: BTreeMap<(String, i32), usize>,
+    /// The nodes that a partition without a leader waits for.
+    pub awaited: BTreeMap<(String, i32), Vec<i32>>,
+    /// The live nodes that give each address to clients.
+    pub advertised: BTreeMap<String, BTreeSet<i32>>,
+    /// Addresses of `cluster.join` without a node of this cluster.
+    pub apart: Vec<(String, Apart)>,
+    /// What could not be seen.
+    pub unseen: Vec<Finding>,
+    /// Topics that are closed to clients.
+    pub closed: BTreeMap<String, Closed>,
+    /// The newest run of an import or a shrink before the nodes were asked. Their reports cannot name a later one.
+    pub last_run: Run,
+    /// Topics that count, but must not be named.
+    pub hidden: BTreeSet<String>,
+}
+
+/// The outcome of asking a node about itself.
+#[derive(Debug)]
+pub enum Report {
+    /// It has answered.
+    Given(Condition),
+    /// Its release reports only through the metadata.
+    OlderRelease,
+    /// It has not answered, for this reason.
+    Missing(String),
+}
+
+/// What only a node itself knows. Nodes send it to each other as JSON, so fields may be added.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Condition {
+    /// Why it cannot work, such as a disk or a shard that does not answer.
+    pub failure: Option<String>,
+    /// It refuses records for lack of room.
+    pub full: bool,
+    /// With several data directories: those that do not work.
+    pub directories: Vec<Finding>,
+    /// The first of those that is offline.
+    pub offline_directory: Option<String>,
+    /// Free space of its disk.
+    pub free_bytes: Option<i64>,
+    /// Replicas that cannot be opened or read completely, as `TOPIC:PARTITION`.
+    pub damaged: BTreeSet<String>,
+    /// Number of partitions that it leads and that acknowledge nothing, although enough replicas count as in sync.
+    pub stalled: usize,
+    /// It does not catch up with the controller's metadata.
+    pub lacks_metadata: bool,
+    /// It has emptied the logs of topics that were imported under a used id, up to this position of the metadata log.
+    pub emptied_to: Option<u64>,
+    /// The runs of imports and shrinks whose command has a connection to it. `None` from a release that does not tell.
+    pub runs: Option<BTreeSet<Run>>,
+    /// It is starting or stopping.
+    pub is_not_serving: bool,
+    /// Ports whose certificate has expired, or whose new files were refused.
+    pub bad_certificates: Vec<String>,
+    /// Listeners that other hosts can use without authentication.
+    pub open: Vec<String>,
+}
+
+/// What is at an address of `cluster.join` instead of a node of this cluster.
+#[derive(Debug)]
+pub enum Apart {
+    /// A node of another cluster.
+    OtherCluster,
+    /// A node that has not registered, or refuses the connection.
+    NotJoined,
+    /// Nothing that answers.
+    Silent,
+}
+
+/// The verdict.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[allow(missing_docs)]
+pub struct Health {
+    /// Nothing is wrong, and everything was seen.
+    pub healthy: bool,
+    pub brokers: usize,
+    pub controller: Option<i32>,
+    pub partitions: usize,
+    pub unwell: Vec<UnwellRow>,
+    /// The worst first.
+    pub problems: Vec<Finding>,
+    /// What could not be seen.
+    pub unknown: Vec<Finding>,
+    /// What is worth knowing about a healthy cluster too.
+    pub notes: Vec<Finding>,
+    /// Partitions that are being reassigned.
+    pub moving: usize,
+    /// The client will not see more by waiting.
+    pub refused: bool,
+}
+
+impl Health {
+    /// The values of [`Health::state`].
+    pub const STATES: [&str; 3] = ["healthy", "not healthy", "unknown"];
+
+    /// The verdict for a user who lacks this right.
+    pub fn without_right(right: &str) -> Health {
+        let next = "ask for that right, or run `coreline cluster health --local DATA_DIR` on a node";
+        Health { unknown: vec![finding(format!("this user may not {right}"), next)], refused: true, ..Health::default() }
+    }
+
+    /// The verdict in a word or two.
+    pub fn state(&self) -> &'static str {
+        let [healthy, not_healthy, unknown] = Health::STATES;
+        match self.healthy {
+            true => healthy,
+            false if self.problems.is_empty() && self.unwell.is_empty() => unknown,
+            false => not_healthy,
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct UnwellRow {
+    pub topic: String,
+    pub partition: i32,
+    /// `no leader`, `damaged`, `below min ISR` or `under-replicated`.
+    pub problem: String,
+    pub leader: Option<i32>,
+    /// Replicas that are out of sync.
+    pub missing: Vec<i32>,
+}
+
+/// A statement with the operator's next step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct Finding {
+    pub what: String,
+    pub next: String,
+}
+
+/// Makes a finding.
+pub fn finding(what: impl Into<String>, next: impl Into<String>) -> Finding {
+    Finding { what: what.into(), next: next.into() }
+}

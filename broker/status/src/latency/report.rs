@@ -1,0 +1,163 @@
+//! `Report`: the latency of one API over all nodes, with heat map, stacks, shards and the slowest requests. Pure.
+
+use std::cmp::Reverse;
+
+use serde::Serialize;
+
+use super::Samples;
+use super::bands::{Counts, Percentiles, Stack, StageShare, shares};
+use super::samples::{Api, BANDS, BOUNDS_US, Band, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, SlowRequest};
+use super::verdict::{self, Verdict};
+
+/// The latency of one API.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Report {
+    /// The API.
+    pub api: Api,
+    /// Requests that ended in the window.
+    pub requests: u64,
+    /// Their percentiles.
+    #[serde(flatten)]
+    pub percentiles: Percentiles,
+    /// Why the slowest 1 % were slow; `None` without requests.
+    pub verdict: Option<Verdict>,
+    /// All requests; from 100 on also the slowest 1 %, and from 1,000 on the slowest 0.1 %.
+    pub stacks: Vec<Stack>,
+    /// Every shard, by node and number.
+    pub shards: Vec<ShardRow>,
+    /// At most 50, the slowest first.
+    pub slowest: Vec<SlowRow>,
+    /// Time against latency.
+    pub heat_map: HeatMap,
+}
+
+/// Requests by time and latency.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct HeatMap {
+    /// The upper bound of each row, from the lowest band with requests to the highest. `None` is above a minute.
+    pub bounds_us: Vec<Option<u64>>,
+    /// Every interval of the window, the oldest first.
+    pub columns: Vec<Column>,
+}
+
+/// One interval of a heat map.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Column {
+    /// Its start, in milliseconds since 1970.
+    pub at_ms: i64,
+    /// Requests in each row.
+    pub requests: Vec<u64>,
+    /// A node has started since, so its requests of that time are not known.
+    pub gap: bool,
+}
+
+/// One shard of one node.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ShardRow {
+    /// The node.
+    pub node: i32,
+    /// The shard.
+    pub shard: u16,
+    /// Requests that count on it.
+    pub requests: u64,
+    /// The same per second.
+    pub rate: f64,
+    /// Their percentiles.
+    #[serde(flatten)]
+    pub percentiles: Percentiles,
+    /// The largest stage of its slowest 1 %.
+    pub largest: Option<StageShare>,
+    /// The share of the time in which it had tasks to run, 0 to 1.
+    pub busy: f64,
+    /// The share of the time in which it waited for its CPU.
+    pub cpu_wait: f64,
+    /// The longest first.
+    pub pauses: Vec<Pause>,
+    /// It has not answered.
+    pub silent: bool,
+}
+
+/// One of the slowest requests.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct SlowRow {
+    /// The node that served it.
+    pub node: i32,
+    /// The request.
+    #[serde(flatten)]
+    pub request: SlowRequest,
+    /// Its stages, the largest first.
+    #[serde(skip)]
+    pub stages: Vec<StageShare>,
+}
+
+/// Most of the slowest requests that a report has.
+pub const SLOWEST_MAX: usize = 50;
+
+/// The report on one API.
+pub fn analyze(samples: &Samples, api: Api) -> Report {
+    let nodes = &samples.nodes;
+    let bands: Vec<&Band> = nodes.iter().flat_map(|node| &node.shards).flat_map(|shard| &shard.bands).filter(|b| b.api == api).collect();
+    let counts = Counts::of(&bands);
+    let requests = counts.requests();
+    let stacks = [("all", 1), ("slowest 1 %", 100), ("slowest 0.1 %", 1_000)].into_iter().filter(|(_, one_in)| requests >= *one_in);
+    let mut slowest: Vec<SlowRow> = nodes.iter().flat_map(|node| slow_rows(node, api)).collect();
+    slowest.sort_by_key(|row| Reverse(row.request.total_us));
+    let verdict = verdict::judge(nodes, api, &bands, &slowest);
+    slowest.truncate(SLOWEST_MAX);
+    Report {
+        api,
+        requests,
+        percentiles: counts.percentiles(),
+        verdict,
+        stacks: stacks.map(|(name, one_in)| counts.tail(one_in).stack(name, &bands)).collect(),
+        shards: nodes.iter().flat_map(|node| shard_rows(node, api)).collect(),
+        slowest,
+        heat_map: heat_map(nodes, api),
+    }
+}
+
+fn slow_rows(node: &NodeSamples, api: Api) -> impl Iterator<Item = SlowRow> {
+    node.slowest.iter().filter(move |request| request.api == api).map(|request| SlowRow {
+        node: node.node,
+        request: request.clone(),
+        stages: shares(request.stage_us.iter().map(|(stage, us)| (stage.as_str(), *us as f64)), 1),
+    })
+}
+
+fn shard_rows(node: &NodeSamples, api: Api) -> impl Iterator<Item = ShardRow> {
+    let seconds = node.until_ms.saturating_sub(node.from_ms.max(node.started_ms)).max(1) as f64 / 1e3;
+    (0..=u16::MAX).zip(&node.shards).map(move |(shard, samples)| {
+        let bands: Vec<&Band> = samples.bands.iter().filter(|band| band.api == api).collect();
+        let (counts, mut pauses) = (Counts::of(&bands), samples.pauses.clone());
+        pauses.sort_by_key(|pause| Reverse(pause.longest_us));
+        ShardRow {
+            node: node.node,
+            shard,
+            requests: counts.requests(),
+            rate: counts.requests() as f64 / seconds,
+            percentiles: counts.percentiles(),
+            largest: counts.tail(100).stack("", &bands).stages.into_iter().next(),
+            busy: samples.busy,
+            cpu_wait: samples.cpu_wait,
+            pauses,
+            silent: samples.silent,
+        }
+    })
+}
+
+fn heat_map(nodes: &[NodeSamples], api: Api) -> HeatMap {
+    let Some(newest) = nodes.iter().max_by_key(|node| node.until_ms) else { return HeatMap::default() };
+    let intervals = || nodes.iter().flat_map(|node| &node.intervals).filter(|interval| interval.api == api);
+    let is_used = |band: &usize| intervals().any(|interval| interval.requests.get(*band).is_some_and(|requests| *requests > 0));
+    let rows = (0..BANDS).find(is_used).unwrap_or(0)..(0..BANDS).rfind(is_used).map_or(0, |last| last + 1);
+    let column = |at_ms: i64| {
+        let gap = nodes.iter().any(|node| node.started_ms >= at_ms.saturating_add(INTERVAL_MS));
+        let mut requests = vec![0; rows.len()];
+        for interval in intervals().filter(|interval| interval.at_ms == at_ms) {
+            requests.iter_mut().zip(interval.requests.iter().skip(rows.start)).for_each(|(sum, more)| *sum += u64::from(*more));
+        }
+        Column { at_ms, requests, gap }
+    };
+    let starts = (newest.from_ms..newest.until_ms).step_by(INTERVAL_MS as usize).take((KEPT_MS / INTERVAL_MS) as usize + 1);
+    HeatMap { columns: starts.map(column).collect(), bounds_us: rows.map(|band| BOUNDS_US.get(band).copied()).collect() }
+}

@@ -1,0 +1,155 @@
+//! The question for a node's latency samples, and its answer. Both are JSON in a tagged field of DescribeCluster.
+//!
+//! Other clients never see that field, and other brokers ignore it. Stages go by name, so that nodes of different releases add up.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The tagged field: a [`Window`] in the request, [`NodeSamples`] in the response.
+pub const TAG: i32 = 17_229;
+/// Length of a sample. Samples begin at multiples of it since 1970.
+pub const INTERVAL_MS: i64 = 5_000;
+/// How long a node keeps a sample.
+pub const KEPT_MS: i64 = 15 * 60_000;
+/// Upper bounds of the bands of latency, inclusive: six per decade from 10 us to 10 s, then a minute. One more band lies above the last.
+pub const BOUNDS_US: [u64; 38] = [
+    10, 15, 20, 30, 50, 70, 100, 150, 200, 300, 500, 700, 1_000, 1_500, 2_000, 3_000, 5_000, 7_000, 10_000, 15_000, 20_000, 30_000, 50_000,
+    70_000, 100_000, 150_000, 200_000, 300_000, 500_000, 700_000, 1_000_000, 1_500_000, 2_000_000, 3_000_000, 5_000_000, 7_000_000,
+    10_000_000, 60_000_000,
+];
+/// Number of bands.
+pub const BANDS: usize = BOUNDS_US.len() + 1;
+
+/// The requests that are sampled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+pub enum Api {
+    /// Produce requests.
+    Produce,
+    /// Fetch requests, without their wait for new records.
+    Fetch,
+}
+
+impl Api {
+    /// Both.
+    pub const ALL: [Api; 2] = [Api::Produce, Api::Fetch];
+
+    /// Its name in the protocol guide.
+    pub fn name(self) -> &'static str {
+        match self {
+            Api::Produce => "Produce",
+            Api::Fetch => "Fetch",
+        }
+    }
+}
+
+/// The time in question. Every sample that overlaps it counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Window {
+    /// Its length; at most [`KEPT_MS`] count.
+    pub last_ms: i64,
+    /// Its end in milliseconds since 1970, exclusive; `None` is now, by each node's clock.
+    pub until_ms: Option<i64>,
+}
+
+/// Microseconds by the name of a stage, without `park`.
+pub type StageTimes = BTreeMap<String, u64>;
+
+/// A node's samples of a window, added up.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeSamples {
+    /// The node.
+    pub node: i32,
+    /// When it began to take samples, in milliseconds since 1970.
+    pub started_ms: i64,
+    /// Start of the window's first interval.
+    pub from_ms: i64,
+    /// End of the window.
+    pub until_ms: i64,
+    /// The intervals with requests.
+    pub intervals: Vec<Interval>,
+    /// All shards in order.
+    pub shards: Vec<ShardSamples>,
+    /// The slowest requests of each API.
+    pub slowest: Vec<SlowRequest>,
+}
+
+/// The requests of one API that ended in one interval.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Interval {
+    /// Its start.
+    pub at_ms: i64,
+    /// The API.
+    pub api: Api,
+    /// Requests by band.
+    pub requests: Vec<u32>,
+}
+
+/// The requests for a shard's partitions, and those of its connections that mostly waited for it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ShardSamples {
+    /// The bands with requests.
+    pub bands: Vec<Band>,
+    /// The share of the sampled time in which it had tasks to run, 0 to 1.
+    pub busy: f64,
+    /// The share in which it was ready while its CPU ran another thread.
+    pub cpu_wait: f64,
+    /// Tasks that held it for a millisecond or more.
+    pub pauses: Vec<Pause>,
+    /// It has not answered, so its newest requests are missing.
+    pub silent: bool,
+}
+
+/// The requests of one band.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Band {
+    /// Their API.
+    pub api: Api,
+    /// Index into [`BOUNDS_US`].
+    pub band: u8,
+    /// Their number.
+    pub requests: u32,
+    /// Their times, added up.
+    pub stage_us: StageTimes,
+}
+
+/// The times that one task held its shard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pause {
+    /// The task, or the API of a request.
+    pub task: String,
+    /// `host` if other threads had the CPU for most of the time, else `broker`.
+    pub cause: String,
+    /// How often.
+    pub count: u32,
+    /// The longest.
+    pub longest_us: u64,
+}
+
+/// One of the slowest requests. All names are `None` if the caller may not describe its topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlowRequest {
+    /// Its API.
+    pub api: Api,
+    /// When it ended, in milliseconds since 1970.
+    pub at_ms: i64,
+    /// The shard on which it counts.
+    pub shard: u16,
+    /// The sum of its stages.
+    pub total_us: u64,
+    /// Its stages.
+    pub stage_us: StageTimes,
+    /// Of several topics, the one that it waited for longest or read most from.
+    pub topic: Option<String>,
+    /// The partition in that topic.
+    pub partition: Option<i32>,
+    /// The node that `replica_wait` waited for.
+    pub follower: Option<i32>,
+    /// The client id: untrusted text.
+    pub client: Option<String>,
+    /// The client's user.
+    pub user: Option<String>,
+    /// The client's address and port.
+    pub address: Option<String>,
+}

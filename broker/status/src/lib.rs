@@ -1,0 +1,17 @@
+//! How a cluster is doing and where its replicas should go, decided without I/O. The server and the command line share these rules.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `state` | nodes, partitions and reassignments at one moment |
+//! | `health/` | the facts that nodes report, and the verdict |
+//! | `latency/` | the samples of requests, and why they are slow |
+//! | `lag` | the lag of a group |
+//! | `plan` | where replicas go |
+//! | `inspect` | what a running broker adds to a debug bundle |
+
+pub mod health;
+pub mod inspect;
+pub mod lag;
+pub mod latency;
+pub mod plan;
+pub mod state;
