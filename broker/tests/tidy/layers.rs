@@ -89,6 +89,21 @@ pub(crate) fn crate_uses(source: &Source) -> Vec<String> {
     complaints
 }
 
+pub(crate) const COMMAND_LINE_RULE: &str = "The running server does not use the command line: only `main.rs` and `start/` do. Think: what both \
+need belongs below them, in broker/status (rules and messages), broker/client (Kafka requests) or broker/http.";
+
+/// Checks who in the broker names the command line, also in tests and comments.
+pub(crate) fn command_line_uses(source: &Source) -> Vec<String> {
+    let Some(file) = source.path.strip_prefix("broker/src/") else { return Vec::new() };
+    if file == "main.rs" || file.starts_with("start/") {
+        return Vec::new();
+    }
+    // As a whole word, because `coreline_client` begins with it.
+    let names_it = |text: &str| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == "coreline_cli");
+    let lines = (1..).zip(source.text.lines()).filter(|(_, text)| names_it(text));
+    lines.map(|(line, _)| format!("{}:{line}: uses the command line", source.path)).collect()
+}
+
 pub(crate) const MODULE_RULE: &str = "Inside the broker every folder is a layer of its own and uses only those below it: start -> cluster -> replication -> \
 transaction_lines -> peer -> net -> dispatch -> handler -> shard -> coordinator -> partition -> controller -> quorum -> telemetry -> security -> request -> quota -> tls -> config -> metadata -> runtime -> purgatory -> metrics -> spare -> nouns. There are no \
 exceptions: move what is used down, pass it in, or let the upper layer call.";
@@ -227,6 +242,9 @@ to the list.";
 const REACTOR_HOMES: &[&str] =
     &["storage/src/io/", "broker/src/net/", "broker/src/peer/sockets.rs", "broker/src/quorum/", "broker/src/runtime/", "broker/src/start/"];
 
+/// Crates without any I/O.
+const PURE_CRATES: &[&str] = &["wire", "status"];
+
 /// Checks who does I/O.
 pub(crate) fn io_homes(source: &Source) -> Vec<String> {
     let mut complaints = Vec::new();
@@ -234,8 +252,10 @@ pub(crate) fn io_homes(source: &Source) -> Vec<String> {
         if text.contains("coreline_reactor::") && !REACTOR_HOMES.iter().any(|home| source.path.starts_with(home)) {
             complaints.push(format!("{}:{line}: names the reactor", source.path));
         }
-        if source.krate() == "wire" && ["std::fs", "std::net", "SystemTime", "Instant::now", "async fn"].iter().any(|t| text.contains(t)) {
-            complaints.push(format!("{}:{line}: wire does no I/O, reads no clock and never waits", source.path));
+        if PURE_CRATES.contains(&source.krate())
+            && ["std::fs", "std::net", "SystemTime", "Instant::now", "async fn"].iter().any(|t| text.contains(t))
+        {
+            complaints.push(format!("{}:{line}: {} does no I/O, reads no clock and never waits", source.path, source.krate()));
         }
     }
     complaints
@@ -257,6 +277,16 @@ mod tests {
         assert_eq!(manifest("bench-harness", "coreline-broker = { path = \"../broker\" }\n").len(), 1);
         assert_eq!(crate_uses(&Source::new("tuning/src/a.rs", "use coreline_wire::api;\n")).len(), 1);
         assert!(crate_uses(&Source::new("broker/src/a.rs", "use coreline_wire::api;\n")).is_empty());
+    }
+
+    #[test]
+    fn a_use_of_the_command_line_in_the_running_server_is_found() {
+        let found = |path: &str, text: &str| command_line_uses(&Source::new(path, text)).len();
+        assert_eq!(found("broker/src/shard/health.rs", "use coreline_cli::health::Facts;\n"), 1);
+        assert_eq!(found("broker/src/lib.rs", "pub use coreline_cli as commands;\n"), 1);
+        assert_eq!(found("broker/src/net/operator.rs", "use coreline_client::local::SOCKET_NAME;\n"), 0);
+        assert_eq!(found("broker/src/start/cli.rs", "use coreline_cli::help;\n"), 0);
+        assert_eq!(found("broker/src/main.rs", "coreline_cli::run(&command);\n"), 0);
     }
 
     #[test]
@@ -290,5 +320,6 @@ mod tests {
         assert_eq!(io_homes(&Source::new("broker/src/partition/append.rs", "use coreline_reactor::sleep;\n")).len(), 1);
         assert!(io_homes(&Source::new("broker/src/net/accept.rs", "use coreline_reactor::RingSocket;\n")).is_empty());
         assert_eq!(io_homes(&Source::new("wire/src/frame.rs", "let t = std::time::Instant::now();\n")).len(), 1);
+        assert_eq!(io_homes(&Source::new("broker/status/src/plan.rs", "use std::fs;\n")).len(), 1);
     }
 }

@@ -30,6 +30,11 @@ fn crates_depend_downwards_only() {
 }
 
 #[test]
+fn the_running_server_does_not_use_the_command_line() {
+    check(layers::COMMAND_LINE_RULE, each(&workspace(), layers::command_line_uses));
+}
+
+#[test]
 fn no_crate_is_patched_or_copied() {
     check(origin::RULE, [each(&source::cargo_files(), origin::cargo_file), each(&workspace(), origin::copied)].concat());
 }
