@@ -1,6 +1,6 @@
 //! The declaration of a configuration key (name, type, default, bounds, unit, scope, documentation), and the validation of values.
 //!
-//! `broker_keys.rs`, `topic_keys.rs` and `resource_keys.rs` declare each key once with the [`settings!`] macro, which also generates the
+//! `broker_keys/`, `topic_keys.rs` and `resource_keys.rs` declare each key once with the [`settings!`] macro, which also generates the
 //! typed struct that the rest of the broker reads.
 
 use std::fmt;
@@ -463,6 +463,31 @@ impl<T: Setting> Setting for Option<T> {
 
 /// Declares keys: generates the table of [`Key`]s and a struct with one typed field per key, in the same order.
 macro_rules! settings {
+    ($(#[$meta:meta])* pub struct $name:ident from $table:ident { $($rows:tt)+ }) => {
+        /// The declarations, in the order of the documentation.
+        pub static $table: &[$crate::config::key::Key] = $crate::config::key::keys! { $($rows)+ };
+
+        $crate::config::key::settings_struct! { $(#[$meta])* pub struct $name from $table { $($rows)+ } }
+    };
+}
+pub(crate) use settings;
+
+/// The table of [`settings!`].
+macro_rules! keys {
+    ($( $(#[doc = $doc:literal])+ $field:ident : $ty:ty = $key:literal => $spec:expr; )+) => {
+        &[$( $crate::config::key::Key {
+            name: $key,
+            kind: <$ty as $crate::config::key::Setting>::KIND,
+            optional: <$ty as $crate::config::key::Setting>::OPTIONAL,
+            doc: concat!($($doc, "\n"),+),
+            spec: $spec,
+        }, )+]
+    };
+}
+pub(crate) use keys;
+
+/// The struct of [`settings!`].
+macro_rules! settings_struct {
     (
         $(#[$meta:meta])*
         pub struct $name:ident from $table:ident {
@@ -474,17 +499,6 @@ macro_rules! settings {
         pub struct $name {
             $( $(#[doc = $doc])+ pub $field: $ty, )+
         }
-
-        /// The declarations, in the order of the documentation.
-        pub static $table: &[$crate::config::key::Key] = &[
-            $( $crate::config::key::Key {
-                name: $key,
-                kind: <$ty as $crate::config::key::Setting>::KIND,
-                optional: <$ty as $crate::config::key::Setting>::OPTIONAL,
-                doc: concat!($($doc, "\n"),+),
-                spec: $spec,
-            }, )+
-        ];
 
         impl $name {
             /// Converts validated values, one per key in the order of the table.
@@ -501,7 +515,7 @@ macro_rules! settings {
         }
     };
 }
-pub(crate) use settings;
+pub(crate) use settings_struct;
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 //!
 //! Static settings come from the defaults, a file (TOML or Kafka's `server.properties`), `--set` and dedicated flags; each source overrides
 //! the ones before it, and [`Config`] remembers which one applied. Topic settings and some broker settings are dynamic: their values are
-//! records of the metadata log and override static ones (`topic.rs`). All keys are declared in `broker_keys.rs`, `topic_keys.rs` and
+//! records of the metadata log and override static ones (`topic.rs`). All keys are declared in `broker_keys/`, `topic_keys.rs` and
 //! `resource_keys.rs`.
 //!
 //! Only [`Config::load`], which reads the file, does I/O.
@@ -21,7 +21,6 @@ mod environment;
 pub mod exposure;
 pub mod file;
 pub mod group;
-mod group_keys;
 pub mod kafka_absent;
 mod kafka_file;
 mod kafka_quorum;
