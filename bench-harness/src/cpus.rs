@@ -7,21 +7,7 @@ use nix::unistd::{Pid, gettid};
 
 /// Parses a list in the kernel's format: `0-2,5`; may be empty.
 pub fn parse(text: &str) -> Result<Vec<usize>, String> {
-    let most = CpuSet::count();
-    let number = |n: &str| {
-        let n = n.trim();
-        n.parse::<usize>().ok().filter(|n| *n < most).ok_or_else(|| format!("`{n}` is not a CPU; use a list such as 1 or 2-3,6"))
-    };
-    let mut cpus = Vec::new();
-    for part in text.split(',').filter(|_| !text.trim().is_empty()) {
-        let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last) = (number(first)?, number(last)?);
-        if first > last {
-            return Err(format!("`{part}` counts downwards"));
-        }
-        cpus.extend(first..=last);
-    }
-    Ok(cpus)
+    coreline_text::cpu_list::parse(text, CpuSet::count())
 }
 
 /// The CPUs that the calling thread may use.

@@ -5,6 +5,7 @@
 //! assumption about the distribution, too narrow for few pairs) and Student's t (wide for few pairs, assumes a normal distribution). The
 //! resampling has a fixed seed, so the result is repeatable.
 
+use coreline_tuning::prove::stats::{interval, t_quantile};
 use serde::{Deserialize, Serialize};
 
 /// Fewest pairs for a verdict: three pairs agree by chance once in four times.
@@ -68,7 +69,7 @@ pub fn ratio(pairs: &[(f64, f64)], seed: u64) -> Option<Ratio> {
     let logs: Vec<f64> = pairs.iter().map(|(a, b)| (b / a).ln()).collect();
     let mean = mean(&logs);
     let (boot_low, boot_high) = bootstrap(&logs, seed);
-    let half = student_half_width(&logs);
+    let (_, half) = interval(&logs, 0.05);
     Some(Ratio { point: mean.exp(), low: boot_low.min(mean - half).exp(), high: boot_high.max(mean + half).exp(), pairs: pairs.len() })
 }
 
@@ -110,14 +111,6 @@ fn bootstrap(values: &[f64], seed: u64) -> (f64, f64) {
     means.sort_by(f64::total_cmp);
     let at = |q: f64| means[((RESAMPLES - 1) as f64 * q).round() as usize];
     (at(0.025), at(0.975))
-}
-
-/// Half the width of Student's 95 % interval of the mean; infinite for one value.
-fn student_half_width(values: &[f64]) -> f64 {
-    if values.len() < 2 {
-        return f64::INFINITY;
-    }
-    student_975(values.len() - 1) * standard_deviation(values) / (values.len() as f64).sqrt()
 }
 
 /// The mean; 0 of nothing.
@@ -166,35 +159,7 @@ pub fn slope(points: &[(f64, f64)]) -> Option<(f64, f64)> {
     }
     let slope = points.iter().map(|p| (p.0 - mx) * (p.1 - my)).sum::<f64>() / sxx;
     let rest: f64 = points.iter().map(|p| (p.1 - my - slope * (p.0 - mx)).powi(2)).sum();
-    Some((slope, student_975(points.len() - 2) * (rest / (n - 2.0) / sxx).sqrt()))
-}
-
-/// The 97.5th percentile of Student's t. Between the rows of the table the smaller number of degrees of freedom counts, which is never too
-/// narrow.
-fn student_975(degrees: usize) -> f64 {
-    const TABLE: [(usize, f64); 20] = [
-        (1, 12.706),
-        (2, 4.303),
-        (3, 3.182),
-        (4, 2.776),
-        (5, 2.571),
-        (6, 2.447),
-        (7, 2.365),
-        (8, 2.306),
-        (9, 2.262),
-        (10, 2.228),
-        (11, 2.201),
-        (12, 2.179),
-        (14, 2.145),
-        (16, 2.120),
-        (18, 2.101),
-        (20, 2.086),
-        (25, 2.060),
-        (30, 2.042),
-        (60, 2.000),
-        (120, 1.980),
-    ];
-    TABLE.iter().rev().find(|(at, _)| *at <= degrees).map_or(f64::INFINITY, |(_, t)| *t)
+    Some((slope, t_quantile(0.975, n - 2.0) * (rest / (n - 2.0) / sxx).sqrt()))
 }
 
 /// Sebastiano Vigna's SplitMix64: the same numbers from the same seed on every machine and in every version of this program.

@@ -82,16 +82,9 @@ pub fn date(unix_ms: u64) -> String {
 
 /// The CPUs of a list such as `0-3,8`; `None` for anything else.
 pub fn cpu_list(text: &str) -> Option<Vec<usize>> {
-    let mut cpus = Vec::new();
-    for part in text.trim().split(',').filter(|p| !p.is_empty()) {
-        let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (usize, usize) = (first.parse().ok()?, last.parse().ok()?);
-        if last < first || last >= 8192 {
-            return None;
-        }
-        cpus.extend(first..=last);
-    }
-    Some(cpus)
+    // Part by part, because an empty part is allowed here. A kernel knows at most 8192 CPUs.
+    let parts: Result<Vec<_>, _> = text.split(',').map(|part| coreline_text::cpu_list::parse(part, 8192)).collect();
+    Some(parts.ok()?.concat())
 }
 
 /// The name that is most similar to `text`, for error messages; `None` if more than a third differs. Ignores case.

@@ -1,5 +1,6 @@
 //! Text that people write and read: files as editors save them, Java properties, typing errors, figures, and escapes for untrusted names.
 
+pub mod cpu_list;
 pub mod figures;
 pub mod nearest;
 pub mod properties;

@@ -265,13 +265,10 @@ pub(super) fn check_cpus(text: &str) -> Result<(), String> {
 }
 
 fn cpu_list(text: &str) -> Option<Vec<usize>> {
-    let mut cpus = std::collections::BTreeSet::new();
-    for part in text.split(',') {
-        let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (usize, usize) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
-        cpus.extend((first <= last && last < 1024).then_some(first..=last)?);
-    }
-    Some(cpus.into_iter().collect())
+    let mut cpus = coreline_text::cpu_list::parse(text, 1024).ok().filter(|cpus| !cpus.is_empty())?;
+    cpus.sort_unstable();
+    cpus.dedup();
+    Some(cpus)
 }
 
 #[cfg(test)]
