@@ -1,8 +1,8 @@
 //! `Store`: all logs of one shard with their journal, checkpoints and cleaner. What the broker calls.
 //!
-//! The shell spawns `run_journal` and `run_flusher` once each. Appends are synchronous (`log/write/appender.rs`); the flusher (`log/write/flusher.rs`)
-//! moves bytes into segments, checkpoints (`checkpoint/cycle.rs`) make that durable and release the journal. Single-threaded; no borrow is
-//! held across an await.
+//! The shell spawns `run_journal` and `run_flusher` once each. Appends are synchronous (`log/write/appender.rs`); the flusher
+//! (`log/write/flusher.rs`) moves bytes into segments, checkpoints (`checkpoint/cycle.rs`) make that durable and release the journal.
+//! Single-threaded; no borrow is held across an await.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //! NAME=VALUE`.
 //!
 //! Settings with an effect are listed in [`USED`]. Other settings of those clients are ignored, as the clients ignore each other's.
-//! Those of TLS and SASL are collected for `client/security.rs`.
+//! Those of TLS and SASL are collected for `client/src/security.rs`.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What the commands that copy a cluster's data have in common. `client/batches.rs` reads the batches.
+//! What the commands that copy a cluster's data have in common. `client/src/batches.rs` reads the batches.
 //!
 //! | file | owns |
 //! |---|---|
