@@ -9,7 +9,7 @@ pub(super) const KNOB: Knob = Knob {
     group: "disk",
     class: Class::Check,
     reads: &["/@space"],
-    effect: "a full disk stops the broker",
+    effect: "on a full disk the broker refuses produce requests",
     why: "Retention limits age and size of each partition, not the use of the disk.",
     source: "statvfs(3).",
     look,
