@@ -62,7 +62,7 @@ public class Verdicts {
         Map<String, List<String>> names = new HashMap<>();
         String section = "";
         for (String line : Files.readAllLines(document)) {
-            if (line.startsWith("## ")) section = line.substring(3);
+            if (line.startsWith("## ")) section = line.substring(3).replace(" without effect", "");
             Matcher row = Pattern.compile("^\\| `([^`]+)` \\|.*").matcher(line);
             if (row.matches()) names.computeIfAbsent(section, s -> new ArrayList<>()).add(row.group(1));
         }

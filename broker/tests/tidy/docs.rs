@@ -1,6 +1,6 @@
 //! Documents that repeat what the code says: the README's test command, and the tables of APIs, settings and metrics.
 
-use coreline_broker::config::print;
+use coreline_broker::config::{BROKER_KEYS, TOPIC_KEYS, print};
 use coreline_broker::metrics::registry;
 use coreline_wire::api;
 
@@ -27,6 +27,7 @@ pub(crate) fn check() -> Vec<String> {
     document("broker/docs/reference/config.md", &|text| replaced(text, "settings", &print::docs()));
     document("broker/docs/reference/metrics.md", &|text| replaced(text, "metrics", &metric_table()));
     let read = |name: &str| std::fs::read_to_string(root().join(name)).unwrap_or_default();
+    complaints.extend(own_marks(&read("broker/tests/config/kafka-4.4.tsv")));
     complaints.extend(test_command(&read("README.md"), &read(".ci/run")));
     complaints.extend(unlisted_metrics("metrics/registry.rs", &read("broker/src/metrics/registry.rs")));
     complaints.extend(documents().iter().flat_map(|(path, text)| unlisted_metrics(path, text)));
@@ -59,6 +60,29 @@ fn unlisted_metrics(path: &str, text: &str) -> Vec<String> {
     let declared = text.split(" name: \"").skip(1).filter_map(|rest| rest.split('"').next());
     let unlisted = named.chain(declared).filter(|name| all.iter().all(|metric| metric.name != *name));
     unlisted.map(|name| format!("{path}: {name} is not among the metrics of `registry::declared`")).collect()
+}
+
+/// Settings of brokers and topics whose mark "Coreline's own" contradicts `listing`, in which Kafka has described its settings.
+fn own_marks(listing: &str) -> Vec<String> {
+    // Kafka has these, but its listing leaves them out.
+    let unlisted = [
+        "super.users",
+        "allow.everyone.if.no.acl.found",
+        "leader.replication.throttled.rate",
+        "follower.replication.throttled.rate",
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+        "internal.segment.bytes",
+    ];
+    let of_kafka: Vec<&str> = listing.lines().filter_map(|line| line.split('\t').nth(1)).chain(unlisted).collect();
+    let mut complaints = Vec::new();
+    for key in BROKER_KEYS.iter().chain(TOPIC_KEYS) {
+        let is_own = !of_kafka.contains(&key.name);
+        if is_own != key.doc_text().contains("Coreline's own") {
+            let remedy = if is_own { "Kafka lacks it, so end its comment with" } else { "Kafka has it, so its comment must not say" };
+            complaints.push(format!("the setting {}: {remedy} \"Coreline's own.\"", key.name));
+        }
+    }
+    complaints
 }
 
 /// The text with the block between `<!-- NAME -->` and `<!-- /NAME -->` replaced.
@@ -109,6 +133,29 @@ mod tests {
     fn a_metric_that_the_table_lacks_is_found() {
         assert!(unlisted_metrics("a", "`coreline_open_listeners > 0`, coreline_broker::log_level, coreline_*.deb").is_empty());
         assert_eq!(unlisted_metrics("a", "increase(coreline_gone_total[1m]) MetricSpec { name: \"kafka_new\" }").len(), 2);
+    }
+
+    #[test]
+    fn a_missing_or_wrong_mark_of_an_own_setting_is_found() {
+        let complaints = own_marks("BROKER\tshards\nBROKER\tlog.dirs\n");
+        let about = |start: &str| complaints.iter().any(|complaint| complaint.starts_with(start));
+        assert!(about("the setting shards: Kafka has it") && about("the setting listeners: Kafka lacks it"));
+        assert!(!about("the setting log.dirs:") && !about("the setting cpus:"));
+    }
+
+    #[test]
+    fn the_page_of_settings_has_ten_first_then_each_once_and_those_without_effect_last() {
+        fn names(text: &str) -> Vec<&str> {
+            text.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect()
+        }
+        let page = print::docs();
+        let (first, rest) = page.split_once("## Broker settings\n").expect("the heading");
+        let (with_effect, last) = rest.split_once("## Broker settings without effect\n").expect("the heading");
+        let by_subject = names(with_effect.split("\n## ").next().expect("a section"));
+        let without_effect = names(last.split("\n## ").next().expect("a section"));
+        assert_eq!(names(first).iter().filter(|name| by_subject.contains(name)).count(), 10);
+        assert_eq!(by_subject.len() + without_effect.len(), BROKER_KEYS.len());
+        assert!(without_effect.contains(&"log.preallocate") && !with_effect.contains("has no effect"));
     }
 
     #[test]

@@ -283,6 +283,11 @@ impl Key {
         self.spec.synonym
     }
 
+    /// False for a key that is only checked, stored and shown.
+    pub(super) fn has_effect(&self) -> bool {
+        !self.doc.contains("has no effect")
+    }
+
     /// The documentation as one paragraph without the line breaks of the source.
     pub fn doc_text(&self) -> String {
         if let (true, Some(absent)) = (self.doc.is_empty(), kafka_absent::find(self.name)) {

@@ -71,7 +71,7 @@ pub(super) fn misspelled_security_key(name: &str) -> Option<String> {
         let near = near
             .or(tail.starts_with("ssl.cipher").then_some("ssl.cipher.suites"))
             .or_else(|| RESTRICTIONS.into_iter().find(|key| has_one_more_word(key, tail) || has_one_more_word(tail, key)));
-        near.filter(|near| registry::broker_key(near).is_none_or(has_effect))
+        near.filter(|near| registry::broker_key(near).is_none_or(Key::has_effect))
     })?;
     Some(if tails.len() > 1 { format!("listener.name.<name>.{meant}") } else { meant.to_owned() })
 }
@@ -87,7 +87,7 @@ pub(super) fn unknown_listeners(config: &Config) -> Vec<Problem> {
             || (Protocol::find(name).is_none() && config.mapped_listeners().any(|(mapped, _)| mapped.eq_ignore_ascii_case(name)))
     };
     // A missing key or password does not go unnoticed.
-    let restricts = |key: &Key| is_security(key) && has_effect(key) && !key.name.starts_with("ssl.key") && !is_store_password(key);
+    let restricts = |key: &Key| is_security(key) && key.has_effect() && !key.name.starts_with("ssl.key") && !is_store_password(key);
     let problem = |own: &ListenerEntry| {
         let reason = format!("there is no listener {}: write {} in its place, or remove this line", own.listener, secured.join(" or "));
         Problem { place: own.entry.source.to_string(), key: own.name(), reason }
@@ -143,10 +143,6 @@ pub(super) fn shown_passwords(config: &Config) -> Vec<String> {
 
 fn is_security(key: &Key) -> bool {
     SECURITY.iter().any(|pattern| matches(pattern, key.name))
-}
-
-fn has_effect(key: &Key) -> bool {
-    !key.doc.contains("has no effect")
 }
 
 #[cfg(test)]

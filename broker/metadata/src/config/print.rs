@@ -3,6 +3,7 @@
 
 use std::fmt::Write;
 
+use super::broker_keys::SUBJECTS;
 use super::key::{Applies, Key};
 use super::node_keys::NODE_KEYS;
 use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, Source, TOPIC_KEYS, registry};
@@ -53,29 +54,82 @@ pub fn json(config: &Config) -> String {
     format!("[\n{}\n]\n", rows.join(",\n"))
 }
 
-/// The documentation of every key as Markdown tables: broker keys, topic keys, keys of groups and of client metrics subscriptions.
+/// The documentation of every key as Markdown tables: the broker keys that matter first, all broker keys by subject, the keys of nodes,
+/// topics, groups and client metrics subscriptions, and last the keys without effect.
 pub fn docs() -> String {
-    let mut out = String::new();
-    table(&mut out, "Broker settings", BROKER_KEYS);
-    out.push('\n');
-    table(&mut out, "Settings of the nodes of a cluster", NODE_KEYS);
-    out.push('\n');
-    table(&mut out, "Topic settings", TOPIC_KEYS);
-    out.push('\n');
-    table(&mut out, "Group settings", GROUP_KEYS);
-    out.push('\n');
-    table(&mut out, "Client metrics subscriptions", CLIENT_METRICS_KEYS);
+    let mut sections = vec![first_keys(), "## Broker settings\n".to_owned(), subject_links()];
+    for subject in SUBJECTS {
+        sections.extend(table(&format!("### {}", subject.title), subject.keys.iter().filter(|key| key.has_effect())));
+    }
+    let others = [
+        ("Settings of the nodes of a cluster", NODE_KEYS),
+        ("Topic settings", TOPIC_KEYS),
+        ("Group settings", GROUP_KEYS),
+        ("Client metrics subscriptions", CLIENT_METRICS_KEYS),
+    ];
+    for (title, keys) in others {
+        sections.extend(table(&format!("## {title}"), keys.iter().filter(|key| key.has_effect())));
+    }
+    // `Verdicts.java` finds the kind of a key by these headings.
+    for (title, keys) in [("Broker settings", BROKER_KEYS)].into_iter().chain(others) {
+        sections.extend(table(&format!("## {title} without effect"), keys.iter().filter(|key| !key.has_effect())));
+    }
+    sections.join("\n")
+}
+
+/// The broker keys that an operator decides on first, each with the reason to change it.
+const FIRST_KEYS: [(&str, &str); 10] = [
+    ("log.dirs", "Give each disk one directory, on a file system of its own."),
+    ("listeners", "Let clients on other hosts connect, and choose TLS and SASL."),
+    ("advertised.listeners", "Tell clients an address that they can reach."),
+    ("cluster.join", "Name the nodes of a cluster. Without it the node runs alone."),
+    ("authorization.mode", "Set it to `on` to enforce ACLs."),
+    ("log.durability.class", "Set it to `replicated` to acknowledge records before their flush, as Kafka does."),
+    ("log.retention.ms", "Keep records longer or shorter than the default of seven days."),
+    ("auto.create.topics.enable", "Turn it off, so that a misspelled name creates no topic."),
+    ("num.partitions", "Give new topics more partitions. One partition uses at most one core."),
+    ("process.memory.bytes", "Set it if other programs share the host and no cgroup limits the broker."),
+];
+
+fn first_keys() -> String {
+    let mut out = String::from("## Ten settings to decide first\n\n| key | default | why to change it |\n|---|---|---|\n");
+    for (name, reason) in FIRST_KEYS {
+        let default = registry::broker_key(name).map(shown_default).unwrap_or_default();
+        let _ = writeln!(out, "| `{name}` | {default} | {reason} |");
+    }
     out
 }
 
-fn table(out: &mut String, title: &str, keys: &[Key]) {
-    let _ = writeln!(out, "## {title}\n\n| key | type | default | accepted | changes | meaning |\n|---|---|---|---|---|---|");
+fn subject_links() -> String {
+    let mut out = String::new();
+    for subject in SUBJECTS {
+        let anchor = subject.title.to_lowercase().replace(',', "").replace(' ', "-");
+        let _ = writeln!(out, "- [{}](#{anchor})", subject.title);
+    }
+    out
+}
+
+/// A heading and the table of these keys; `None` without keys.
+fn table<'a>(heading: &str, keys: impl Iterator<Item = &'a Key>) -> Option<String> {
+    let mut rows = String::new();
     for key in keys {
         let unit = if key.unit().name().is_empty() { String::new() } else { format!(", {}", key.unit().name()) };
         let changes = if key.applies() == Applies::Dynamic { "at once" } else { "at restart" };
-        let default = key.default_text().map_or("not set".to_string(), |d| if d.is_empty() { "empty".into() } else { format!("`{d}`") });
+        let default = shown_default(key);
         let _ =
-            writeln!(out, "| `{}` | {}{unit} | {default} | {} | {changes} | {} |", key.name, key.kind, key.valid_text(), key.doc_text());
+            writeln!(rows, "| `{}` | {}{unit} | {default} | {} | {changes} | {} |", key.name, key.kind, key.valid_text(), key.doc_text());
+    }
+    if rows.is_empty() {
+        return None;
+    }
+    Some(format!("{heading}\n\n| key | type | default | accepted | changes | meaning |\n|---|---|---|---|---|---|\n{rows}"))
+}
+
+fn shown_default(key: &Key) -> String {
+    match key.default_text() {
+        None => "not set".to_owned(),
+        Some("") => "empty".to_owned(),
+        Some(text) => format!("`{text}`"),
     }
 }
 

@@ -23,7 +23,7 @@ subject! {
     controller_listener_names: Option<Vec<String>> = "controller.listener.names" => Spec::unset();
     /// Listener for other brokers. With several listeners it must be an advertised one.
     inter_broker_listener_name: Option<String> = "inter.broker.listener.name" => Spec::unset();
-    /// Address of the HTTP listener for /metrics, /health and /ready, `HOST:PORT`. Port 0 takes a free port.
+    /// Address of the HTTP listener for /metrics, /health and /ready, `HOST:PORT`. Port 0 takes a free port. Coreline's own.
     admin_listen: String = "admin.listen" => Spec::new("127.0.0.1:9644").check(check_host_port);
     /// Keystore with a key and its certificates for HTTPS on `admin.listen`. With it, /metrics needs HTTPS and either a user who may
     /// describe the cluster (Basic) or the token of `admin.token.file`. /health and /ready stay free, also over HTTP. Coreline's own.
@@ -39,7 +39,7 @@ subject! {
     /// Further host names by which browsers reach the console, such as that of a proxy. Coreline's own.
     console_host_names: Option<Vec<String>> = "console.host.names" => Spec::unset();
     /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process's limits allow. Can change at any
-    /// restart: data does not depend on it.
+    /// restart: data does not depend on it. Coreline's own.
     shards: i32 = "shards" => Spec::new("0").range(0, 1024);
     /// CPUs of the process, such as `0-7,16`. Shards take physical cores first. Coreline's own.
     cpus: Option<String> = "cpus" => Spec::unset().check(budget::check_cpus);

@@ -5,6 +5,13 @@
 
 use crate::config::key::Key;
 
+/// The keys of one subject.
+pub(in crate::config) struct Subject {
+    /// Its heading in the documentation.
+    pub(in crate::config) title: &'static str,
+    pub(in crate::config) keys: &'static [Key],
+}
+
 /// Declares the keys of one subject, in the rows of `settings!`.
 macro_rules! subject {
     ($($rows:tt)+) => {
@@ -20,9 +27,12 @@ macro_rules! subject {
 }
 pub(super) use subject;
 
-/// Declares the table and the struct of these modules' keys, in this order.
+/// Declares the table and the struct of these modules' keys, in this order, and the list of the subjects with their titles.
 macro_rules! join_subjects {
-    ([$($subject:ident),+] $(#[$meta:meta])* pub struct $name:ident from $table:ident) => {
+    ([$($subject:ident: $title:literal,)+] $(#[$meta:meta])* pub struct $name:ident from $table:ident) => {
+        /// The keys by subject.
+        pub(super) static SUBJECTS: &[subject::Subject] = &[$(subject::Subject { title: $title, keys: $subject::KEYS }),+];
+
         /// The declarations, in the order of the documentation.
         pub static $table: &[$crate::config::key::Key] =
             &$crate::config::broker_keys::subject::concat::<{ 0 $(+ $subject::KEYS.len())+ }>(&[$($subject::KEYS),+]);
