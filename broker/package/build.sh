@@ -59,7 +59,7 @@ put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright
 # The pages keep their paths, so that the links between them work.
-for page in README.md bench-harness/{workloads,objective,baseline/figures}.md {broker,broker/examples,broker/tests/clients,bench-harness,bench-harness/baseline,tuning}/README.md broker/docs/*/*.{md,png} storage/FORMAT.md \
+for page in README.md bench-harness/{,baseline/}*.md {broker,broker/examples,broker/tests/clients,tuning}/README.md broker/docs/*/*.{md,png} storage/FORMAT.md \
 	broker/examples/*/*.py; do
 	put 644 "$page" "usr/share/doc/coreline/$page"
 done
