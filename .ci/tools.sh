@@ -5,7 +5,7 @@
 export CI="${CI:-true}"
 # What only helps the next edit or a debugger makes a build from nothing slower.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=false
-PATH=$PATH:/usr/sbin:/sbin:$PWD/target/seaweedfs/bin
+PATH=$PATH:/usr/sbin:/sbin:$PWD/target/seaweedfs/bin:$PWD/target/sshd/usr/sbin
 
 apt_get() {
   local as_root=()
@@ -31,12 +31,23 @@ want_compilers() {
   want cc:gcc cc:libc6-dev c++:g++ make
 }
 
+# Installing openssh-server would make host keys and start a server on port 22. The tests start their own, so it is only unpacked.
+want_sshd() {
+  want ssh:openssh-client
+  if ! command -v sshd >/dev/null; then
+    install_packages libwrap0
+    mkdir -p target/sshd
+    (cd target/sshd && apt-get -qq download openssh-server && dpkg-deb --extract openssh-server_*.deb . && rm openssh-server_*.deb)
+  fi
+}
+
 # All that the tests and the lints use.
 want_test_tools() {
   want pkg-config kcat openssl curl strace ip:iproute2 nft:nftables mkfs.ext4:e2fsprogs javac:openjdk-17-jdk-headless mvn:maven \
     go:golang-go node:nodejs npm python3 chromium-headless-shell jq shellcheck
   want prometheus
   want promtool
+  want_sshd
   # Debian has no SeaweedFS. Without micromamba, put `weed` on the PATH.
   command -v weed >/dev/null || micromamba create -y -q -p "$PWD/target/seaweedfs" -c conda-forge seaweedfs=4.18
   python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv

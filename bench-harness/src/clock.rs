@@ -15,6 +15,11 @@ pub fn unix_ms() -> i64 {
     clock_gettime(ClockId::CLOCK_REALTIME).map_or(0, |t| t.tv_sec() * 1_000 + t.tv_nsec() / 1_000_000)
 }
 
+/// Nanoseconds since 1970.
+pub(crate) fn unix_ns() -> i64 {
+    clock_gettime(ClockId::CLOCK_REALTIME).map_or(0, |t| t.tv_sec() * 1_000_000_000 + t.tv_nsec())
+}
+
 /// CPU seconds of this process so far: user and system.
 pub fn own_cpu_seconds() -> (f64, f64) {
     use nix::sys::resource::{UsageWho, getrusage};

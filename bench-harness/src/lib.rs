@@ -9,6 +9,7 @@
 //! | [`value_pool`] | values from files, of mixed sizes or partly random |
 //! | [`schedule`], [`payload`], [`delivery`], [`steady`], [`quiet`] | due times, delivery check, steady state, windows without steal |
 //! | [`result`](mod@result), [`latency`], [`merge`] | the result of a run; histograms; the sum of several load hosts |
+//! | [`hosts`] | one run on several load hosts, over `ssh` |
 //! | [`target`] | the interface of a server under test |
 //! | [`adapter`] | servers that this program starts |
 //! | `tool`, [`disk`] | stock clients as the load; a loop device for the data |
@@ -33,6 +34,7 @@ pub mod error;
 pub mod figures;
 pub mod floor;
 pub mod history;
+pub mod hosts;
 pub mod interrupt;
 pub mod latency;
 pub mod load;

@@ -125,7 +125,7 @@ fn common_windows(parts: &[Part]) -> Result<(i64, Vec<Window>), String> {
     Ok((origin_ms.saturating_add(common.start * 1000), sums))
 }
 
-fn add_histograms(sums: &mut BTreeMap<Metric, Latency>, more: &BTreeMap<Metric, Latency>) {
+pub(crate) fn add_histograms(sums: &mut BTreeMap<Metric, Latency>, more: &BTreeMap<Metric, Latency>) {
     more.iter().for_each(|(metric, latency)| sums.entry(*metric).or_default().merge(latency));
 }
 
@@ -148,7 +148,7 @@ fn verdict(parts: &[Part], seconds: f64) -> Verdict {
     Verdict { valid: parts.iter().all(|part| part.result.verdict.valid), reasons: named(|verdict| &verdict.reasons), notes }
 }
 
-fn delivery(parts: &[Part]) -> Delivery {
+pub(crate) fn delivery(parts: &[Part]) -> Delivery {
     let mut all = Delivery { verified: true, ..Delivery::default() };
     for Part { name, result: RunResult { delivery: own, .. } } in parts {
         all.verified &= own.verified;
@@ -161,7 +161,7 @@ fn delivery(parts: &[Part]) -> Delivery {
     all
 }
 
-fn generator(parts: &[Part], measured: &Measured) -> GeneratorCheck {
+pub(crate) fn generator(parts: &[Part], measured: &Measured) -> GeneratorCheck {
     let own = || parts.iter().map(|part| &part.result.generator);
     let us = |metric, quantile| Some(measured.latency.get(&metric)?.quantile(quantile)? as f64 / 1e3);
     GeneratorCheck {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::conclusion::Conclusion;
 use crate::floor::distance::{Distance, Limit};
+use crate::hosts::LoadHost;
 use crate::latency::Latency;
 use crate::quiet::Quiet;
 
@@ -74,6 +75,9 @@ pub struct RunResult {
     pub tool_sha256: Option<String>,
     /// Fingerprint of the host.
     pub host: Option<serde_json::Value>,
+    /// The hosts that made the load, with `run --hosts`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub load_hosts: Vec<LoadHost>,
     /// Disk probe before and after.
     pub disk: Option<serde_json::Value>,
     /// What held the run back.

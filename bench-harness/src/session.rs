@@ -18,7 +18,7 @@ use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
 use crate::probe::{self, DiskProbes};
 use crate::result::RunResult;
-use crate::run::{self, Progress};
+use crate::run::{self, Cues, Progress};
 use crate::scenario::Scenario;
 use crate::stages::nodes::{Asking, Sampled, Unsampled};
 use crate::stages::{Scrape, StageReport, measured};
@@ -102,6 +102,20 @@ pub fn measure(
     flag: &Flag,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<RunResult, BenchError> {
+    let (mut result, sampled) = observe(scenario, server, around, flag, None, progress)?;
+    result.objective = around.objective.as_ref().map(|objective| conclude(&result, objective, &sampled));
+    Ok(result)
+}
+
+/// The same up to the objective, with the nodes' samples that would explain it.
+pub(crate) fn observe(
+    scenario: &Scenario,
+    server: &mut Server,
+    around: &Around,
+    flag: &Flag,
+    cues: Option<&Cues>,
+    progress: &mut dyn FnMut(Progress<'_>),
+) -> Result<(RunResult, Result<Sampled, Unsampled>), BenchError> {
     let watch = server.local().map(|local| local.watch()).unwrap_or_default();
     let mut observer = Observer {
         // `--admin` is for a server that this program did not start.
@@ -116,7 +130,7 @@ pub fn measure(
     // A scenario of starts has no requests to speak of.
     let asks_nodes = around.asks_nodes && scenario.start_up.is_none();
     let mut asking = None;
-    let outcome = run::run(scenario, server.target(), flag, &mut |event| {
+    let outcome = run::run_on_cue(scenario, server.target(), flag, cues, &mut |event| {
         match event {
             Progress::PhaseStarted("measured") => {
                 asking = asks_nodes.then(|| Asking::begin(bootstrap.clone(), access.clone()));
@@ -153,8 +167,7 @@ pub fn measure(
     if asks_nodes {
         add_stages(&mut result, &sampled);
     }
-    result.objective = around.objective.as_ref().map(|objective| conclude(&result, objective, &sampled));
-    Ok(result)
+    Ok((result, sampled))
 }
 
 /// Puts the stages of all nodes in the place of those from one node's metrics.

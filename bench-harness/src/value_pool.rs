@@ -62,6 +62,10 @@ impl ValuePool {
         if self.shortest == self.longest { self.longest } else { self.value(stream, sequence).len() }
     }
 
+    pub(crate) fn values(&self) -> impl Iterator<Item = &[u8]> {
+        self.values.iter().map(|range| &self.bytes[range.clone()])
+    }
+
     pub(crate) fn mean(&self) -> u32 {
         self.mean.round() as u32
     }

@@ -29,6 +29,7 @@ mod tls;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use coreline_cli::access::Protection;
 pub use local::{Local, Place, Watch};
 pub use secured::Secured;
 pub use spec::{Spec, SpecError};
@@ -83,10 +84,19 @@ impl Server {
     /// Prepares a server: directories, jars, ports, configuration. Starts nothing but the supervisor.
     pub fn prepare(spec: &Spec, around: &Surroundings) -> Result<Server, BenchError> {
         match spec {
-            Spec::Address(address) => Ok(Server::Remote(Address(bootstrap::first_reachable(address)?.to_owned()))),
+            Spec::Address(address) => Server::running(address, None),
             Spec::Secured { address, config } => Secured::prepare(bootstrap::first_reachable(address)?, config).map(Server::Secured),
             _ => Ok(Server::Local(Box::new(Local::prepare(spec, around)?))),
         }
+    }
+
+    /// A running server, with the TLS and SASL that were read from a file.
+    pub(crate) fn running(list: &str, protection: Option<(Protection, PathBuf)>) -> Result<Server, BenchError> {
+        let address = bootstrap::first_reachable(list)?;
+        Ok(match protection {
+            Some((protection, file)) => Server::Secured(Secured::with(address, protection, file)),
+            None => Server::Remote(Address(address.to_owned())),
+        })
     }
 
     /// The target of a run.

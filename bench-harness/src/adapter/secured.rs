@@ -29,8 +29,13 @@ impl Secured {
         if let Some(warning) = warning {
             let _ = writeln!(io::stderr(), "coreline-bench: {warning}");
         }
+        Ok(Secured::with(address, protection, config.to_owned()))
+    }
+
+    /// The same with settings that are read already.
+    pub(super) fn with(address: &str, protection: Protection, config: PathBuf) -> Secured {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        Ok(Secured { address: Address(address.to_owned()), access: Access::from(protection).to(host), config: config.to_owned() })
+        Secured { address: Address(address.to_owned()), access: Access::from(protection).to(host), config }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod compare;
 mod history;
+mod hosts;
 mod merge;
 mod objective;
 mod progress;
@@ -92,6 +93,13 @@ enum Command {
     /// Makes and removes one loop device for this program.
     #[command(hide = true)]
     KeepDisk(ServerArguments),
+    /// Makes this host's share of the load for `run --hosts` on another.
+    #[command(hide = true)]
+    LoadHost {
+        /// Seconds of silence after which it stops.
+        #[arg(long)]
+        timeout: u64,
+    },
 }
 
 /// The command line of `coreline-bench`.
@@ -167,13 +175,13 @@ impl ScenarioArguments {
 
     /// `targets` are those that the command line names.
     fn load(&self, server: &ServerArguments, targets: &[Spec]) -> Result<Scenario, BenchError> {
-        let target = match targets {
-            [] => Named::Nothing,
-            _ if targets.iter().any(|target| matches!(target, Spec::Address(_))) => Named::Address,
-            _ => Named::Other,
-        };
-        let files = ClientFiles { driver: server.driver.clone(), properties: server.command_config.clone(), target };
-        let mut scenario = scenario::load_with(&self.scenario, &self.overrides(), &files)?;
+        let scenario = self.load_for_any_host(server, targets)?;
+        cpus::check(&scenario.generator.cpus).map_err(|error| BenchError::host("generator.cpus", error))?;
+        Ok(scenario)
+    }
+
+    fn load_for_any_host(&self, server: &ServerArguments, targets: &[Spec]) -> Result<Scenario, BenchError> {
+        let mut scenario = scenario::load_with(&self.scenario, &self.overrides(), &server.client_files(targets))?;
         if scenario.tool.is_some() && server.driver.is_some() {
             return Err(BenchError::Config(format!("--driver: {} runs a stock client, which takes its settings from -F", scenario.name)));
         }
@@ -181,7 +189,6 @@ impl ScenarioArguments {
             let _ = writeln!(io::stderr(), "coreline-bench: not used: {line}");
         }
         scenario.tool.iter_mut().for_each(|tool| tool.libs.clone_from(&server.kafka_libs));
-        cpus::check(&scenario.generator.cpus).map_err(|error| BenchError::host("generator.cpus", error))?;
         Ok(scenario)
     }
 }
@@ -351,15 +358,29 @@ impl ServerArguments {
         }
     }
 
-    fn prepare(&self, target: &Spec, disk: Option<&Disk>, flag: &Flag) -> Result<Server, BenchError> {
+    /// `targets` are those that the command line names.
+    fn client_files(&self, targets: &[Spec]) -> ClientFiles {
+        let target = match targets {
+            [] => Named::Nothing,
+            _ if targets.iter().any(|target| matches!(target, Spec::Address(_))) => Named::Address,
+            _ => Named::Other,
+        };
+        ClientFiles { driver: self.driver.clone(), properties: self.command_config.clone(), target }
+    }
+
+    /// The target with the file that has its TLS and SASL.
+    fn secured(&self, target: &Spec) -> Spec {
         // A file that only changes the load must not hide the driver's TLS and SASL.
         let properties = self.command_config.clone().filter(|path| self.driver.is_none() || scenario::has_protection(path));
-        let target = match (target.clone(), properties.or_else(|| self.driver.clone())) {
+        match (target.clone(), properties.or_else(|| self.driver.clone())) {
             (Spec::Address(address), Some(config)) => Spec::Secured { address, config },
             (target, _) => target,
-        };
+        }
+    }
+
+    fn prepare(&self, target: &Spec, disk: Option<&Disk>, flag: &Flag) -> Result<Server, BenchError> {
         let data_root = disk.map_or_else(|| self.root(), |disk| disk.dir.clone());
-        Server::prepare(&target, &Surroundings { data_root, ..self.surroundings(flag)? })
+        Server::prepare(&self.secured(target), &Surroundings { data_root, ..self.surroundings(flag)? })
     }
 }
 
@@ -379,6 +400,10 @@ pub fn main() -> ExitCode {
         Command::KeepDisk(arguments) => interrupt().map(|_| {
             arguments.layout().iter().for_each(|layout| disk::keep(layout, &arguments.root()));
             EXIT_OK
+        }),
+        Command::LoadHost { timeout } => interrupt().and_then(|flag| {
+            let followed = crate::hosts::follow(Duration::from_secs(timeout), &flag);
+            followed.map(|()| EXIT_OK).map_err(|error| BenchError::host("starting a thread", error))
         }),
         Command::Merge(arguments) => merge::run(&arguments),
         Command::History(arguments) => history::run(&arguments),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::ArgPredicate;
 
+use super::hosts::{Asked, HostsArguments};
 use super::objective;
 use super::progress::Live;
 use super::{
@@ -16,6 +17,7 @@ use crate::conclusion::{Holds, decide};
 use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::floor::distance::distances;
 use crate::interrupt::Flag;
+use crate::objective::Objective;
 use crate::report::{hdr, html, omb, openmetrics, terminal};
 use crate::result::RunResult;
 use crate::scenario::Scenario;
@@ -39,6 +41,8 @@ pub(super) struct Arguments {
     floor: bool,
     #[command(flatten)]
     server: ServerArguments,
+    #[command(flatten)]
+    hosts: HostsArguments,
     #[command(flatten)]
     outputs: Outputs,
 }
@@ -102,7 +106,8 @@ pub(super) fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &
 
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let objective = arguments.objective.as_deref().map(objective::parse).transpose()?;
-    let scenario = arguments.scenario.load(&arguments.server, arguments.target.spec()?.as_slice())?;
+    let load = if arguments.hosts.is_given() { ScenarioArguments::load_for_any_host } else { ScenarioArguments::load };
+    let scenario = load(&arguments.scenario, &arguments.server, arguments.target.spec()?.as_slice())?;
     let named = super::target_of(arguments.target.text(), &scenario).to_owned();
     arguments.outputs.check()?;
     let target = arguments.target.spec_for(&scenario)?;
@@ -111,8 +116,19 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         return Err(BenchError::Config(format!("{} restarts the server, and the floor forgets its topics", scenario.name)));
     }
     objective.iter().try_for_each(|objective| objective::check(&scenario, objective))?;
-    arguments.server.admin.as_deref().map(objective::reach_admin).transpose()?;
     warn_of_sharing(&target, is_bounded(&scenario));
+    if arguments.hosts.is_given() {
+        let (result, is_interrupted) = arguments.hosts.run(&Asked {
+            source: &arguments.scenario,
+            scenario: &scenario,
+            named: arguments.target.spec()?,
+            target: &target,
+            server: &arguments.server,
+            objective: objective.as_ref(),
+        })?;
+        return finish(&arguments.outputs, result, objective.as_ref(), is_interrupted);
+    }
+    arguments.server.admin.as_deref().map(objective::reach_admin).transpose()?;
     let flag = interrupt()?;
     let disk = arguments.server.make_disk()?;
     // Read now, so that it delays neither the measurement nor the end.
@@ -130,10 +146,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         Err(BenchError::Interrupted) => runs::interrupted(&scenario, &target.to_string()),
         outcome => outcome?,
     };
-    if result.objective.is_none() {
-        // The run was interrupted before it began.
-        result.objective = around.objective.as_ref().map(|objective| decide(&result, objective).conclusion);
-    }
     if arguments.floor && !result.interrupted {
         live.line("target floor");
         match on_floor(scenario, &arguments.server, &flag, &mut live) {
@@ -142,12 +154,23 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         }
         live.end();
     }
-    arguments.outputs.write(&result)?;
+    let is_interrupted = result.interrupted;
+    finish(&arguments.outputs, result, around.objective.as_ref(), is_interrupted)
+}
+
+/// Writes the result and returns the exit code. The loss of a load host may cut a run short that the user has not interrupted.
+fn finish(outputs: &Outputs, mut result: RunResult, objective: Option<&Objective>, is_interrupted: bool) -> Result<u8, BenchError> {
+    if result.objective.is_none() {
+        // The run was interrupted before it began.
+        result.objective = objective.map(|objective| decide(&result, objective).conclusion);
+    }
+    outputs.write(&result)?;
     Ok(match result.objective.as_ref().map(|conclusion| conclusion.holds) {
-        _ if result.interrupted => EXIT_INTERRUPTED,
+        _ if is_interrupted => EXIT_INTERRUPTED,
         _ if result.target.died.is_some() => EXIT_TARGET,
         Some(Holds::Met) => EXIT_OK,
         Some(Holds::CannotTell) => EXIT_CANNOT_TELL,
+        None if result.load_hosts.iter().any(|host| host.missing.is_some()) => EXIT_TARGET,
         None if result.verdict.valid => EXIT_OK,
         Some(Holds::Missed) | None => EXIT_INVALID,
     })

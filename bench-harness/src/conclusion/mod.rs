@@ -3,16 +3,19 @@
 //! | file | owns |
 //! |---|---|
 //! | `decide` | met, missed or cannot tell |
+//! | `partial` | the same for a run that lacks a load host |
 //! | `explain` | where the time of a missed latency went |
 //! | `hosts` | the findings of the host check that bear on it |
 
 mod decide;
 mod explain;
 mod hosts;
+mod partial;
 
 use serde::{Deserialize, Serialize};
 
 pub(crate) use decide::{DELIVERED_MIN, backlog_slope, decide};
+pub(crate) use partial::of_part;
 
 use crate::objective::{Objective, Outcome};
 use crate::result::RunResult;

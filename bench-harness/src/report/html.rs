@@ -21,6 +21,9 @@ pub fn run(result: &RunResult) -> String {
     body.extend(result.objective.iter().map(super::conclusion::html));
     verdict(&mut body, result.verdict.valid, result.interrupted, &result.verdict.reasons, &result.verdict.notes);
     body.push_str(&figures(result));
+    if !result.load_hosts.is_empty() {
+        body.push_str(&section("Load hosts", &super::load_hosts::html(&result.load_hosts)));
+    }
     body.push_str(&latency(result));
     body.push_str(&time_lines(result));
     if let Some(stages) = &result.stages {

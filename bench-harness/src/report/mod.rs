@@ -7,6 +7,7 @@ pub mod hdr;
 pub mod history;
 pub mod html;
 pub mod html_compare;
+mod load_hosts;
 pub mod omb;
 pub mod openmetrics;
 mod page;

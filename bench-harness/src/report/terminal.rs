@@ -35,6 +35,7 @@ pub fn run(result: &RunResult) -> String {
     if let Some(host) = &result.host {
         let _ = writeln!(out, "host        {}", host_line(host));
     }
+    out.push_str(&super::load_hosts::text(&result.load_hosts));
     let counts = &measured.counts;
     let _ = writeln!(
         out,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::backlog::{BacklogWatch, Reading};
 use super::setup;
 use super::timeline::Timeline;
-use super::{Progress, SecondSeen};
+use super::{Cues, Progress, SecondSeen};
 use crate::client::admin::Admin;
 use crate::client::topology::Topology;
 use crate::clock::{now_ns, own_cpu_seconds, unix_ms};
@@ -94,6 +94,8 @@ pub(super) struct Conductor<'a> {
     pub(super) flag: &'a Flag,
     pub(super) progress: &'a mut dyn FnMut(Progress<'_>),
     pub(super) shared: Arc<Shared>,
+    /// Set if other load hosts take part.
+    pub(super) cues: Option<&'a Cues>,
     parts: Receiver<Part>,
     threads: Vec<JoinHandle<std::io::Result<Report>>>,
     out: Outcome,
@@ -132,6 +134,7 @@ impl<'a> Conductor<'a> {
             flag,
             progress,
             shared,
+            cues: None,
             parts,
             threads,
             out,
@@ -197,11 +200,33 @@ impl<'a> Conductor<'a> {
                 return Err(BenchError::target(self.target.bootstrap(), why));
             }
         }
+        let cued_ns = self.cues.and_then(|cues| self.await_start(cues));
         self.out.sieve.reading(steal_ticks(&self.plan.scenario.generator.cpus));
-        self.shared.start_at(now_ns() + LEAD_NS);
-        self.out.schedule_unix_ms = Some(unix_ms() + (LEAD_NS / 1_000_000) as i64);
-        self.shared.answered_ns.store(now_ns() + LEAD_NS, Ordering::Relaxed);
+        let start_ns = cued_ns.unwrap_or_else(|| now_ns() + LEAD_NS);
+        self.shared.start_at(start_ns);
+        self.out.schedule_unix_ms = Some(unix_ms() + (start_ns as i64 - now_ns() as i64) / 1_000_000);
+        self.shared.answered_ns.store(start_ns, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Waits until the start of all load hosts is near, and returns it; `None` after an interruption.
+    fn await_start(&mut self, cues: &Cues) -> Option<u64> {
+        cues.is_ready.store(true, Ordering::Relaxed);
+        while !interrupt::is_raised(self.flag) {
+            match cues.start_ns.get() {
+                Some(start_ns) if now_ns() + LEAD_NS >= *start_ns => return Some(*start_ns),
+                _ => self.look(),
+            }
+        }
+        None
+    }
+
+    /// The first measured second of a run that is warm; `None` while another load host is not.
+    fn first_measured_second(&self) -> Option<u32> {
+        let own = (self.second_now() + 1).max(self.plan.scenario.warmup_s);
+        let Some(cues) = self.cues else { return Some(own) };
+        cues.is_warm.store(true, Ordering::Relaxed);
+        cues.measure_from_s.get().map(|second| own.max(*second))
     }
 
     /// Receives the data of the load threads for a moment.
@@ -324,7 +349,7 @@ impl<'a> Conductor<'a> {
             shared.measured_ns.store(at(from), Ordering::Relaxed);
         };
         let mut from = s.warmup_s;
-        let waits = s.warmup_max_s > s.warmup_s;
+        let mut waits = s.warmup_max_s > s.warmup_s;
         if !waits {
             set(&self.shared, from);
         }
@@ -340,10 +365,16 @@ impl<'a> Conductor<'a> {
                     let calm = is_steady(&throughput) && (p99.len() < steady::SECONDS || is_steady(&p99));
                     if calm || self.shown + 2 >= s.warmup_max_s {
                         steady = Some(calm);
-                        from = (self.second_now() + 1).max(s.warmup_s);
-                        set(&self.shared, from);
                     } else {
                         from = self.shown + 2;
+                    }
+                }
+                if waits && steady.is_some() {
+                    let first = self.first_measured_second();
+                    from = first.unwrap_or(self.second_now() + 2);
+                    if first.is_some() {
+                        waits = false;
+                        set(&self.shared, from);
                     }
                 }
             }
@@ -368,6 +399,10 @@ impl<'a> Conductor<'a> {
                 go_on = self.turn();
                 if self.shown > shown_before.max(from) && self.has_just_drained(from) {
                     to = (self.second_now() + 1).max(from + s.duration_s).min(to);
+                    self.shared.end_ns.store(at(to), Ordering::Relaxed);
+                }
+                if self.cues.is_some_and(|cues| cues.ends_early.load(Ordering::Relaxed)) {
+                    to = to.min(self.second_now() + 1);
                     self.shared.end_ns.store(at(to), Ordering::Relaxed);
                 }
             }

@@ -3,6 +3,7 @@
 mod backlog;
 mod conduct;
 mod counted;
+mod cues;
 mod lasting;
 mod setup;
 mod start_up;
@@ -29,6 +30,7 @@ use crate::result::{Counts, Metric, RunResult, SCHEMA, TargetInfo};
 use crate::scenario::{Acks, Preload, Scenario, Shape};
 use crate::target::Target;
 
+pub(crate) use cues::Cues;
 pub(crate) use verdict::{LATE, UNSENT, is_bound};
 pub use verdict::{is_late, is_only_late};
 
@@ -69,8 +71,24 @@ pub fn run(
     flag: &Flag,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<RunResult, BenchError> {
+    run_on_cue(scenario, target, flag, None, progress)
+}
+
+/// An odd number that no recent run is likely to have had.
+pub(crate) fn new_run_id() -> u32 {
+    (now_ns() ^ (u64::from(std::process::id()) << 20)) as u32 | 1
+}
+
+/// The same as [`run`], in step with other load hosts if there are `cues`.
+pub(crate) fn run_on_cue(
+    scenario: &Scenario,
+    target: &mut dyn Target,
+    flag: &Flag,
+    cues: Option<&Cues>,
+    progress: &mut dyn FnMut(Progress<'_>),
+) -> Result<RunResult, BenchError> {
     let started_unix_ms = unix_ms();
-    let run_id = (now_ns() ^ (u64::from(std::process::id()) << 20)) as u32 | 1;
+    let run_id = cues.and_then(|cues| cues.run_id.get().copied()).unwrap_or_else(new_run_id);
     setup::raise_file_limit(open_files(scenario, 1))?;
 
     if scenario.restart.is_some() && target.pid().is_none() {
@@ -80,7 +98,7 @@ pub fn run(
     counted::check(scenario, target)?;
     let fitted = if scenario.topic.existing.is_empty() { None } else { Some(lasting::fit(scenario, target, flag)?) };
     let scenario = fitted.as_ref().unwrap_or(scenario);
-    let mut run = Run { scenario, target, flag, progress, run_id, found: Found::default() };
+    let mut run = Run { scenario, target, flag, cues, progress, run_id, found: Found::default() };
     let done = run.attempt();
     let Run { target, found, .. } = run;
 
@@ -160,6 +178,7 @@ struct Run<'a> {
     scenario: &'a Scenario,
     target: &'a mut dyn Target,
     flag: &'a Flag,
+    cues: Option<&'a Cues>,
     progress: &'a mut dyn FnMut(Progress<'_>),
     run_id: u32,
     found: Found,
@@ -245,7 +264,8 @@ impl Run<'_> {
         let ids =
             if transactional.is_empty() { self.producer_ids(admin)? } else { transactional.iter().map(|producer| producer.id).collect() };
         (self.progress)(Progress::SettingUp("starting the load"));
-        let conductor = Conductor::new(plan, topology.clone(), ids, places, self.target, self.flag, self.progress)?;
+        let mut conductor = Conductor::new(plan, topology.clone(), ids, places, self.target, self.flag, self.progress)?;
+        conductor.cues = self.cues;
         let plan = Arc::clone(&conductor.plan);
         let shared = Arc::clone(&conductor.shared);
         let outcome = conductor.run(Length::Phases)?;

@@ -46,9 +46,13 @@ fn open(path: &Path) -> Result<Document, String> {
 
 /// The TLS and SASL of a driver file; `None` for another file.
 pub(crate) fn protection(path: &Path) -> Option<Result<Protection, String>> {
-    let mut document = open(path).ok().filter(|document| document.has("driverClass"))?;
     let read = |settings: Vec<Setting>| Protection::of_settings(settings.iter().map(|own| (own.name.as_str(), own.value.as_str())), path);
-    Some(clients(&mut document).and_then(read))
+    Some(client_settings_of(path)?.and_then(read))
+}
+
+/// The settings of a driver's clients; `None` for another file.
+pub(super) fn client_settings_of(path: &Path) -> Option<Result<Vec<Setting>, String>> {
+    open(path).ok().filter(|document| document.has("driverClass")).map(|mut document| clients(&mut document))
 }
 
 /// Adds the driver's keys, and returns the settings of its clients.

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use coreline_cli::access::Protection;
 use coreline_text::nearest::nearest;
+use coreline_text::text_file;
 
+use super::client_settings::{self, Side};
 use super::reader::{Found, Scalar};
 use super::yaml::{self, Entry, Node};
 
@@ -36,6 +38,17 @@ pub enum Named {
 pub(crate) fn has_protection(path: &Path) -> bool {
     let properties = super::parse::read_text(path).ok().and_then(|text| coreline_text::properties::parse(&text).ok());
     properties.is_none_or(|all| all.iter().any(|property| Protection::takes(&property.key)))
+}
+
+/// The names and values of TLS and SASL in a `client.properties`, which may be a pipe, or in a driver.
+pub(crate) fn protection_settings(path: &Path) -> Result<Vec<(String, String)>, String> {
+    let settings = super::driver::client_settings_of(path).unwrap_or_else(|| {
+        let file = path.display().to_string();
+        let text = text_file::read(path, super::parse::FILE_BYTES_MAX).map_err(|error| format!("{file}: {error}"))?;
+        client_settings::parse(&text, &file, Side::Both, |line| line)
+    })?;
+    let own = settings.into_iter().filter(|setting| Protection::takes(&setting.name));
+    Ok(own.map(|setting| (setting.name.to_ascii_lowercase(), setting.value.trim().to_owned())).collect())
 }
 
 /// A scenario on its way.

@@ -28,8 +28,9 @@ use coreline_wire::record::Compression;
 
 pub use committed::{COMMITTED, names};
 pub(crate) use driver::protection as driver_protection;
-pub(crate) use import::has_protection;
 pub use import::{ClientFiles, Named};
+pub(crate) use import::{has_protection, protection_settings};
+pub(crate) use parse::of_text;
 pub use parse::{Overrides, load, load_with};
 pub use settings::{KeyDoc, key_table, keys};
 pub use show::show;

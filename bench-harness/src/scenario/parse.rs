@@ -15,7 +15,7 @@ use super::{COMMITTED, Scenario, client_settings, driver, extent, heading, value
 use crate::error::BenchError;
 
 /// Largest scenario file in bytes.
-const FILE_BYTES_MAX: usize = 4 << 20;
+pub(super) const FILE_BYTES_MAX: usize = 4 << 20;
 /// Most entries of a list.
 const LIST_MAX: usize = 1_000_000;
 
@@ -40,6 +40,14 @@ pub fn load(name: &str, overrides: &Overrides) -> Result<Scenario, BenchError> {
 /// The same with the settings of a driver and of `-F`. The file may be a workload of OpenMessaging Benchmark.
 pub fn load_with(name: &str, overrides: &Overrides, files: &ClientFiles) -> Result<Scenario, BenchError> {
     read_all(name, overrides, files).map(|(scenario, _)| scenario)
+}
+
+/// Reads a scenario that `show` has printed, with changes as for `--set`.
+pub(crate) fn of_text(name: &str, text: &str, set: Vec<String>) -> Result<Scenario, BenchError> {
+    let file = format!("this host's share of {name}");
+    let overrides = Overrides { set, ..Overrides::default() };
+    let read = read_toml(&file, text).and_then(|import| complete(name, &file, import, &overrides, &ClientFiles::default()));
+    read.map(|(scenario, _)| scenario).map_err(BenchError::Config)
 }
 
 /// Also returns the keys as they were given.

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use coreline_bench::result::RunResult;
@@ -43,7 +43,10 @@ impl Site {
     }
 
     fn ask(&self, line: &str) -> String {
-        let out = coreline(self.bench, &self.dir, &format!("{line} -b {} -F client", self.broker.addr)).output().expect("it runs");
+        let out = coreline(self.bench, &self.dir, &format!("{line} -b {} -F client", self.broker.addr))
+            .stdout(Stdio::piped())
+            .output()
+            .expect("it runs");
         assert!(out.status.success(), "{line}: {out:?}");
         String::from_utf8_lossy(&out.stdout).into_owned()
     }
@@ -109,6 +112,7 @@ fn transactions_and_the_new_protocol_leave_existing_topics_as_they_were() {
     site.ask("topic create payments --partitions 1");
     let topics = || site.ask("topic list") + &site.ask("config get topic orders retention.ms");
     let before = topics();
+    assert!(before.contains("payments") && before.contains("7200000"), "{before}");
     let existing = |names: &str| WORKLOAD.replace("topics: 2", &format!("existingTopicList: [{names}]"));
     let (code, said) = site.run(&existing("orders, refunds"), "", "");
     assert!(code == Some(3) && said.contains("it has no topic refunds"), "{said}");

@@ -1,0 +1,174 @@
+//! What the leader and a load host say to each other. Both are the same program, so only the first report must stay as it is.
+
+use std::collections::BTreeMap;
+
+use coreline_cli::latency::{Missing, NodeSamples, Samples};
+use serde::{Deserialize, Serialize};
+
+use super::carried::{Payload, Secrets};
+use super::clocks::Moment;
+use crate::latency::Latency;
+use crate::probe;
+use crate::result::{Counts, Metric, RunResult};
+use crate::stages::nodes::{Sampled, Unsampled};
+
+/// From the leader, before the run.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Order {
+    /// The values for the task that follows.
+    Payload(Payload),
+    Task(Box<Task>),
+    Cue(Cue),
+}
+
+/// From the leader, during the run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Cue {
+    ReadClocks,
+    /// By the host's own monotonic clock.
+    StartAt {
+        ns: u64,
+    },
+    MeasureFrom {
+        second: u32,
+    },
+    /// End the measured phase with this second, and drain.
+    EndEarly,
+    /// As for Ctrl-C.
+    Stop,
+}
+
+/// One host's run.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Task {
+    pub(super) name: String,
+    /// The whole scenario, as `show` prints it.
+    pub(super) text: String,
+    /// What makes it this host's share.
+    pub(super) changes: Vec<String>,
+    pub(super) run_id: u32,
+    pub(super) brokers: String,
+    pub(super) secrets: Option<Secrets>,
+    /// One host asks the nodes for their stages, because the leader may not reach them.
+    pub(super) asks_nodes: bool,
+    pub(super) admin: Option<String>,
+}
+
+/// From a load host.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Report {
+    Hello(Program),
+    Ready,
+    Clocks(Moment),
+    Warm,
+    Phase(String),
+    Second(Second),
+    Done(Box<Done>),
+    Failed(Failure),
+}
+
+/// Which `coreline-bench` a host has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Program {
+    version: String,
+    architecture: String,
+    sha256: Option<String>,
+}
+
+impl Program {
+    pub(super) fn own() -> Program {
+        Program {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            architecture: std::env::consts::ARCH.to_owned(),
+            sha256: probe::own_sha256(),
+        }
+    }
+
+    /// How another differs from this one. Builds for two architectures can only be compared by their version.
+    pub(super) fn difference(&self, other: &Program) -> Option<String> {
+        if other.version != self.version {
+            return Some(format!("version {}, and this is {}", other.version, self.version));
+        }
+        let (own, others) = self.sha256.as_ref().zip(other.sha256.as_ref()).filter(|_| other.architecture == self.architecture)?;
+        (own != others).then(|| format!("another build: its SHA-256 begins with {others}, this one's with {own}"))
+    }
+}
+
+/// A second that has passed, for the line of progress.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Second {
+    pub(super) second: u32,
+    pub(super) counts: Counts,
+    pub(super) latency: BTreeMap<Metric, Latency>,
+}
+
+/// A run that has a result.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Done {
+    pub(super) result: RunResult,
+    pub(super) stages: Stages,
+}
+
+/// A run that has none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Failure {
+    pub(super) why: String,
+    /// The user's input is wrong, not the host or the cluster.
+    pub(super) is_usage: bool,
+}
+
+/// The nodes' samples, as far as they hold on another host.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) enum Stages {
+    Sampled {
+        nodes: Vec<NodeSamples>,
+        missing: Vec<(i32, String)>,
+    },
+    #[default]
+    NotKept,
+    Failed(String),
+}
+
+impl From<Result<Sampled, Unsampled>> for Stages {
+    fn from(sampled: Result<Sampled, Unsampled>) -> Stages {
+        match sampled {
+            Ok(Sampled { samples, .. }) => {
+                Stages::Sampled { nodes: samples.nodes, missing: samples.missing.into_iter().map(|it| (it.node, it.why)).collect() }
+            }
+            Err(Unsampled::NotKept) => Stages::NotKept,
+            Err(Unsampled::Failed(why)) => Stages::Failed(why),
+        }
+    }
+}
+
+impl From<Stages> for Result<Sampled, Unsampled> {
+    fn from(stages: Stages) -> Result<Sampled, Unsampled> {
+        match stages {
+            Stages::Sampled { nodes, missing } => {
+                let missing = missing.into_iter().map(|(node, why)| Missing { node, why }).collect();
+                Ok(Sampled { samples: Samples { nodes, missing }, ..Sampled::default() })
+            }
+            Stages::NotKept => Err(Unsampled::NotKept),
+            Stages::Failed(why) => Err(Unsampled::Failed(why)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn programs_differ_by_version_and_on_one_architecture_by_build() {
+        let program = |version: &str, architecture: &str, sha256: &str| Program {
+            version: version.into(),
+            architecture: architecture.into(),
+            sha256: Some(sha256.into()),
+        };
+        let own = program("1.0.0", "x86_64", "aa");
+        assert_eq!(own.difference(&own), None);
+        assert_eq!(own.difference(&program("1.0.0", "aarch64", "bb")), None);
+        assert!(own.difference(&program("1.0.0", "x86_64", "bb")).unwrap().starts_with("another build"));
+        assert!(own.difference(&program("1.1.0", "aarch64", "bb")).unwrap().starts_with("version 1.1.0"));
+    }
+}

@@ -1,0 +1,72 @@
+//! One run on several load hosts: `run --hosts`. The *leader* is the program that the user has started, and makes no load itself.
+//!
+//! It starts `coreline-bench load-host` on each host with `ssh`, and they talk over that program's standard input and output:
+//!
+//! 1. Each host says which program it is. Nothing is sent until all are right.
+//! 2. Each gets its share of the scenario, creates its topics and connects.
+//! 3. The leader reads their clocks, and gives each the same moment as its start. Later it ends their warm-up with the same second.
+//! 4. Each sends its result. Both sides take silence for the end of the other, so no load goes on without its leader.
+//!
+//! A host reads what it has written, so no latency is measured between two clocks.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `share` | each host's part of a scenario |
+//! | `carried` | the settings and files of TLS and SASL, and the payload, on their way to a host |
+//! | `messages`, `line`, `ssh` | what is said; how it is sent; the process that carries it |
+//! | `clocks` | a host's clocks, seen from the leader |
+//! | `lead_state`, `lead` | what the leader orders and when; the loop that does it |
+//! | `follow` | the load host's side |
+//! | `sum` | one result from all |
+
+mod carried;
+mod clocks;
+mod follow;
+mod lead;
+mod lead_state;
+mod line;
+mod messages;
+mod share;
+mod ssh;
+mod sum;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use follow::follow;
+pub(crate) use lead::{Job, lead};
+pub(crate) use share::check;
+pub(crate) use ssh::{Ssh, names};
+
+use crate::result::Metric;
+
+/// One load host of a run.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LoadHost {
+    /// As in `--hosts`.
+    pub name: String,
+    /// In the names of its topics, groups and transactional ids.
+    pub run_id: u32,
+    /// Its share of the rate, from 0 to 1.
+    pub share: f64,
+    /// Its clock before the start; `None` if the run did not get so far.
+    pub clock: Option<ClockOffset>,
+    /// Why its records are in no figure, if they are not.
+    pub missing: Option<String>,
+    /// Acknowledged records per second.
+    pub acked_per_s: Option<f64>,
+    /// The p99 of its own records in nanoseconds, where it has enough of them.
+    pub p99_ns: BTreeMap<Metric, u64>,
+    /// Fingerprint of the host.
+    pub host: Option<serde_json::Value>,
+}
+
+/// How far a host's time of day is ahead of the leader's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ClockOffset {
+    /// Milliseconds; negative if it is behind.
+    pub offset_ms: f64,
+    /// The most by which that, and the host's start, can be wrong: half a round trip.
+    pub error_ms: f64,
+}
