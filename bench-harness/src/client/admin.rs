@@ -23,7 +23,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::CLIENT_ID;
 use super::login::Login;
 use super::stream::{Stream, Tls};
-use super::topology::{Node, TopicRef, Topology};
+use super::topology::{Node, TopicIndex, TopicRef, Topology};
 use super::versions::Versions;
 use crate::clock::now_ns;
 use crate::interrupt::{self, Flag, LOOK};
@@ -40,6 +40,8 @@ const FRAME_BYTES_MAX: usize = 64 << 20;
 const ANSWER_BYTES_FIRST: usize = 16 << 10;
 /// Partitions created by one request; a topic is never split.
 const PARTITIONS_PER_REQUEST: u32 = 2_000;
+/// Topics in one Metadata request, so that its answer stays below [`FRAME_BYTES_MAX`].
+const TOPICS_PER_METADATA: usize = 10_000;
 
 /// A blocking connection that can be interrupted.
 #[derive(Debug)]
@@ -310,7 +312,24 @@ impl Admin {
             tls: self.tls.clone(),
             changes: before.changes,
             hosts: before.hosts.clone(),
+            index: None,
         };
+        // Without topics there is still one request, for the brokers.
+        for first in (0..topics.len().max(1)).step_by(TOPICS_PER_METADATA) {
+            self.read_leaders(first, &topics[first..topics.len().min(first + TOPICS_PER_METADATA)], &mut next)?;
+        }
+        if next.ids.iter().any(TopicId::is_zero) {
+            next.versions = next.versions.by_name();
+        }
+        next.index = TopicIndex::of(topics, &next.ids).map(Arc::new);
+        let is_led = (0..next.count()).all(|number| next.leader(number).is_some() || !next.exists(number));
+        Ok(is_led.then_some(next))
+    }
+
+    /// Adds the brokers, and the leaders of some topics, which begin at the index `first`.
+    fn read_leaders(&mut self, first: usize, topics: &[String], next: &mut Topology) -> io::Result<()> {
+        let places: BTreeMap<&str, usize> = topics.iter().map(String::as_str).zip(first..).collect();
+        let partitions = next.partitions;
         let ask = |n: &String| MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(n.clone()))));
         let request = MetadataRequest::default().with_topics(Some(topics.iter().map(ask).collect())).with_allow_auto_topic_creation(false);
         let answer = self.call(ApiKey::Metadata, &request)?;
@@ -324,9 +343,9 @@ impl Admin {
             }
         }
         for topic in &answer.topics {
-            let Some(at) = topic.name.as_ref().and_then(|n| topics.iter().position(|t| t == n.as_str())) else { continue };
+            let Some(at) = topic.name.as_ref().and_then(|n| places.get(n.as_str()).copied()) else { continue };
             if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
-                check(&format!("describing topic {}", topics[at]), topic.error_code)?;
+                check(&format!("describing topic {}", next.topics[at]), topic.error_code)?;
             }
             next.ids[at] = TopicId(*topic.topic_id.as_bytes());
             let known = 0..next.partitions_of(at) as i32;
@@ -335,11 +354,7 @@ impl Admin {
                     next.nodes.iter().position(|n| n.id == *p.leader_id).map(|i| i as u16);
             }
         }
-        if next.ids.iter().any(TopicId::is_zero) {
-            next.versions = next.versions.by_name();
-        }
-        let is_led = (0..next.count()).all(|number| next.leader(number).is_some() || !next.exists(number));
-        Ok(is_led.then_some(next))
+        Ok(())
     }
 
     /// The address of a group's coordinator.

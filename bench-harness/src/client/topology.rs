@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use coreline_wire::TopicId;
 
@@ -52,6 +53,35 @@ pub struct Topology {
     pub tls: Option<Tls>,
     /// The advertised host of each node, by its id.
     pub hosts: BTreeMap<i32, String>,
+    /// Finds a topic among many. Without it they are searched one by one.
+    pub index: Option<Arc<TopicIndex>>,
+}
+
+/// The place of each topic in `Topology::topics`.
+#[derive(Debug)]
+pub struct TopicIndex {
+    by_name: BTreeMap<Vec<u8>, usize>,
+    by_id: BTreeMap<[u8; 16], usize>,
+}
+
+impl TopicIndex {
+    /// With no more topics than these, a search is faster.
+    const FEW: usize = 32;
+
+    /// `None` for a few topics.
+    pub(super) fn of(names: &[String], ids: &[TopicId]) -> Option<TopicIndex> {
+        (names.len() > TopicIndex::FEW).then(|| TopicIndex {
+            by_name: names.iter().map(|name| name.as_bytes().to_vec()).zip(0..).collect(),
+            by_id: ids.iter().map(|id| id.0).zip(0..).collect(),
+        })
+    }
+
+    fn find(&self, topic: TopicRef<'_>) -> Option<usize> {
+        match topic {
+            TopicRef::Name(name) => self.by_name.get(name).copied(),
+            TopicRef::Id(id) => self.by_id.get(&id.0).copied(),
+        }
+    }
 }
 
 impl Topology {
@@ -92,7 +122,11 @@ impl Topology {
             TopicRef::Name(name) => self.topics.get(i).is_some_and(|t| t.as_bytes() == name),
             TopicRef::Id(id) => self.ids.get(i).is_some_and(|known| *known == id),
         };
-        let index = if is(hint) { hint } else { (0..self.topics.len()).find(|i| is(*i))? };
+        let index = match &self.index {
+            _ if is(hint) => hint,
+            Some(index) => index.find(topic)?,
+            None => (0..self.topics.len()).find(|i| is(*i))?,
+        };
         (partition < self.partitions_of(index)).then_some(index as u32 * self.partitions + partition)
     }
 

@@ -16,8 +16,8 @@ use coreline_wire::{ErrorCode, TopicId, TopicPartition};
 
 /// Batches for readers at the end, over all partitions. The oldest give way. Also the most for one fetch.
 const PASSING_BYTES_MAX: usize = 64 << 20;
-/// With more, topics are refused.
-const PARTITIONS_MAX: usize = 500_000;
+/// With more, topics are refused. The largest scenario fits, with its unused partitions.
+const PARTITIONS_MAX: usize = 1_200_000;
 /// Share groups of one partition. More get an error.
 const SHARE_GROUPS_MAX: usize = 1_000;
 const BASE_OFFSET_BYTES: usize = 8;
@@ -26,6 +26,7 @@ const BASE_OFFSET_BYTES: usize = 8;
 pub(super) struct Topics {
     ids: BTreeMap<String, u128>,
     partitions: BTreeMap<u128, Vec<Partition>>,
+    partition_count: usize,
     last_id: u128,
     /// Topic, partition and size of each batch in memory, oldest first.
     passing: VecDeque<(u128, i32, usize)>,
@@ -80,9 +81,10 @@ impl Topics {
         if self.ids.contains_key(name) {
             return ErrorCode::TopicAlreadyExists;
         }
-        if count + self.partitions.values().map(Vec::len).sum::<usize>() > PARTITIONS_MAX {
+        if count + self.partition_count > PARTITIONS_MAX {
             return ErrorCode::InvalidPartitions;
         }
+        self.partition_count += count;
         // Kafka reserves the id 1.
         self.last_id += 2;
         self.ids.insert(name.to_owned(), self.last_id);
@@ -91,7 +93,9 @@ impl Topics {
     }
 
     pub(super) fn delete(&mut self, name: &str) -> ErrorCode {
-        self.ids.remove(name).and_then(|id| self.partitions.remove(&id)).map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::None)
+        let Some(id) = self.ids.remove(name) else { return ErrorCode::UnknownTopicOrPartition };
+        self.partition_count -= self.partitions.remove(&id).map_or(0, |partitions| partitions.len());
+        ErrorCode::None
     }
 
     pub(super) fn end(&mut self, name: &str, index: i32) -> Option<i64> {

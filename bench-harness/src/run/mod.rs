@@ -208,6 +208,7 @@ impl Run<'_> {
         let (mut admin, address) = setup::connect(self.target, self.flag)?;
         let name = self.target.bootstrap();
         lasting::check_apis(self.scenario, &admin, &name)?;
+        setup::check_ports(&mut admin, self.scenario, &name, self.flag)?;
         (self.progress)(Progress::SettingUp("creating topics"));
         let begun = Instant::now();
         let topology = setup::create_topics(&mut admin, self.scenario, self.run_id, &mut self.found.topics, &name, self.flag)?;

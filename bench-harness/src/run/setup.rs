@@ -201,8 +201,34 @@ pub(super) fn raise_file_limit(wanted: u64) -> Result<(), BenchError> {
         setrlimit(Resource::RLIMIT_NOFILE, wanted.min(hard), hard).map_err(fail)?;
     }
     if hard < wanted {
-        let why = std::io::Error::other(format!("{wanted} open files are needed, the limit is {hard} (ulimit -Hn)"));
-        return Err(BenchError::host("limit of open files", why));
+        let why = format!("{wanted} open files are needed, the limit is {hard} (ulimit -Hn); raise it, or {}", smaller(wanted, hard));
+        return Err(BenchError::host("limit of open files", std::io::Error::other(why)));
     }
     Ok(())
+}
+
+/// Refuses more clients than this host has ports for, before it creates their topics.
+pub(super) fn check_ports(admin: &mut Admin, scenario: &Scenario, name: &str, flag: &AtomicBool) -> Result<(), BenchError> {
+    let needed = u64::from(scenario.producers.count) + scenario.consumer_count();
+    let Some(ports) = local_ports().filter(|ports| needed > *ports) else { return Ok(()) };
+    // A port serves one connection to each broker.
+    let topology = admin.topology(&[], 1, &Topology::default()).map_err(|error| failed(name, flag, error))?;
+    let possible = ports * topology.map_or(1, |topology| topology.nodes.len().max(1) as u64);
+    if needed <= possible {
+        return Ok(());
+    }
+    let why = format!("{needed} clients need a connection each, and it allows {possible} to these brokers; {}", smaller(needed, possible));
+    Err(BenchError::host("net.ipv4.ip_local_port_range", std::io::Error::other(why)))
+}
+
+fn local_ports() -> Option<u64> {
+    let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
+    let mut ends = range.split_whitespace().map(str::parse::<u64>);
+    let first = ends.next()?.ok()?;
+    Some(ends.next()?.ok()?.checked_sub(first)? + 1)
+}
+
+/// Advice for a load of which one host can make only a part.
+fn smaller(needed: u64, possible: u64) -> String {
+    format!("share this load among {} or more hosts with --hosts, or --set fewer topics or clients", needed.div_ceil(possible.max(1)))
 }

@@ -6,11 +6,13 @@ use crate::report::number;
 
 /// Most streams (producer and partition) times their readers, which limits the memory of the delivery check.
 const STREAMS_MAX: u64 = 8 << 20;
-const PARTITIONS_MAX: u64 = 200_000;
-const PRODUCERS_MAX: u32 = 100_000;
+/// Most partitions of all topics, and so most topics. The offsets of so many topics are the most that fit one answer of 64 MiB, which is
+/// the largest that the set-up reads.
+pub(super) const PARTITIONS_MAX: u64 = 1_000_000;
+/// Most names in `topic.existing`.
 const TOPICS_MAX: usize = 10_000;
-/// Most consumers of one set.
-const MEMBERS_MAX: u64 = 100_000;
+/// Most consumers of one set: with more, some would have no stream to read. What one host can connect is checked by its run.
+const MEMBERS_MAX: u64 = STREAMS_MAX;
 const WEEK_S: i64 = 604_800;
 
 pub(super) fn existing(r: &mut Reader) -> Result<Vec<String>, String> {
@@ -98,9 +100,6 @@ pub(super) fn check(r: &Reader, s: &Scenario) -> Result<(), String> {
     }
     if let Some(backlog) = s.backlog {
         check_backlog(s, backlog, has_share_group).map_err(|why| r.complain("backlog.bytes", why))?;
-    }
-    if p.count > PRODUCERS_MAX {
-        return Err(r.complain("producers.count", format!("these are {} producers in all, and the limit is {PRODUCERS_MAX}", p.count)));
     }
     if let Some(set) = s.consumers.iter().find(|set| set.per_topic && u64::from(set.members) * u64::from(s.topic.count) > MEMBERS_MAX) {
         return Err(r.complain(&format!("consumers.{}.members", set.name), format!("topics x members must not exceed {MEMBERS_MAX}")));

@@ -165,10 +165,10 @@ fn check_counted(r: &Reader, program: Option<Program>, is_bulk: bool, preload_by
 }
 
 fn topic(r: &mut Reader) -> Result<Topic, String> {
-    let count = r.int("topic.count", 1, 1..=10_000, "topics created for the run")? as u32;
+    let count = r.int("topic.count", 1, 1..=extent::PARTITIONS_MAX as i64, "topics created for the run")? as u32;
     let partitions = r.int("topic.partitions", 1, 1..=100_000, "partitions of each topic")? as u32;
-    if u64::from(count) * u64::from(partitions) > 200_000 {
-        return Err(r.complain("topic.partitions", "topics x partitions must not exceed 200000"));
+    if u64::from(count) * u64::from(partitions) > extent::PARTITIONS_MAX {
+        return Err(r.complain("topic.partitions", format!("topics x partitions must not exceed {}", extent::PARTITIONS_MAX)));
     }
     let existing = extent::existing(r)?;
     Ok(Topic {
@@ -224,7 +224,7 @@ fn producers(r: &mut Reader, topics: u32) -> Result<Producers, String> {
     let key_distribution = key_distribution(r, partitioner == "keyed")?;
     let transactions = extent::transactions(r)?;
     let p = Producers {
-        count: if per_topic { count * topics } else { count },
+        count: if per_topic { count.saturating_mul(topics) } else { count },
         per_topic: per_topic && count > 0,
         value_bytes: values.mean_bytes,
         pool: values.pool,

@@ -129,7 +129,7 @@ fn a_bad_file_is_refused_with_its_line_and_an_example() {
         ("topics: 2", "topics: [1, 2]", "w.yaml:3: topics: it must be a single value"),
         ("topics: 2", "topics:", "w.yaml:3: topics has no value; for example `topics: 1`"),
         ("topics: 2", "topics:2", "w.yaml:3: a space must follow the colon"),
-        ("topics: 2", "topics: 50000", "w.yaml:3: topics (which sets topic.count): 50000 is out of range (1 to 10000); for example, --set"),
+        ("topics: 2", "topics: 5000000", "w.yaml:3: topics (which sets topic.count): 5000000 is out of range (1 to 1000000); for example"),
         ("topics: 2", "topics: 2\nexistingTopicList: [a]", "w.yaml:3: topics: it must be 0 beside existingTopicList"),
         (
             "topics: 2",

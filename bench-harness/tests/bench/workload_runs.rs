@@ -125,3 +125,32 @@ fn transactions_and_the_new_protocol_leave_existing_topics_as_they_were() {
     assert_eq!(topics(), before);
     assert!(!site.ask("group list").contains("coreline-bench"), "{said}");
 }
+
+#[test]
+fn a_million_topics_are_a_workload_and_one_host_says_what_it_would_take() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let workload = WORKLOAD.replace("topics: 2", "topics: 1000000").replace("partitionsPerTopic: 3", "partitionsPerTopic: 1");
+    fs::write(dir.path().join("w.yaml"), workload).expect("a file");
+    let bench = |line: &str| {
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("ulimit -n 1000 && exec \"$0\" {line}"), env!("CARGO_BIN_EXE_coreline-bench")]).current_dir(&dir);
+        let out = process::run(&mut command, Duration::from_secs(60)).expect("it ends");
+        (out.status.code(), String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned())
+    };
+    let (code, said) = bench("show w.yaml");
+    assert!(code == Some(0) && said.contains("count = 1000000"), "{said}");
+    let (code, said) = bench("run w.yaml --target floor --no-probe");
+    assert!(code == Some(3) && said.contains("11000256 open files are needed") && said.contains("with --hosts"), "{said}");
+}
+
+#[test]
+fn each_of_more_topics_than_one_request_describes_gets_its_records() {
+    let _turn = turn::shared();
+    let line = "run throughput --target floor --rate 10100 --duration 1 --warmup 0 --no-probe --quiet --set topic.count=10100 \
+        --set topic.partitions=1 --set producers.partitioner=round-robin --set producers.value_bytes=32 --set drain_s=100 \
+        --set generator.late_limit_us=10000000 --set generator.sent_share_min=0";
+    let mut command = Command::new(env!("CARGO_BIN_EXE_coreline-bench"));
+    let out = process::run(command.args(line.split_whitespace()), Duration::from_secs(180)).expect("it ends");
+    let said = String::from_utf8_lossy(&out.stdout);
+    assert!(out.status.success() && said.contains(" 0 lost, 0 duplicates") && said.contains("10,100 topics"), "{out:?}");
+}
