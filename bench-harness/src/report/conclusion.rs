@@ -6,6 +6,7 @@ use super::html::{head, section};
 use super::page::{escape, page};
 use super::{number, terminal};
 use crate::conclusion::{Conclusion, Holds};
+use crate::objective::Outcome;
 use crate::slo::{SloResult, Trial};
 
 /// The labelled lines between the objective and the answer.
@@ -32,9 +33,33 @@ pub(super) fn text(conclusion: &Conclusion) -> String {
 
 pub(super) fn html(conclusion: &Conclusion) -> String {
     let class = if conclusion.holds == Holds::Met { "verdict" } else { "verdict bad" };
-    let items: String = lines(conclusion).iter().map(|(_, line)| format!("<li>{}</li>", escape(line))).collect();
+    let terms: Vec<String> = conclusion.terms.iter().map(term_line).collect();
+    let mut lists = list(&terms);
+    for (heading, sentences) in
+        [("Why", &conclusion.reasons), ("Where the time went", &conclusion.time), ("The nodes' hosts", &conclusion.hosts)]
+    {
+        if !sentences.is_empty() {
+            let _ = write!(lists, "<b>{heading}</b>{}", list(sentences));
+        }
+    }
     let answer = format!("Objective {}: {}", conclusion.objective, conclusion.holds.words());
-    format!("<div class=\"{class}\" id=\"objective\"><strong>{}</strong><ul>{items}</ul></div>", escape(&answer))
+    format!("<div class=\"{class}\" id=\"objective\"><strong>{}</strong>{lists}</div>", escape(&answer))
+}
+
+fn term_line(outcome: &Outcome) -> String {
+    match outcome.measured {
+        None => format!("{} was {}", outcome.term, outcome.shown),
+        Some(_) => format!("{} {}: measured {}", outcome.term, if outcome.met { "held" } else { "did not hold" }, outcome.shown),
+    }
+}
+
+/// What a sentence has between backticks is a command.
+fn list(sentences: &[String]) -> String {
+    let item = |sentence: &String| {
+        let mark = |(i, part): (usize, &str)| if i % 2 == 1 { format!("<code>{}</code>", escape(part)) } else { escape(part) };
+        format!("<li>{}</li>", sentence.split('`').enumerate().map(mark).collect::<String>())
+    };
+    format!("<ul>{}</ul>", sentences.iter().map(item).collect::<String>())
 }
 
 /// A trial of a search in one line.

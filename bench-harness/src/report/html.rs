@@ -14,11 +14,11 @@ use crate::stages::StageReport;
 pub fn run(result: &RunResult) -> String {
     let mut body = String::new();
     head(&mut body, &result.title, &format!("{}: {}; {}", result.scenario, target(result), result.durability));
+    body.extend(result.objective.iter().map(super::conclusion::html));
     changed(&mut body, &result.overrides);
     if let Some(host) = &result.host {
         body.push_str(&format!("<p class=\"soft\">{}</p>", escape(&host_line(host))));
     }
-    body.extend(result.objective.iter().map(super::conclusion::html));
     verdict(&mut body, result.verdict.valid, result.interrupted, &result.verdict.reasons, &result.verdict.notes);
     body.push_str(&figures(result));
     if !result.load_hosts.is_empty() {
@@ -70,7 +70,7 @@ pub(super) fn verdict(body: &mut String, valid: bool, interrupted: bool, reasons
         (false, false) => format!("Invalid, do not quote: {}", reasons.join("; ")),
     };
     let class = if valid && !interrupted { "verdict" } else { "verdict bad" };
-    let notes: String = notes.iter().map(|note| format!("<br>{}", escape(note))).collect();
+    let notes: String = notes.iter().map(|note| format!("<br>Note: {}", escape(note))).collect();
     body.push_str(&format!("<div class=\"{class}\" id=\"verdict\">{}{notes}</div>", escape(&text)));
 }
 

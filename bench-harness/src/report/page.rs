@@ -67,7 +67,7 @@ const STYLE: &str = "\
 body{margin:0;background:var(--bg);color:var(--fg);font:15px/1.5 system-ui,sans-serif}\
 main{max-width:900px;margin:0 auto;padding:24px 16px 48px}h1{font-size:22px;line-height:1.3;margin:0 0 4px}h2{font-size:17px;margin:32px 0 8px}\
 .soft{color:var(--soft)}.verdict{border-left:4px solid var(--good);padding:6px 12px;margin:16px 0;background:var(--shade)}\
-.verdict.bad{border-color:var(--bad)}table{border-collapse:collapse;width:100%;font-variant-numeric:tabular-nums}\
+.verdict.bad{border-color:var(--bad)}.verdict ul{margin:4px 0 12px;padding-left:20px}table{border-collapse:collapse;width:100%;font-variant-numeric:tabular-nums}\
 .wide{overflow-x:auto}th,td{text-align:right;padding:3px 8px;border-bottom:1px solid var(--rule);overflow-wrap:anywhere}\
 th:first-child,td:first-child{text-align:left;font-weight:500}details{margin:12px 0}summary{cursor:pointer}\
 svg{width:100%;height:auto;display:block;font:12px system-ui,sans-serif}svg text{fill:var(--fg)}svg text.on{fill:#fff}\

@@ -44,7 +44,7 @@ fn bench(arguments: &[&[&str]], planted: Option<&str>) -> Ended {
 fn each_answer_has_its_exit_code_also_with_a_server_that_has_no_stages() {
     let _turn = turn::shared();
     for (objective, code, answer, why) in [
-        ("p50(e2e) < 60s", 0, "met", "p50(e2e) &lt; 60 s"),
+        ("p50(e2e) < 60s", 0, "met", "p50(e2e) &lt; 60 s held: measured"),
         ("p50(e2e) < 1us", 1, "missed", "only Coreline does"),
         ("p99.99999(e2e) < 60s", 4, "cannot tell", "needs 100000000 records"),
     ] {
