@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::streams_group_heartbeat::{InternalTopic, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use coreline_wire::{ErrorCode, TopicId};
 
@@ -81,12 +83,28 @@ pub struct StreamsAnswer {
     pub response: StreamsGroupHeartbeatResponse,
     /// For the handler to create, with the member's rights.
     pub missing_topics: Vec<InternalTopic>,
+    /// Stands for the response's `partitions_by_user_endpoint`, which the members of a large group share.
+    pub encoded_endpoints: Option<Bytes>,
 }
 
 impl StreamsAnswer {
     /// A refusal.
     pub fn error(error: ErrorCode) -> Self {
-        StreamsAnswer { response: StreamsGroupHeartbeatResponse { error, ..Default::default() }, missing_topics: Vec::new() }
+        StreamsAnswer { response: StreamsGroupHeartbeatResponse { error, ..Default::default() }, ..StreamsAnswer::default() }
+    }
+
+    /// The body of the response.
+    pub fn encoded(&self, version: i16) -> Vec<u8> {
+        let mut body = self.response.encoded(version);
+        if let Some(endpoints) = &self.encoded_endpoints {
+            // The body ends with a null array in their place, and no tagged fields.
+            assert!(body.ends_with(&[0, 0]) && self.response.partitions_by_user_endpoint.is_none(), "{:?}", self.response);
+            body.truncate(body.len() - 2);
+            body.reserve_exact(endpoints.len() + 1);
+            body.extend_from_slice(endpoints);
+            body.push(0);
+        }
+        body
     }
 }
 

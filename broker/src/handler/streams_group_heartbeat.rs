@@ -17,15 +17,14 @@ use super::admin::{ask_controller, check, check_group, only_valid, within_mutati
 use super::codec;
 use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
 use crate::coordinator::messages::{StreamsAnswer, StreamsHeartbeat};
-use crate::request::{HandlerResult, RequestContext};
+use crate::request::{HandlerResult, RequestContext, Response};
 use crate::shard::Shard;
 
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request = codec::decode_own(ctx, &body, StreamsGroupHeartbeatRequest::decode)?;
     let gate = shard.gate(ctx);
-    let StreamsAnswer { mut response, missing_topics } = if let Err(error) = check_group(shard, &gate, feature::STREAMS, &request.group_id)
-    {
+    let mut answer = if let Err(error) = check_group(shard, &gate, feature::STREAMS, &request.group_id) {
         StreamsAnswer::error(error)
     } else if !request.topology.iter().flat_map(Topology::topics).all(|topic| gate.topic(topic)) {
         StreamsAnswer::error(ErrorCode::TopicAuthorizationFailed)
@@ -33,14 +32,15 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let (client_id, client_host) = (ctx.client_id.as_deref().unwrap_or_default().to_owned(), format!("/{}", ctx.peer.ip()));
         shard.groups.streams_heartbeat(StreamsHeartbeat { request, client_id, client_host }).await
     };
+    let StreamsAnswer { response, missing_topics, .. } = &mut answer;
     let statuses = response.status.get_or_insert_default();
     statuses.retain(|status| status.code != Status::MISSING_CLIENT_TAGS || ctx.api_version >= 1);
     if let Some(status) = statuses.iter_mut().find(|status| status.code == Status::MISSING_INTERNAL_TOPICS) {
         // Not for long, because the member's session runs meanwhile. Its next heartbeat tries again.
-        let failure = create(shard, ctx, &missing_topics, (response.heartbeat_interval_ms / 2).max(1)).await;
+        let failure = create(shard, ctx, missing_topics, (response.heartbeat_interval_ms / 2).max(1)).await;
         status.detail = format!("{} {}", status.detail, failure.as_deref().unwrap_or("They are being created."));
     }
-    Ok(codec::encode_flexible(ctx, &response))
+    Ok(Response::Frame(Bytes::from(answer.encoded(ctx.api_version)).into()))
 }
 
 /// Creates topics with the rights and the quota of the client. Returns the first failure.

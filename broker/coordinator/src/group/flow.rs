@@ -123,6 +123,7 @@ impl Slot {
                     group.sync_expired(ctx);
                 }
             }
+            Timer::Returns(group) => self.release_returns(ctx, &group),
             _ => {}
         }
     }

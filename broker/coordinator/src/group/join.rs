@@ -8,10 +8,9 @@ use std::rc::Rc;
 use coreline_wire::error_code::ErrorCode;
 
 use super::member::Member;
+use super::returns::Return;
 use super::state::ClassicState;
-use super::write::{PendingWrite, StaticRejoin};
-use super::{ClassicGroup, Context, Group, Slot, TEXT_BYTES_MAX, Timer, Token, append_error};
-use crate::group::record::Record;
+use super::{ClassicGroup, Context, Group, Slot, TEXT_BYTES_MAX, Timer, Token};
 use crate::messages::{GroupResponse, JoinAnswer, JoinGroup, SyncAnswer};
 
 /// Most bytes of the client id in a generated member id.
@@ -38,6 +37,9 @@ impl Slot {
         }
         let new = || Group::Classic(ClassicGroup::new(group_id.clone(), ctx.now.wall_ms));
         match self.groups.entry(group_id.clone()).or_insert_with(new) {
+            Group::Classic(group) if group.is_return(&request, ctx.config.max_size) => {
+                self.take_return(ctx, &group_id, Return { token, request, nonce });
+            }
             Group::Classic(group) => group.join(ctx, token, request, nonce),
             _ => return refuse(ctx, ErrorCode::InconsistentGroupProtocol),
         }
@@ -74,7 +76,7 @@ impl ClassicGroup {
 
     /// Whether the group has room for a member. During the join phase only members that have rejoined count, so the last ones to join a
     /// group that is too big are refused.
-    fn has_room(&self, member_id: &str, max_size: usize) -> bool {
+    pub(super) fn has_room(&self, member_id: &str, max_size: usize) -> bool {
         let member = self.members.get(member_id);
         let known = member.is_some() || self.pending_joins.contains(member_id);
         let may_wait = known || self.pending_joins.len() < max_size;
@@ -167,37 +169,17 @@ impl ClassicGroup {
         }
     }
 
-    /// KIP-345: a static member rejoins under a new id. The old id is fenced; a stable group need not rebalance.
+    /// KIP-345: a static member rejoins under a new id during a rebalance. `returns` has the same for a stable group.
     fn rejoin_static(&mut self, ctx: &mut Context<'_>, token: Token, request: JoinGroup, old_id: Rc<str>, new_id: Rc<str>) {
-        let Some(old) = self.replace(ctx, &old_id, &new_id) else { return refuse(ctx, token, ErrorCode::UnknownMemberId, "") };
-        let old_leader = if self.is_leader(&new_id) { Some(old_id) } else { self.leader.clone() };
-        let supports_skip_assignment = request.supports_skip_assignment;
-        if self.is(ClassicState::Stable) {
-            self.set_protocols(&new_id, request.protocols);
-            if let Some(member) = self.members.get_mut(&new_id) {
-                member.rebalance_timeout_ms = request.rebalance_timeout_ms;
-                member.session_timeout_ms = request.session_timeout_ms;
-            }
-            self.touch(ctx, &new_id);
-            if self.select_protocol() == self.protocol_name {
-                self.subscribed = self.subscriptions();
-                let value = self.settled_value();
-                let rejoin = StaticRejoin { token, old, new_id, old_leader, supports_skip_assignment };
-                let record = Record::Group { group: self.id.to_string(), value };
-                ctx.append(vec![record], PendingWrite::StaticRejoin(Box::new(rejoin)));
-                return;
-            }
-            if let Some(member) = self.members.get_mut(&new_id) {
-                member.awaiting_join = Some(token);
-            }
-            return self.rebalance_or_complete(ctx, "a static member's return changes the protocol");
+        if self.replace(ctx, &old_id, &new_id).is_none() {
+            return refuse(ctx, token, ErrorCode::UnknownMemberId, "");
         }
         // The leader may already know the old id and would assign nothing to the new one, so everybody joins again.
         self.update_and_rebalance(ctx, token, request, &new_id, "a static member is back");
     }
 
     /// Replaces the id of a static member, and answers parked requests of the old id, because there are now two clients.
-    fn replace(&mut self, ctx: &mut Context<'_>, old_id: &Rc<str>, new_id: &Rc<str>) -> Option<Member> {
+    pub(super) fn replace(&mut self, ctx: &mut Context<'_>, old_id: &Rc<str>, new_id: &Rc<str>) -> Option<Member> {
         let was_leader = self.is_leader(old_id);
         let old = self.members.remove(old_id)?;
         self.pending_syncs.remove(old_id);
@@ -218,54 +200,10 @@ impl ClassicGroup {
         }
         Some(Member { awaiting_join: None, awaiting_sync: None, ..old })
     }
-
-    pub(super) fn static_rejoin_written(&mut self, ctx: &mut Context<'_>, rejoin: StaticRejoin, outcome: Result<(), ErrorCode>) {
-        let StaticRejoin { token, old, new_id, old_leader, supports_skip_assignment } = rejoin;
-        if let Err(error) = outcome {
-            self.undo_replace(ctx, old, &new_id);
-            return refuse(ctx, token, append_error(error), "");
-        }
-        let error = self.validate_member(&new_id, old.instance_id.as_deref());
-        if !error.is_ok() {
-            return refuse(ctx, token, error, &new_id);
-        }
-        let is_leader = self.is_leader(&new_id);
-        let mut answer = self.join_answer(&new_id, supports_skip_assignment && is_leader);
-        if supports_skip_assignment {
-            answer.skip_assignment = is_leader;
-        } else {
-            // A client without KIP-814 must not see itself as the leader, or it would compute an assignment.
-            answer.leader = old_leader.as_deref().unwrap_or_default().to_owned();
-        }
-        ctx.answer(token, GroupResponse::Join(answer));
-    }
-
-    /// Restores the old id after the write of the new one has failed, unless the group has changed since.
-    fn undo_replace(&mut self, ctx: &mut Context<'_>, old: Member, new_id: &Rc<str>) {
-        let instance = old.instance_id.as_ref().and_then(|instance_id| self.static_members.get(instance_id));
-        if !self.is(ClassicState::Stable) || instance != Some(new_id) {
-            return;
-        }
-        tracing::warn!(group = %self.id, member = %old.id, "the return of a static member could not be written and is undone");
-        let was_leader = self.is_leader(new_id);
-        let was_awaited = self.pending_syncs.contains(new_id);
-        self.remove(new_id);
-        ctx.clear_timer(self.session_timer(new_id));
-        let old_id = old.id.clone();
-        self.add(old);
-        if was_leader {
-            self.leader = Some(old_id.clone());
-        }
-        if was_awaited {
-            self.pending_syncs.insert(old_id.clone());
-        }
-        self.subscribed = self.subscriptions();
-        self.touch(ctx, &old_id);
-    }
 }
 
 /// Creates a member id of the form `prefix-uuid`, as in Kafka.
-fn member_id(prefix: &str, nonce: [u8; 16]) -> Rc<str> {
+pub(super) fn member_id(prefix: &str, nonce: [u8; 16]) -> Rc<str> {
     let mut end = prefix.len().min(CLIENT_ID_IN_MEMBER_ID_MAX);
     while !prefix.is_char_boundary(end) {
         end -= 1;
@@ -273,6 +211,6 @@ fn member_id(prefix: &str, nonce: [u8; 16]) -> Rc<str> {
     Rc::from(format!("{}-{}", &prefix[..end], uuid::Builder::from_random_bytes(nonce).into_uuid()))
 }
 
-fn refuse(ctx: &mut Context<'_>, token: Token, error: ErrorCode, member_id: &str) {
+pub(super) fn refuse(ctx: &mut Context<'_>, token: Token, error: ErrorCode, member_id: &str) {
     ctx.answer(token, GroupResponse::Join(JoinAnswer::error(error, member_id)));
 }

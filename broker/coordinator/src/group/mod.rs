@@ -26,6 +26,7 @@ mod rebalance;
 mod reborn;
 pub mod record;
 mod retention;
+mod returns;
 pub mod roster;
 pub mod share;
 mod state;
@@ -102,6 +103,8 @@ pub enum Timer {
     },
     /// The next retention check of a partition.
     Retention(i32),
+    /// The pause of a large classic group between two writes for static members that return.
+    Returns(Rc<str>),
 }
 
 /// Events that only the group coordinator has.
@@ -154,6 +157,8 @@ struct Slot {
     converting: BTreeSet<Rc<str>>,
     /// Events that wait for a write, by group. At most `max_pending_writes` per group.
     waiting: BTreeMap<Rc<str>, VecDeque<Waiting>>,
+    /// Static members that wait for the write of others or the pause after it, by group. At most `max_pending_writes` per group.
+    returning: BTreeMap<Rc<str>, Vec<returns::Return>>,
     /// Events that wait for a search, by expression. Limited by the number of requests that connections may have in flight.
     searching: BTreeMap<String, Vec<Waiting>>,
 }
@@ -332,7 +337,7 @@ impl GroupCoordinator {
     fn expired(&mut self, timer: Timer, now: Now) -> Vec<Action> {
         let group_id = match &timer {
             Timer::Retention(partition) => return self.retention(*partition, now),
-            Timer::Rebalance(group) | Timer::Sync(group) => group.clone(),
+            Timer::Rebalance(group) | Timer::Sync(group) | Timer::Returns(group) => group.clone(),
             Timer::Session { group, .. }
             | Timer::Reconcile { group, .. }
             | Timer::Rejoin { group, .. }
@@ -349,6 +354,7 @@ impl GroupCoordinator {
         self.writes.cancel(token);
         let Some((slot, mut ctx)) = self.open(self.partition_of(group_id), now) else { return Vec::new() };
         slot.forget_waiting(token, group_id);
+        slot.forget_return(token, group_id);
         if let Some(group) = slot.classic_mut(group_id) {
             group.cancel(&mut ctx, token);
         }
@@ -439,6 +445,7 @@ impl fmt::Display for Timer {
             Timer::MemberSync { group, member } => write!(f, "sync of {member} in {group}"),
             Timer::Rebalance(group) => write!(f, "rebalance of {group}"),
             Timer::Sync(group) => write!(f, "sync of {group}"),
+            Timer::Returns(group) => write!(f, "returns to {group}"),
             Timer::Retention(partition) => write!(f, "retention of {partition}"),
         }
     }

@@ -4,12 +4,21 @@
 //! been quiet for that interval again. Diverges: Kafka assigns once in each interval, so a long wave of joins costs many assignments.
 
 /// A group with at most so many members and partitions or tasks is small: its assignment costs about as much as a request.
-const SMALL_MEMBERS: usize = 16;
+pub(super) const SMALL_MEMBERS: usize = 16;
 const SMALL_PARTITIONS: usize = 256;
 /// A group that never becomes quiet is assigned after so many intervals.
 const INTERVALS_MAX: i64 = 5;
 /// Members that wait for the assignment are not asked to return sooner than this.
-const WAIT_MIN_MS: i64 = 100;
+pub(super) const WAIT_MIN_MS: i64 = 100;
+
+/// For static members that return, a classic group writes about so many of its members in a millisecond at most.
+const MEMBERS_WRITTEN_PER_MS: usize = 10;
+const PAUSE_MAX_MS: usize = 1_000;
+
+/// How long a classic group waits after such a write. It grows with the record, so that the cost per second does not.
+pub(super) fn pause_after_record_ms(members: usize) -> i32 {
+    if members <= SMALL_MEMBERS { 0 } else { (members / MEMBERS_WRITTEN_PER_MS).min(PAUSE_MAX_MS) as i32 }
+}
 
 /// The epochs of a group and of its target assignment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -25,8 +25,8 @@ pub(super) enum PendingWrite {
     State,
     /// The deletion of a group.
     Tombstone,
-    /// A static member that rejoined under a new id while its group is stable.
-    StaticRejoin(Box<StaticRejoin>),
+    /// Static members that rejoined under new ids while their group is stable.
+    StaticRejoin(Vec<StaticRejoin>),
     /// Committed offsets.
     Commit { token: Token, answer: CommitAnswer, transaction: Option<(Producer, Permit)> },
     /// The marker of a transaction. It has no records and belongs to no group.
@@ -64,7 +64,9 @@ impl PendingWrite {
                 vec![(*token, GroupResponse::DeletedOffsets(OffsetDeleteAnswer { error: refusal, topics: Vec::new() }))]
             }
             PendingWrite::Deleted { token, .. } => vec![(*token, GroupResponse::Deleted(refusal))],
-            PendingWrite::StaticRejoin(rejoin) => vec![(rejoin.token, GroupResponse::Join(JoinAnswer::error(refusal, "")))],
+            PendingWrite::StaticRejoin(all) => {
+                all.iter().map(|one| (one.token, GroupResponse::Join(JoinAnswer::error(refusal, "")))).collect()
+            }
             PendingWrite::Consumer(write) => write.refuse_waiting_requests(refusal),
             PendingWrite::Roster(write) => write.refuse_caller(refusal).into_iter().collect(),
             PendingWrite::Assignment(_) | PendingWrite::State | PendingWrite::Tombstone | PendingWrite::Offsets(_) => Vec::new(),
@@ -280,6 +282,7 @@ impl GroupCoordinator {
         }
         if is_state {
             slot.refuse_waiting(&mut ctx, &group_id, refusal);
+            slot.refuse_returns(&mut ctx, &group_id, refusal);
         }
         ctx.actions
     }
@@ -299,13 +302,7 @@ impl Slot {
                 }
             }
             PendingWrite::Tombstone => self.tombstone_written(ctx, group_id, outcome),
-            PendingWrite::StaticRejoin(rejoin) => {
-                if let Some(Group::Classic(group)) = self.groups.get_mut(group_id) {
-                    group.static_rejoin_written(ctx, *rejoin, outcome);
-                    // Whether undone or not: write the group again if the log differs from it.
-                    group.unwritten = outcome.is_err() && group.settled_value().as_ref() != self.image.groups.get(group_id);
-                }
-            }
+            PendingWrite::StaticRejoin(all) => self.returns_written(ctx, group_id, all, outcome),
             PendingWrite::Consumer(write) => self.consumer_written(ctx, group_id, *write, outcome),
             PendingWrite::Roster(write) => self.roster_written(ctx, group_id, *write, outcome),
             PendingWrite::Commit { token, answer, .. } => self.commit_written(ctx, group_id, token, answer, outcome),

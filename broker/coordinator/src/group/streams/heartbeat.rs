@@ -11,6 +11,7 @@ use super::reconcile::reconcile;
 use super::record::{Current, Epoch, Member, Streams, Target, Tasks, each, from_wire, has, to_wire};
 use super::{AWAY_EPOCH, StreamsGroup, assignor, describe};
 use crate::group::Context;
+use crate::group::pacing::WAIT_MIN_MS;
 use crate::group::roster::{Draft, Entry, Refusal, Roster, TargetEpoch, fenced, refuse, unknown_member};
 use crate::messages::{StreamsAnswer, StreamsHeartbeat};
 
@@ -29,6 +30,8 @@ pub(in crate::group) fn heartbeat(
     if request.member_epoch < 0 {
         return leave(group, draft, request);
     }
+    let settings = ctx.settings(&draft.group);
+    group.refresh_endpoints(ctx, &draft.roster, settings.streams_assignment_interval_ms);
     let reported = request.active_tasks.as_ref().zip(request.standby_tasks.as_ref());
     let owned = reported.map(|(active, standby)| Target { active: from_wire(active), standby: from_wire(standby), warmup: Tasks::new() });
     let (was_empty, before) = (draft.roster.members.is_empty(), draft.roster.current_of(id));
@@ -47,7 +50,6 @@ pub(in crate::group) fn heartbeat(
     owned.iter().try_for_each(|owned| check_tasks(&layout, &before, owned))?;
 
     // Nothing is refused from here on, so the live group may change.
-    let settings = ctx.settings(&draft.group);
     if was_empty {
         group.delayed_until_ms = Some(ctx.now.ticks_ms.saturating_add(settings.streams_initial_rebalance_delay_ms.into()));
     }
@@ -75,9 +77,17 @@ pub(in crate::group) fn heartbeat(
     let response = Response {
         heartbeat_interval_ms: settings.streams_heartbeat_interval_ms.min(wait_ms.unwrap_or(i32::MAX)),
         status: Some(statuses(group, &draft.roster, id, &layout, &settings)),
-        ..respond(ctx, group, draft, request, &before, wait_ms.is_some())
+        ..respond(group, draft, request, &before)
     };
-    Ok(StreamsAnswer { response, missing_topics: layout.missing_topics.clone() })
+    let mut answer = StreamsAnswer { response, missing_topics: layout.missing_topics.clone(), encoded_endpoints: None };
+    match draft.roster.index.has_endpoints() {
+        // The endpoints name every task, and the assignment that is put off will outdate them.
+        true if wait_ms.is_some() => answer.response.endpoint_information_epoch = request.endpoint_information_epoch,
+        true => tell_endpoints(ctx, group, draft, request, &settings, &mut answer),
+        // The member forgets those that it knows.
+        false => answer.response.partitions_by_user_endpoint = (request.endpoint_information_epoch != 0).then(Vec::new),
+    }
+    Ok(answer)
 }
 
 fn leave(group: &mut StreamsGroup, draft: &mut Draft<'_, Streams>, request: &Request) -> Result<StreamsAnswer, Refusal> {
@@ -94,7 +104,7 @@ fn leave(group: &mut StreamsGroup, draft: &mut Draft<'_, Streams>, request: &Req
         remove(draft, id)?;
     }
     let response = Response { member_id: id.clone(), member_epoch: request.member_epoch, ..Response::default() };
-    Ok(StreamsAnswer { response, missing_topics: Vec::new() })
+    Ok(StreamsAnswer { response, ..StreamsAnswer::default() })
 }
 
 /// Removes a member. The next heartbeat of another one assigns its tasks.
@@ -259,27 +269,13 @@ fn statuses(group: &StreamsGroup, roster: &Roster<Streams>, id: &str, layout: &L
     all.into_iter().flatten().collect()
 }
 
-fn respond(
-    ctx: &Context<'_>,
-    group: &StreamsGroup,
-    draft: &Draft<'_, Streams>,
-    request: &Request,
-    before: &Current,
-    is_put_off: bool,
-) -> Response {
+fn respond(group: &StreamsGroup, draft: &Draft<'_, Streams>, request: &Request, before: &Current) -> Response {
     let current = draft.roster.current_of(&request.member_id);
     let assigned = current.assigned();
     // Tasks can change within an epoch, and a response can be lost. So they are repeated until the member reports them.
     let is_confirmed = group.reports.get(&request.member_id).is_some_and(|report| report.tasks.as_ref() == Some(&assigned));
     let is_unchanged = request.member_epoch == before.epoch && current.active == before.active && current.standby == before.standby;
     let tasks = (request.member_epoch == 0 || !is_confirmed || !is_unchanged || current.must_revoke()).then_some(&assigned);
-    let revision = group.revision.wrapping_add(u32::from(!draft.change.records.is_empty()));
-    let endpoint_epoch = match draft.roster.index.has_endpoints() {
-        // The endpoints name every task, and the assignment that is put off will outdate them.
-        true if is_put_off => request.endpoint_information_epoch,
-        true => (revision % (1 << 30)) as i32 + 1,
-        false => 0,
-    };
     Response {
         member_id: request.member_id.clone(),
         member_epoch: current.epoch,
@@ -288,9 +284,31 @@ fn respond(
         active_tasks: tasks.map(|tasks| to_wire(&tasks.active)),
         standby_tasks: tasks.map(|tasks| to_wire(&tasks.standby)),
         warmup_tasks: tasks.map(|_| Vec::new()),
-        endpoint_information_epoch: endpoint_epoch,
-        partitions_by_user_endpoint: (endpoint_epoch != request.endpoint_information_epoch)
-            .then(|| describe::endpoints(&draft.roster, ctx.cluster)),
         ..Response::default()
+    }
+}
+
+/// Adds the endpoints unless the member has them.
+fn tell_endpoints(
+    ctx: &Context<'_>,
+    group: &StreamsGroup,
+    draft: &Draft<'_, Streams>,
+    request: &Request,
+    settings: &GroupSettings,
+    answer: &mut StreamsAnswer,
+) {
+    let newest = group.revision.wrapping_add(u32::from(!draft.change.records.is_empty()));
+    let told = group.endpoints.as_ref().map_or(newest, |table| table.revision);
+    let response = &mut answer.response;
+    response.endpoint_information_epoch = (told % (1 << 30)) as i32 + 1;
+    if told != newest {
+        // By then a newer table is due.
+        let due_ms = settings.streams_assignment_interval_ms.max(WAIT_MIN_MS as i32);
+        response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(due_ms);
+    }
+    match &group.endpoints {
+        _ if response.endpoint_information_epoch == request.endpoint_information_epoch => {}
+        Some(table) => answer.encoded_endpoints = Some(table.encoded.clone()),
+        None => response.partitions_by_user_endpoint = Some(describe::endpoints(&draft.roster, ctx.cluster)),
     }
 }

@@ -7,6 +7,7 @@
 
 mod assignor;
 mod describe;
+mod endpoints;
 mod heartbeat;
 mod index;
 mod layout;
@@ -51,6 +52,7 @@ pub struct StreamsGroup {
     shutdown_by: Option<String>,
     /// Changes with each write. It starts from the clock, so that a new coordinator does not repeat a number of the previous one.
     revision: u32,
+    endpoints: Option<endpoints::EndpointTable>,
     /// Those of former members stay until the next sweep.
     reports: BTreeMap<String, Report>,
     pacing: Pacing,
@@ -72,6 +74,7 @@ impl StreamsGroup {
 
     pub(super) fn topics_changed(&mut self) {
         self.layout = None;
+        self.endpoints = None;
     }
 
     pub(super) fn written(&mut self, roster: &Roster<Streams>, now: Now) {

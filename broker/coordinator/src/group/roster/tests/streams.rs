@@ -93,7 +93,7 @@ fn a_group_says_what_it_waits_for() {
     assert_eq!(codes(&world.beat(join("m"))), [Status::ASSIGNMENT_DELAYED, Status::MISSING_SOURCE_TOPICS]);
     world.pass(3_000);
     world.resize("b", 2);
-    let StreamsAnswer { response, missing_topics } = world.answer(report("m", 1, None));
+    let StreamsAnswer { response, missing_topics, .. } = world.answer(report("m", 1, None));
     assert_eq!(missing_topics.iter().map(|topic| (&*topic.name, topic.partitions)).collect::<Vec<_>>(), [("c", 2), ("r", 2)]);
     assert_eq!((codes(&response), world.listed()), (vec![Status::MISSING_INTERNAL_TOPICS], Some(("streams", "NotReady"))));
     world.resize("r", 2);
