@@ -72,8 +72,8 @@ pub(crate) struct Site {
 
 /// A Kafka client with its share of the memory.
 pub(crate) struct Link {
-    client: Client,
-    lease: Arc<Lease>,
+    pub(crate) client: Client,
+    pub(crate) lease: Arc<Lease>,
 }
 
 /// A request of a known user while it is answered.
@@ -224,7 +224,7 @@ impl Visit<'_> {
         }
     }
 
-    fn take_link(&mut self) -> Result<Link, Trouble> {
+    pub(crate) fn take_link(&mut self) -> Result<Link, Trouble> {
         self.link.take().map_or_else(|| self.site.link(self.session), Ok)
     }
 

@@ -120,3 +120,22 @@ fn a_wrong_input_is_explained_and_changes_nothing() {
     assert_eq!((node.run("topic list", "").lines().count(), found(&visitor, "").len()), (2, 1));
     assert_eq!(visitor.change("delete-group", "group=a*&confirm=a*").all("/group?group=", "\""), ["ab"]);
 }
+
+#[test]
+fn a_record_of_many_megabytes_is_resent_and_one_that_never_fits_is_refused_for_good() {
+    let node = Node::start(&[]);
+    let visitor = node.visitor();
+    node.run("topic create t copy -p 1 -c max.message.bytes=30000000", "");
+    node.run("topic create small -p 1", "");
+    let resend = |offset: usize, target: &str| visitor.change("resend", &format!("topic=t&partition=0&offset={offset}&target={target}"));
+    // As JSON, each of these bytes takes six.
+    let value = "\u{1}".repeat(12 << 20);
+    for (offset, codec) in ["none", "zstd"].into_iter().enumerate() {
+        node.run(&format!("produce t -k key -H name=header -z {codec}"), &value);
+        resend(offset, "copy").is(200, "partition <bdi>0");
+    }
+    assert!(node.run("consume copy -e -f %k,%v;", "") == format!("key,{value};").repeat(2));
+    resend(0, "small").is(400, "MESSAGE_TOO_LARGE");
+    node.run("produce t", "v".repeat(18 << 20));
+    resend(2, "copy").is(413, "18.0 MiB is too large for the console to resend");
+}

@@ -9,6 +9,7 @@ use std::io::{self, Write};
 use clap::{FromArgMatches, Subcommand};
 
 use crate::ToolCommand;
+use crate::client::produce::NewRecord;
 use crate::client::{Cluster, Stop};
 use crate::failure::Failure;
 use crate::out::Out;
@@ -29,6 +30,7 @@ pub struct Ran {
 struct Terminal {
     cluster: Option<Cluster>,
     input: Vec<u8>,
+    record: Option<NewRecord>,
     output: Vec<u8>,
     notes: Vec<String>,
 }
@@ -37,8 +39,8 @@ thread_local! {
     static TERMINAL: RefCell<Option<Terminal>> = const { RefCell::new(None) };
 }
 
-pub(super) fn run(cluster: Cluster, words: &[String], input: Vec<u8>) -> Ran {
-    TERMINAL.set(Some(Terminal { cluster: Some(cluster), input, ..Terminal::default() }));
+pub(super) fn run(cluster: Cluster, words: &[String], input: Vec<u8>, record: Option<NewRecord>) -> Ran {
+    TERMINAL.set(Some(Terminal { cluster: Some(cluster), input, record, ..Terminal::default() }));
     let failure = parse(words).and_then(|command| crate::carry_out(&command)).err();
     let Terminal { output, mut notes, .. } = TERMINAL.take().unwrap_or_default();
     notes.extend(failure.as_ref().and_then(Failure::sentence).map(str::to_owned));
@@ -67,6 +69,11 @@ pub(crate) fn session() -> Option<Session> {
 /// What takes the place of standard input.
 pub(crate) fn input() -> Option<Vec<u8>> {
     TERMINAL.with_borrow_mut(|terminal| Some(std::mem::take(&mut terminal.as_mut()?.input)))
+}
+
+/// The one record to produce, if the host gives that instead of an input.
+pub(crate) fn record() -> Option<NewRecord> {
+    TERMINAL.with_borrow_mut(|terminal| terminal.as_mut()?.record.take())
 }
 
 pub(crate) fn note(text: String) {

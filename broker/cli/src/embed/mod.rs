@@ -32,6 +32,7 @@ use crate::acl::rights::{self, Rules};
 use crate::client::host::Host;
 use crate::client::metadata::Topics;
 use crate::client::offsets::{LATEST, by_topic};
+use crate::client::produce::NewRecord;
 use crate::client::sasl::Sasl;
 use crate::client::{ClientError, Cluster, Security, Settings, Stop, To, topic_name};
 use crate::config::rows::{self, ConfigRow, Resource};
@@ -86,6 +87,21 @@ pub enum NoClient {
     Unreachable(String),
 }
 
+/// The key, value and headers of a fetched record.
+#[derive(Debug)]
+pub struct Copied(NewRecord);
+
+impl From<&Fetched<'_>> for Copied {
+    fn from(record: &Fetched<'_>) -> Copied {
+        Copied(NewRecord {
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.value.map(<[u8]>::to_vec),
+            headers: record.headers.iter().map(|(name, value)| (name.to_string(), value.map(<[u8]>::to_vec))).collect(),
+            timestamp: record.timestamp,
+        })
+    }
+}
+
 /// The connections of one user.
 #[derive(Debug)]
 pub struct Client(Cluster);
@@ -112,7 +128,13 @@ impl Client {
     /// Runs `coreline WORDS` with this standard input. The caller chooses the command and the options; users may only fill in values.
     pub fn run(mut self, words: &[String], input: Vec<u8>) -> Ran {
         self.0.set_timeout(CHANGE_WITHIN);
-        hosted::run(self.0, words, input)
+        hosted::run(self.0, words, input, None)
+    }
+
+    /// Runs `coreline produce ...` with this record as its input. As JSON, it would take up to six times its size, and several copies.
+    pub fn produce(mut self, words: &[String], record: Copied) -> Ran {
+        self.0.set_timeout(CHANGE_WITHIN);
+        hosted::run(self.0, words, Vec::new(), Some(record.0))
     }
 
     /// Frees what it knows about partitions and groups.

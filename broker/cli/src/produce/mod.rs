@@ -244,7 +244,8 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     };
     let linger = config.millis(Key::Linger)?.unwrap_or(LINGER);
     let base = base(args)?;
-    let input: Option<Box<dyn Read + Send>> = if args.tombstone || !args.values.is_empty() {
+    let given = crate::embed::hosted::record().map(|record| Described { record, ..Described::default() });
+    let input: Option<Box<dyn Read + Send>> = if args.tombstone || !args.values.is_empty() || given.is_some() {
         None
     } else if let Some(given) = crate::embed::hosted::input() {
         Some(Box::new(std::io::Cursor::new(given)))
@@ -266,7 +267,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
                 ..Default::default()
             };
             let all: Vec<Described> = if args.tombstone { vec![Described::default()] } else { args.values.iter().map(value).collect() };
-            let added = all.into_iter().try_for_each(|one| sender.add(&mut session, one));
+            let added = all.into_iter().chain(given).try_for_each(|one| sender.add(&mut session, one));
             added.and_then(|()| sender.flush(&mut session))
         }
         Some(input) => {

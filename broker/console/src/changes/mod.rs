@@ -1,11 +1,12 @@
 //! `Change`: a form that stands for a `coreline` command. The console shows that command and runs it, so both have the same verdict.
 //!
-//! `topics`, `cluster` and `access` list the changes, `form` draws them, and `line` builds the commands.
+//! `topics`, `cluster` and `access` list the changes, `form` draws them, `line` builds the commands, and `resend` feeds one a record.
 
 pub(crate) mod access;
 mod cluster;
 mod form;
 pub(crate) mod line;
+mod resend;
 mod topics;
 
 use coreline_cli::out::harmless;
@@ -14,7 +15,6 @@ use maud::{Markup, html};
 use self::line::Line;
 use crate::layout::{Page, Section};
 use crate::locked;
-use crate::pages::record;
 use crate::params::{Params, link};
 use crate::parts::notice;
 use crate::reply::{Reply, Trouble};
@@ -130,18 +130,13 @@ impl Change {
     fn submit(&self, visit: &mut Visit<'_>) -> Result<Step, Trouble> {
         let (params, shown) = (visit.params, self.shown(visit.params));
         let is_preview = self.preview.is_some() && params.get("previewed") != shown;
-        let mut line = self.command(params, is_preview)?;
+        let line = self.command(params, is_preview)?;
         if let Some(wanted) = self.confirm.filter(|_| !is_preview).map(|field| harmless(params.get(field)))
             && params.get("confirm").trim() != wanted.trim()
         {
             return Err(Trouble::input(format!("Nothing was changed. Type `{wanted}` to confirm.")));
         }
-        let lease = visit.site.memory.lease(0)?;
-        if self.takes_record {
-            let at = record::named(visit)?;
-            record::append_json(visit, &at, &lease, &mut line.input)?;
-        }
-        let mut ran = visit.run(&line.words(), line.input)?;
+        let mut ran = if self.takes_record { resend::run(visit, &line.words()) } else { visit.run(&line.words(), line.input) }?;
         if ran.code != 0 {
             return Err(Trouble::of_command(400, ran.notes.join("\n")));
         }

@@ -2,13 +2,12 @@
 
 use std::io::Write;
 
-use coreline_cli::embed::{Fetched, Partition, Room, Topic, show_bytes, write_json};
+use coreline_cli::embed::{Fetched, Partition, Topic, show_bytes, write_json};
 use maud::{Markup, html};
 
 use super::topics;
 use crate::layout::{Page, Section};
 use crate::limits::{ROWS, VALUE_BYTES_SHOWN};
-use crate::memory::Lease;
 use crate::outlet::Download;
 use crate::params::link;
 use crate::parts::{action, count, name, notice, table, time, topic_link};
@@ -116,15 +115,4 @@ pub(super) fn download(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
 /// Writes a record's line of `coreline consume --json`.
 pub(super) fn write_line(record: &Fetched<'_>, out: &mut impl Write) -> Result<(), Trouble> {
     write_json(record, out).map_err(|why| Trouble::new(500, why))
-}
-
-/// Adds a record's line of `coreline consume --json`.
-pub(crate) fn append_json(visit: &mut Visit<'_>, at: &(Partition, i64), lease: &Lease, lines: &mut Vec<u8>) -> Result<(), Trouble> {
-    reader::one(visit.kafka()?, at, &mut |record| {
-        // A byte may become `\u0000`, and a growing buffer doubles.
-        if !lease.admit(2 * (lines.len() + 6 * reader::size(record) + 64 * record.headers.len())) {
-            return Err(Trouble::no_memory());
-        }
-        write_line(record, lines)
-    })
 }
