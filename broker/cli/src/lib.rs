@@ -88,6 +88,7 @@ pub use config::command::{ConfigCommand, StoredSettings};
 pub use config::{command as config_command, rows as config_rows};
 use failure::Failure;
 pub use remote::Remote;
+pub use transfer::capacity::PARTITIONS_MAX;
 pub use transfer::meter::Meter;
 
 /// A command that connects to a cluster.

@@ -71,6 +71,23 @@ fn aborted_records_whose_marker_is_gone_are_not_committed_by_the_next_one() {
     assert!(!target.ok("consume t -e").contains("aborted"));
 }
 
+#[test]
+fn a_source_that_was_compacted_after_the_copy_and_then_set_to_delete_is_verified() {
+    let (source, target) = sides();
+    source.ok("topic create t");
+    // Compaction removes the first batch, and a part of the second.
+    for batch in ["a:stale\n", "b:stale\nc:kept\n", "a:new\nb:new\n"] {
+        source.feed("produce t -K :", batch).ok();
+    }
+    target.migrate(&source, "--once").ok();
+    purge(&source, |records| !records.contains("stale"));
+    let said = target.migrate(&source, "--once").fails_with(0, &[]);
+    assert!(!said.contains("copied again"), "{said}");
+    let verdict = target.migrate(&source, "--verify").ok();
+    assert!(verdict.contains("the last values of 2 compacted keys"), "{verdict}");
+    assert_eq!(target.ok("consume t -e").matches("stale").count(), 2);
+}
+
 fn has_batch_at(source: &Side, offset: i64) -> bool {
     let partition = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
     let topic = FetchTopic::default().with_topic(StrBytes::from("t").into()).with_partitions(vec![partition]);

@@ -5,11 +5,15 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
+use coreline_testkit::client::text;
 use coreline_testkit::frames;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::Batches;
+use coreline_wire::record::batch::patch_crc;
+use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsResponse, DescribeAclsResponse, FetchRequest, FetchResponse, ListOffsetsResponse, RequestHeader, ResponseHeader,
+    ApiKey, ApiVersionsResponse, DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse, FetchRequest, FetchResponse,
+    ListOffsetsResponse, MetadataResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
@@ -26,6 +30,18 @@ struct Manner {
     has_forgotten: bool,
     /// It lists no ACLs, quotas or sizes.
     is_managed: bool,
+    /// Fetches lack the batch at this offset.
+    hides: Option<i64>,
+    /// The record at this offset has another value.
+    alters: Option<i64>,
+    /// The batch at this offset has message format 1.
+    has_old_format_at: Option<i64>,
+    /// A fetch ends before offset 5, or begins there and lacks another batch than the last one did. Counts the latter.
+    wavers: Option<i64>,
+    /// It lists so many further topics, each with a thousand partitions.
+    boasts: usize,
+    /// As Kafka does, it hides the settings of its authorizer, and does not tell a client its name.
+    is_reticent: bool,
 }
 
 struct Relayed {
@@ -36,9 +52,13 @@ struct Relayed {
 
 impl Relayed {
     fn start() -> Relayed {
+        Relayed::start_with("")
+    }
+
+    fn start_with(options: &str) -> Relayed {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let side = Side::start(&format!("--set advertised.listeners=PLAINTEXT://{address}"));
+        let side = Side::start(&format!("--set advertised.listeners=PLAINTEXT://{address} {options}"));
         let manner = Arc::new(Mutex::new(Manner::default()));
         let broker = side.broker.addr;
         let shared = Arc::clone(&manner);
@@ -73,13 +93,13 @@ fn relay(mut client: TcpStream, mut broker: TcpStream, manner: &Mutex<Manner>) -
         let request = Bytes::from(frames::read_frame(&mut client)?);
         send(&mut broker, &request)?;
         let response = Bytes::from(frames::read_frame(&mut broker)?);
-        let manner = *manner.lock().unwrap();
-        send(&mut client, &manner.edit(request, response))?;
+        let edited = manner.lock().unwrap().edit(request, response);
+        send(&mut client, &edited)?;
     }
 }
 
 impl Manner {
-    fn edit(self, mut request: Bytes, response: Bytes) -> Bytes {
+    fn edit(&mut self, mut request: Bytes, response: Bytes) -> Bytes {
         let version = i16::from_be_bytes([request[2], request[3]]);
         match ApiKey::try_from(i16::from_be_bytes([request[0], request[1]])) {
             Ok(ApiKey::Fetch) => {
@@ -104,13 +124,56 @@ impl Manner {
             Ok(ApiKey::DescribeAcls) if self.is_managed => edited(response, version, |answer: &mut DescribeAclsResponse| {
                 *answer = DescribeAclsResponse::default().with_error_code(ErrorCode::UnknownServerError.code());
             }),
+            Ok(ApiKey::Metadata) if self.boasts > 0 => edited(response, version, |answer: &mut MetadataResponse| {
+                let Some(real) = answer.topics.first().cloned() else { return };
+                let partitions = Vec::from_iter((0..1000).map(|index| MetadataResponsePartition::default().with_partition_index(index)));
+                let topic =
+                    |number: usize| real.clone().with_name(Some(text(&format!("t{number}")).into())).with_partitions(partitions.clone());
+                answer.topics.extend((0..self.boasts).map(topic));
+            }),
+            Ok(ApiKey::DescribeConfigs) if self.is_reticent => edited(response, version, |answer: &mut DescribeConfigsResponse| {
+                let all = answer.results.iter_mut().flat_map(|result| &mut result.configs);
+                for row in all.filter(|row| ["super.users", "allow.everyone.if.no.acl.found"].contains(&row.name.as_str())) {
+                    row.value = None;
+                    row.is_sensitive = true;
+                }
+            }),
+            Ok(ApiKey::DescribeCluster) if self.is_reticent => {
+                edited(response, version, |answer: &mut DescribeClusterResponse| answer.unknown_tagged_fields.clear())
+            }
             _ => response,
         }
     }
 
-    fn edit_fetch(self, wait_ms: i32, answer: &mut FetchResponse) {
+    fn edit_batches(&mut self, records: &Bytes) -> Bytes {
+        let mut batches =
+            Vec::from_iter(Batches::new(records.clone()).flatten().map(|(header, raw)| (header.base_offset, raw.bytes().to_vec())));
+        match &mut self.wavers {
+            Some(_) if batches[0].0 < 5 => batches.retain(|(offset, _)| *offset < 5),
+            Some(fetches) if batches[0].0 == 5 => {
+                *fetches += 1;
+                batches.retain(|(offset, _)| *offset != 6 + *fetches % 3);
+            }
+            _ => {}
+        }
+        batches.retain(|(offset, _)| Some(*offset) != self.hides);
+        for (offset, bytes) in &mut batches {
+            if Some(*offset) == self.alters {
+                // Only the number of headers follows the value.
+                *bytes.iter_mut().nth_back(1).unwrap() ^= 1;
+                patch_crc(bytes);
+            }
+            if Some(*offset) == self.has_old_format_at {
+                bytes[16] = 1;
+            }
+        }
+        batches.into_iter().flat_map(|(_, bytes)| bytes).collect()
+    }
+
+    fn edit_fetch(&mut self, wait_ms: i32, answer: &mut FetchResponse) {
         for data in answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
             let Some(records) = data.records.as_mut().filter(|records| !records.is_empty()) else { continue };
+            *records = self.edit_batches(records);
             if let Some(first) = self.withholds_from {
                 let headers = Batches::new(records.clone()).flatten().map(|(header, _)| header);
                 records.truncate(headers.take_while(|header| header.base_offset < first).map(|header| header.size_bytes()).sum());
@@ -204,4 +267,105 @@ fn a_source_that_lists_no_acls_quotas_or_sizes_is_copied_with_warnings() {
     assert_eq!(target.ok("consume t -e"), "kept\n");
     assert!(target.ok("quota list").contains("ann"), "a quota that is not listed is not removed");
     assert!(!target.ok("topic list --internal").contains("__remote_log_metadata"));
+}
+
+#[test]
+fn allowing_for_earlier_compaction_hides_no_real_difference() {
+    let source = Relayed::start();
+    let target = Side::start("");
+    source.side.ok("topic create whole holed");
+    source.fill("whole");
+    source.move_to(&target, "--once --topic whole").ok();
+    let verify = |topic: &str| source.move_to(&target, &format!("--verify --topic {topic}"));
+    source.behave(Manner { hides: Some(3), ..Manner::default() });
+    verify("whole").fails(1, "the key of offset 3 does not have the same last value");
+    source.behave(Manner { alters: Some(3), ..Manner::default() });
+    verify("whole").fails(1, "the batch at offset 3 differs");
+
+    // A later value of its key explains a record that the source lacks, but not one that the target lacks.
+    source.fill("holed");
+    source.side.ok("produce holed -k 3 -v later");
+    source.side.ok("produce whole -k 3 -v later");
+    source.behave(Manner { hides: Some(3), ..Manner::default() });
+    source.move_to(&target, "--once --verify").ok();
+    source.behave(Manner::default());
+    verify("holed").fails(1, "the batch at offset 3 is only on the source");
+}
+
+#[test]
+fn old_message_formats_are_refused_before_anything_is_copied() {
+    let source = Relayed::start();
+    let target = Side::start("");
+    source.side.ok("topic create a b c");
+    // Its first batch fills a response.
+    source.side.feed("produce a", &"v".repeat(300_000)).ok();
+    source.fill("c");
+    source.side.ok("topic trim c -o 2");
+    source.behave(Manner { has_old_format_at: Some(2), ..Manner::default() });
+    for options in ["--dry-run", "--once", CUTOVER] {
+        source
+            .move_to(&target, options)
+            .fails_with(1, &["topic 'c' partition 0", "offset 2 has message format 0 or 1", "nothing was changed"]);
+    }
+    assert_eq!(target.ok("topic list"), "");
+    source.side.ok("topic trim c -o 3");
+    source.move_to(&target, "--once").ok();
+
+    source.side.ok("produce c -v old");
+    source.behave(Manner { has_old_format_at: Some(10), ..Manner::default() });
+    source.move_to(&target, "--dry-run").fails(1, "offset 10 has message format 0 or 1");
+}
+
+#[test]
+fn more_partitions_than_the_target_may_have_are_refused_by_the_dry_run() {
+    assert_eq!(coreline_cli::PARTITIONS_MAX, coreline_controller::decision::ControllerLimits::default().partitions_max);
+    let source = Relayed::start();
+    let target = Side::start("");
+    source.side.ok("topic create t");
+    target.ok("topic create own -p 3");
+    source.behave(Manner { boasts: coreline_cli::PARTITIONS_MAX / 1000, ..Manner::default() });
+    source.move_to(&target, "--dry-run --timeout 2m").fails(1, "nothing was changed, because the cluster would have 1000005 partitions");
+}
+
+#[test]
+fn a_source_that_hides_its_super_users_gets_a_fence_only_from_a_proven_one() {
+    for (super_user, proven) in [("root", Err("would shut out this command too")), ("ANONYMOUS", Ok(()))] {
+        let source = Relayed::start_with(&format!("--set allow.everyone.if.no.acl.found=true --set super.users=User:{super_user}"));
+        let target = Side::start("");
+        for line in ["topic create t", "acl mode report", "acl add ANONYMOUS --admin", "acl mode on"] {
+            source.side.ok(line);
+        }
+        source.behave(Manner { is_reticent: true, ..Manner::default() });
+        let fenced = format!("{CUTOVER} --without-acls --fence acl --topic t");
+        source.move_to(&target, &format!("{fenced} --dry-run")).fails(1, "does not tell whether User:ANONYMOUS is one");
+        source.side.ok("acl add anybody --deny read --topic unused");
+        for dry_run in ["--dry-run", ""] {
+            let ran = source.move_to(&target, &format!("{fenced} {dry_run}"));
+            match proven {
+                Ok(()) => drop(ran.ok()),
+                Err(why) => drop(ran.fails_with(1, &[why, "nothing was changed"])),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_backup_whose_comparisons_all_fail_says_so_until_a_later_one_succeeds() {
+    let source = Relayed::start();
+    let place = coreline_testkit::dir();
+    let place = place.path().display();
+    source.side.ok("topic create t");
+    source.fill("t");
+    source.behave(Manner { wavers: Some(0), ..Manner::default() });
+    let warning = "backup 1 could not be shown to agree with t-0";
+    source.side.feed(&format!("backup create {place}"), "").fails_with(0, &[warning]);
+    assert_eq!(source.manner.lock().unwrap().wavers, Some(8), "four copies and four comparisons");
+    source.behave(Manner::default());
+    source.side.feed(&format!("backup restore {place} -t t --as doubtful"), "").fails_with(0, &[&warning.replace("t-0", "doubtful-0")]);
+
+    for line in [format!("backup create {place} -t t"), format!("backup restore {place} -t t --as sound")] {
+        let said = source.side.feed(&line, "").fails_with(0, &[]);
+        assert!(!said.contains("could not be shown"), "{said}");
+    }
+    assert_eq!(source.side.ok("consume sound -e"), numbers(10));
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::process::Ended;
-use coreline_testkit::{cli, dir, frames};
+use coreline_testkit::{Broker, cli, dir, frames};
 use coreline_wire::ApiKey;
 use coreline_wire::acl::{Acl, Operation, ResourceType};
 use coreline_wire::message::import::{self, Control, ControlResponse};
@@ -123,8 +123,41 @@ fn a_cancel_before_any_cutover_lists_what_it_takes_and_leaves_the_operators_rule
     assert!(as_announced(&target, &source, "--cancel --topic a").0.is_empty());
     assert_eq!(as_announced(&target, &source, "--cancel").0.len(), 2);
     assert_eq!(rules(&target), before);
-    assert_eq!(ledger(&target), None);
     assert_eq!(as_announced(&target, &source, "--once").0.len(), 2, "a new beginning brings them again");
+}
+
+#[test]
+fn no_rule_that_was_removed_on_the_target_returns_after_a_cancel() {
+    let source = protected();
+    let target = protected();
+    run_all(&source, &["topic create t", "acl add bob --allow read --topic t", "acl add eve --deny read --topic t"]);
+    run_all(&source, &["quota set --user ann producer_byte_rate=1000", "quota set --user cy producer_byte_rate=1000"]);
+    source.ok("config set group g consumer.session.timeout.ms=50000");
+    target.migrate(&source, "--once").ok();
+    target.migrate(&source, "--cancel").ok();
+    assert_eq!(ledger(&target), None, "nothing is left to remember");
+
+    assert_eq!(as_announced(&target, &source, "--once").0.len(), 5);
+    run_all(&target, &["acl remove bob --allow read --topic t --execute", "quota unset --user ann producer_byte_rate"]);
+    run_all(&target, &["config unset group g consumer.session.timeout.ms", "quota set --user cy producer_byte_rate=9000"]);
+    for round in 0..2 {
+        let (removed, said) = as_announced(&target, &source, "--cancel");
+        assert_eq!(removed, ["remove the ACL 'deny User:eve read on topic t'"]);
+        assert!(said.contains(&format!("topic '{}' stays", ledger(&target).unwrap())), "{said}");
+        target.migrate(&source, "--cancel").fails(1, "no unfinished migration");
+        assert!(target.ok("cluster health").starts_with("healthy"));
+        if round == 0 {
+            target.ok("quota unset --user cy producer_byte_rate");
+        }
+        let (added, said) = as_announced(&target, &source, "--once");
+        assert_eq!(added, ["add the ACL 'deny User:eve read on topic t'"]);
+        assert_eq!(said.matches("it was removed on the target").count(), 4, "{said}");
+    }
+
+    target.migrate(&source, "--cancel").ok();
+    target.ok(&format!("topic delete {}", ledger(&target).unwrap()));
+    as_announced(&target, &source, "--once");
+    assert_eq!(rules(&target), rules(&source));
 }
 
 #[test]
@@ -166,6 +199,42 @@ fn a_fence_that_would_shut_out_the_command_itself_is_refused_at_first() {
     assert_eq!(target.ok("topic list"), "");
     source.ok("acl add ANONYMOUS --allow read,describe-configs --topic t");
     target.migrate(&source, &fenced).ok();
+}
+
+#[test]
+fn so_it_is_for_a_login_by_token_unless_its_owner_is_a_super_user() {
+    let listeners = "--set listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0";
+    let rights = "--set authorization.mode=on --set allow.everyone.if.no.acl.found=true --set super.users=User:ANONYMOUS;User:root";
+    let home = dir();
+    let data = home.path().join("data");
+    let options = format!("--shards 1 {listeners} {rights}");
+    let mut command = coreline_testkit::command(CORELINE);
+    command.args(["serve", "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(&data).args(options.split(' '));
+    let source = Broker::run(command);
+    let target = Side::start("");
+    let address = source.log.wait_for("listener SASL_PLAINTEXT on ").unwrap().trim().to_owned();
+    let run = |at: &str, line: String| cli::run(CORELINE, at, &Vec::from_iter(line.split(' ')), "the password").ok();
+    let login = |name: &str, options: String| {
+        let file = home.path().join(name);
+        fs::write(&file, format!("security.protocol=SASL_PLAINTEXT\nsasl.jaas.config=a.ScramLoginModule required {options};\n")).unwrap();
+        file.display().to_string()
+    };
+    let open = source.addr.to_string();
+    run(&open, "topic create t".into());
+    run(&open, "acl add ann --allow all --cluster".into());
+    let [of_ann, of_root] = ["ann", "root"].map(|user| {
+        run(&open, format!("user create {user} --local {}", data.display()));
+        let file = login(user, format!(r#"username="{user}" password="the password""#));
+        let made: serde_json::Value = serde_json::from_str(&run(&address, format!("token create --json -F {file}"))).unwrap();
+        let file = login(user, format!(r#"username={} password={} tokenauth="true""#, made[0]["id"], made[0]["hmac"]));
+        format!("migrate --from {address} --from-config {file} {CUTOVER} --without-acls --fence acl")
+    });
+    for dry_run in ["--dry-run", ""] {
+        target.feed(&format!("{of_ann} {dry_run}"), "").fails_with(1, &["no ACL covers topic 't'", "allow User:ann Read"]);
+    }
+    assert_eq!(target.ok("topic list --internal").matches("__coreline").count() + target.ok("topic list").len(), 0);
+    target.ok(&format!("{of_root} --dry-run"));
+    target.ok(&of_root);
 }
 
 #[test]

@@ -101,6 +101,22 @@ fn a_new_cluster_gets_the_rules_once_and_only_if_it_enforces_them() {
 }
 
 #[test]
+fn a_cluster_without_any_topic_or_rule_is_not_new_after_a_restore_or_a_producer() {
+    let source = protected();
+    let line = format!("backup restore {}", place(&source));
+    run_all(&source, "topic create pay;acl add bob --allow read --topic pay;quota set --client-id c producer_byte_rate=1000");
+    run(&source, &format!("backup create {}", place(&source)));
+    let revoke = "acl remove bob --allow read --topic pay --execute;quota unset --client-id c producer_byte_rate";
+    let by_hand = "topic create own;produce own -v 1;acl add bob --allow read --topic pay;quota set --client-id c producer_byte_rate=1000";
+    for past in [format!("{line};topic delete pay"), format!("{line} --only-rules"), format!("{by_hand};topic delete own")] {
+        let target = protected();
+        run_all(&target, &format!("{past};{revoke}"));
+        let listed = restore(&target, &line);
+        assert_eq!((count(&listed, "rules_added"), count(&listed, "rules_left_out")), (0, 2), "{past}");
+    }
+}
+
+#[test]
 fn neither_a_resumed_restore_nor_its_cancellation_undoes_a_change_of_rules() {
     let source = protected();
     let target = protected();
@@ -120,7 +136,12 @@ fn neither_a_resumed_restore_nor_its_cancellation_undoes_a_change_of_rules() {
     interrupt("");
     assert_eq!(count(&json(&target, &format!("{line} --dry-run")), "rules_added"), 2);
     run(&target, &format!("{line} --cancel"));
-    assert_eq!(count(&json(&target, &format!("{line} --dry-run")), "rules_added"), 2);
+    // The cluster cannot tell that from a finished restore whose topics and rules were deleted.
+    assert_eq!(count(&json(&target, &format!("{line} --dry-run")), "rules_left_out"), 2);
+    interrupt("");
+    assert_eq!(count(&json(&target, &format!("{line} --dry-run")), "rules_left_out"), 2);
+    assert_eq!(count(&json(&target, &format!("{line} --dry-run --with-rules")), "rules_added"), 2);
+    run(&target, &format!("{line} --cancel"));
 
     // Both rights were added, and the operator has taken eve's since.
     run(&target, "acl add bob --allow read --topic pay");

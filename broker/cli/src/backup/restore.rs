@@ -28,6 +28,7 @@ use crate::failure::Failure;
 use crate::moment::show_time;
 use crate::pattern::Pattern;
 use crate::remote::{Remote, Session};
+use crate::transfer::capacity::{self, Share};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
 use crate::transfer::settings::Defaults;
@@ -99,8 +100,8 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
         return add_rules(args, &mut session, &chosen, &survey);
     }
     let begin = prepare(args, cluster, manifest, &survey)?;
-    // Runs count from 1, so the number that this one would get shows whether any has come before.
-    let has_imported = send_begin(cluster, begin.clone())?.0 > 1 && closed.is_empty();
+    check_capacity(cluster, &begin)?;
+    let has_imported = follows_import(send_begin(cluster, begin.clone())?.0, closed);
     let mut plan = Plan::make(args, cluster, &chosen, &survey, has_imported)?;
     let findings = verify::read(&catalog, manifest, cursors(cluster, manifest, closed)?, false);
     check_complete(manifest, &findings)?;
@@ -129,6 +130,20 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
     plan.print(&mut session.out, &summary(manifest, &plan, total), false)
 }
 
+/// Whether another import or a shrink has come before this restore, as far as no note of its `closed` topics says so. Runs count from 1.
+fn follows_import(next: Run, closed: &[ClosedTopic]) -> bool {
+    // A command that is killed right after it has created its topics leaves no note.
+    let is_noted = closed.iter().any(|topic| !topic.state.note.is_empty());
+    let first = closed.iter().map(|topic| topic.state.run).min().unwrap_or(next);
+    !is_noted && first > 1
+}
+
+fn check_capacity(cluster: &mut Cluster, begin: &Begin) -> Result<(), Failure> {
+    let text_bytes = begin.source.len() + Progress::default().note().len();
+    let share = |topic: &NewTopic| (topic.name.clone(), Share { partitions: topic.leader_epochs.len(), text_bytes });
+    capacity::check(cluster, begin.topics.iter().map(share).collect())
+}
+
 /// The closed topics of a run.
 struct Held {
     run: Run,
@@ -153,7 +168,13 @@ fn summary(manifest: &Manifest, plan: &Plan, bytes: u64) -> Summary {
 
 fn add_rules(args: &Restore, session: &mut Session, chosen: &Chosen, survey: &Survey) -> Result<(), Failure> {
     let mut plan = Plan::make(args, &mut session.cluster, chosen, survey, false)?;
-    if !args.dry_run {
+    if !args.dry_run && !plan.rules.added.is_empty() {
+        // A run without topics, by which a later restore sees that rules may have been revoked.
+        let source = RESTORE_SOURCE.to_owned();
+        send_begin(
+            &mut session.cluster,
+            Begin { run: None, source, producers: Producers::Retire, topics: Vec::new(), validate_only: false },
+        )?;
         let present = rules::read(&mut session.cluster)?;
         let late = plan.rules.write_early(&mut session.cluster, &present)?;
         rights::create(&mut session.cluster, &late)?;
@@ -287,19 +308,21 @@ fn check_size_and_age(cluster: &mut Cluster, manifest: &Manifest, begin: &Begin,
 /// Sends it in pieces, and returns the run, or the number that it would get, with the topics' ids.
 fn send_begin(cluster: &mut Cluster, mut begin: Begin) -> Result<(Run, Vec<TopicId>), Failure> {
     let (mut left, mut ids) = (std::mem::take(&mut begin.topics).into_iter().peekable(), Vec::new());
-    let mut run = 0;
-    while let Some(first) = left.next() {
-        let (mut partitions, mut topics) = (first.leader_epochs.len(), vec![first]);
+    // Without topics it is sent all the same, for the number of the run.
+    loop {
+        let mut topics = Vec::from_iter(left.next());
+        let mut partitions = topics.first().map_or(0, |first| first.leader_epochs.len());
         while let Some(next) = left.next_if(|next| partitions + next.leader_epochs.len() <= PARTITIONS_AT_ONCE) {
             partitions += next.leader_epochs.len();
             topics.push(next);
         }
         let answer = cluster.import_control(&Control::Begin(Begin { topics, ..begin.clone() }))?;
-        run = answer.run;
-        begin.run = Some(run).filter(|_| !begin.validate_only);
+        begin.run = Some(answer.run).filter(|_| !begin.validate_only);
         ids.extend(answer.topics.iter().map(|topic| topic.id));
+        if left.peek().is_none() {
+            return Ok((answer.run, ids));
+        }
     }
-    Ok((run, ids))
 }
 
 /// Creates the closed topics, and copies their records.
@@ -313,9 +336,7 @@ fn fill(
     let retires_producers = begin.producers == Producers::Retire;
     let (run, ids) = send_begin(&mut session.cluster, begin)?;
     let held = Held { run, ids };
-    if progress != Progress::default() {
-        held.note(&mut session.cluster, progress)?;
-    }
+    held.note(&mut session.cluster, progress)?;
     let mut target = Target { session, importer: Importer::new(run), logs: BTreeMap::new(), retires_producers };
     for (topic, id) in manifest.topics.values().zip(&held.ids) {
         let partitions = (0..).map(|partition| (TopicPartition { topic: *id, partition }, LogState::default()));
@@ -362,7 +383,7 @@ fn open(
 
 impl Held {
     fn note(&self, cluster: &mut Cluster, progress: Progress) -> Result<(), ClientError> {
-        let note = serde_json::to_string(&progress).expect("it has only flags");
+        let note = progress.note();
         for some in self.ids.chunks(PARTITIONS_AT_ONCE) {
             cluster.import_control(&Control::Note { run: self.run, notes: some.iter().map(|id| (*id, note.clone())).collect() })?;
         }
@@ -460,6 +481,8 @@ fn cancel(session: &mut Session, closed: &[ClosedTopic], dry_run: bool) -> Resul
     }
     if Progress::of(closed).has_rules {
         note!("the ACLs, quotas and group settings that the restore has added stay, because clients may depend on them by now");
+    } else if !names.is_empty() {
+        note!("the cluster no longer counts as new, so a later restore adds ACLs, quotas and group settings only with --with-rules");
     }
     let line = format!("{} {} topics of an unfinished restore", if dry_run { "would delete" } else { "deleted" }, names.len());
     if session.out.json { session.out.value(&names) } else { session.out.line(&line) }?;

@@ -60,6 +60,10 @@ pub(super) struct Survey {
 }
 
 impl Progress {
+    pub(super) fn note(self) -> String {
+        serde_json::to_string(&self).expect("it has only flags")
+    }
+
     pub(super) fn of(closed: &[ClosedTopic]) -> Progress {
         let notes = Vec::from_iter(closed.iter().filter_map(|topic| serde_json::from_str::<Progress>(&topic.state.note).ok()));
         Progress { is_in_use: notes.iter().any(|note| note.is_in_use), has_rules: notes.iter().any(|note| note.has_rules) }
@@ -83,7 +87,6 @@ impl Plan {
             has_producers: survey.imports.first_producer_id.is_some(),
             had_producers: manifest.producer_ids > 0,
             has_imported,
-            shares_rules: restore_rules::shares_rules(&present, &manifest.rules),
         };
         let mut progress = Progress::of(&survey.imports.topics);
         progress.is_in_use |= past.is_in_use();
@@ -203,6 +206,8 @@ fn scope(args: &Restore, chosen: &Chosen, survey: &Survey, progress: Progress) -
         Some("it may have been removed since this restore added its rules")
     } else if args.with_rules || Fault::RestoreAddsRules.is_planted() {
         None
+    } else if progress.is_in_use && survey.open.is_empty() {
+        Some("it may have been revoked: this cluster cannot be shown to be new")
     } else if progress.is_in_use {
         Some("the cluster is in use")
     } else {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_wire::acl::{Acl, Permission, ResourceType, WILDCARD};
+use coreline_wire::acl::{Acl, Permission, ResourceType};
 use serde::Serialize;
 
 use crate::client::{ClientError, Cluster};
@@ -24,8 +24,6 @@ pub(super) struct Past {
     pub(super) had_producers: bool,
     /// An earlier restore, migration or shrink has begun here, and may have been cancelled.
     pub(super) has_imported: bool,
-    /// See [`shares_rules`].
-    pub(super) shares_rules: bool,
 }
 
 /// Which of the missing rules are added.
@@ -58,18 +56,10 @@ pub(super) struct RulePlan {
 impl Past {
     /// Whether its operator may have removed rules of the backup. That holds also after all its topics were deleted.
     pub(super) fn is_in_use(&self) -> bool {
-        // No cluster forgets that it has handed out producer ids. Imported batches have those of another.
-        let is_newer = self.had_producers && !self.has_producers && !self.has_imported;
-        let was_restored = self.has_imported && (self.shares_rules || self.has_producers);
-        self.has_open_topics || self.has_same_id && !is_newer || was_restored
+        // No cluster forgets that it has handed out producer ids, or that it has had an import. It does forget whether that was finished.
+        let is_newer = self.had_producers && !self.has_producers;
+        self.has_open_topics || self.has_producers || self.has_imported || self.has_same_id && !is_newer
     }
-}
-
-/// Whether the cluster has a rule of the backup, other than those that make an administrator.
-pub(super) fn shares_rules(present: &Rules, backup: &Rules) -> bool {
-    let has = rule_changes::entries(present);
-    let is_special = |rule: &Rule| !matches!(rule, Rule::Acl(acl) if acl.resource == ResourceType::Cluster || acl.name == WILDCARD);
-    rule_changes::entries(backup).iter().any(|(rule, value)| is_special(rule) && has.get(rule) == Some(value))
 }
 
 /// A cluster whose authorization is off counts as one without ACLs.
@@ -229,13 +219,11 @@ mod tests {
             ("the original", Past { has_same_id: true, had_producers: true, has_producers: true, ..new() }, true),
             ("perhaps the original", Past { has_same_id: true, ..new() }, true),
             ("new, with the old id", Past { has_same_id: true, had_producers: true, ..new() }, false),
-            ("after a cancelled restore", Past { has_imported: true, ..new() }, false),
-            ("after a finished restore", Past { has_imported: true, shares_rules: true, ..new() }, true),
-            ("prepared with some of the rules", Past { shares_rules: true, ..new() }, false),
+            ("after a restore", Past { has_imported: true, ..new() }, true),
+            ("restored, with the old id", Past { has_same_id: true, had_producers: true, has_imported: true, ..new() }, true),
+            ("written to", Past { has_producers: true, ..new() }, true),
         ] {
             assert_eq!(past.is_in_use(), is_in_use, "{case}");
         }
-        assert!(!shares_rules(&rules(&["*"], Some(2.0)), &rules(&["*", "logs"], Some(1.0))));
-        assert!(shares_rules(&rules(&["logs"], None), &rules(&["*", "logs"], Some(1.0))));
     }
 }

@@ -7,6 +7,7 @@ use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::control::EndTransactionMarker;
 
 use super::ledger::Ledger;
+use super::marks::Marks;
 use super::memo::{self, Memo};
 use super::rule_plan;
 use super::survey::{self, LABEL, Selection, address};
@@ -47,7 +48,7 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
     let mut ledger = Ledger::new(label.as_ref().or(by_id.as_ref()).map_or("", String::as_str), &metadata, &closed);
     let is_last = others.is_empty() && ledger.open_topics.is_empty();
     // A cancel may have ended between the last copy and the rules.
-    if chosen.is_empty() && !(args.cancel && is_last && ledger.exists()) {
+    if chosen.is_empty() && !(args.cancel && is_last && ledger.exists() && !ledger.marks(true)?.outlast_cancel()) {
         let hint = if label.is_some() { " that has these topics".to_owned() } else { String::from_iter(addresses) };
         return Err(Trouble::failed(format!("the target has no unfinished migration from {}{hint}", from.brokers.join(","))));
     }
@@ -69,9 +70,8 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
         // In this order, so that no cutover that is running finishes without its fence, and no record is readable without its rules.
         cancel(target, &chosen, &mut ledger)?;
         source.map_or(Ok(()), |(_, mut source)| fence::lift_leftovers(&mut source, &names))?;
-        if is_last {
-            rules::apply(target, &removed, false).on_target()?;
-            ledger.delete(target)?;
+        if is_last && ledger.exists() {
+            take_back(target, &mut ledger, &removed)?;
         }
         return conclude(out, "deleted", &names, &format!("deleted the copy of {topics}"));
     }
@@ -99,6 +99,28 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
 fn copied_rules(target: &mut Cluster, ledger: &Ledger) -> Outcome<Vec<RuleChange>> {
     let present = rule_changes::entries(&rules::read(target).on_target()?);
     Ok(rule_plan::for_cancel(&present, &ledger.marks(true)?))
+}
+
+/// Removes the `listed` rules that nobody has changed meanwhile. The ledger goes too, unless a later run needs its marks.
+fn take_back(target: &mut Cluster, ledger: &mut Ledger, listed: &[RuleChange]) -> Outcome<()> {
+    ledger.take(target)?;
+    let present = rule_changes::entries(&rules::read(target).on_target()?);
+    let stored = ledger.marks(true)?;
+    let listed = BTreeSet::from_iter(listed.iter().map(|change| &change.rule));
+    let mut removed = rule_plan::for_cancel(&present, &stored);
+    removed.retain(|change| listed.contains(&change.rule));
+    // Saved first, so that after a crash no rule that this command has removed counts as removed by the operator.
+    let mut marks = rule_plan::marks_for_cancel(&present, &stored);
+    ledger.save(target, &marks)?;
+    let refused = rules::apply(target, &removed, false).on_target()?;
+    marks.confirm(removed.iter().filter(|change| !refused.contains_key(&change.rule)));
+    if marks == Marks::default() {
+        return ledger.delete(target);
+    }
+    ledger.save(target, &marks)?;
+    let name = ledger.topic_name();
+    note!("topic '{name}' stays, so that a later run undoes no change of the target's rules; delete it to have all rules copied again");
+    Ok(())
 }
 
 fn show_cancel(out: &mut Out, names: &[String], removed: &[RuleChange], lines: &[String]) -> Outcome<()> {

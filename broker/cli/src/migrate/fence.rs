@@ -6,12 +6,11 @@
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
-use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType, Verdict};
+use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
 use super::trouble::{Outcome, Place, Trouble};
-use super::{MigrateArgs, count, plan};
-use crate::acl::rights::{self, Rights};
-use crate::client::sasl::Sasl;
+use super::{MigrateArgs, count, lockout, plan};
+use crate::acl::rights;
 use crate::client::{Cluster, Settings, Stop};
 use crate::failure::Failure;
 use crate::transfer::{checks, rules};
@@ -34,26 +33,14 @@ pub(super) fn without_fence(mut acls: BTreeSet<Acl>) -> BTreeSet<Acl> {
 /// Why the ACL fence cannot be used, as far as that shows before it is set.
 pub(super) fn obstacle(source: &mut Cluster, from: &Settings, topics: &[String]) -> Outcome<Option<String>> {
     let needs_acls = "--fence acl needs a source that enforces ACLs and lists them; use --fence-command, or stop the clients";
-    let is_listed = match rules::acls(source) {
-        Err(error) if rules::is_not_offered(&error) => false,
-        acls => acls.on_source()?.is_some(),
+    let acls = match rules::acls(source) {
+        Err(error) if rules::is_not_offered(&error) => None,
+        acls => acls.on_source()?,
     };
-    if !is_listed || !plan::enforces_rights(source).on_source()? {
-        return Ok(Some(needs_acls.to_owned()));
+    match acls {
+        Some(acls) if plan::enforces_rights(source).on_source()? => lockout::obstacle(source, from, acls, topics).on_source(),
+        _ => Ok(Some(needs_acls.to_owned())),
     }
-    let user = match &from.security.sasl {
-        Some(Sasl::Plain { user, .. } | Sasl::Scram { user, by_token: false, .. }) => user,
-        None if from.security.tls.is_none() => "ANONYMOUS",
-        // Only the broker knows the name behind a token or a certificate. `set_acls` then finds it out.
-        _ => return Ok(None),
-    };
-    let rights = Rights::read(source, false).on_source()?;
-    let principal = format!("User:{user}");
-    let is_unprotected =
-        |topic: &&String| rights.decide(&principal, None, (Operation::Read, ResourceType::Topic, topic)) == Verdict::Unprotected;
-    Ok(topics.iter().find(is_unprotected).map(|topic| {
-        format!("no ACL covers topic '{topic}', so --fence acl would shut out this command too; allow {principal} Read and DescribeConfigs on it")
-    }))
 }
 
 /// Denies writes to those of the topics that still allow them.

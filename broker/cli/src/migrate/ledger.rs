@@ -49,6 +49,10 @@ impl Ledger {
         }
     }
 
+    pub(super) fn topic_name(&self) -> String {
+        name(&self.label)
+    }
+
     pub(super) fn exists(&self) -> bool {
         self.topic.is_some()
     }

@@ -22,7 +22,7 @@ pub(super) type Digest = u32;
 pub(super) enum Origin {
     /// The migration wrote it. The value is the source's.
     Copied,
-    /// The target had it already, so it may be the operator's. The value is the source's.
+    /// The target had it already, or a cancel has left it, so it may be the operator's. The value is the source's.
     Found,
     /// The target lacked it after a wave that left no marks. It may be new on the source, or removed on the target.
     Unclear,
@@ -78,6 +78,11 @@ impl Marks {
                 None => _ = self.rules.remove(&mark),
             }
         }
+    }
+
+    /// Whether a cancel of the last copy would neither take back a rule nor delete the ledger.
+    pub(super) fn outlast_cancel(&self) -> bool {
+        *self != Marks::default() && self.rules.values().all(|agreed| matches!(agreed.origin, Origin::Found | Origin::Unclear))
     }
 
     pub(super) fn add_moved(&mut self, topic: &Topic) {

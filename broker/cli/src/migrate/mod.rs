@@ -14,6 +14,7 @@
 //! | `memo` | the note of each copy |
 //! | `marks`, `ledger` | what is remembered from wave to wave; the topic that keeps it |
 //! | `cutover`, `fence` | the steps of the cutover; shutting out the source's clients |
+//! | `lockout` | whether the ACL fence would shut out the command too |
 //! | `verify` | comparing the records of both clusters |
 //! | `abandon` | `--cancel` and `--source-lost` |
 //! | `trouble` | which errors are waited out |
@@ -25,6 +26,7 @@ mod doubts;
 mod fence;
 mod follow;
 mod ledger;
+mod lockout;
 mod marks;
 mod memo;
 mod mirror;

@@ -1,16 +1,26 @@
 //! Finds before the copy what would stop it later: groups whose offsets the target refuses, and copies that the source cannot continue.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coreline_wire::ErrorCode;
+
 use super::named;
-use super::survey::{Clusters, Survey, offsets, partitions, start_over};
-use super::track::lost_records;
+use super::survey::{Clusters, Offsets, Survey, offsets, partitions, start_over};
+use super::track::{lost_records, old_format};
 use super::trouble::{Outcome, Place};
+use crate::client::batches::Position;
 use crate::client::groups::Listed;
 use crate::client::metadata::Metadata;
 use crate::client::offsets::{EARLIEST, LATEST};
+use crate::client::{ClientError, Cluster, Partition};
 use crate::config::rows::{self, Resource};
+use crate::transfer::AT_ONCE;
 use crate::transfer::groups::{self, Group, Groups};
 
 const METADATA_LIMIT: &str = "offset.metadata.max.bytes";
+/// Of a fetch that only looks at the first batches.
+const SAMPLE_BYTES: usize = 256 << 10;
 
 /// A sentence for each of the source's groups that the target would refuse.
 pub(super) fn of_groups(clusters: &mut Clusters, survey: &Survey, wanted: &Groups) -> Outcome<Vec<String>> {
@@ -36,25 +46,63 @@ pub(super) fn of_groups(clusters: &mut Clusters, survey: &Survey, wanted: &Group
     Ok(found)
 }
 
-/// A sentence for each partition whose copy ends where the source has no records any more.
+/// A sentence for each partition whose copy cannot go on: the source has no records there any more, or has them in an old format.
 pub(super) fn of_copies(clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec<String>> {
-    let mut begun = partitions(&survey.copied);
-    // A partition without a leader is waited for by the copy, which then makes the same check.
-    begun.retain(|(topic, index)| {
-        let has_leader = |of: &Metadata| {
-            of.topic(topic).and_then(|topic| topic.partitions.get(*index as usize)).is_some_and(|partition| partition.leader >= 0)
-        };
-        survey.closed.contains_key(topic) && has_leader(&survey.source) && has_leader(&survey.target)
-    });
+    let has_leader = |of: &Metadata, (topic, index): &Partition| {
+        of.topic(topic).and_then(|topic| topic.partitions.get(*index as usize)).is_some_and(|partition| partition.leader >= 0)
+    };
+    let is_begun = |partition: &Partition| survey.closed.get(&partition.0).is_some_and(|copy| (partition.1 as usize) < copy.leaders.len());
+    let mut led = partitions(&survey.copied);
+    // A partition without a leader is waited for by the copy, which then makes the same checks.
+    led.retain(|partition| has_leader(&survey.source, partition) && (!is_begun(partition) || has_leader(&survey.target, partition)));
+    let begun = Vec::from_iter(led.iter().filter(|partition| is_begun(partition)).cloned());
     // In this order, a command that is still copying can make no partition seem overtaken or truncated.
-    let starts = offsets(&mut clusters.source, &begun, EARLIEST, false).on_source()?;
+    let starts = offsets(&mut clusters.source, &led, EARLIEST, false).on_source()?;
     let copied = offsets(&mut clusters.target, &begun, LATEST, false).on_target()?;
-    let ends = offsets(&mut clusters.source, &begun, LATEST, false).on_source()?;
-    let stopped = begun.iter().filter(|partition| copied[*partition] > 0).filter_map(|partition| {
-        let why = lost_records(copied[partition], starts[partition]..ends[partition])?;
-        Some(format!("{} is stopped: {why}; {}", named(partition), start_over(&partition.0)))
-    });
-    Ok(stopped.collect())
+    let ends = offsets(&mut clusters.source, &led, LATEST, false).on_source()?;
+    let mut stopped = Vec::new();
+    let mut next = Offsets::new();
+    for partition in &led {
+        let offset = copied.get(partition).copied().filter(|end| *end > 0).unwrap_or(starts[partition]);
+        match lost_records(offset, starts[partition]..ends[partition]) {
+            Some(why) => stopped.push(format!("{} is stopped: {why}; {}", named(partition), start_over(&partition.0))),
+            None if offset < ends[partition] => _ = next.insert(partition.clone(), offset),
+            None => {}
+        }
+    }
+    for partition in in_old_format(clusters, &next)? {
+        stopped.push(format!("{} cannot be copied: {}", named(&partition), old_format(next[&partition])));
+    }
+    Ok(stopped)
+}
+
+/// The partitions whose batch at this offset has message format 0 or 1. Such records are the oldest of a log, so no further ones are read.
+fn in_old_format(clusters: &mut Clusters, next: &Offsets) -> Outcome<Vec<Partition>> {
+    let mut found = Vec::new();
+    for some in Vec::from_iter(next.keys().cloned()).chunks(AT_ONCE) {
+        let mut left = some.to_vec();
+        while !left.is_empty() {
+            clusters.go_on()?;
+            let answered = clusters.source.retry(|source| first_batches(source, &left, next)).on_source()?;
+            left.retain(|partition| !answered.contains_key(partition));
+            let old = answered.into_iter().filter(|(_, error)| *error == ErrorCode::UnsupportedForMessageFormat);
+            found.extend(old.map(|(partition, _)| partition));
+        }
+    }
+    Ok(found)
+}
+
+/// One fetch from each leader. Returns the error codes of the partitions that had their turn, which the first of each leader always has.
+fn first_batches(source: &mut Cluster, partitions: &[Partition], next: &Offsets) -> Result<BTreeMap<Partition, ErrorCode>, ClientError> {
+    let mut answered = BTreeMap::new();
+    for (node, led) in source.by_leader(partitions)? {
+        answered.extend(led.first().map(|first| (first.clone(), ErrorCode::None)));
+        let positions = led.iter().map(|partition| Position::new(partition.clone(), next[partition])).collect();
+        let asked = source.ask_batches(node, positions, SAMPLE_BYTES, Duration::ZERO)?;
+        let (chunks, ()) = source.take_batches(asked, |_| ())?;
+        answered.extend(chunks.into_iter().filter(|chunk| !chunk.is_unanswered()).map(|chunk| (chunk.partition, chunk.error)));
+    }
+    Ok(answered)
 }
 
 pub(super) fn has_members(listed: &Listed) -> bool {

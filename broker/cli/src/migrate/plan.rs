@@ -8,6 +8,7 @@ use coreline_wire::message::import::{Begin, Control, Imports, NewTopic, Producer
 use kafka_protocol::messages::{InitProducerIdRequest, ListTransactionsRequest};
 use serde::Serialize;
 
+use super::memo::Memo;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::{Clusters, Survey, id_of, partitions};
 use super::trouble::{Outcome, Place, Trouble};
@@ -17,6 +18,7 @@ use crate::client::metadata::{Topic, Topics};
 use crate::client::{ClientError, Cluster, To};
 use crate::moment::show_bytes;
 use crate::out::{Out, Row, harmless};
+use crate::transfer::capacity::{self, Share};
 use crate::transfer::checks::{self, Sizes};
 use crate::transfer::rule_changes::RuleChange;
 use crate::transfer::settings::{self, Defaults, Values};
@@ -87,6 +89,7 @@ pub(super) fn check_and_show(
     had_imports: bool,
     out: &mut Out,
 ) -> Outcome<()> {
+    check_capacity(clusters, survey)?;
     let mut plan = Plan::default();
     let source_sizes = checks::sizes_if_told(&mut clusters.source).on_source()?;
     if source_sizes.is_none() {
@@ -133,6 +136,14 @@ pub(super) fn check_and_show(
     checks::space(&sizes[1], plan.needed_bytes, left.max().unwrap_or(0))?;
     let producers = producers(&mut clusters.source)?;
     begin(&mut clusters.target, Begin { run: None, source: survey.label.clone(), producers, topics, validate_only: true }).map(drop)
+}
+
+fn check_capacity(clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
+    let memo = Memo { from: clusters.from.brokers.clone(), has_doubts: Some(false), ..Memo::default() };
+    let text_bytes = survey.label.len() + memo.note().len();
+    let copies = survey.copied.iter().map(|topic| (topic.name.clone(), Share { partitions: topic.partitions.len(), text_bytes }));
+    let ledger = (survey.ledger.topic_name(), Share { partitions: 1, text_bytes });
+    Ok(capacity::check(&mut clusters.target, copies.chain([ledger]).collect())?)
 }
 
 impl Plan {

@@ -3,13 +3,13 @@
 //! Each rule is compared with the state on which both clusters last agreed. A change on the source is carried over. A change on the target
 //! stays, and so does every rule of a topic, group or transactional id that the target serves already.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
 
 use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-use super::marks::{Agreed, Digest, Marks, Origin, digest, mark_of};
+use super::marks::{Agreed, Digest, Mark, Marks, Origin, digest, mark_of};
 use crate::planted::Fault;
 use crate::transfer::rule_changes::{Entries, Rule, RuleChange};
 
@@ -111,6 +111,23 @@ pub(super) fn for_cancel(target: &Entries, marks: &Marks) -> Vec<RuleChange> {
     };
     let copied = target.iter().filter(|(rule, value)| is_copied(rule, value));
     copied.map(|(rule, value)| RuleChange { rule: rule.clone(), before: Some(value.clone()), after: None }).collect()
+}
+
+/// The marks to store before the changes of [`for_cancel`] are made. What a cancel leaves is the operator's from then on. Its marks stay,
+/// because only they keep a later run from bringing back a rule that the operator has removed.
+pub(super) fn marks_for_cancel(target: &Entries, marks: &Marks) -> Marks {
+    let values = BTreeMap::from_iter(target.iter().map(|(rule, value)| (mark_of(rule), digest(value))));
+    let after = |(mark, stored): (&Mark, &Agreed)| {
+        let value = values.get(mark).copied();
+        let agreed = settled(Some(*stored), value)?;
+        let origin = match agreed.origin {
+            Origin::Copied if agreed.value == value => Origin::Writing,
+            Origin::Copied => Origin::Found,
+            other => other,
+        };
+        Some((*mark, Agreed { origin, ..agreed }))
+    };
+    Marks { rules: marks.rules.iter().filter_map(after).collect(), ..marks.clone() }
 }
 
 fn compare(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {

@@ -199,6 +199,31 @@ fn a_cancel_takes_only_what_was_copied_and_is_unchanged() {
 }
 
 #[test]
+fn what_the_operator_has_changed_outlasts_any_number_of_cancels_also_those_that_end_midway() {
+    for written in 0..=2 {
+        let all =
+            ["allow bob topic a", "allow both topic a", "deny eve topic a", "quota bob 1", "quota ann 1", "setting g x", "setting h x"];
+        let mut world = World::with_source(&all);
+        world.on_target(&["allow both topic a"]);
+        _ = world.wave("a");
+        world.on_target(&["-allow bob topic a", "-quota bob 1", "quota ann 9", "-setting g x"]);
+        for round in 0..2 {
+            let removed = for_cancel(&world.sides.target, &world.marks);
+            assert_eq!(removed.len(), 2);
+            world.marks = marks_for_cancel(&world.sides.target, &world.marks);
+            world.write(&removed[..written]);
+            if round == 0 {
+                world.on_target(&["-allow both topic a", "-quota ann 9"]);
+            }
+            _ = world.wave("a");
+            world.assert_target(&["deny eve topic a", "setting h x"]);
+        }
+        world.on_target(&["allow bob topic a"]);
+        assert_eq!(for_cancel(&world.sides.target, &world.marks).len(), 2, "the operator has added this one");
+    }
+}
+
+#[test]
 fn rules_that_are_not_listed_for_a_while_keep_their_marks() {
     let mut world = World::with_source(&["allow bob topic b"]);
     world.cut_over("a");

@@ -65,9 +65,7 @@ impl Track {
         match chunk.error {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => return Step::Locate,
-            ErrorCode::UnsupportedForMessageFormat => {
-                return Step::Stop(format!("offset {} has message format 0 or 1; delete the old records on the source", chunk.offset));
-            }
+            ErrorCode::UnsupportedForMessageFormat => return Step::Stop(old_format(chunk.offset)),
             code if code.is_retriable() && code != ErrorCode::CorruptMessage => return Step::Reroute,
             ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownServerError => return Step::Reroute,
             code => return Step::Stop(format!("the source answers {code} at offset {}", chunk.offset)),
@@ -139,6 +137,10 @@ pub(super) fn lost_records(offset: i64, source: Range<i64>) -> Option<String> {
         return Some(format!("the source deleted offsets {offset} to {} before they were copied", source.start - 1));
     }
     (offset > source.end).then(|| truncated(source.end))
+}
+
+pub(super) fn old_format(offset: i64) -> String {
+    format!("offset {offset} has message format 0 or 1; delete the old records on the source")
 }
 
 pub(super) fn truncated(offset: i64) -> String {

@@ -87,7 +87,7 @@ pub(crate) fn rights(cluster: &mut Cluster, place: &str, needed: &[Right], topic
 }
 
 /// The names for which the right is missing, found by requests that have no effect.
-fn refused(cluster: &mut Cluster, right: Right, names: &[String]) -> Result<Vec<String>, ClientError> {
+pub(crate) fn refused(cluster: &mut Cluster, right: Right, names: &[String]) -> Result<Vec<String>, ClientError> {
     let resources = names.iter().cloned().map(if right.0 == ResourceType::Topic { Resource::Topic } else { Resource::Group });
     let codes: Vec<(String, i16)> = match right {
         (ResourceType::Cluster, operation) => {

@@ -3,6 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `checks` | rights and disk space, before anything changes |
+//! | `capacity` | the target's limits for all topics together |
 //! | `import` | sending batches to the leaders of closed topics |
 //! | `settings` | the effective settings of topics |
 //! | `groups` | the offsets of consumer groups and share groups |
@@ -14,6 +15,7 @@
 //! | `meter` | the progress line |
 
 pub(crate) mod attendant;
+pub(crate) mod capacity;
 pub(crate) mod checks;
 pub(crate) mod finished;
 pub(crate) mod groups;
@@ -26,7 +28,7 @@ pub(crate) mod settings;
 
 pub(crate) use coreline_status::health::RESTORE_SOURCE;
 /// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.
-const UNUSED_NAME: &str = "-coreline-unused-name";
+pub(crate) const UNUSED_NAME: &str = "-coreline-unused-name";
 /// Topics, groups or other names in one request.
 pub(crate) const AT_ONCE: usize = 200;
 

@@ -67,11 +67,7 @@ impl World {
             return self.tell("it has no copy");
         }
         self.run_migrate(name, &Command::Cancel);
-        let migration = self.migration.as_mut().unwrap();
-        migration.target.wait_for_partitions(name, 0);
-        if migration.copies.is_empty() && migration.target.topics.is_empty() {
-            migration.rules.start_anew();
-        }
+        self.migration.as_mut().unwrap().target.wait_for_partitions(name, 0);
         self.count("cancelled");
     }
 

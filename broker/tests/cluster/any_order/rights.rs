@@ -25,6 +25,8 @@ pub(super) struct Migrated {
     left: Rules,
     /// The operator and the source have once come to the same value, so nobody can tell whose it is.
     shared: BTreeSet<Rule>,
+    /// A cancel has found the operator's change. If the migration's value returns, the operator has set it.
+    given_up: BTreeSet<Rule>,
 }
 
 /// One `coreline migrate` command.
@@ -61,11 +63,6 @@ impl Rule {
 }
 
 impl Migrated {
-    /// The last copy was cancelled before any topic was served. What follows is a new migration, which copies all rules again.
-    pub(super) fn start_anew(&mut self) {
-        self.shared.extend(std::mem::take(&mut self.left).into_keys());
-    }
-
     /// Checks what a command has done to the target's rules, and remembers it.
     pub(super) fn follow(&mut self, wave: &Wave<'_>) -> Verdict {
         let all = [wave.source, wave.before, wave.after, &self.left];
@@ -75,8 +72,14 @@ impl Migrated {
             if before != self.left.get(&rule) && before == wave.source.get(&rule) {
                 self.shared.insert(rule.clone());
             }
+            if before == self.left.get(&rule) && self.given_up.contains(&rule) {
+                self.shared.insert(rule.clone());
+            }
             let is_operators = before != self.left.get(&rule) && !self.shared.contains(&rule);
             self.check(&rule, is_operators, wave)?;
+            if is_operators && wave.is_cancel && self.left.contains_key(&rule) {
+                self.given_up.insert(rule.clone());
+            }
             if !is_operators {
                 match wave.after.get(&rule) {
                     Some(value) => self.left.insert(rule, value.clone()),
