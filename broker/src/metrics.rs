@@ -3,7 +3,7 @@
 //!
 //! Memory is limited: fixed arrays, one histogram per (API, stage) that occurs, and one row per topic with traffic. `topics.rs` aggregates
 //! metrics of topics and groups, `render.rs` writes the Prometheus text format 0.0.4, and `process.rs` reads `/proc`.
-//! `recorder.rs` and `history.rs` keep the samples for `coreline cluster latency`.
+//! `recorder.rs`, `history.rs` and `standstills.rs` keep the samples for `coreline cluster latency`.
 
 pub mod history;
 mod node;
@@ -14,6 +14,7 @@ pub mod registry;
 pub mod render;
 pub mod seconds;
 pub mod shard;
+pub mod standstills;
 pub mod topics;
 
 pub use process::ProcessFacts;

@@ -45,6 +45,8 @@ pub enum Stage {
     ReaderWait,
     /// The time for which a quota holds the client back after the response.
     Throttle,
+    /// Lying in the socket while the shard stood still, see `runtime/gap.rs`.
+    SocketWait,
 }
 
 impl Stage {
@@ -66,6 +68,7 @@ impl Stage {
         Stage::DiskRead,
         Stage::ReaderWait,
         Stage::Throttle,
+        Stage::SocketWait,
     ];
 
     /// Name in metrics and reports.
@@ -87,12 +90,13 @@ impl Stage {
             Stage::DiskRead => "disk_read",
             Stage::ReaderWait => "reader_wait",
             Stage::Throttle => "throttle",
+            Stage::SocketWait => "socket_wait",
         }
     }
 }
 
 /// Number of stages.
-pub const STAGE_COUNT: usize = 16;
+pub const STAGE_COUNT: usize = 17;
 
 /// Time that a request has spent in each stage, in microseconds. Small and `Copy`, since it is sent with the request, also over the mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,7 +159,7 @@ impl StageStamps {
 
     /// The shard that the request counts on: the owner, unless the shard of its connection has taken most of a long time.
     pub fn shard(&self, of_connection: u16) -> u16 {
-        let own = [Stage::ShardWait, Stage::Decode, Stage::Send].map(|stage| u64::from(self.spent_us(stage)));
+        let own = [Stage::SocketWait, Stage::ShardWait, Stage::Decode, Stage::Send].map(|stage| u64::from(self.spent_us(stage)));
         let own_us = own.iter().sum::<u64>() - u64::from(self.owner_wait_us);
         let all_us = self.active_us().saturating_sub(self.spent_us(Stage::OrderWait).into());
         self.place.filter(|_| own_us < LONG_WAIT_US || 2 * own_us <= all_us).map_or(of_connection, |(_, owner)| owner)

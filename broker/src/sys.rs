@@ -46,6 +46,37 @@ pub fn has_unsent_bytes(socket: BorrowedFd<'_>) -> bool {
     result == 0 && bytes > 0
 }
 
+/// The bytes that a socket has received and nobody has read; 0 if the kernel does not tell.
+pub fn unread_bytes(socket: BorrowedFd<'_>) -> usize {
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: this request writes one integer, and the pointer is that of a live one.
+    unsafe { libc::ioctl(socket.as_raw_fd(), libc::FIONREAD, &raw mut bytes) };
+    usize::try_from(bytes).unwrap_or(0)
+}
+
+/// How long ago the last data of a TCP socket reached this host, in microseconds. The kernel counts that in steps of [`tick_us`].
+pub fn last_arrival_age_us(socket: BorrowedFd<'_>) -> Option<u64> {
+    // SAFETY: zeroed memory is a valid `tcp_info` (integers only).
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let mut size = size_of_val(&info) as libc::socklen_t;
+    // SAFETY: the pointer and size describe a live struct, and the kernel writes no more than that size.
+    let result = unsafe { libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &raw mut size) };
+    (result == 0).then(|| u64::from(info.tcpi_last_data_recv) * 1000)
+}
+
+/// The time between two ticks of the kernel, in microseconds: 1 to 10 ms.
+pub fn tick_us() -> u64 {
+    static TICK_US: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
+    *TICK_US.get_or_init(|| {
+        // SAFETY: zeroed memory is a valid `timespec` (integers only).
+        let mut step: libc::timespec = unsafe { std::mem::zeroed() };
+        // SAFETY: the call writes one `timespec`, and the pointer is that of a live one.
+        let result = unsafe { libc::clock_getres(libc::CLOCK_MONOTONIC_COARSE, &raw mut step) };
+        // Rounded up to what TCP reports: whole milliseconds.
+        if result == 0 { (step.tv_nsec as u64).div_ceil(1_000_000) * 1000 } else { 10_000 }
+    })
+}
+
 /// Reads at most `len_max` bytes of a file into the spare capacity of `buffer`. On a shard they must be in the page cache.
 pub fn read_at(file: BorrowedFd<'_>, position: i64, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
     let spare = buffer.spare_capacity_mut();

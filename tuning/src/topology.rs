@@ -43,11 +43,28 @@ pub fn quota_millis(read: impl Fn(&str) -> Option<String>) -> Option<u64> {
         let file = |name| ["cpu", controllers].iter().find_map(|mount| read(&format!("/sys/fs/cgroup/{mount}{group}/cpu.cfs_{name}_us")));
         ratio(&file("quota")?, &file("period")?)
     };
-    let of_line = |line: &str| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        controllers.split(',').find(|name| matches!(*name, "" | "cpu"))?;
-        // A limit may be on any group above. A container may see its own group at the root.
-        Path::new(group).ancestors().filter_map(|group| of_group(controllers, group.to_str()?.trim_end_matches('/'))).min()
+    cpu_groups(&read("/proc/self/cgroup")?).filter_map(|(controllers, group)| of_group(controllers, group)).min()
+}
+
+/// For how long the quotas of those groups have kept their threads from running so far, in microseconds, summed over the CPUs.
+pub fn throttled_us(read: impl Fn(&str) -> Option<String>) -> u64 {
+    let number = |stat: String, name: &str| stat.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
+    let of_group = |(controllers, group): (&str, &str)| {
+        if controllers.is_empty() {
+            return number(read(&format!("/sys/fs/cgroup{group}/cpu.stat"))?, "throttled_usec ");
+        }
+        let stat = ["cpu", controllers].iter().find_map(|mount| read(&format!("/sys/fs/cgroup/{mount}{group}/cpu.stat")))?;
+        Some(number(stat, "throttled_time ")? / 1000)
     };
-    read("/proc/self/cgroup")?.lines().filter_map(of_line).min()
+    cpu_groups(&read("/proc/self/cgroup").unwrap_or_default()).filter_map(of_group).sum()
+}
+
+/// The controllers (none in version 2) and the path of each group that may limit the CPU time, from `/proc/self/cgroup`.
+fn cpu_groups(own_groups: &str) -> impl Iterator<Item = (&str, &str)> {
+    let lines = own_groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+    let of_cpu = lines.filter(|(controllers, _)| controllers.split(',').any(|name| matches!(name, "" | "cpu")));
+    // A limit may be on any group above. A container may see its own group at the root.
+    of_cpu.flat_map(|(controllers, group)| {
+        Path::new(group).ancestors().filter_map(move |group| Some((controllers, group.to_str()?.trim_end_matches('/'))))
+    })
 }

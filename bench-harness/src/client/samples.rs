@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use coreline_cli::latency::samples::TAG;
-use coreline_cli::latency::{NodeSamples, Window};
+use coreline_cli::latency::NodeSamples;
+use coreline_cli::latency::samples::{Question, TAG};
 use coreline_wire::ApiKey;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 
@@ -27,9 +27,9 @@ pub(crate) struct Described {
 
 impl Admin {
     /// `None` from a server that keeps no samples: it ignores the tagged field.
-    pub(crate) fn latency_samples(&mut self, window: Window) -> io::Result<Option<Described>> {
+    pub(crate) fn latency_samples(&mut self, question: Question) -> io::Result<Option<Described>> {
         let Some(version) = self.versions().of(ApiKey::DescribeCluster) else { return Ok(None) };
-        let question = serde_json::to_vec(&window)?;
+        let question = serde_json::to_vec(&question)?;
         let request =
             DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2).with_unknown_tagged_field(TAG, question.into());
         let answer = self.call(ApiKey::DescribeCluster, &request)?;

@@ -1,6 +1,7 @@
-//! Says where the time of a missed latency went: in which stage of the broker, or outside what the broker measures. Pure.
+//! Says where the time of a missed latency went: into a standstill, a stage of the broker, or outside it. Pure.
 
-use coreline_cli::latency::{Api, BOUNDS_US, Cause, Report, Samples, analyze, show_share, show_us};
+use coreline_cli::latency::samples::StandstillCause;
+use coreline_cli::latency::{Api, BOUNDS_US, Cause, Report, Samples, StandstillRow, Verdict, analyze, older_nodes, show_share};
 use coreline_cli::out::harmless;
 
 use crate::objective::{Figure, Figures, Latency, show_time};
@@ -11,6 +12,12 @@ use crate::stages::nodes::{Sampled, Unsampled};
 
 /// A time that is more than so many times another is far above it: the other accounts for less than half of it.
 const FAR: f64 = 2.0;
+/// Times that differ by at most this factor are near each other, and need no reason.
+const NEAR: f64 = 1.5;
+/// Quicker answers do not keep a client from sending.
+const QUEUES_FROM_NS: f64 = 5e6;
+/// A node that stands still for this share of the time falls behind, however short each pause is.
+const MOSTLY_STILL: f64 = 0.4;
 /// The groups of the host check that bear on a process that waits or stands still.
 const PROCESS: &[&str] = &["cpu", "memory"];
 const OUTSIDE: &[&str] = &["cpu", "memory", "network"];
@@ -25,18 +32,36 @@ pub(super) struct Explanation {
 struct Part {
     report: Report,
     /// The same figure as the client's, at most.
+    bound_ns: f64,
+    /// The same, about: the mean of the band that holds it.
     ns: f64,
+}
+
+/// What the client knows by itself, with any server.
+struct Client {
+    figure: Figure,
+    ns: f64,
+    median_ns: f64,
+    /// The figure, counted from when the records were sent instead of from when they were due.
+    sent_ns: Option<f64>,
+    linger_ns: f64,
 }
 
 /// `figure` is a latency that the run has measured.
 pub(super) fn explain(result: &RunResult, figure: Figure, sampled: &Result<Sampled, Unsampled>) -> Explanation {
-    let client_ns = result.figure(figure).unwrap_or_default();
+    let client = Client::of(result, figure);
     let mut explanation = match sampled {
-        Ok(sampled) => in_cluster(&sampled.samples, figure, client_ns),
+        Ok(sampled) => in_cluster(&sampled.samples, &client),
         Err(Unsampled::NotKept) => unknown("This server does not tell the stages of its requests; only Coreline does.".to_owned()),
         Err(Unsampled::Failed(why)) => unknown(format!("The cluster did not tell the stages of its requests: {}.", harmless(why))),
     };
-    explanation.sentences.extend(before_sending(result, figure, client_ns));
+    if let Some(sent_ns) = client.sent_ns.filter(|sent_ns| client.ns > NEAR * sent_ns) {
+        explanation.sentences.push(format!(
+            "Counted from sending, it is only {}: the records waited in the client, for producers.linger_ms, for a CPU, or for the \
+             answers to earlier requests (producers.in_flight).",
+            show_time(sent_ns)
+        ));
+    }
     if result.verdict.reasons.iter().any(|reason| reason.contains(UNSENT)) {
         explanation.sentences.push("The rate was not kept, so records queued up; `coreline-bench slo` finds a rate that holds.".to_owned());
     }
@@ -47,59 +72,146 @@ fn unknown(sentence: String) -> Explanation {
     Explanation { sentences: vec![sentence], groups: &[] }
 }
 
-fn in_cluster(samples: &Samples, figure: Figure, client_ns: f64) -> Explanation {
-    let apis: &[Api] = if figure.latency() == Some(Latency::E2e) { &Api::ALL } else { &[Api::Produce] };
-    let parts: Vec<Part> = apis.iter().filter_map(|api| part(samples, *api, figure)).collect();
-    let Some(largest) = parts.iter().max_by(|a, b| a.ns.total_cmp(&b.ns)) else {
+/// The cause comes first, then the two figures, then why they differ.
+fn in_cluster(samples: &Samples, client: &Client) -> Explanation {
+    let apis: &[Api] = if client.figure.latency() == Some(Latency::E2e) { &Api::ALL } else { &[Api::Produce] };
+    let mut parts: Vec<Part> = apis.iter().filter_map(|api| part(samples, *api, client.figure)).collect();
+    if parts.is_empty() {
         return unknown("The nodes that answered have no stages of these requests.".to_owned());
-    };
+    }
     let shown: Vec<String> = parts.iter().map(|part| format!("{} for {}", show_time(part.ns), part.report.api.name())).collect();
-    let mut sentences =
-        vec![format!("The client's {figure} is {}; in the broker it is at most {}.", show_time(client_ns), shown.join(" and "))];
-    let is_far_above = client_ns > FAR * parts.iter().map(|part| part.ns).sum::<f64>();
+    parts.sort_by(|a, b| b.ns.total_cmp(&a.ns));
+    let mut sentences = Vec::new();
+    let groups = name_cause(&parts, client, &mut sentences);
+    if groups.is_none() && samples.missing.is_empty() {
+        sentences.push(outside(samples).to_owned());
+    }
+    sentences.push(format!(
+        "The client's {} is {}; in the broker it is about {}.",
+        client.figure,
+        show_time(client.ns),
+        shown.join(" and ")
+    ));
     let missing: Vec<String> = samples.missing.iter().map(|missing| format!("node {}", missing.node)).collect();
     if !missing.is_empty() {
         sentences.push(format!("That lacks the stages of {}, where the time may have gone too.", missing.join(", ")));
     }
-    if !is_far_above {
-        let groups = blame(&largest.report, figure, &mut sentences);
-        return Explanation { sentences, groups };
+    sentences.extend(groups.and_then(|_| difference(&parts, client)));
+    sentences.extend(older_nodes(&samples.nodes));
+    Explanation { sentences, groups: groups.unwrap_or(OUTSIDE) }
+}
+
+fn outside(samples: &Samples) -> &'static str {
+    if older_nodes(&samples.nodes).is_some() {
+        return "Most of the time was spent outside what the broker measures: in the client, on the network, or in the socket of a broker \
+                that stood still.";
     }
-    if missing.is_empty() {
-        sentences.push(
-            "So most of the time was spent outside what the broker measures, and its stages do not explain it. A request may have waited \
-             in the client, on the network, or in the socket of a broker that was busy or stood still."
-                .to_owned(),
+    "Most of the time was spent outside the broker: on the network or in the client. The nodes count from when a request reaches their \
+     host, and none stood still for that long."
+}
+
+/// Says what in the broker made the figure, and returns the groups of the host check that bear on it. `None` if nothing did.
+fn name_cause(largest_first: &[Part], client: &Client, sentences: &mut Vec<String>) -> Option<&'static [&'static str]> {
+    let bound_ns: f64 = largest_first.iter().map(|part| part.bound_ns).sum();
+    let is_seen = client.ns <= FAR * bound_ns;
+    // Where the requests show the time, only their own verdict can name a standstill.
+    for Part { report, .. } in largest_first.iter().take(if is_seen { 1 } else { usize::MAX }) {
+        let Some(verdict) = &report.verdict else { continue };
+        if let Some(row) = verdict.standstill.as_ref().filter(|row| client.has_felt(row, verdict.follower.is_some())) {
+            sentences.push(harmless(&verdict.sentence));
+            sentences.push(format!("Next: {}.", verdict.next));
+            return Some(if row.times.cause == StandstillCause::Stop { &[] } else { PROCESS });
+        }
+    }
+    let largest = largest_first.first()?;
+    if is_seen {
+        return Some(blame(&largest.report, client.figure, sentences));
+    }
+    if let Some(row) = largest_first.iter().flat_map(|part| &part.report.standstills).find(|row| client.has_felt(row, false)) {
+        sentences.push(row.sentence.clone());
+        sentences.push(format!("Next: {}.", row.next));
+        return Some(PROCESS);
+    }
+    if let Some(part) = largest_first.iter().find(|part| holds_records_back(part, client)) {
+        // Its few slow requests are in the slowest 1 %, which the verdict is about.
+        return Some(blame(&part.report, Figure::Quantile(Latency::Produce, 0.99), sentences));
+    }
+    // Records queue up in a client that waits for slow answers.
+    let is_seen_once_sent = client.sent_ns.is_some_and(|sent_ns| sent_ns <= FAR * bound_ns) && FAR * client.linger_ns < client.ns;
+    (is_seen_once_sent && largest.ns >= QUEUES_FROM_NS).then(|| blame(&largest.report, client.figure, sentences))
+}
+
+/// Whether few slow requests, a quota or a slow reader kept records waiting where no request counts them.
+fn holds_records_back(part: &Part, client: &Client) -> bool {
+    let is_long = |us: u64| FAR * us as f64 * 1e3 >= client.ns;
+    let is_by_few = client.is_of_few() && part.report.slowest.first().is_some_and(|row| is_long(row.request.total_us));
+    let is_rationed =
+        |verdict: &Verdict| matches!(verdict.cause, Cause::Quota | Cause::SlowReader) && verdict.mean_us as f64 * 1e3 >= QUEUES_FROM_NS;
+    is_by_few || part.report.verdict.as_ref().is_some_and(is_rationed)
+}
+
+/// Why the figures of client and broker are not near each other, although the cause is in the broker.
+fn difference(largest_first: &[Part], client: &Client) -> Option<String> {
+    if NEAR * client.ns < largest_first.first()?.ns {
+        return Some(
+            "The broker's figure is higher, because it counts requests, of all clients, and the client counts its records.".to_owned(),
         );
     }
-    let slowest_us = parts.iter().flat_map(|part| &part.report.slowest).map(|row| row.request.total_us).max();
-    if let Some(us) = slowest_us.filter(|us| FAR * *us as f64 * 1e3 >= client_ns) {
-        sentences.push(format!(
-            "The slowest request in the broker took {}. It counts once there, but the client counts every record that waited behind it; \
-             `coreline cluster latency` lists such requests.",
-            show_us(us)
-        ));
+    if client.ns <= NEAR * largest_first.iter().map(|part| part.ns).sum::<f64>() {
+        return None;
     }
-    Explanation { sentences, groups: OUTSIDE }
+    let reports = || largest_first.iter().map(|part| &part.report);
+    if reports().filter_map(|report| report.verdict.as_ref()).any(|verdict| matches!(verdict.cause, Cause::Quota | Cause::SlowReader)) {
+        return Some("A client that gets less than it needs falls behind. Its records then wait where no request counts them.".to_owned());
+    }
+    let held_back = reports().filter_map(|report| report.held_back.as_ref()).max_by_key(|held| held.longest_us);
+    let sentence = match held_back.filter(|held| FAR * held.longest_us as f64 * 1e3 >= client.ns) {
+        Some(held) => held.sentence.clone(),
+        None if client.is_of_few() => "A slow request counts once in the broker, but the client counts every record behind it.".to_owned(),
+        None => "The rest was spent outside the broker: in the client or on the network.".to_owned(),
+    };
+    Some(sentence)
+}
+
+impl Client {
+    fn of(result: &RunResult, figure: Figure) -> Client {
+        let ns = result.figure(figure).unwrap_or_default();
+        let median_ns = figure.latency().and_then(|latency| result.figure(Figure::Quantile(latency, 0.5)).ok()).unwrap_or(ns);
+        let linger_ms = result.settings.get("producers.linger_ms").and_then(|ms| ms.parse().ok()).unwrap_or(0.0);
+        Client { figure, ns, median_ns, sent_ns: from_sending(result, figure), linger_ns: linger_ms * 1e6 }
+    }
+
+    /// Whether most records were far quicker, so that passing events can have made the figure.
+    fn is_of_few(&self) -> bool {
+        self.ns > FAR * self.median_ns
+    }
+
+    /// Whether these standstills were long and frequent enough to make the figure. A follower has no requests to measure their share by.
+    fn has_felt(&self, row: &StandstillRow, is_of_follower: bool) -> bool {
+        let left_out = if let Figure::Quantile(_, quantile) = self.figure { 1.0 - quantile } else { 0.0 };
+        let is_long = FAR * row.times.longest_us as f64 * 1e3 >= self.ns;
+        let is_frequent = is_of_follower || row.share > 0.0 && FAR * row.share >= left_out;
+        row.share >= MOSTLY_STILL || is_long && is_frequent && self.is_of_few()
+    }
 }
 
 /// `None` without requests.
 fn part(samples: &Samples, api: Api, figure: Figure) -> Option<Part> {
     let report = analyze(samples, api);
-    let us = match figure {
+    let (bound_us, us) = match figure {
         Figure::Quantile(_, quantile) => {
             let rank = (report.requests as f64 * quantile).ceil().max(1.0);
             let mut seen = 0.0;
-            let band = bands(samples, api).iter().position(|band| {
+            let (place, band) = bands(samples, api).into_iter().enumerate().find(|(_, band)| {
                 seen += band.requests;
                 seen >= rank
             })?;
-            BOUNDS_US[band.min(BOUNDS_US.len() - 1)]
+            (BOUNDS_US[place.min(BOUNDS_US.len() - 1)], (band.stage_s.values().sum::<f64>() / band.requests * 1e6) as u64)
         }
-        Figure::Mean(_) => report.stacks.first()?.mean_us,
-        _ => report.percentiles.max_us?,
+        Figure::Mean(_) => report.stacks.first().map(|all| (all.mean_us, all.mean_us))?,
+        _ => report.percentiles.max_us.map(|us| (us, report.slowest.first().map_or(us, |row| row.request.total_us)))?,
     };
-    Some(Part { report, ns: us as f64 * 1e3 })
+    Some(Part { report, bound_ns: bound_us as f64 * 1e3, ns: us as f64 * 1e3 })
 }
 
 /// Names the stage of the requests that make the figure, and returns the groups of the host check that bear on it.
@@ -128,37 +240,29 @@ fn blame(report: &Report, figure: Figure, sentences: &mut Vec<String>) -> &'stat
     match cause {
         Cause::SlowDisk => &["disk"],
         Cause::SlowFollower | Cause::Coordinator => &["cpu", "disk", "network"],
-        Cause::BusyShard => PROCESS,
+        Cause::BusyShard | Cause::Standstill => PROCESS,
         Cause::SlowReader | Cause::SlowSender => &["network"],
         Cause::Quota | Cause::EarlierRequests | Cause::Other => &[],
     }
 }
 
-/// What the client knows by itself, with any server: whether the records waited before they were sent.
-fn before_sending(result: &RunResult, figure: Figure, client_ns: f64) -> Option<String> {
-    let from_sending = result.latency(match figure.latency()? {
+fn from_sending(result: &RunResult, figure: Figure) -> Option<f64> {
+    let times = result.latency(match figure.latency()? {
         Latency::Produce => Metric::ProduceService,
         Latency::E2e => Metric::E2eService,
         Latency::Service => return None,
     })?;
-    let sent_ns = match figure {
-        Figure::Quantile(_, quantile) => from_sending.quantile(quantile)? as f64,
-        Figure::Mean(_) => from_sending.mean()?,
-        _ => from_sending.max()? as f64,
-    };
-    (client_ns > FAR * sent_ns).then(|| {
-        format!(
-            "Counted from sending, it is only {}: the records waited in the client, for producers.linger_ms, for a CPU, or for the \
-             answers to earlier requests (producers.in_flight).",
-            show_time(sent_ns)
-        )
-    })
+    match figure {
+        Figure::Quantile(_, quantile) => times.quantile(quantile).map(|ns| ns as f64),
+        Figure::Mean(_) => times.mean(),
+        _ => times.max().map(|ns| ns as f64),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use coreline_cli::latency::Missing;
-    use coreline_cli::latency::samples::Band;
+    use coreline_cli::latency::samples::{Band, Interval, Standstill};
 
     use super::*;
     use crate::conclusion::decide::tests::{histogram, run};
@@ -182,6 +286,31 @@ mod tests {
         assert!(seen.contains("the disk (flush), mostly on node 2") && !seen.contains("outside"), "{seen}");
         let frozen = said(455_000, P99, slow_disk());
         assert!(frozen.contains("outside what the broker measures") && !frozen.contains("disk") && !frozen.contains("flush"), "{frozen}");
+    }
+
+    /// Node 2 has been stopped twice for this long within 4 s, which five requests show.
+    fn stopped_for(us: u64) -> Sampled {
+        let mut sampled = cluster(vec![band(9_000, "flush", 900), band(5, "socket_wait", us)]);
+        sampled.samples.nodes[0].standstills = Some(Vec::new());
+        let node = &mut sampled.samples.nodes[1];
+        node.standstills = Some(vec![Standstill { shard: 0, cause: StandstillCause::Stop, count: 2, total_us: 2 * us, longest_us: us }]);
+        node.intervals.push(Interval { at_ms: 10_000, api: Api::Produce, requests: Vec::new() });
+        sampled
+    }
+
+    #[test]
+    fn a_standstill_is_named_first_if_it_can_have_made_the_figure() {
+        let said = |times, us| explain(&run(times, &[(10_000, 20)]), P99, &Ok(stopped_for(us))).sentences;
+        let frozen = said(&[(9_000, 1_000), (1_000, 455_000)], 500_000);
+        assert!(
+            frozen[0].starts_with("Node 2 stood still in 2 pauses") && frozen[3].starts_with("Few requests stand for many"),
+            "{frozen:?}"
+        );
+        let too_short = said(&[(9_000, 1_000), (1_000, 455_000)], 40_000);
+        let all_records_slow = said(&[(10_000, 455_000)], 300_000);
+        for sentences in [too_short, all_records_slow] {
+            assert!(sentences[0].starts_with("Most of the time was spent outside the broker"), "{sentences:?}");
+        }
     }
 
     #[test]

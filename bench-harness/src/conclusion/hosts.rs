@@ -1,10 +1,11 @@
 //! What is known of each node's host and bears on a missed latency.
 //!
-//! A node tells clients how long its shards lacked a CPU, but not the findings of its host check. So that check is made here, for the
-//! nodes that run on this host.
+//! A node tells how long its shards lacked a CPU, and the findings of its host check. For an older node that runs on this host, the check
+//! is made here.
 
 use std::path::Path;
 
+use coreline_cli::latency::samples::HostFinding;
 use coreline_cli::latency::{NodeSamples, show_share, show_us};
 use coreline_cli::out::{harmless, list};
 use coreline_tuning::sysfs::Root;
@@ -30,36 +31,57 @@ pub(super) fn sentences(sampled: &Sampled, groups: &[&str], check: impl Fn(&Path
         [] => (*last_group).to_owned(),
         others => format!("{} or {last_group}", others.join(", ")),
     };
-    let bears =
-        |found: &Finding| found.severity >= Severity::Advice && groups.contains(&found.group) && !NOT_OF_LATENCY.contains(&found.id);
-    // Nodes of one host mostly have the same findings, which are said once.
-    let mut nodes_by_text: Vec<(String, Vec<i32>)> = Vec::new();
-    for here in &sampled.here {
-        let mut texts: Vec<String> = check(&here.data_dir).iter().filter(|found| bears(found)).map(text).collect();
+    let bears = |found: &&HostFinding| groups.contains(&found.group.as_str()) && !NOT_OF_LATENCY.contains(&found.id.as_str());
+    // Nodes mostly have the same findings, which are said once.
+    let mut nodes_by_text: Vec<((bool, String), Vec<i32>)> = Vec::new();
+    let mut unchecked = Vec::new();
+    for node in &sampled.samples.nodes {
+        let here = sampled.here.iter().find(|here| here.node == node.node);
+        let Some(findings) = node.host_check.clone().or_else(|| here.map(|here| as_from_node(check(&here.data_dir)))) else {
+            unchecked.push(node.node);
+            continue;
+        };
+        let mut texts: Vec<String> = findings.iter().filter(bears).map(text).collect();
         if texts.is_empty() {
             texts.push(format!("the host check finds nothing about {about} that delays records"));
         }
-        for text in texts {
-            match nodes_by_text.iter_mut().find(|(known, _)| *known == text) {
-                Some((_, nodes)) => nodes.push(here.node),
-                None => nodes_by_text.push((text, vec![here.node])),
+        for key in texts.into_iter().map(|text| (here.is_some(), text)) {
+            match nodes_by_text.iter_mut().find(|(known, _)| *known == key) {
+                Some((_, nodes)) => nodes.push(node.node),
+                None => nodes_by_text.push((key, vec![node.node])),
             }
         }
     }
-    sentences.extend(nodes_by_text.iter().map(|(text, nodes)| format!("{} (this host): {text}.", named(nodes))));
-    let all = sampled.samples.nodes.iter().map(|samples| samples.node);
-    let elsewhere: Vec<i32> = all.filter(|node| sampled.here.iter().all(|here| here.node != *node)).collect();
-    if !elsewhere.is_empty() {
+    for ((is_here, text), nodes) in &nodes_by_text {
+        sentences.push(format!("{}{}: {text}.", named(nodes), if *is_here { " (this host)" } else { "" }));
+    }
+    if !unchecked.is_empty() {
         sentences.push(format!(
-            "{}: a node does not give its host check to clients. Run `coreline-tune check` on its host, and read the findings about {about}.",
-            named(&elsewhere)
+            "{}: no host check, because the release is older or the check took too long. Run `coreline-tune check` on that host, and read \
+             the findings about {about}.",
+            named(&unchecked)
         ));
     }
     sentences
 }
 
-fn text(found: &Finding) -> String {
-    format!("{} is {} (recommended: {}): {}. To change it: {}", found.id, found.current, found.wanted, found.effect, found.remedy)
+fn as_from_node(all: Vec<Finding>) -> Vec<HostFinding> {
+    let exported = |Finding { id, group, current, wanted, effect, remedy, .. }| HostFinding {
+        id: id.into(),
+        group: group.into(),
+        current,
+        wanted,
+        effect: effect.into(),
+        remedy,
+    };
+    all.into_iter().filter(|found| found.severity >= Severity::Advice).map(exported).collect()
+}
+
+fn text(found: &HostFinding) -> String {
+    harmless(&format!(
+        "{} is {} (recommended: {}): {}. To change it: {}",
+        found.id, found.current, found.wanted, found.effect, found.remedy
+    ))
 }
 
 fn named(nodes: &[i32]) -> String {
@@ -85,16 +107,20 @@ mod tests {
     use crate::stages::nodes::NodeHere;
 
     #[test]
-    fn only_findings_that_bear_on_the_cause_are_named_and_only_for_nodes_of_this_host() {
+    fn only_findings_that_bear_on_the_cause_are_named_and_an_older_node_has_them_only_on_this_host() {
         let host = "/proc/sys/net/ipv4/tcp_slow_start_after_idle = 1\n/proc/sys/net/core/somaxconn = 128\n";
         let check = |_: &Path| coreline_tuning::report(&Facts::of(Snapshot::parse(host).unwrap(), "/data"));
-        let mut nodes = Vec::from([1, 2, 3].map(|id| node(id, Vec::new())));
+        let mut nodes = Vec::from([1, 2, 3, 4].map(|id| node(id, Vec::new())));
         nodes[2].shards[0].cpu_wait = 0.4;
+        let mut told = as_from_node(check(Path::new("/data")));
+        told.iter_mut().for_each(|found| found.current.push('\u{1b}'));
+        nodes[3].host_check = Some(told);
         let here = [1, 2].map(|node| NodeHere { node, data_dir: "/data".into() }).into();
         let sampled = Sampled { samples: Samples { nodes, missing: Vec::new() }, here, inexact: Vec::new() };
-        let [waited, found, elsewhere] = &sentences(&sampled, &["network"], check)[..] else { panic!("three sentences") };
+        let [waited, found, told, elsewhere] = &sentences(&sampled, &["network"], check)[..] else { panic!("four sentences") };
         assert_eq!(waited, "Node 3: shard 0 waited for its CPU 40 % of the time.");
         assert!(found.starts_with("Nodes 1") && found.contains("2 (this host): tcp_slow_start is 1"), "{found}");
+        assert!(told.starts_with("Node 4: tcp_slow_start is 1") && !told.contains('\u{1b}'), "{told}");
         assert!(elsewhere.starts_with("Node 3: ") && elsewhere.contains("coreline-tune check"), "{elsewhere}");
         assert!(!sentences(&sampled, &["disk"], check).concat().contains("tcp_slow_start"));
     }

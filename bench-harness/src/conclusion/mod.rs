@@ -61,7 +61,7 @@ pub struct Conclusion {
     pub hosts: Vec<String>,
 }
 
-/// Judges a run and explains a missed latency. For that it checks this host, if nodes run here.
+/// Judges a run and explains a missed latency. For that it checks this host, if older nodes run here.
 pub(crate) fn conclude(result: &RunResult, objective: &Objective, sampled: &Result<Sampled, Unsampled>) -> Conclusion {
     let decision = decide(result, objective);
     let mut conclusion = decision.conclusion;

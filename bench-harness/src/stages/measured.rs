@@ -29,6 +29,8 @@ pub(super) fn leave_out(samples: &mut NodeSamples, before: Option<&NodeSamples>)
         let seconds = samples.until_ms.saturating_sub(samples.from_ms) / 1_000;
         return Err(format!("the stages of node {node} are those of the last {seconds} s; a node keeps 15 minutes"));
     }
+    samples.from_ms = before.until_ms;
+    leave_out_standstills(samples, before);
     samples.slowest.retain(|request| request.at_ms >= before.until_ms);
     for (shard, earlier) in samples.shards.iter_mut().zip(&before.shards) {
         for band in &mut shard.bands {
@@ -43,6 +45,20 @@ pub(super) fn leave_out(samples: &mut NodeSamples, before: Option<&NodeSamples>)
         shard.pauses.retain(|new| !earlier.pauses.iter().any(|old| old.task == new.task && old.longest_us == new.longest_us));
     }
     Ok(())
+}
+
+fn leave_out_standstills(samples: &mut NodeSamples, before: &NodeSamples) {
+    let Some(standstills) = &mut samples.standstills else { return };
+    for new in standstills.iter_mut() {
+        let Some(old) = before.standstills.iter().flatten().find(|old| old.shard == new.shard && old.cause == new.cause) else { continue };
+        new.count = new.count.saturating_sub(old.count);
+        new.total_us = new.total_us.saturating_sub(old.total_us);
+        if new.longest_us == old.longest_us {
+            // The longest was before. Of the others only the sum is known.
+            new.longest_us = new.total_us / u64::from(new.count.max(1));
+        }
+    }
+    standstills.retain(|standstill| standstill.count > 0);
 }
 
 /// The requests of all nodes in every band, also in the empty ones.
@@ -67,7 +83,7 @@ pub(crate) fn apis(samples: &Samples) -> Vec<ApiStages> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use coreline_cli::latency::samples::ShardSamples;
+    use coreline_cli::latency::samples::{ShardSamples, Standstill, StandstillCause};
 
     use super::*;
 
@@ -93,6 +109,17 @@ pub(crate) mod tests {
         assert_eq!(produce.requests, 1_030);
         assert_eq!(produce.quantiles[1].stages[0].stage, "replica_wait");
         assert_eq!(produce.quantiles[1].from_s, 0.003);
+    }
+
+    #[test]
+    fn a_standstill_of_the_warm_up_does_not_count() {
+        let stops = |count, total_us, longest_us| vec![Standstill { shard: 0, cause: StandstillCause::Stop, count, total_us, longest_us }];
+        let with = |standstills| NodeSamples { standstills: Some(standstills), ..node(1, Vec::new()) };
+        for (after, wanted) in [(stops(1, 900, 900), Vec::new()), (stops(3, 1_100, 900), stops(2, 200, 100))] {
+            let mut after = with(after);
+            assert_eq!(leave_out(&mut after, Some(&with(stops(1, 900, 900)))), Ok(()));
+            assert_eq!(after.standstills, Some(wanted));
+        }
     }
 
     #[test]

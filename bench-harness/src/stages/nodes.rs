@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use coreline_cli::latency::samples::Question;
 use coreline_cli::latency::{Missing, NodeSamples, Samples, Window};
 
 use super::measured;
@@ -19,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Nodes that are asked at the same time, each by a thread.
 const AT_ONCE: usize = 16;
 /// The interval that is still open.
-const NOW: Window = Window { last_ms: 1, until_ms: None };
+const NOW: Question = Question { window: Window { last_ms: 1, until_ms: None }, with_host_check: false };
 
 /// What the nodes of a cluster say about the measured phase.
 #[derive(Clone, Debug, Default)]
@@ -83,7 +84,7 @@ impl Asking {
                 None => Window { last_ms: self.began.elapsed().as_millis() as i64, until_ms: None },
             };
             let (mut admin, address) = connect(&begun.broker, self.access.as_ref())?;
-            let samples = ask(&mut admin, &begun.broker, window)?;
+            let samples = ask(&mut admin, &begun.broker, Question { window, with_host_check: true })?;
             Ok((samples, data_dir_here(&mut admin, address)))
         });
         let mut sampled = Sampled::default();
@@ -125,8 +126,8 @@ fn connect(broker: &Advertised, access: Option<&Tls>) -> io::Result<(Admin, Sock
     Ok((Admin::connect_within(address, access.as_ref(), PATIENCE)?, address))
 }
 
-fn ask(admin: &mut Admin, broker: &Advertised, window: Window) -> io::Result<NodeSamples> {
-    let samples = admin.latency_samples(window)?.ok_or_else(|| io::Error::other("its release keeps no samples of latency"))?.samples;
+fn ask(admin: &mut Admin, broker: &Advertised, question: Question) -> io::Result<NodeSamples> {
+    let samples = admin.latency_samples(question)?.ok_or_else(|| io::Error::other("its release keeps no samples of latency"))?.samples;
     if samples.node != broker.id {
         return Err(io::Error::other(format!("node {} answers at its address", samples.node)));
     }

@@ -302,7 +302,7 @@ pub struct Buckets {
 /// APIs whose stages are also summed by band.
 const BANDED: [ApiKey; 2] = [ApiKey::Produce, ApiKey::Fetch];
 
-/// One row per bound and one above the last: time of each stage in microseconds, then requests. 5.2 KiB.
+/// One row per bound and one above the last: time of each stage in microseconds, then requests. 5.5 KiB.
 struct Bands([[u64; STAGE_COUNT + 1]; BUCKET_BOUNDS_US.len() + 1]);
 
 impl Bands {

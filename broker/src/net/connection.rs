@@ -4,6 +4,7 @@
 //! The frame limit, the connection's in-flight slots and the shard's request memory bound every request. While a request waits for its
 //! turn, the connection is not read. A protocol error, a panicking handler or a missed deadline closes the connection with one log line.
 
+mod backlog;
 mod login;
 pub(super) mod moving;
 mod sweep;
@@ -41,7 +42,7 @@ use crate::request::{Begun, ConnectionState, HandlerResult, RequestContext, Trac
 use crate::runtime::credits::WakerCell;
 use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::{busy, clock, stall};
+use crate::runtime::{busy, clock, gap, stall};
 use crate::shard::{Shard, share};
 use crate::spare::BoxedFuture;
 use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
@@ -236,6 +237,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
         frame_us: now_us,
         received_us: now_us,
         unnoticed_us: 0,
+        backlog: None,
         held_until_us: 0,
         emptied: Cell::new(false),
     };
@@ -294,6 +296,8 @@ struct Reader {
     received_us: u64,
     /// How long those first bytes had waited for the shard.
     unnoticed_us: u64,
+    /// Replaces that estimate after a long wait, for which the kernel was asked.
+    backlog: Option<backlog::Backlog>,
     /// Until then, earlier requests kept the rest of the frame from being read.
     held_until_us: u64,
     /// The last call took everything that the transport had: wait before the next one.
@@ -355,8 +359,12 @@ impl Reader {
                 started = 0;
             }
             let partial = buffer.pending_bytes() > 0;
-            if partial && busy::resumed_us() > self.received_us {
-                self.held_until_us = busy::resumed_us();
+            let resumed_us = busy::resumed_us();
+            if partial && resumed_us > self.received_us {
+                self.held_until_us = resumed_us;
+            }
+            if !partial && self.emptied.get() {
+                self.backlog = None;
             }
             match self.receive(&mut buffer).await {
                 Ok(0) if self.connection.draining.get() => return self.drained().await,
@@ -368,6 +376,9 @@ impl Reader {
                     if !partial {
                         self.unnoticed_us = busy::unnoticed_us(before_us, self.received_us);
                         self.frame_us = self.received_us;
+                        if self.received_us >= before_us + gap::GAP_MIN_US {
+                            self.look_for_backlog(before_us, resumed_us, read);
+                        }
                     }
                 }
                 Err(fault) => return fault,
@@ -395,6 +406,7 @@ impl Reader {
         drop(held);
         // The metrics count the request from here: the wait was caused by other requests.
         self.frame_us = monotonic_us();
+        self.backlog = None;
     }
 
     /// Waits while the connection is muted, unless it is closing or the broker is stopping.
@@ -485,6 +497,7 @@ impl Reader {
             self.client_id = header.client_id.as_ref().map(|id| Rc::from(id.as_str()));
             self.connection.client_id.replace(self.client_id.clone());
         }
+        let (socket_stage, arrived_us) = self.arrival(frame.len());
         let ctx = RequestContext {
             api_key: header.api_key,
             api_version: header.api_version,
@@ -493,9 +506,9 @@ impl Reader {
             peer: self.connection.state.peer,
             connection: Rc::clone(&self.connection.state),
             received_at: time::now(),
-            track: Track::start(self.frame_us - self.unnoticed_us, Some(self.shard.pulse.work())),
+            track: Track::start(arrived_us, Some(self.shard.pulse.work())),
         };
-        ctx.stamp(|stamps| self.mark_received(stamps, time::monotonic_us_at(ctx.received_at)));
+        ctx.stamp(|stamps| self.mark_received(stamps, socket_stage, time::monotonic_us_at(ctx.received_at)));
         if self.frame_us != self.received_us {
             (self.frame_us, self.unnoticed_us) = (self.received_us, 0);
         }
@@ -503,8 +516,8 @@ impl Reader {
     }
 
     /// Divides the time until a request starts among the shard, earlier requests and the client.
-    fn mark_received(&self, stamps: &mut StageStamps, now_us: u64) {
-        stamps.mark(Stage::ShardWait, self.frame_us);
+    fn mark_received(&self, stamps: &mut StageStamps, socket_stage: Stage, now_us: u64) {
+        stamps.mark(socket_stage, self.frame_us);
         if now_us >= self.frame_us + LONG_WAIT_US {
             busy::mark(stamps, Stage::OrderWait, self.held_until_us);
             busy::mark(stamps, Stage::Receive, self.received_us);

@@ -10,7 +10,7 @@ use crate::limits::{RECEIVE_AWAITED_BYTES_MIN, RECEIVE_BUFFER_BYTES, RECEIVE_STE
 use crate::spare;
 
 /// Bytes of a frame's length prefix.
-const PREFIX_BYTES: usize = 4;
+pub(super) const PREFIX_BYTES: usize = 4;
 /// How every TLS connection begins: the type of a handshake record and the major version.
 pub const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 

@@ -213,6 +213,23 @@ impl Transport {
         }
     }
 
+    /// How long ago its last bytes reached this host, in microseconds; `None` without TCP. It is a system call.
+    pub fn last_arrival_age_us(&self) -> Option<u64> {
+        match self {
+            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => sys::last_arrival_age_us(socket.as_fd()),
+            Transport::Memory(_) => None,
+        }
+    }
+
+    /// The bytes that have reached this host and were not received yet. With TLS the records' headers and tags count too.
+    pub fn unread_bytes(&self) -> usize {
+        match self {
+            Transport::Plain(socket) => sys::unread_bytes(socket.as_fd()),
+            Transport::Tls(tls) => sys::unread_bytes(tls.socket.as_fd()) + tls.held_bytes(),
+            Transport::Memory(_) => 0,
+        }
+    }
+
     /// Whether the other side has stopped sending, even if received bytes are still unread.
     pub fn is_closed_by_peer(&self) -> bool {
         match self {

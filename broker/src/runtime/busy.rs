@@ -1,8 +1,8 @@
 //! The times in which this thread's shard could notice no event, so that a request's wait is not blamed on the disk or a follower.
 //!
-//! A hold is a long run of tasks between two turns of the reactor, or a long wait for the CPU. Nobody knows when an event happened during a
-//! hold, so `shard_wait` is an estimate: a wait passes the shard a few times, and the last few holds within it count. Without holds, as in
-//! a simulation, that stage stays empty.
+//! A hold is a long run of tasks between two turns of the reactor, a long wait for the CPU, or a standstill that `gap.rs` has found. Nobody
+//! knows when an event happened during a hold, so `shard_wait` is an estimate: a wait passes the shard a few times, and the last few holds
+//! within it count. Without holds, as in a simulation, that stage stays empty.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -27,9 +27,9 @@ thread_local! {
     static WITHOUT_CPU: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Notes a turn of the reactor.
-pub(super) fn turned(began: Instant, ended: Instant) {
-    let Some(before) = LAST_TURN.replace(Some(ended)) else { return };
+/// Notes a turn of the reactor, and returns the end of the one before.
+pub(super) fn turned(began: Instant, ended: Instant) -> Option<Instant> {
+    let before = LAST_TURN.replace(Some(ended))?;
     let worked = began.saturating_duration_since(before);
     WORKED.set(WORKED.get() + worked);
     if worked >= HOLD_MIN {
@@ -38,6 +38,17 @@ pub(super) fn turned(began: Instant, ended: Instant) {
     if let Some((from_us, to_us)) = PREEMPTED.take() {
         HOLDS.set(HOLDS.get().and(from_us, to_us));
     }
+    Some(before)
+}
+
+/// Notes that the shard stood still, which may be found out after shorter holds within that time.
+pub(super) fn stood_still(from_us: u64, to_us: u64) {
+    HOLDS.set(HOLDS.get().with(from_us, to_us));
+}
+
+/// The start of the holds that lasted without a break until `to_us`, or `to_us` itself.
+pub(super) fn held_since_us(to_us: u64) -> u64 {
+    HOLDS.get().unbroken_since_us(to_us)
 }
 
 /// Notes a wait for the CPU, with its end if that is known.
@@ -93,7 +104,8 @@ pub fn unnoticed_us(read_us: u64, now_us: u64) -> u64 {
     held_us(HOLDS.get().arrival_us(turn_us).max(read_us), now_us)
 }
 
-fn held_us(from_us: u64, to_us: u64) -> u64 {
+/// How much of that time the shard was held.
+pub(super) fn held_us(from_us: u64, to_us: u64) -> u64 {
     let Some(turn) = LAST_TURN.get().filter(|_| to_us >= from_us + LONG_WAIT_US) else { return 0 };
     // The tasks that have run since the last turn hold it too, but not the running one: its work has a stage of its own.
     let resumed_us = resumed_us();
@@ -115,6 +127,28 @@ impl Holds {
             self.0[0] = (from_us, to_us);
         }
         self
+    }
+
+    /// With one more, which may be older than others and takes in those that it overlaps.
+    fn with(self, mut from_us: u64, mut to_us: u64) -> Holds {
+        let mut all = [(0, 0); HOLDS_KEPT + 1];
+        for (place, (start, end)) in all.iter_mut().zip(self.0) {
+            if start < to_us && from_us < end {
+                from_us = from_us.min(start);
+                to_us = to_us.max(end);
+            } else {
+                *place = (start, end);
+            }
+        }
+        all[HOLDS_KEPT] = (from_us, to_us);
+        all.sort_unstable_by_key(|hold| std::cmp::Reverse(*hold));
+        Holds(std::array::from_fn(|place| all[place]))
+    }
+
+    fn unbroken_since_us(&self, to_us: u64) -> u64 {
+        self.0
+            .iter()
+            .fold(to_us, |since_us, &(start, end)| if end > 0 && end + SLEEPLESS_US >= since_us { since_us.min(start) } else { since_us })
     }
 
     fn within(&self, from_us: u64, to_us: u64) -> u64 {
@@ -157,6 +191,13 @@ mod tests {
     #[test]
     fn short_holds_and_overlaps_do_not_count() {
         assert_eq!(Holds::NONE.and(0, 499).and(1_000, 3_000).and(2_000, 4_000).within(0, 9_000), 3_000);
+    }
+
+    #[test]
+    fn a_standstill_takes_in_the_holds_within_it_and_a_sleep_breaks_a_run_of_holds() {
+        let holds = Holds::NONE.and(1_000, 2_000).and(5_000, 6_000).and(97_000, 99_000).and(99_100, 103_000).with(5_500, 98_000);
+        assert_eq!(holds.0, [(99_100, 103_000), (5_000, 99_000), (1_000, 2_000), (0, 0)]);
+        assert_eq!([103_000, 104_000].map(|to_us| holds.unbroken_since_us(to_us)), [5_000, 104_000]);
     }
 
     #[test]

@@ -11,12 +11,14 @@ use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use super::busy;
+use super::{busy, gap};
 use crate::limits;
 use crate::metrics::{Counter, Gauge, ShardMetrics, Timing};
 
 /// A poll at least this long is counted as a stall.
 pub const STALL: Duration = Duration::from_millis(2);
+/// The name of the time in which the reactor submits operations on files.
+pub(super) const SUBMISSION: &str = "io_submit";
 /// The longest poll is taken over the last one or two of these windows, so that it reflects the current state.
 const WINDOW: Duration = Duration::from_secs(30);
 /// A poll at least this long is a pause: the time of other threads is determined, and it is logged at `debug`.
@@ -87,8 +89,12 @@ impl StallDetector {
         let took = began.elapsed();
         let mut own = took;
         if took >= LONG {
-            own = self.others.own_part(began, took);
             let (task, us) = (NAME.get(), took.as_micros() as u64);
+            let spent = self.others.read_at(began + took, false);
+            // Waits for the CPU since the last reading cannot be separated from those within the poll, so this may be too low.
+            own = took.saturating_sub(spent.map_or(Duration::ZERO, |spent| spent.waited));
+            let off_cpu = spent.map_or(Duration::ZERO, |spent| own.saturating_sub(spent.ran));
+            own -= gap::long_poll(began, took, off_cpu, task == SUBMISSION);
             metrics.pause(task, if own >= took / 2 { "broker" } else { "host" }, us);
             tracing::debug!(task, us, own_us = own.as_micros() as u64, "task ran long without yielding");
         } else {
@@ -101,6 +107,12 @@ impl StallDetector {
             metrics.add(Counter::OwnStalls, u64::from(own >= STALL));
         }
         self.longest.add(began, took);
+    }
+
+    /// Reads the scheduler's statistics now, because the shard has lost time that may have been a wait for its CPU. False during start-up.
+    pub(super) fn look_at_cpu(&self, now: Instant) -> bool {
+        self.others.read_at(now, true);
+        self.metrics.get().is_some()
     }
 
     /// Updates the gauge; called before a snapshot.
@@ -116,12 +128,19 @@ impl StallDetector {
 #[derive(Default)]
 struct RunDelay {
     schedstat: OnceCell<File>,
-    /// Time and total of the last reading.
-    read: Cell<Option<(Instant, Duration)>>,
+    /// Time and totals of the last reading.
+    read: Cell<Option<(Instant, CpuTimes)>>,
     /// Time in polls since then.
     worked: Cell<Duration>,
     /// See [`CONTENDED_FOR`].
     contended_until: Cell<Option<Instant>>,
+}
+
+/// How long a thread has run, and how long it has waited for its CPU.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct CpuTimes {
+    ran: Duration,
+    pub(super) waited: Duration,
 }
 
 impl RunDelay {
@@ -136,37 +155,34 @@ impl RunDelay {
     fn turn(&self, now: Instant) {
         let after = if self.contended_until.get().is_some() { busy::HOLD_MIN } else { READ_AFTER };
         if self.worked.get() >= READ_AFTER_WORK || self.read.get().is_none_or(|(at, _)| now.saturating_duration_since(at) >= after) {
-            self.read_at(now);
+            self.read_at(now, false);
         }
     }
 
-    /// The time of a poll that has just ended, without that of other threads. Waits for the CPU since the last reading cannot be separated
-    /// from those within the poll, so on a contended CPU the result is too low.
-    fn own_part(&self, began: Instant, took: Duration) -> Duration {
-        let Some((_, before)) = self.read.get() else { return took };
-        self.read_at(began + took);
-        took.saturating_sub(self.read.get().map_or(before, |(_, total)| total).saturating_sub(before))
-    }
-
-    fn read_at(&self, now: Instant) {
+    /// Returns the times since the last reading. `has_just_ended`: a wait in them is known to have lasted until now.
+    fn read_at(&self, now: Instant, has_just_ended: bool) -> Option<CpuTimes> {
         self.worked.take();
-        let Some(file) = self.schedstat.get() else { return };
-        // Three numbers: nanoseconds on the CPU, nanoseconds waiting for it, number of time slices.
         let mut text = [0; 80];
-        let delay = file.read_at(&mut text, 0).ok().and_then(|len| delay_ns(text.get(..len)?));
-        if let Some(ns) = delay {
-            let total = Duration::from_nanos(ns);
-            let waited = self.read.replace(Some((now, total))).map_or(Duration::ZERO, |(_, before)| total.saturating_sub(before));
-            let contended = self.contended_until.get();
-            // Many short waits over a long time are no hold.
-            busy::waited_for_cpu(waited, (contended.is_some() || waited >= READ_AFTER / 2).then_some(now));
-            self.contended_until.set(if waited >= LONG { Some(now + CONTENDED_FOR) } else { contended.filter(|until| now < *until) });
+        let len = self.schedstat.get()?.read_at(&mut text, 0).ok()?;
+        let total = cpu_times(text.get(..len)?)?;
+        let (_, before) = self.read.replace(Some((now, total)))?;
+        let waited = total.waited.saturating_sub(before.waited);
+        let contended = self.contended_until.get();
+        // Many short waits over a long time are no hold.
+        let is_hold = has_just_ended || contended.is_some() || waited >= READ_AFTER / 2;
+        busy::waited_for_cpu(waited, is_hold.then_some(now));
+        if is_hold && waited >= STALL {
+            gap::waited_for_cpu(waited, now);
         }
+        self.contended_until.set(if waited >= LONG { Some(now + CONTENDED_FOR) } else { contended.filter(|until| now < *until) });
+        Some(CpuTimes { ran: total.ran.saturating_sub(before.ran), waited })
     }
 }
 
-fn delay_ns(schedstat: &[u8]) -> Option<u64> {
-    std::str::from_utf8(schedstat).ok()?.split_ascii_whitespace().nth(1)?.parse().ok()
+/// Three numbers: nanoseconds on the CPU, nanoseconds waiting for it, number of time slices.
+pub(super) fn cpu_times(schedstat: &[u8]) -> Option<CpuTimes> {
+    let mut numbers = std::str::from_utf8(schedstat).ok()?.split_ascii_whitespace().map(|ns| ns.parse().ok().map(Duration::from_nanos));
+    Some(CpuTimes { ran: numbers.next()??, waited: numbers.next()?? })
 }
 
 /// The longest recent poll: in the current and the previous window.
@@ -226,6 +242,7 @@ mod tests {
 
     #[test]
     fn the_wait_for_the_cpu_is_the_second_number() {
+        let delay_ns = |text: &[u8]| cpu_times(text).map(|times| times.waited.as_nanos());
         assert_eq!(delay_ns(b"47479429 60340473 88\n"), Some(60_340_473));
         assert_eq!((delay_ns(b""), delay_ns(b"12"), delay_ns(b"1 x 2")), (None, None, None));
     }

@@ -18,7 +18,7 @@ pub use crate::runtime::task::Task;
 use crate::metrics::Counter;
 use crate::runtime::clock;
 use crate::runtime::simulation;
-use crate::runtime::stall::StallDetector;
+use crate::runtime::stall::{self, StallDetector};
 use crate::runtime::watchdog::Pulse;
 use crate::spare::BoxedFuture;
 use crate::sys;
@@ -55,11 +55,11 @@ pub fn create(pulse: Arc<Pulse>) -> io::Result<()> {
     pulse.on_this_thread();
     coreline_reactor::around_submissions(|submit| {
         let stalls = stalls();
-        let began = stalls.turn("io_submit");
+        let began = stalls.turn(stall::SUBMISSION);
         submit();
         stalls.turn_over(began);
     });
-    coreline_reactor::after_turns(super::busy::turned);
+    coreline_reactor::after_turns(super::gap::turned);
     let handles = QUEUES.map(|(_, shares, name)| TaskQueue::new(shares, name));
     LOCAL.with(|local| *local.borrow_mut() = Some(Local { handles, pulse, stalls: Rc::default() }));
     Ok(())

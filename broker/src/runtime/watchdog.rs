@@ -7,6 +7,8 @@
 //!
 //! A shard that stays parked for a whole round although a task of it has been woken has missed a wake-up. That should never happen: this
 //! thread ends its sleep, and counts and logs it as a rescue.
+//!
+//! Its rounds also serve `standstill.rs`: if one is overdue, the whole process stood still.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -18,10 +20,13 @@ use coreline_reactor::Alarm;
 use futures_util::task::AtomicWaker;
 
 use crate::runtime::ShardId;
+use crate::runtime::standstill::Standstills;
 use crate::runtime::task_queue::Task;
 
 /// A shard with pending work that has not run for this long is woken. Each check takes the CPU from a shard, so they are rare.
 pub const POKE_AFTER: Duration = Duration::from_millis(100);
+/// The time between two rounds while shards have work.
+pub(super) const ROUND: Duration = Duration::from_millis(POKE_AFTER.as_millis() as u64 / 2);
 /// The watchdog goes to sleep after this many rounds in which no shard had work.
 const EMPTY_ROUNDS_BEFORE_SLEEP: u32 = 2;
 /// Longest sleep; a shard that gets work wakes the watchdog earlier.
@@ -46,6 +51,8 @@ pub struct Pulse {
     /// Thread id of the shard, 0 until it runs.
     tid: AtomicI32,
     sleeper: Arc<Sleeper>,
+    shard: u16,
+    standstills: Arc<Standstills>,
     /// Counters of messages from other shards. Locked when the mesh is created, and by the watchdog.
     inbound: Mutex<Vec<Arc<LaneCount>>>,
 }
@@ -102,7 +109,19 @@ impl Pulse {
     /// Creates the pulses of `count` shards for one watchdog.
     pub fn for_shards(count: u16) -> Vec<Arc<Pulse>> {
         let sleeper = Arc::new(Sleeper::default());
-        (0..count).map(|_| Arc::new(Pulse { sleeper: Arc::clone(&sleeper), ..Pulse::default() })).collect()
+        let standstills = Arc::new(Standstills::default());
+        let pulse = |shard| Pulse { sleeper: Arc::clone(&sleeper), shard, standstills: Arc::clone(&standstills), ..Pulse::default() };
+        (0..count).map(pulse).map(Arc::new).collect()
+    }
+
+    /// The number of the shard.
+    pub(super) fn shard(&self) -> u16 {
+        self.shard
+    }
+
+    /// The standstills of all shards of the node.
+    pub fn standstills(&self) -> &Arc<Standstills> {
+        &self.standstills
     }
 
     /// Marks the calling thread as the shard's.
@@ -333,17 +352,20 @@ fn watch_all(pulses: &[Arc<Pulse>], watchdog: Duration, stop: &AtomicBool, dead:
     let mut watches: Vec<Watch> = pulses.iter().map(|_| Watch::new(watchdog)).collect();
     let sleeper = pulses.first().map(|pulse| Arc::clone(&pulse.sleeper)).unwrap_or_default();
     let _ = sleeper.thread.set(std::thread::current());
+    let standstills = pulses.first().map(|pulse| Arc::clone(&pulse.standstills)).unwrap_or_default();
+    let sleep = |limit| standstills.watchdog_sleeps(limit, pulses.iter().map(|pulse| pulse.turns()).sum());
+    standstills.watchdog_begins();
     let mut empty_rounds = 0;
     let mut last = Instant::now();
     while !stop.load(Ordering::Relaxed) {
         if empty_rounds < EMPTY_ROUNDS_BEFORE_SLEEP {
-            std::thread::park_timeout(POKE_AFTER / 2);
+            sleep(ROUND);
         } else {
             sleeper.asleep.store(true, Ordering::SeqCst);
             // Work that arrived just before the flag was set does not wake this thread, so check again. At worst, it is noticed after one
             // sleep.
             if pulses.iter().all(|pulse| pulse.work_outstanding() == 0) {
-                std::thread::park_timeout(SLEEP);
+                sleep(SLEEP);
             }
             // Where requests are short, none may be left by now. Stay awake for some rounds, so that not each of them wakes this thread.
             let was_woken = !sleeper.asleep.swap(false, Ordering::SeqCst);

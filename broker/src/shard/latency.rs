@@ -93,10 +93,12 @@ pub async fn of_node(shard: &Shard, window: Window) -> Option<NodeSamples> {
     // After the shards, so that a part that is handed over meanwhile is in one of the two.
     let ShardReply::History(mut history) = ask(ShardId::METADATA, ShardRequest::History).await? else { return None };
     let (count, now_ms) = (shard.count, time::now_ms());
+    let standstills = Arc::clone(shard.pulse.standstills());
     let sum = blocking::compute_soon(move || {
         newest.iter().flatten().flatten().for_each(|part| history.add(part));
         let mut sum = history.sum(window, count, now_ms);
         sum.shards.iter_mut().zip(&newest).for_each(|(shard, parts)| shard.silent = parts.is_none());
+        sum.standstills = Some(standstills.between(sum.from_ms, sum.until_ms));
         sum
     });
     Some(NodeSamples { node: shard.node_id().get(), started_ms: shard.sampling.started_ms.get(), ..sum.await })

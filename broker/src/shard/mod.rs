@@ -9,6 +9,7 @@ pub mod deposed;
 pub mod disks;
 pub mod group;
 pub mod health;
+pub mod host_check;
 pub mod latency;
 pub mod lifecycle;
 pub mod messages;

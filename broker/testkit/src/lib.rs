@@ -7,6 +7,7 @@
 //! | brokers for stock clients, or Apache Kafka in their place | `harness`, `kafka` |
 //! | single requests, or the command line | `frames`, `cli` |
 //! | load with a check of every record, on real or simulated sockets | `client`, `load`, `member`, `transactor`, `history` |
+//! | a far or narrow network | `relay` |
 //! | a stock client | `toolchain`, `recipes` |
 //! | a tool or a right that the machine may lack | `machine` |
 //! | the CPUs to itself | `turn` |
@@ -16,6 +17,7 @@
 
 pub mod machine;
 pub mod random;
+pub mod relay;
 pub mod surface;
 pub mod turn;
 

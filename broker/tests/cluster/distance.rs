@@ -1,14 +1,10 @@
 //! Trials with nodes that are far apart: relays delay each new connection between them, and all bytes.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::mpsc;
-use std::thread::spawn;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::probe::free_port;
-use coreline_testkit::sockets::sleep;
+use coreline_testkit::relay::Relay;
 
 use crate::CORELINE;
 
@@ -25,7 +21,7 @@ fn a_longer_election_timeout_allows_a_longer_round_trip() {
 fn fail_over(connecting: Duration, round_trip: Duration, election_timeout_ms: u32) {
     let mut cluster = Cluster::empty(CORELINE);
     let inner = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-    let outer = inner.clone().map(|to| relay(to, connecting, round_trip / 2));
+    let outer = inner.clone().map(|to| Relay { connecting, one_way: round_trip / 2, ..Relay::default() }.to(to));
     for (inner, advertised) in inner.iter().zip(&outer) {
         let settings = [
             format!("cluster.listen={inner}"),
@@ -50,41 +46,4 @@ fn fail_over(connecting: Duration, round_trip: Duration, election_timeout_ms: u3
     cluster.kill(&[controller]);
     let next = cluster.controller();
     cluster.wait_for("a change", |cluster| cluster.try_coreline(next, &["config", "set", "topic", "far", "retention.ms=-1"], ""));
-}
-
-/// Returns an address that leads to `to`.
-fn relay(to: String, connecting: Duration, one_way: Duration) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    spawn(move || {
-        for near in listener.incoming().flatten() {
-            let to = to.clone();
-            spawn(move || {
-                sleep(connecting);
-                if let Ok(far) = TcpStream::connect(to) {
-                    copy(near.try_clone().unwrap(), far.try_clone().unwrap(), one_way);
-                    copy(far, near, one_way);
-                }
-            });
-        }
-    });
-    address
-}
-
-fn copy(mut from: TcpStream, mut to: TcpStream, delay: Duration) {
-    let (sender, receiver) = mpsc::channel();
-    spawn(move || {
-        let mut buffer = vec![0; 1 << 16];
-        while let Ok(len @ 1..) = from.read(&mut buffer) {
-            let _ = sender.send((Instant::now() + delay, buffer[..len].to_vec()));
-        }
-    });
-    spawn(move || {
-        let _ = to.set_nodelay(true);
-        let _ = receiver.iter().try_for_each(|(due, bytes)| {
-            sleep(due.saturating_duration_since(Instant::now()));
-            to.write_all(&bytes)
-        });
-        let _ = to.shutdown(Shutdown::Both);
-    });
 }

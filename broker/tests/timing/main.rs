@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test process has no shards: it sleeps while it waits for its brokers")]
 
 mod allocations;
+mod causes;
 mod contention;
 mod latency;
 mod quotas;

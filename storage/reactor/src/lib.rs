@@ -39,7 +39,7 @@ pub use glommio::allocate_dma_buffer;
 pub use glommio::io::DmaBuffer;
 pub use pollable::PollableFd;
 pub use pool::{Pool, spawn_blocking, tidy_pools_with};
-pub use reactor::{after_turns, around_submissions, turn};
+pub use reactor::{after_turns, around_submissions, last_sleep_limit, turn};
 pub use socket::RingSocket;
 pub use task::{Detached, Task, TaskQueue, spawn};
 pub use timer::{Timer, sleep};

@@ -47,6 +47,8 @@ pub(crate) struct Reactor {
     yielded: RefCell<VecDeque<Waker>>,
     turns: Cell<u64>,
     last_turn: Cell<Instant>,
+    /// How the last turn waited.
+    last_wait: Cell<Wait>,
     polls_since_look: Cell<u32>,
     spin: Duration,
     busy_max: Duration,
@@ -80,6 +82,11 @@ pub fn after_turns(after: fn(Instant, Instant)) {
     Reactor::current().after_turns.set(after);
 }
 
+/// For how long the last turn meant to sleep at most. `None` if it did not sleep, or had no limit.
+pub fn last_sleep_limit() -> Option<Duration> {
+    if let Wait::AtMost(limit) = Reactor::current().last_wait.get() { Some(limit) } else { None }
+}
+
 /// Makes glommio choose a queue anew after the current poll.
 pub(crate) fn leave_queue() {
     // The first poll marks the queue; nobody needs to be woken for a second.
@@ -104,6 +111,7 @@ impl Reactor {
             yielded: RefCell::default(),
             turns: Cell::new(0),
             last_turn: Cell::new(now),
+            last_wait: Cell::new(Wait::No),
             polls_since_look: Cell::new(0),
             spin: settings.spin,
             busy_max: settings.busy_max,
@@ -146,12 +154,14 @@ impl Reactor {
 
     fn turn(&self, began: Instant, wait: Wait) {
         let mut entered = false;
+        self.last_wait.set(Wait::No);
         if self.ring.borrow().has_file_operations() {
             self.around_submissions.get()(&mut || self.ring.borrow_mut().enter(Wait::No));
             entered = true;
         } else if wait != Wait::No {
             self.bell.unless_woken(|| {
                 self.ring.borrow_mut().enter(wait);
+                self.last_wait.set(wait);
                 entered = true;
             });
         }

@@ -102,6 +102,9 @@ fn print(out: &mut Out, mut report: Report, when: &str, top: usize) -> Result<()
     let Some(verdict) = &report.verdict else { return Ok(()) };
     out.line(&verdict.sentence)?;
     out.line(&format!("  next: {}", verdict.next))?;
+    for note in &report.notes {
+        out.line(&format!("  note: {note}"))?;
+    }
     report.shards.retain(|shard| shard.requests > 0);
     report.shards.sort_by_key(|shard| Reverse(shard.largest.as_ref().map(|stage| stage.mean_us)));
     report.shards.truncate(top);

@@ -85,6 +85,7 @@ fn summary(report: &Report) -> Markup {
     html! {
         // It has a client id, whose backticks must not make something look like a command.
         section.verdict.info { h2 { (bytes::line(verdict.sentence.as_bytes(), 1_000)) } p.muted { "Next: " (sentence(&verdict.next)) } }
+        div { @for note in &report.notes { (notice("warn", note)) } }
         (figures(&[
             ("Requests", number(report.requests as i64)),
             ("p50", at_most(all.p50_us)),

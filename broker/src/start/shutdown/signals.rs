@@ -6,6 +6,7 @@
 //! | SIGHUP | a terminal or script that ended | clean shutdown |
 //! | SIGHUP | `systemctl reload`, `kill -HUP` of a service | configuration reload |
 //! | SIGPWR, SIGXCPU | a power failure, a CPU time limit | clean shutdown |
+//! | SIGCONT | whoever has stopped the process | names the cause of that standstill |
 //! | SIGQUIT | Ctrl-\, `kill -3` (a thread dump in Java) | ignored, logged |
 //! | SIGUSR1, SIGUSR2, timer signals | scripts for other programs | ignored, logged |
 //!
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use nix::sys::signal::{SigSet, Signal};
 
 use crate::error::Fatal;
+use crate::runtime::standstill;
 use crate::shard::lifecycle::{Event, Lifecycle};
 
 /// The effect of a signal.
@@ -26,17 +28,20 @@ enum Request {
     Stop,
     /// Reload of the configuration.
     Reload,
+    /// The process has been stopped, and runs again.
+    Continue,
     /// None; the signal is only logged.
     Ignore,
 }
 
 /// All handled signals. The Rust runtime ignores SIGPIPE.
-const WATCHED: [Signal; 12] = [
+const WATCHED: [Signal; 13] = [
     Signal::SIGTERM,
     Signal::SIGINT,
     Signal::SIGHUP,
     Signal::SIGPWR,
     Signal::SIGXCPU,
+    Signal::SIGCONT,
     Signal::SIGQUIT,
     Signal::SIGUSR1,
     Signal::SIGUSR2,
@@ -52,6 +57,7 @@ fn request(signal: Signal, service: bool) -> Request {
         Signal::SIGTERM | Signal::SIGINT | Signal::SIGPWR | Signal::SIGXCPU => Request::Stop,
         Signal::SIGHUP if service => Request::Reload,
         Signal::SIGHUP => Request::Stop,
+        Signal::SIGCONT => Request::Continue,
         _ => Request::Ignore,
     }
 }
@@ -84,6 +90,7 @@ pub fn watch(lifecycle: Arc<Lifecycle>) -> Result<(), Fatal> {
             match request(signal, service) {
                 Request::Stop => lifecycle.report(Event::Signal(signal.as_str())),
                 Request::Reload => lifecycle.report(Event::Reload),
+                Request::Continue => standstill::continued(),
                 Request::Ignore => tracing::info!("{signal} ignored; SIGTERM stops the broker, /health and /metrics show its state"),
             }
         }

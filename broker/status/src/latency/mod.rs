@@ -6,10 +6,14 @@
 //! | `bands` | percentiles and stacks of stages from bands of latency |
 //! | `report` | the report and its parts |
 //! | `verdict` | the cause, its place, and the sentence |
+//! | `standstill` | the times that a node stood still |
+//! | `notes` | what the figures leave out |
 
 mod bands;
+mod notes;
 mod report;
 pub mod samples;
+mod standstill;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -17,8 +21,10 @@ mod verdict;
 use serde::Serialize;
 
 pub use bands::{Percentiles, Stack, StageShare};
+pub use notes::{HeldBack, older_nodes};
 pub use report::{Column, HeatMap, Report, SLOWEST_MAX, ShardRow, SlowRow, analyze};
 pub use samples::{Api, BOUNDS_US, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, Window};
+pub use standstill::StandstillRow;
 pub use verdict::{Cause, Verdict};
 
 /// The samples of a cluster.

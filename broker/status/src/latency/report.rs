@@ -6,7 +6,9 @@ use serde::Serialize;
 
 use super::Samples;
 use super::bands::{Counts, Percentiles, Stack, StageShare, shares};
+use super::notes::{self, HeldBack};
 use super::samples::{Api, BANDS, BOUNDS_US, Band, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, SlowRequest};
+use super::standstill::{self, StandstillRow};
 use super::verdict::{self, Verdict};
 
 /// The latency of one API.
@@ -21,6 +23,12 @@ pub struct Report {
     pub percentiles: Percentiles,
     /// Why the slowest 1 % were slow; `None` without requests.
     pub verdict: Option<Verdict>,
+    /// The times that nodes stood still, the worst first.
+    pub standstills: Vec<StandstillRow>,
+    /// Set if the p99 of the requests is no answer to what clients saw.
+    pub held_back: Option<HeldBack>,
+    /// What to know beside the verdict, in sentences.
+    pub notes: Vec<String>,
     /// All requests; from 100 on also the slowest 1 %, and from 1,000 on the slowest 0.1 %.
     pub stacks: Vec<Stack>,
     /// Every shard, by node and number.
@@ -102,13 +110,18 @@ pub fn analyze(samples: &Samples, api: Api) -> Report {
     let stacks = [("all", 1), ("slowest 1 %", 100), ("slowest 0.1 %", 1_000)].into_iter().filter(|(_, one_in)| requests >= *one_in);
     let mut slowest: Vec<SlowRow> = nodes.iter().flat_map(|node| slow_rows(node, api)).collect();
     slowest.sort_by_key(|row| Reverse(row.request.total_us));
-    let verdict = verdict::judge(nodes, api, &bands, &slowest);
+    let standstills = standstill::rows(nodes, api);
+    let verdict = verdict::judge(nodes, api, &bands, &slowest, &standstills);
+    let held_back = notes::held_back(nodes, api, counts.percentiles(), &standstills);
     slowest.truncate(SLOWEST_MAX);
     Report {
         api,
         requests,
         percentiles: counts.percentiles(),
+        notes: verdict.as_ref().map_or_else(Vec::new, |verdict| notes::notes(nodes, verdict, held_back.as_ref(), &standstills)),
         verdict,
+        standstills,
+        held_back,
         stacks: stacks.map(|(name, one_in)| counts.tail(one_in).stack(name, &bands)).collect(),
         shards: nodes.iter().flat_map(|node| shard_rows(node, api)).collect(),
         slowest,

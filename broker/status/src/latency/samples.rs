@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The tagged field: a [`Window`] in the request, [`NodeSamples`] in the response.
+/// The tagged field: a [`Question`] in the request, [`NodeSamples`] in the response.
 pub const TAG: i32 = 17_229;
 /// Length of a sample. Samples begin at multiples of it since 1970.
 pub const INTERVAL_MS: i64 = 5_000;
@@ -53,6 +53,17 @@ pub struct Window {
     pub until_ms: Option<i64>,
 }
 
+/// What a node is asked. An older one reads only the window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Question {
+    /// The time in question.
+    #[serde(flatten)]
+    pub window: Window,
+    /// Also asks for [`NodeSamples::host_check`].
+    #[serde(default)]
+    pub with_host_check: bool,
+}
+
 /// Microseconds by the name of a stage, without `park`.
 pub type StageTimes = BTreeMap<String, u64>;
 
@@ -73,6 +84,61 @@ pub struct NodeSamples {
     pub shards: Vec<ShardSamples>,
     /// The slowest requests of each API.
     pub slowest: Vec<SlowRequest>,
+    /// By shard and cause. `None` from an older release, which also does not count the time in a socket.
+    #[serde(default)]
+    pub standstills: Option<Vec<Standstill>>,
+    /// What is wrong with its host. `None` unless it was asked for, from an older release, or if the check took too long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_check: Option<Vec<HostFinding>>,
+}
+
+/// The times that a shard could not run, for one cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standstill {
+    /// The shard.
+    pub shard: u16,
+    /// Why.
+    pub cause: StandstillCause,
+    /// How often.
+    pub count: u32,
+    /// For how long in all.
+    pub total_us: u64,
+    /// The longest.
+    pub longest_us: u64,
+}
+
+/// Why a shard could not run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StandstillCause {
+    /// A signal had stopped the process.
+    Stop,
+    /// Its control group had used up its CPU quota.
+    CpuQuota,
+    /// The hypervisor had taken its CPU.
+    Hypervisor,
+    /// Its CPU ran another thread.
+    OtherProgram,
+    /// The kernel does not tell, or the cause is one of a newer release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A finding of `coreline-tune check` on a node's host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostFinding {
+    /// The name of the setting.
+    pub id: String,
+    /// The part of the host: `cpu`, `memory`, `disk`, `network` and others.
+    pub group: String,
+    /// Its value.
+    pub current: String,
+    /// The recommended one.
+    pub wanted: String,
+    /// What the difference does.
+    pub effect: String,
+    /// How to change it.
+    pub remedy: String,
 }
 
 /// The requests of one API that ended in one interval.

@@ -1,6 +1,6 @@
 //! Tests of the analysis on made-up samples.
 
-use super::samples::{Band, Interval, ShardSamples, SlowRequest, StageTimes};
+use super::samples::{Band, Interval, ShardSamples, SlowRequest, StageTimes, Standstill, StandstillCause};
 use super::*;
 
 /// Adds so many equal requests to a shard of a node.
@@ -63,6 +63,95 @@ fn one_hiccup_does_not_hide_a_lasting_cause() {
     add(&mut samples, (0, 0), 1, "c", &[("flush", 300_000)]);
     let sentence = analyze(&samples, Api::Produce).verdict.unwrap().sentence;
     assert!(sentence.ends_with("The rest of the slowest 10 % took 50 ms, mostly waiting for a follower."), "{sentence}");
+}
+
+/// Two nodes of this release, of which one has stood still so often for so long, within 5 s of requests.
+fn with_standstills(node: usize, cause: StandstillCause, count: u32, each_us: u64) -> Samples {
+    let mut samples = two_nodes();
+    samples.nodes.iter_mut().for_each(|node| node.standstills = Some(Vec::new()));
+    samples.nodes[node].standstills =
+        Some(vec![Standstill { shard: 0, cause, count, total_us: u64::from(count) * each_us, longest_us: each_us }]);
+    samples
+}
+
+/// As a node tells them: one for each interval.
+fn report_of(mut samples: Samples) -> Report {
+    samples.nodes.iter_mut().for_each(|node| node.intervals.truncate(1));
+    analyze(&samples, Api::Produce)
+}
+
+#[test]
+fn a_standstill_comes_first_with_its_cause_and_few_requests_stand_for_many() {
+    let mut samples = with_standstills(1, StandstillCause::Stop, 2, 500_000);
+    add(&mut samples, (1, 0), 4_000, "c", &[("flush", 900)]);
+    add(&mut samples, (1, 0), 10, "c", &[("socket_wait", 499_000), ("flush", 900)]);
+    let report = report_of(samples);
+    let verdict = report.verdict.unwrap();
+    let wanted = "Node 1 stood still in 2 pauses of up to 500 ms, 20 % of the time: a signal had stopped its process. The slowest 1 % took";
+    assert!(verdict.sentence.starts_with(wanted) && !verdict.sentence.contains("disk"), "{}", verdict.sentence);
+    assert_eq!((verdict.cause, &*verdict.stage, report.percentiles.p99_us), (Cause::Standstill, "socket_wait", Some(1_000)));
+    let [note] = &report.notes[..] else { panic!("{:?}", report.notes) };
+    assert!(note.starts_with("Few requests stand for many: node 1 was slow 20 %") && note.ends_with("up to 500 ms."), "{note}");
+}
+
+#[test]
+fn a_standstill_is_the_verdict_only_if_it_explains_the_slowest_requests_or_outweighs_them() {
+    use StandstillCause::{CpuQuota, Hypervisor, OtherProgram, Stop};
+    let cases = [
+        // A paused virtual machine gets its packets late, so no request shows the pause.
+        ((0, Hypervisor, 1, 300_000), ("flush", 5_000), (Cause::Standstill, true)),
+        ((0, CpuQuota, 40, 80_000), ("shard_wait", 79_000), (Cause::Standstill, true)),
+        ((0, OtherProgram, 40, 20_000), ("shard_wait", 19_000), (Cause::BusyShard, true)),
+        ((0, OtherProgram, 1, 12_000), ("validate", 20_000), (Cause::BusyShard, false)),
+        ((0, OtherProgram, 40, 20_000), ("flush", 60_000), (Cause::SlowDisk, false)),
+        ((0, Stop, 1, 40_000), ("flush", 5_000), (Cause::SlowDisk, false)),
+        // That node has no requests.
+        ((1, Stop, 1, 900_000), ("flush", 5_000), (Cause::SlowDisk, false)),
+    ];
+    for ((node, cause, count, each_us), stage, wanted) in cases {
+        let mut samples = with_standstills(node, cause, count, each_us);
+        add(&mut samples, (0, 0), 1_000, "c", &[stage]);
+        let verdict = report_of(samples).verdict.unwrap();
+        assert_eq!((verdict.cause, verdict.standstill.is_some()), wanted, "{}", verdict.sentence);
+        assert_eq!(verdict.sentence.starts_with("The slowest"), !wanted.1);
+    }
+}
+
+#[test]
+fn a_follower_that_stood_still_is_named_before_the_wait_for_it() {
+    let mut samples = with_standstills(1, StandstillCause::Stop, 1, 900_000);
+    samples.nodes[1].node = 7;
+    add(&mut samples, (0, 0), 100, "c", &[("replica_wait", 900_000)]);
+    let verdict = report_of(samples).verdict.unwrap();
+    assert!(verdict.sentence.starts_with("Node 7 stood still in a pause of 900 ms"), "{}", verdict.sentence);
+    assert_eq!((verdict.cause, verdict.node, verdict.follower), (Cause::SlowFollower, 0, Some(7)));
+}
+
+#[test]
+fn requests_that_waited_together_cover_their_time_once() {
+    for (flush_us, share) in [(1_001_500, Some(0.2)), (41_500, None)] {
+        let mut samples = with_standstills(0, StandstillCause::Stop, 0, 0);
+        add(&mut samples, (0, 0), 4_000, "c", &[("flush", 900)]);
+        (0..5).for_each(|_| add(&mut samples, (0, 0), 1, "c", &[("flush", flush_us)]));
+        assert_eq!(report_of(samples).held_back.map(|held| held.share), share);
+    }
+}
+
+#[test]
+fn nodes_of_other_releases_are_read_and_an_older_one_is_named() {
+    let node =
+        |more: &str| format!(r#"{{"node":4,"started_ms":0,"from_ms":0,"until_ms":1,"intervals":[],"shards":[],"slowest":[]{more}}}"#);
+    let newer = node(r#","standstills":[{"shard":0,"cause":"moon","count":1,"total_us":9,"longest_us":9}],"more":1"#);
+    assert_eq!(serde_json::from_str::<NodeSamples>(&newer).unwrap().standstills.unwrap()[0].cause, StandstillCause::Unknown);
+    let mut samples = with_standstills(0, StandstillCause::Stop, 0, 0);
+    samples.nodes.push(serde_json::from_str(&node("")).unwrap());
+    add(&mut samples, (0, 0), 1, "c", &[("flush", 900)]);
+    assert!(report_of(samples).notes.concat().starts_with("Node 4 runs an older release"));
+
+    let window = Window { last_ms: 7, until_ms: None };
+    let question = serde_json::to_string(&samples::Question { window, with_host_check: true }).unwrap();
+    assert_eq!(serde_json::from_str::<Window>(&question).unwrap(), window);
+    assert!(!serde_json::from_str::<samples::Question>(&serde_json::to_string(&window).unwrap()).unwrap().with_host_check);
 }
 
 #[test]

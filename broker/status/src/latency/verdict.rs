@@ -1,12 +1,14 @@
 //! `Verdict`: what the slowest requests waited for, where, and whose they were. Pure.
 //!
 //! Cause, stage, node and shard come from the bands, which hold every request. Topic, client and follower come from the slowest requests.
+//! A standstill that explains them, or that clients felt more than them, comes first.
 
 use serde::Serialize;
 
 use super::bands::{Counts, Ranked, Stack, StageShare, ranked};
 use super::report::SlowRow;
-use super::samples::{Api, Band, NodeSamples, ShardSamples};
+use super::samples::{Api, Band, NodeSamples, ShardSamples, StandstillCause};
+use super::standstill::StandstillRow;
 use super::{show_share, show_us};
 
 /// What a stage points to.
@@ -31,6 +33,8 @@ pub enum Cause {
     EarlierRequests,
     /// A stage of a newer release.
     Other,
+    /// A process that did not run: stopped, frozen, out of its CPU quota, or without its virtual CPU.
+    Standstill,
 }
 
 impl Cause {
@@ -45,6 +49,7 @@ impl Cause {
             "receive" => Cause::SlowSender,
             "coordinator_wait" => Cause::Coordinator,
             "order_wait" => Cause::EarlierRequests,
+            "socket_wait" => Cause::Standstill,
             _ => Cause::Other,
         }
     }
@@ -61,6 +66,7 @@ impl Cause {
             Cause::Coordinator => "the transaction coordinator",
             Cause::EarlierRequests => "earlier requests",
             Cause::Other => "something that this release does not know",
+            Cause::Standstill => "a node that stood still",
         }
     }
 }
@@ -86,6 +92,8 @@ pub struct Verdict {
     pub topic: Option<String>,
     /// The same among that topic's clients.
     pub client: Option<String>,
+    /// The standstill that is named first. If few requests show it, `share` and `stage` are those of the other requests' cause.
+    pub standstill: Option<StandstillRow>,
     /// All that in words. It holds the client id, which is untrusted text.
     pub sentence: String,
     /// What to look at next.
@@ -101,7 +109,13 @@ const SLOW_US: u64 = 1_000;
 /// A shard that waits for its CPU for this share of the time does not have it to itself.
 const SHARED_CPU: f64 = 0.1;
 
-pub(super) fn judge(nodes: &[NodeSamples], api: Api, bands: &[&Band], slowest: &[SlowRow]) -> Option<Verdict> {
+pub(super) fn judge(
+    nodes: &[NodeSamples],
+    api: Api,
+    bands: &[&Band],
+    slowest: &[SlowRow],
+    standstills: &[StandstillRow],
+) -> Option<Verdict> {
     let counts = Counts::of(bands);
     let tail = counts.tail(100);
     let Stack { mean_us, stages, .. } = tail.stack("", bands);
@@ -131,6 +145,7 @@ pub(super) fn judge(nodes: &[NodeSamples], api: Api, bands: &[&Band], slowest: &
         follower: follower.filter(|_| cause == Cause::SlowFollower).map(|follower| follower.key),
         topic,
         client: client.and_then(|client| client.key.clone()),
+        standstill: None,
         sentence: String::new(),
         next: String::new(),
     };
@@ -139,6 +154,10 @@ pub(super) fn judge(nodes: &[NodeSamples], api: Api, bands: &[&Band], slowest: &
         (true, false) => format!("mostly on node {}, on several shards (most on shard {})", node.node, shard.key),
         (false, _) => format!("on several nodes (most on node {}, shard {})", node.node, shard.key),
     };
+    let explaining = standstills.iter().find(|row| row.is_behind(&verdict));
+    if cause == Cause::BusyShard && explaining.is_some_and(|row| row.times.cause != StandstillCause::OtherProgram) {
+        verdict.cause = Cause::Standstill;
+    }
     verdict.sentence = sentence(&verdict, counts.requests(), &place);
     // A few hiccups can hide a lasting cause.
     let behind = counts.tail(10).without(&tail).stack("", bands);
@@ -147,7 +166,27 @@ pub(super) fn judge(nodes: &[NodeSamples], api: Api, bands: &[&Band], slowest: &
             &format!(" The rest of the slowest 10 % took {}, mostly waiting for {}.", show_us(behind.mean_us), other.words());
     }
     verdict.next = next(&verdict, &node.shards[usize::from(shard.key)]);
+    if let Some(row) = standstills.iter().find(|row| Some(*row) == explaining || row.outweighs(&verdict)) {
+        lead_with(&mut verdict, row, Some(row) == explaining);
+    }
     Some(verdict)
+}
+
+/// Puts a standstill before the verdict on the requests. One that does not explain them takes the place of their cause.
+fn lead_with(verdict: &mut Verdict, row: &StandstillRow, explains: bool) {
+    verdict.sentence = format!("{} {}", row.sentence, verdict.sentence);
+    verdict.standstill = Some(row.clone());
+    let is_shared_cpu = row.times.cause == StandstillCause::OtherProgram;
+    verdict.next = match is_shared_cpu && row.share >= SHARED_CPU {
+        true => format!("the shard waited for its CPU {} of the time; {}", show_share(row.share), row.next),
+        false => row.next.clone(),
+    };
+    if !explains {
+        verdict.cause = if is_shared_cpu { Cause::BusyShard } else { Cause::Standstill };
+        verdict.node = row.node;
+        verdict.shard = row.times.shard;
+        verdict.follower = None;
+    }
 }
 
 fn main_cause(stages: &[StageShare]) -> Option<Cause> {
@@ -191,6 +230,7 @@ fn next(verdict: &Verdict, shard: &ShardSamples) -> String {
         Cause::SlowReader | Cause::SlowSender => "check that client and the network to it".into(),
         Cause::Coordinator => "`coreline transaction list` shows the coordinators; check their disks and followers".into(),
         Cause::EarlierRequests => "responses keep their order, so give long polls a connection of their own, or send fewer at once".into(),
+        Cause::Standstill => format!("check whether the process or the virtual machine of node {node} was paused"),
         Cause::Other => "use the `coreline` program of the newest node".into(),
     }
 }

@@ -2,8 +2,11 @@
 
 use std::io::{Read, Write};
 use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use coreline_testkit::{Broker, connect, dir, frame, needs, read_frame};
+use nix::sys::signal::Signal;
 
 use super::certificates::Authority;
 use super::server;
@@ -113,4 +116,53 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
     assert!(read_frame(&mut slow).is_some_and(|answer| answer == all), "a stop completes the answer");
     assert!(!has_tls || has_said_goodbye(&mut slow));
     stopping.join().unwrap();
+}
+
+#[test]
+fn the_wait_in_the_socket_of_a_stopped_broker_counts_whoever_encrypts() {
+    needs!("openssl");
+    let (data, authority) = (dir(), Authority::new("ca"));
+    let (keystore, config) = (authority.issue("server", "/CN=server").keystore, stream::config(&authority.truststore(), None));
+    let broker = start(data.path(), &keystore, "off");
+    coreline(data.path(), &format!("topic create t -b {}", broker.addr)).unwrap();
+    produce(&mut broker.connect(), "t", &[7; 300_000]);
+    broker.stop();
+
+    let broker = start(data.path(), &keystore, "probe");
+    let open = || stream::over(connect(server::address(&broker, "A")), &config);
+    waits_in_socket(&broker, &mut broker.connect());
+    waits_in_socket(&broker, &mut open());
+    let mut of_old_records = open();
+    fetch(&mut of_old_records, 0, 400_000);
+    waits_in_socket(&broker, &mut of_old_records);
+    let has_tls = broker.log.wait_for("kernel TLS ").unwrap().starts_with("sends old records");
+    assert_eq!(broker.metric(KERNEL_CONNECTIONS), if has_tls { 1.0 } else { 0.0 });
+}
+
+/// A fetch at the end of the log is sent in the middle of a stop. Its time must begin then: neither with the stop, nor after it.
+fn waits_in_socket(broker: &Broker, stream: &mut (impl Read + Write)) {
+    const HALF_STOP: Duration = Duration::from_millis(200);
+    /// Two ticks of the kernel, at their longest.
+    const INEXACT: Duration = Duration::from_millis(20);
+    let counted = || {
+        let (_, metrics) = broker.http("GET /metrics HTTP/1.1");
+        let sums = metrics.lines().filter(|line| line.starts_with("coreline_request_stage_seconds_sum"));
+        let of_stage = sums.filter(|line| line.contains("\"Fetch\"") && line.contains("\"socket_wait\""));
+        Duration::from_secs_f64(of_stage.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).fold(0.0, |sum, s| sum + s))
+    };
+    fetch(stream, 1, 1);
+    // On a busy host the stop may hit a shard that waits for its CPU, which is another stage.
+    eventually("a wait in the socket", || {
+        let before = counted();
+        broker.signal(Signal::SIGSTOP);
+        sleep(HALF_STOP);
+        let sent = Instant::now();
+        ask(stream, 1, 1);
+        sleep(HALF_STOP);
+        broker.signal(Signal::SIGCONT);
+        read_frame(stream).expect("an answer");
+        let waited = counted().saturating_sub(before);
+        assert!(waited <= sent.elapsed() + INEXACT, "{waited:?} in the socket, of {:?}", sent.elapsed());
+        waited >= HALF_STOP - INEXACT
+    });
 }
