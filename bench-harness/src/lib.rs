@@ -13,7 +13,7 @@
 //! | [`target`] | the interface of a server under test |
 //! | [`adapter`] | servers that this program starts |
 //! | `tool`, [`disk`] | stock clients as the load; a loop device for the data |
-//! | [`floor`] | a server that stores nothing, and the distance from it |
+//! | [`floor`] | a server that stores nothing or as cheaply as can be, and the distance from it |
 //! | [`cost`], [`stages`], [`probe`] | cost for server and host; stages of slow requests; the host and its disk |
 //! | [`session`] | one run with these measurements |
 //! | [`objective`], [`stats`], [`history`] | objectives; ratios with intervals; results over time |

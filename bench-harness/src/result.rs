@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::conclusion::Conclusion;
 use crate::floor::distance::{Distance, Limit};
+use crate::floor::promise::StoringFloor;
 use crate::hosts::LoadHost;
 use crate::latency::Latency;
 use crate::quiet::Quiet;
@@ -86,6 +87,9 @@ pub struct RunResult {
     /// The same load on the floor, with `run --floor`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub floor: Vec<Distance>,
+    /// The same on the storing floor with the target's promise; with both promises if that is not known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub storing_floor: Vec<StoringFloor>,
 }
 
 /// The server as the harness saw it.
@@ -120,6 +124,9 @@ pub struct TargetInfo {
     /// In a comparison with `--floor`: its distances.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub floor: Vec<Distance>,
+    /// The same from the storing floor.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub storing_floor: Vec<StoringFloor>,
 }
 
 /// Whether a result is valid.

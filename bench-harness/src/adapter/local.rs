@@ -127,8 +127,11 @@ impl Local {
             Spec::Kafka { libs, settings, heap, durable } => cluster::recipe(settings, &place, cluster::kafka, |settings, place| {
                 kafka::recipe(libs.as_deref().or(around.kafka_libs.as_deref()), settings, heap, *durable, place, &around.flag)
             })?,
-            Spec::Floor => {
-                let argv = vec![around.program.display().to_string(), "floor".into(), "--listen".into(), bootstrap.clone()];
+            Spec::Floor | Spec::StoringFloor(_) => {
+                let mut argv = vec![around.program.display().to_string(), "floor".into(), "--listen".into(), bootstrap.clone()];
+                if let Spec::StoringFloor(route) = spec {
+                    argv.extend(["--store".into(), route.to_string(), "--dir".into(), place.data.display().to_string()]);
+                }
                 Recipe { argv, sha256: probe::own_sha256(), ..Recipe::default() }
             }
             Spec::Command { command, address } => {

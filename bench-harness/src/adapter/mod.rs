@@ -9,6 +9,7 @@
 //! | `coreline,nodes=3`, `kafka,nodes=3` | a cluster of that many nodes on this host |
 //! | `coreline,tls`, `kafka,tls=CIPHER` | one node whose listener has TLS |
 //! | `floor` | this program's own server, which stores nothing |
+//! | `floor:twice`, `floor:placed`, `floor:behind` | the same, storing by that route |
 //! | `cmd:COMMAND` | any command for `/bin/sh`; `{port}` and `{dir}` in it are replaced by a free port and an empty directory |
 //! | `cmd@HOST:PORT:COMMAND` | the same for a server with a fixed port |
 //! | `HOST:PORT` | a running server; never started, stopped or wiped, and without figures of its cost |

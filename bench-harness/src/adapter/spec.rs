@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use super::cluster::{NODES, NODES_MAX};
 use super::tls::TLS;
 use crate::client::stream::CIPHERS;
+use crate::floor::Route;
 
 /// A server as given on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub enum Spec {
     },
     /// This program's own server, which stores nothing.
     Floor,
+    /// The same, storing by this route.
+    StoringFloor(Route),
     /// A command that starts a server.
     Command {
         /// For `/bin/sh -c`, with `{port}` and `{dir}` in it.
@@ -94,6 +97,10 @@ impl Spec {
                 None => Ok(Spec::Coreline { path, settings: with_values(options) }),
             },
             "floor" if text == kind => Ok(Spec::Floor),
+            "floor" if address(head).is_err() => match clap::ValueEnum::from_str(&text["floor:".len()..], false) {
+                Ok(route) => Ok(Spec::StoringFloor(route)),
+                Err(_) => Err(fail("write floor, floor:twice, floor:placed or floor:behind".into())),
+            },
             "kafka" => kafka(path, options).map_err(fail),
             _ if options.is_empty() => address(text).map(Spec::Address).map_err(fail),
             _ if options.iter().all(|(other, _)| address(other).is_ok()) => Spec::brokers(text),
@@ -206,6 +213,7 @@ impl fmt::Display for Spec {
                 ("kafka".into(), all)
             }
             Spec::Floor => ("floor".into(), Vec::new()),
+            Spec::StoringFloor(route) => (format!("floor:{route}"), Vec::new()),
             Spec::Command { command, .. } => (format!("cmd:{}", command.chars().take(40).collect::<String>()), Vec::new()),
             Spec::Address(address) => (address.clone(), Vec::new()),
             Spec::Secured { address, config } => (address.clone(), vec![format!("config={}", config.display())]),

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::floor::Floors;
 use super::progress::Live;
-use super::run::on_floor;
 use super::{
     ScenarioArguments, ServerArguments, check_writable, interrupt, is_bounded, print, spec, to_json, warn_of_sharing, write_files,
 };
@@ -53,7 +53,7 @@ pub(super) struct Arguments {
     /// Repeat a block in which only the load generator was late, at most this often.
     #[arg(long, value_name = "TIMES", default_value_t = 2)]
     repeat_late: usize,
-    /// Adds a block on a server that stores nothing, and shows how many times worse each target is.
+    /// Adds blocks on a server that stores nothing and on one that keeps each promise, and shows how many times worse each target is.
     #[arg(long)]
     floor: bool,
     /// The commit that B was built from, for the result.
@@ -191,11 +191,9 @@ impl Arguments {
         if self.floor && restarts(scenario) {
             result.notes.push("no floor: it forgets its topics at a restart".into());
         } else if self.floor && !result.interrupted {
-            live.line("floor");
-            let added = compare::add_floor(&mut result, scenario, plan, &mut |load| on_floor(load.clone(), &self.server, flag, &mut live));
-            result.notes.extend(added.err().map(|error| format!("the floor was not measured: {error}")));
+            let mut floors = Floors { server: &self.server, disk: held.disk.as_ref(), flag, live: &mut live };
+            floors.add_to_comparison(&mut result, scenario, plan, [a, b]);
             result.interrupted = is_raised(flag);
-            live.end();
         }
         print(&terminal::compare(&result))?;
         write_files(&[(&self.json, &|| to_json(&result)), (&self.html, &|| Ok(html_compare::page_of(&result)))], result.interrupted)?;

@@ -1,6 +1,7 @@
 //! The command line: `run`, `slo`, `compare`, `merge`, `history` and the smaller commands. Scripts depend on it. Exit codes: `error.rs`.
 
 mod compare;
+mod floor;
 mod history;
 mod hosts;
 mod merge;
@@ -57,12 +58,8 @@ enum Command {
     Merge(merge::Arguments),
     /// Lists results over time and shows which figures changed.
     History(history::Arguments),
-    /// Runs a server that stores nothing: the floor for any client.
-    Floor {
-        /// Where it listens. Anybody who reaches it can use it.
-        #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
-        listen: String,
-    },
+    /// Runs a server that stores nothing, or as cheaply as it can: the floor for any client.
+    Floor(floor::Arguments),
     /// Lists the built-in scenarios.
     List {
         /// List the keys of scenario files.
@@ -218,7 +215,7 @@ fn target_of<'a>(named: Option<&'a str>, scenario: &'a Scenario) -> &'a str {
 /// The server of `run` and `slo`.
 #[derive(Args)]
 struct TargetArguments {
-    /// The server: `coreline[:PATH]`, `kafka[:DIR]`, `floor`, `cmd:COMMAND` or `HOST:PORT`; see README.md.
+    /// The server: `coreline[:PATH]`, `kafka[:DIR]`, `floor[:ROUTE]`, `cmd:COMMAND` or `HOST:PORT`; see README.md.
     #[arg(long)]
     target: Option<String>,
     /// A running cluster instead, as for `coreline`.
@@ -407,7 +404,7 @@ pub fn main() -> ExitCode {
         }),
         Command::Merge(arguments) => merge::run(&arguments),
         Command::History(arguments) => history::run(&arguments),
-        Command::Floor { listen } => floor(&listen),
+        Command::Floor(arguments) => floor::run(&arguments),
         Command::List { keys: false } => list(),
         Command::List { keys: true } => print(&scenario::key_table()),
         Command::Show(arguments) => show(arguments),
@@ -433,13 +430,6 @@ pub fn main() -> ExitCode {
             ExitCode::from(error.exit_code())
         }
     }
-}
-
-fn floor(listen: &str) -> Result<u8, BenchError> {
-    let failed = |error| BenchError::host(format!("--listen {listen}"), error);
-    let listener = std::net::TcpListener::bind(listen).map_err(failed)?;
-    print(&format!("listening on {}; records are acknowledged and thrown away\n", listener.local_addr().map_err(failed)?))?;
-    match crate::floor::serve(&listener).map_err(failed)? {}
 }
 
 fn list() -> Result<u8, BenchError> {

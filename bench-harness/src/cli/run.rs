@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::ArgPredicate;
 
+use super::floor::Floors;
 use super::hosts::{Asked, HostsArguments};
 use super::objective;
 use super::progress::Live;
@@ -15,12 +16,9 @@ use super::{
 use crate::adapter::Spec;
 use crate::conclusion::{Holds, decide};
 use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
-use crate::floor::distance::distances;
-use crate::interrupt::Flag;
 use crate::objective::Objective;
 use crate::report::{hdr, html, omb, openmetrics, terminal};
 use crate::result::RunResult;
-use crate::scenario::Scenario;
 use crate::session::Around;
 use crate::{probe, run as runs, session};
 
@@ -36,7 +34,7 @@ pub(super) struct Arguments {
     objective: Option<String>,
     #[command(flatten)]
     target: TargetArguments,
-    /// Repeats the load on a server that stores nothing, and shows how many times worse the target is.
+    /// Repeats the load on a server that stores nothing and on one with the same promise, and shows how many times worse the target is.
     #[arg(long)]
     floor: bool,
     #[command(flatten)]
@@ -92,18 +90,6 @@ impl Outputs {
     }
 }
 
-pub(super) fn on_floor(mut scenario: Scenario, server: &ServerArguments, flag: &Flag, live: &mut Live) -> Result<RunResult, BenchError> {
-    scenario.preload.iter_mut().for_each(|preload| preload.drop_caches = false);
-    let around = Around { probe: None, disk: None, ..server.around() };
-    let result =
-        session::run_fresh(&scenario, &mut server.prepare(&Spec::Floor, None, flag)?, &around, flag, &mut |event| live.show(&event))?;
-    match &result.target.died {
-        _ if result.interrupted => Err(BenchError::Interrupted),
-        Some(why) => Err(BenchError::target("floor", why.clone())),
-        None => Ok(result),
-    }
-}
-
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let objective = arguments.objective.as_deref().map(objective::parse).transpose()?;
     let load = if arguments.hosts.is_given() { ScenarioArguments::load_for_any_host } else { ScenarioArguments::load };
@@ -112,7 +98,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     arguments.outputs.check()?;
     let target = arguments.target.spec_for(&scenario)?;
     arguments.server.check(&[&target])?;
-    if (arguments.floor || target == Spec::Floor) && (scenario.restart.is_some() || scenario.start_up.is_some()) {
+    if (arguments.floor || matches!(target, Spec::Floor | Spec::StoringFloor(_)))
+        && (scenario.restart.is_some() || scenario.start_up.is_some())
+    {
         return Err(BenchError::Config(format!("{} restarts the server, and the floor forgets its topics", scenario.name)));
     }
     objective.iter().try_for_each(|objective| objective::check(&scenario, objective))?;
@@ -147,12 +135,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         outcome => outcome?,
     };
     if arguments.floor && !result.interrupted {
-        live.line("target floor");
-        match on_floor(scenario, &arguments.server, &flag, &mut live) {
-            Ok(floor) => result.floor = distances(&result, &floor),
-            Err(error) => result.verdict.notes.push(format!("the floor was not measured: {error}")),
-        }
-        live.end();
+        Floors { server: &arguments.server, disk: disk.as_ref(), flag: &flag, live: &mut live }.add_to_run(&mut result, &scenario, &target);
     }
     let is_interrupted = result.interrupted;
     finish(&arguments.outputs, result, around.objective.as_ref(), is_interrupted)

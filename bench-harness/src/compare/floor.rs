@@ -1,4 +1,4 @@
-//! The floor beside a comparison: one more block of the same load, and the distance of both targets from it.
+//! A floor beside a comparison: one more block of the same load, and the distance of both targets from it.
 
 use super::{CompareResult, Plan, highest_rate, levels};
 use crate::error::BenchError;
@@ -6,28 +6,34 @@ use crate::floor::distance::{Distance, compared};
 use crate::result::RunResult;
 use crate::scenario::Scenario;
 
-/// Adds the distances; `on_floor` makes one run. With load levels they are those of the highest level.
-pub(crate) fn add_floor(
-    result: &mut CompareResult,
+/// The comparison's load on a floor, of which `run` makes one run. With load levels it is that of the highest level.
+pub(crate) fn on_floor(
+    result: &CompareResult,
     scenario: &Scenario,
     plan: &Plan,
-    on_floor: &mut dyn FnMut(&Scenario) -> Result<RunResult, BenchError>,
-) -> Result<(), BenchError> {
-    let level = result.levels.as_ref().and_then(|levels| levels.at.last());
-    let row = |figure: &str| result.rows.iter().find(|row| row.figure == figure && row.level == level.map(|level| level.percent));
-    let floor = match (&plan.objective, level) {
+    run: &mut dyn FnMut(&Scenario) -> Result<RunResult, BenchError>,
+) -> Result<RunResult, BenchError> {
+    match (&plan.objective, result.levels.as_ref().and_then(|levels| levels.at.last())) {
         (Some(objective), _) => {
-            let start = row(highest_rate::FIGURE).and_then(|row| Some(row.a?.max(row.b?)));
-            highest_rate::search(scenario, objective, start, on_floor)?
+            let [a, b] = values(result, highest_rate::FIGURE);
+            highest_rate::search(scenario, objective, a.zip(b).map(|(a, b)| a.max(b)), run)
         }
-        (None, Some(level)) => on_floor(&levels::loaded(scenario, Some(level.rate)))?,
-        (None, None) => on_floor(scenario)?,
-    };
-    // The other figures of a search are those of different loads.
-    for figure in compared(&floor).filter(|figure| plan.objective.is_none() || figure.name == highest_rate::FIGURE) {
-        let Some(row) = row(&figure.label()) else { continue };
-        result.a.floor.extend(row.a.map(|own| Distance::of(own, &figure)));
-        result.b.floor.extend(row.b.map(|own| Distance::of(own, &figure)));
+        (None, Some(level)) => run(&levels::loaded(scenario, Some(level.rate))),
+        (None, None) => run(scenario),
     }
-    Ok(())
+}
+
+/// The distances of A and of B from that run.
+pub(crate) fn distances(result: &CompareResult, plan: &Plan, floor: &RunResult) -> [Vec<Distance>; 2] {
+    [0, 1].map(|side| {
+        // The other figures of a search are those of different loads.
+        let figures = compared(floor).filter(|figure| plan.objective.is_none() || figure.name == highest_rate::FIGURE);
+        figures.filter_map(|figure| Some(Distance::of(values(result, &figure.label())[side]?, &figure))).collect()
+    })
+}
+
+/// A figure of A and of B, at the highest level.
+fn values(result: &CompareResult, figure: &str) -> [Option<f64>; 2] {
+    let level = result.levels.as_ref().and_then(|levels| levels.at.last()).map(|level| level.percent);
+    result.rows.iter().find(|row| row.figure == figure && row.level == level).map_or([None; 2], |row| [row.a, row.b])
 }

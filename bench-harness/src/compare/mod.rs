@@ -40,7 +40,7 @@ pub use order::{Block, Side, blocks};
 pub use rows::Row;
 pub use warm_up::{End, WarmBlock, WarmUp};
 
-pub(crate) use floor::add_floor;
+pub(crate) use floor::{distances, on_floor};
 pub(crate) use warm_up::Series;
 
 use rows::{complaints, rows};

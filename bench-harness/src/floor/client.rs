@@ -28,6 +28,8 @@ pub(super) struct Client {
     /// No request keeps a part of it, so it is used again.
     input: Bytes,
     unread: Range<usize>,
+    /// The pieces of answers that wait for the disk, or behind one that does, each with its ticket.
+    held: VecDeque<(u64, Bytes)>,
     output: VecDeque<Bytes>,
     fetch: Option<Waiting>,
     session: Session,
@@ -56,6 +58,7 @@ impl Client {
             is_readable: false,
             input: Bytes::new(),
             unread: 0..0,
+            held: VecDeque::new(),
             output: VecDeque::new(),
             fetch: None,
             session: Session::default(),
@@ -71,21 +74,30 @@ impl Client {
     }
 
     /// True if it can go on without an event.
-    pub(super) fn has_work(&self) -> bool {
-        self.output.is_empty() && (self.is_readable || !matches!(self.next_request(), Ok(None)))
+    pub(super) fn has_work(&self, topics: &Topics) -> bool {
+        let has_input = self.is_readable && !topics.is_full() || !matches!(self.next_request(), Ok(None));
+        self.output.is_empty() && self.held.len() < PIECES_MAX && has_input
+    }
+
+    pub(super) fn waits_for_disk(&self, topics: &Topics) -> bool {
+        !self.held.is_empty() || self.is_readable && topics.is_full()
     }
 
     /// Reads at most once, so that the other connections get their turn.
     pub(super) fn advance(&mut self, topics: &mut Topics, now_ns: u64) -> io::Result<()> {
-        if self.is_readable && self.fetch.is_none() && self.output.is_empty() && self.next_request()?.is_none() {
+        if self.is_readable && !topics.is_full() && self.fetch.is_none() && self.output.is_empty() && self.next_request()?.is_none() {
             self.read()?;
         }
         while self.answer_fetch(topics, now_ns)
-            && self.output.len() < PIECES_MAX
+            && self.output.len() + self.held.len() < PIECES_MAX
             && let Some(request) = self.next_request()?
         {
             self.unread.start = request.end;
             self.take(&self.input.slice(request), topics, now_ns)?;
+        }
+        let durable = topics.durable();
+        while let Some((_, piece)) = self.held.pop_front_if(|(ticket, _)| *ticket <= durable) {
+            self.output.push_back(piece);
         }
         self.write()
     }
@@ -144,19 +156,20 @@ impl Client {
             }
             ApiKey::ShareAcknowledge => {
                 let request = ShareRequest::decode(api, &body, version).map_err(invalid)?;
-                self.queue(answer, pieces_of(&shares::acknowledged(&request), api, version));
+                self.queue(answer, pieces_of(&shares::acknowledged(&request), api, version), None);
                 return Ok(());
             }
             ApiKey::Produce => {
                 let request = ProduceRequest::decode(&body, version).map_err(invalid)?;
                 topics.produce(&request).encode(version, &mut answer);
-                if request.acks == 0 {
-                    return Ok(());
+                if request.acks != 0 {
+                    self.queue(answer, Vec::new(), Some(topics.ticket()).filter(|ticket| *ticket > topics.durable()));
                 }
+                return Ok(());
             }
             _ => control::Call { version, body, answer: &mut answer }.serve(api, topics, self.socket.local_addr()?)?,
         }
-        self.queue(answer, Vec::new());
+        self.queue(answer, Vec::new(), None);
         Ok(())
     }
 
@@ -176,15 +189,20 @@ impl Client {
         let Some(pieces) = pieces else { return false };
         let header = std::mem::take(&mut fetch.header);
         self.fetch = None;
-        self.queue(header, pieces);
+        self.queue(header, pieces, None);
         true
     }
 
-    fn queue(&mut self, mut first: BytesMut, rest: Vec<Bytes>) {
+    /// With a ticket, the answer waits for that commit.
+    fn queue(&mut self, mut first: BytesMut, rest: Vec<Bytes>, ticket: Option<u64>) {
         let size = first.len() - 4 + rest.iter().map(Bytes::len).sum::<usize>();
         first[..4].copy_from_slice(&(size as u32).to_be_bytes());
-        self.output.push_back(first.freeze());
-        self.output.extend(rest);
+        let pieces = std::iter::once(first.freeze()).chain(rest);
+        if ticket.is_none() && self.held.is_empty() {
+            self.output.extend(pieces);
+        } else {
+            self.held.extend(pieces.map(|piece| (ticket.unwrap_or(0), piece)));
+        }
     }
 
     fn write(&mut self) -> io::Result<()> {
@@ -211,4 +229,34 @@ fn pieces_of(response: &ShareResponse, api: ApiKey, version: i16) -> Vec<Bytes> 
     let mut pieces = Vec::new();
     response.encode(api, version, BytesMut::with_capacity(256), |piece| pieces.push(piece));
     pieces
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::floor::store::{LogId, LogsState, Route, Sizes};
+
+    #[test]
+    fn the_answer_to_a_produce_and_those_behind_it_wait_for_the_commit() {
+        // Length, API, version, correlation id, no client id. Produce has no transactional id, acks=1, a timeout and no topics.
+        const PRODUCE: [u8; 26] = [0, 0, 0, 22, 0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 9, 0, 0, 0, 0];
+        const VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 2, 255, 255];
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let _peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let mut client = Client::new(listener.accept().unwrap().0).unwrap();
+        client.input = [&PRODUCE[..], &VERSIONS].concat().into();
+        client.unread = 0..client.input.len();
+        let mut logs = LogsState::new(Route::Twice, Sizes::SMALL);
+        let id = LogId { topic: 2, partition: 0 };
+        logs.create(id);
+        logs.append(id, 0, &[0; 61]);
+        let mut topics = Topics::new(Some(logs));
+        client.advance(&mut topics, 0).unwrap();
+        assert!(client.held.len() == 2 && client.waits_for_disk(&topics) && !client.has_work(&topics));
+        topics.logs.iter_mut().for_each(LogsState::end_all_steps);
+        client.advance(&mut topics, 0).unwrap();
+        assert!(client.held.is_empty());
+    }
 }

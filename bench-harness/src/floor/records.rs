@@ -1,6 +1,7 @@
 //! `Topics`: the floor's offsets, and its records for Produce, Fetch and ShareFetch. No I/O.
 //!
 //! Readers at the end get the real batches, which pass through memory. For a backlog they get the partition's largest batch over and over.
+//! With a store, they get a batch only once it may be acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -10,9 +11,11 @@ use coreline_wire::message::fetch::{FetchPartitionResponse, FetchTopicResponse};
 use coreline_wire::message::produce::{ProducePartitionResponse, ProduceTopicResponse};
 use coreline_wire::message::share::{Acquired, Outcome, SharePartition};
 use coreline_wire::message::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
-use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::patch_base_offset;
+use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 use coreline_wire::{ErrorCode, TopicId, TopicPartition};
+
+use super::store::{LogId, LogsState};
 
 /// Batches for readers at the end, over all partitions. The oldest give way. Also the most for one fetch.
 const PASSING_BYTES_MAX: usize = 64 << 20;
@@ -32,14 +35,29 @@ pub(super) struct Topics {
     passing: VecDeque<(u128, i32, usize)>,
     passing_bytes: usize,
     batches: u64,
+    /// Only the storing floor has them.
+    pub(super) logs: Option<LogsState>,
+    /// In the order of their tickets.
+    undurable: VecDeque<Undurable>,
+}
+
+/// A batch that waits for its commit.
+struct Undurable {
+    ticket: u64,
+    topic: u128,
+    index: i32,
+    records: i64,
+    pieces: Vec<Bytes>,
 }
 
 #[derive(Clone, Default)]
 struct Partition {
+    /// For readers.
     end: i64,
+    next_offset: i64,
     has_readers: bool,
-    /// Each with its base offset.
-    passing: VecDeque<(i64, Bytes)>,
+    /// The pieces of each, with its base offset.
+    passing: VecDeque<(i64, Vec<Bytes>)>,
     /// Its records, and its bytes after the base offset.
     largest: (i64, Bytes),
     /// The next offset of each share group.
@@ -61,7 +79,25 @@ impl Room {
 }
 
 impl Topics {
-    /// Batches that were produced.
+    pub(super) fn new(logs: Option<LogsState>) -> Topics {
+        Topics { logs, ..Topics::default() }
+    }
+
+    /// The answer to a Produce that was just taken may be sent when `durable()` reaches this.
+    pub(super) fn ticket(&self) -> u64 {
+        self.logs.as_ref().map_or(0, LogsState::ticket)
+    }
+
+    pub(super) fn durable(&self) -> u64 {
+        self.logs.as_ref().map_or(0, LogsState::durable)
+    }
+
+    /// Whether the disk is too far behind for more requests.
+    pub(super) fn is_full(&self) -> bool {
+        self.logs.as_ref().is_some_and(LogsState::is_full)
+    }
+
+    /// Batches that readers can get.
     pub(super) fn batches(&self) -> u64 {
         self.batches
     }
@@ -89,12 +125,19 @@ impl Topics {
         self.last_id += 2;
         self.ids.insert(name.to_owned(), self.last_id);
         self.partitions.insert(self.last_id, vec![Partition::default(); count]);
+        if let Some(logs) = &mut self.logs {
+            (0..count).for_each(|index| logs.create(log_id(self.last_id, index)));
+        }
         ErrorCode::None
     }
 
     pub(super) fn delete(&mut self, name: &str) -> ErrorCode {
         let Some(id) = self.ids.remove(name) else { return ErrorCode::UnknownTopicOrPartition };
-        self.partition_count -= self.partitions.remove(&id).map_or(0, |partitions| partitions.len());
+        let count = self.partitions.remove(&id).map_or(0, |partitions| partitions.len());
+        self.partition_count -= count;
+        if let Some(logs) = &mut self.logs {
+            (0..count).for_each(|index| logs.remove(log_id(id, index)));
+        }
         ErrorCode::None
     }
 
@@ -114,7 +157,7 @@ impl Topics {
         let topics = request.topics.iter().map(|topic| {
             let id = self.id(&topic.name, topic.topic_id);
             let partitions = topic.partitions.iter().map(|asked| {
-                let appended = self.append(id, asked.index, asked.records.as_deref().unwrap_or_default());
+                let appended = self.append(id, asked.index, asked.records.as_ref().unwrap_or(&Bytes::new()));
                 let (error_code, base_offset) = (appended.err().unwrap_or(ErrorCode::None), appended.unwrap_or(-1));
                 ProducePartitionResponse { index: asked.index, error_code, base_offset, log_append_time_ms: -1, ..Default::default() }
             });
@@ -123,20 +166,52 @@ impl Topics {
         ProduceResponse { topics: topics.collect(), ..Default::default() }
     }
 
-    fn append(&mut self, id: u128, index: i32, batch: &[u8]) -> Result<i64, ErrorCode> {
+    fn append(&mut self, id: u128, index: i32, batch: &Bytes) -> Result<i64, ErrorCode> {
         let header = BatchHeader::parse(batch).ok().filter(|header| header.record_count > 0).ok_or(ErrorCode::CorruptMessage)?;
+        if self.logs.is_some() {
+            RawBatch::new(batch.clone()).validate(Origin::Client { zstd_allowed: true }).map_err(|error| error.error_code())?;
+        }
         let partition = self.partition(id, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let (base_offset, records) = (partition.end, i64::from(header.record_count));
+        let base_offset = partition.next_offset;
+        let records = i64::from(header.record_count);
+        partition.next_offset += records;
+        if let Some(logs) = &mut self.logs {
+            let pieces = logs.append(log_id(id, index as usize), base_offset, batch);
+            self.undurable.push_back(Undurable { ticket: logs.ticket(), topic: id, index, records, pieces });
+            self.show_durable();
+        } else {
+            self.show(id, index, records, || {
+                let mut copy = batch.to_vec();
+                patch_base_offset(&mut copy, base_offset);
+                vec![copy.into()]
+            });
+        }
+        Ok(base_offset)
+    }
+
+    /// Gives readers the batches whose commit has ended.
+    pub(super) fn show_durable(&mut self) {
+        let durable = self.durable();
+        while let Some(batch) = self.undurable.pop_front_if(|batch| batch.ticket <= durable) {
+            self.show(batch.topic, batch.index, batch.records, || batch.pieces);
+        }
+    }
+
+    /// Gives readers a partition's next batch. Its pieces are made only if somebody may ask for them.
+    fn show(&mut self, id: u128, index: i32, records: i64, pieces: impl FnOnce() -> Vec<Bytes>) {
+        let Some(partition) = self.partition(id, index) else { return };
+        let base_offset = partition.end;
         partition.end += records;
-        if records > partition.largest.0 {
-            partition.largest = (records, Bytes::copy_from_slice(&batch[BASE_OFFSET_BYTES..]));
+        let is_largest = records > partition.largest.0;
+        let pieces = if is_largest || partition.has_readers { pieces() } else { Vec::new() };
+        if is_largest {
+            partition.largest = (records, Bytes::from(pieces.concat()).slice(BASE_OFFSET_BYTES..));
         }
         if partition.has_readers {
-            let mut copy = batch.to_vec();
-            patch_base_offset(&mut copy, base_offset);
-            partition.passing.push_back((base_offset, copy.into()));
-            self.passing.push_back((id, index, batch.len()));
-            self.passing_bytes += batch.len();
+            let bytes = pieces.iter().map(Bytes::len).sum();
+            partition.passing.push_back((base_offset, pieces));
+            self.passing.push_back((id, index, bytes));
+            self.passing_bytes += bytes;
         }
         while self.passing_bytes > PASSING_BYTES_MAX
             && let Some((id, index, bytes)) = self.passing.pop_front()
@@ -145,7 +220,6 @@ impl Topics {
             self.partition(id, index).and_then(|partition| partition.passing.pop_front());
         }
         self.batches += 1;
-        Ok(base_offset)
     }
 
     pub(super) fn has(&mut self, id: TopicPartition) -> bool {
@@ -202,6 +276,10 @@ impl Topics {
     }
 }
 
+fn log_id(topic: u128, index: usize) -> LogId {
+    LogId { topic: topic as u64, partition: index as u32 }
+}
+
 impl Partition {
     /// The offsets and bytes of the batch that has an offset below the end.
     fn batch_with(&mut self, offset: i64) -> (Range<i64>, Vec<Bytes>) {
@@ -230,9 +308,35 @@ impl Partition {
             if room == 0 || offset >= self.end {
                 break;
             }
-            room = room.saturating_sub(batch.len());
-            pieces.push(batch.clone());
+            room = room.saturating_sub(batch.iter().map(Bytes::len).sum());
+            pieces.extend_from_slice(batch);
         }
         pieces
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::record::batch::patch_crc;
+
+    use super::*;
+    use crate::floor::store::{Route, Sizes};
+
+    #[test]
+    fn the_storing_floor_refuses_a_damaged_batch_and_shows_no_batch_before_its_commit() {
+        let mut batch = vec![0; 80];
+        // Its length, its format, and one record of no producer.
+        (batch[11], batch[16], batch[60]) = (68, 2, 1);
+        batch[43..57].fill(0xff);
+        patch_crc(&mut batch);
+        let mut damaged = batch.clone();
+        damaged[70] ^= 1;
+        for (route, shown) in [(Route::Twice, 0), (Route::Behind, 1)] {
+            let mut topics = Topics::new(Some(LogsState::new(route, Sizes::SMALL)));
+            topics.create("orders", 1);
+            assert_eq!(topics.append(2, 0, &damaged.clone().into()), Err(ErrorCode::CorruptMessage));
+            assert_eq!(topics.append(2, 0, &batch.clone().into()), Ok(0));
+            assert_eq!((topics.end("orders", 0), topics.ticket() <= topics.durable()), (Some(shown), shown == 1));
+        }
     }
 }

@@ -32,6 +32,11 @@ pub fn run(result: &RunResult) -> String {
     if let Some(cost) = crate::figures::server_cost(result) {
         body.push_str(&section("Cost", &pairs(cost_rows::rows(&cost))));
     }
+    let floors = terminal::floor_lines(result);
+    if !floors.is_empty() {
+        let rows = floors.into_iter().map(|(label, figure, distance)| (format!("{label}: {figure}"), distance));
+        body.push_str(&section("Distance from the floors", &pairs(rows)));
+    }
     if !result.unused.is_empty() {
         let items: String = result.unused.iter().map(|line| format!("<li>{}</li>", escape(line))).collect();
         body.push_str(&section("Not used as written", &format!("<ul>{items}</ul>")));

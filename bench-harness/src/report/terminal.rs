@@ -6,7 +6,8 @@ use std::fmt::Write;
 use crate::compare::{CompareResult, Levels};
 use crate::cost::ServerCost;
 use crate::figures::server_cost;
-use crate::floor::distance::raw_rate;
+use crate::floor::distance::{Distance, raw_rate};
+use crate::floor::promise::StoringFloor;
 use crate::objective::{percent, share_percent, show_time};
 use crate::probe::{DiskProbes, host_line};
 use crate::quiet::Quiet;
@@ -87,14 +88,26 @@ pub fn run(result: &RunResult) -> String {
     if let Some(limit) = &result.limit {
         let _ = writeln!(out, "limit       {}", limit.line());
     }
-    for distance in &result.floor {
-        let _ = writeln!(out, "floor       {}: {}, distance {:.2}", distance.figure, number(distance.floor), distance.times);
+    for (label, figure, distance) in floor_lines(result) {
+        let _ = writeln!(out, "{label:<12}{figure}: {distance}");
     }
     verdict(&mut out, result);
     if let Some(conclusion) = &result.objective {
         let _ = write!(out, "\n{}", super::conclusion::text(conclusion));
     }
     out
+}
+
+/// A run's distances from the floors: the kind of floor, the figure, and its value with the distance.
+pub(super) fn floor_lines(result: &RunResult) -> Vec<(&'static str, String, String)> {
+    let line = |(label, figure, one): (_, _, &Distance)| (label, figure, format!("{}, distance {:.2}", number(one.floor), one.times));
+    distances(&result.floor, &result.storing_floor).map(line).collect()
+}
+
+/// Each with the kind of its floor and the name of its figure.
+fn distances<'a>(floor: &'a [Distance], storing: &'a [StoringFloor]) -> impl Iterator<Item = (&'static str, String, &'a Distance)> {
+    let stored = storing.iter().flat_map(|own| own.distances.iter().map(|one| ("storing", format!("{}, {}", own.name(), one.figure), one)));
+    floor.iter().map(|one| ("floor", one.figure.clone(), one)).chain(stored)
 }
 
 /// The generator's lateness in the windows without steal.
@@ -353,12 +366,14 @@ pub(super) fn limit_lines(result: &CompareResult) -> Vec<(&'static str, String)>
     let (a, b) = (&result.a, &result.b);
     let raw = raw_rate(b, result.disk.as_ref()).map(|rate| ("raw disk", format!("{} MB/s", number(rate / 1e6))));
     let limits = [("limit of A", a), ("limit of B", b)].map(|(label, target)| Some((label, target.limit.as_ref()?.line())));
-    let mut floors: BTreeMap<&str, String> = BTreeMap::new();
-    for (side, one) in a.floor.iter().map(|one| ("A", one)).chain(b.floor.iter().map(|one| ("B", one))) {
-        let line = floors.entry(&one.figure).or_insert_with(|| format!("{}: {}", one.figure, number(one.floor)));
-        let _ = write!(line, ", distance of {side} {:.2}", one.times);
+    let mut floors: BTreeMap<(&str, String), String> = BTreeMap::new();
+    for (side, target) in [("A", a), ("B", b)] {
+        for (label, figure, one) in distances(&target.floor, &target.storing_floor) {
+            let line = floors.entry((label, figure.clone())).or_insert_with(|| format!("{figure}: {}", number(one.floor)));
+            let _ = write!(line, ", distance of {side} {:.2}", one.times);
+        }
     }
-    raw.into_iter().chain(limits.into_iter().flatten()).chain(floors.into_values().map(|line| ("floor", line))).collect()
+    raw.into_iter().chain(limits.into_iter().flatten()).chain(floors.into_iter().map(|((label, _), line)| (label, line))).collect()
 }
 
 /// Which blocks there were, and how long the warm-up took.
