@@ -30,6 +30,7 @@ use crate::log::write::bulk::binder;
 use crate::log::{Log, ReadError};
 use crate::recovery::open_log::open_log;
 use crate::recovery::run::SegmentListing;
+use crate::segment::name;
 use crate::space::budget::Claims;
 use crate::space::volume::Volume;
 
@@ -91,6 +92,8 @@ struct Parts<D: Disk> {
     cleaner: Cleaner<D>,
     /// What the base checkpoint says of logs that were not opened yet.
     recovered: RefCell<CheckpointTable>,
+    /// Logs that lack the records which recovery has deferred. They are not opened.
+    deferred: RefCell<BTreeSet<TopicPartition>>,
     /// What recovery saw in the directories, for as long as logs are opened at the start.
     listing: RefCell<Option<Arc<SegmentListing>>>,
 }
@@ -123,6 +126,7 @@ impl<D: Disk> Store<D> {
         let recovered = recovered.ok_or_else(|| {
             StorageError::corrupt(&checkpoint_dir(dir).join(BASE_NAME), None, "the file is missing: recovery has not run")
         })?;
+        let deferred = RefCell::new(dir.list_deferred(&disk).await?.into_iter().collect());
         let (mut table, _) = CheckpointFile::open(&disk, dir, &journal_table_name(journal_id)).await?;
         table.start_after(base.sequence());
         let journal_config = JournalConfig { base_table: base.sequence(), ..JournalConfig::of(&config, poison.clone(), claims.clone()) };
@@ -130,7 +134,7 @@ impl<D: Disk> Store<D> {
         let logs = Rc::new(ShardLogs::new(disk, volume, config, journal));
         let checkpoints = Rc::new(Checkpoints::new(logs.clone(), table, journal_id));
         let cleaner = Cleaner::new(logs.clone(), checkpoints.clone());
-        Ok(Store(Rc::new(Parts { logs, checkpoints, cleaner, recovered: RefCell::new(recovered), listing: RefCell::default() })))
+        Ok(Store(Rc::new(Parts { logs, checkpoints, cleaner, recovered: RefCell::new(recovered), deferred, listing: RefCell::default() })))
     }
 
     /// Logs opened from now on need not look at their directories: this is what recovery, in this process, left there. `None` ends that; a
@@ -163,6 +167,12 @@ impl<D: Disk> Store<D> {
             return Ok(log);
         }
         let entry = self.0.recovered.borrow().get(&tp).cloned();
+        if self.0.deferred.borrow().contains(&tp) {
+            let dir = &self.0.logs.dir;
+            let segment = name::log_file(entry.map_or(Offset::ZERO, |entry| entry.point.segment_base));
+            let why = format!("the records in {} wait for the files of this log: put them back and restart", dir.deferred(tp).display());
+            return Err(StorageError::corrupt(&dir.partition(tp).join(segment), None, why));
+        }
         // Only with an entry: what recovery did not know may have come since.
         let listed = entry.as_ref().and_then(|_| self.0.listing.borrow().as_ref()?.get(&tp).cloned());
         let log = open_log(&self.0.logs, tp, entry, listed, config).await;
@@ -189,6 +199,7 @@ impl<D: Disk> Store<D> {
     pub async fn delete_log(&self, tp: TopicPartition) -> Result<(), StorageError> {
         self.0.logs.remove(tp);
         self.0.recovered.borrow_mut().remove(&tp);
+        self.0.deferred.borrow_mut().remove(&tp);
         self.0.cleaner.remove_directory(tp);
         Ok(())
     }

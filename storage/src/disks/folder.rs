@@ -44,6 +44,10 @@ impl<'a, D: Disk> Folder<'a, D> {
         Folder { disk, path, tp, segments, is_compacting }
     }
 
+    pub(super) fn has_segment(&self, base: Offset) -> bool {
+        self.segments.iter().any(|segment| segment.base == base)
+    }
+
     /// Whether it has all records up to the entry's recovery point. `all` are the partition's folders on all disks.
     pub(super) async fn agrees_with(&self, entry: &CheckpointEntry, all: &[&Folder<'_, D>]) -> bool {
         let point = entry.point;

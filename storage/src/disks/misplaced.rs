@@ -1,6 +1,7 @@
 //! Finds the partitions whose folder an operator has moved, copied or linked to another disk, and lets their table entries follow.
 //!
-//! 1. Before any recovery, the folders of all disks are compared with their tables. `whereabouts.rs` decides.
+//! 1. Before any recovery, the folders of all disks are compared with their tables, and one that a table voids with the other disks'
+//!    journals too. `whereabouts.rs` decides.
 //! 2. Each disk is recovered. It leaves such a partition alone, and defers its journal entries (`recovery/deferred.rs`).
 //! 3. The disk with the folder gets those, and then the table entry. **From this moment the partition is there.** It is recovered again.
 //! 4. The other disk gives the partition up, like the loser among two logs (`twice.rs`).
@@ -30,6 +31,8 @@ struct Holdings {
     table: CheckpointTable,
     folders: BTreeSet<TopicPartition>,
     deferred: BTreeSet<TopicPartition>,
+    /// The segments in which its journals have placed bytes. Known only for partitions whose folder another disk would empty.
+    placed: BTreeMap<TopicPartition, BTreeSet<Offset>>,
 }
 
 impl Holdings {
@@ -39,7 +42,24 @@ impl Holdings {
             table: merged_table(site.disk, site.dir).await.unwrap_or_default(),
             folders: site.dir.list_partitions(site.disk).await.unwrap_or_default().into_iter().collect(),
             deferred: site.dir.list_deferred(site.disk).await.unwrap_or_default().into_iter().collect(),
+            placed: BTreeMap::new(),
         }
+    }
+
+    /// The folders that its recovery empties.
+    fn voided(&self) -> impl Iterator<Item = TopicPartition> {
+        self.table.iter().filter(|(tp, entry)| entry.voids_all_files() && self.folders.contains(tp)).map(|(tp, _)| *tp)
+    }
+
+    /// The segments that a folder needs for the partition's journal entries, deferred or not.
+    async fn placed_segments<D: Disk>(&self, site: &Site<'_, D>, tp: TopicPartition) -> BTreeSet<Offset> {
+        let mut segments = self.placed.get(&tp).cloned().unwrap_or_default();
+        if self.deferred.contains(&tp)
+            && let Ok(Some(deferred)) = Deferred::read(site.disk, site.dir, tp).await
+        {
+            segments.extend(deferred.placed_segments());
+        }
+        segments
     }
 
     fn entry(&self, tp: TopicPartition) -> Option<&CheckpointEntry> {
@@ -47,10 +67,10 @@ impl Holdings {
     }
 
     fn reach(&self, tp: TopicPartition) -> Option<Reach> {
-        let has_records =
-            |entry: &&CheckpointEntry| entry.point.offset > Offset::ZERO || self.deferred.contains(&tp) && !entry.is_given_up();
-        let entry = self.entry(tp).filter(has_records)?;
-        Some(Reach { epoch: entry.epochs.latest(), end: entry.point.offset })
+        let entry = self.entry(tp)?;
+        let has_deferred = self.deferred.contains(&tp) && !entry.is_given_up();
+        let has_records = entry.point.offset > Offset::ZERO || has_deferred || self.placed.contains_key(&tp);
+        has_records.then(|| Reach { epoch: entry.epochs.latest(), end: entry.point.offset })
     }
 }
 
@@ -79,13 +99,22 @@ impl Placement {
             holdings.folders.retain(|tp| counts(*tp, index));
             placement.disks.insert(index, holdings);
         }
-        for tp in placement.on_several_disks() {
-            let whereabouts = placement.judge(sites, tp).await;
-            if whereabouts != Whereabouts::InPlace {
-                placement.misplaced.insert(tp, whereabouts);
-            }
-        }
+        placement.judge_each(sites, placement.on_several_disks().into_iter()).await;
         placement
+    }
+
+    /// Decides where these partitions are, also for a second time.
+    pub(super) async fn judge_each<D: Disk>(
+        &mut self,
+        sites: &BTreeMap<usize, Site<'_, D>>,
+        partitions: impl Iterator<Item = TopicPartition>,
+    ) {
+        for tp in partitions {
+            match self.judge(sites, tp).await {
+                Whereabouts::InPlace => self.misplaced.remove(&tp),
+                whereabouts => self.misplaced.insert(tp, whereabouts),
+            };
+        }
     }
 
     fn on_several_disks(&self) -> BTreeSet<TopicPartition> {
@@ -112,9 +141,10 @@ impl Placement {
         let mut claims = Vec::new();
         for (&disk, holdings) in &self.disks {
             let Some(entry) = holdings.entry(tp) else { continue };
+            let placed = holdings.placed_segments(&sites[&disk], tp).await;
             let mut met_by = Vec::new();
             for (&index, folder) in &folders {
-                if folder.agrees_with(entry, &all).await {
+                if placed.iter().all(|base| folder.has_segment(*base)) && folder.agrees_with(entry, &all).await {
                     met_by.push(index);
                 }
             }
@@ -133,25 +163,32 @@ impl Placement {
         !own.folders.contains(&tp) && (may_be_on_missing_disk || self.folders_of(tp).next().is_some())
     }
 
-    /// The disks whose table voids the files of a partition that no other disk has a folder of.
-    pub(super) fn disks_that_empty_an_only_folder(&self) -> BTreeSet<usize> {
-        let empties_one = |own: &Holdings| {
-            let mut voided = own.table.iter().filter(|(tp, entry)| entry.voids_all_files() && own.folders.contains(tp));
-            voided.any(|(tp, _)| self.folders_of(*tp).count() == 1)
-        };
-        self.disks.iter().filter(|(_, own)| empties_one(own)).map(|(index, _)| *index).collect()
-    }
-
-    /// Adds the folders that a later look has found on this disk, if another disk's journal has placed bulk data in them. Without that
-    /// proof the folder may be of a log that was begun anew here, and the other journal has all its records anyway.
-    pub(super) async fn add_returns<D: Disk>(&mut self, later: Placement, sites: &BTreeMap<usize, Site<'_, D>>, index: usize) {
-        for (tp, whereabouts) in later.misplaced {
-            let Whereabouts::Moved { from, to } = whereabouts else { continue };
-            let Site { disk, dir } = sites[&from];
-            if to == index && Deferred::read(disk, dir, tp).await.ok().flatten().is_some_and(|deferred| deferred.has_placed()) {
-                self.misplaced.insert(tp, whereabouts);
+    /// The partitions with a folder that has records although its disk's table voids them, with those disks.
+    pub(super) async fn voided_with_records<D: Disk>(&self, sites: &BTreeMap<usize, Site<'_, D>>) -> BTreeMap<TopicPartition, Vec<usize>> {
+        let mut found: BTreeMap<TopicPartition, Vec<usize>> = BTreeMap::new();
+        for (&index, own) in &self.disks {
+            let Site { disk, dir } = sites[&index];
+            for tp in own.voided() {
+                if folder::may_have_records(disk, &dir.partition(tp)).await {
+                    found.entry(tp).or_default().push(index);
+                }
             }
         }
+        found
+    }
+
+    /// Lets the bulk data in a disk's journals count like records in its table. `None` if they cannot be read.
+    ///
+    /// Other entries claim no folder: it may be of a log that was begun anew, and the journal has all their records anyway.
+    pub(super) fn add_placed(&mut self, index: usize, placed: Option<BTreeMap<TopicPartition, BTreeSet<Offset>>>) {
+        let Some((own, placed)) = self.disks.get_mut(&index).zip(placed) else {
+            self.lacks_a_disk = true;
+            return;
+        };
+        for tp in placed.keys() {
+            own.table.entry(*tp).or_insert_with(|| CheckpointEntry::empty(Offset::ZERO));
+        }
+        own.placed = placed;
     }
 
     /// Adds the moved folders that a later look has found.
@@ -192,9 +229,7 @@ impl Placement {
 
     /// Keeps the folders that recovery would empty because their log has left this disk, if an operator may have put it back since.
     pub(super) async fn keep_returned<D: Disk>(&self, site: &Site<'_, D>, index: usize) -> StorageResult<()> {
-        let own = &self.disks[&index];
-        let voided = own.table.iter().filter(|(tp, entry)| entry.voids_all_files() && own.folders.contains(tp)).map(|(tp, _)| *tp);
-        for tp in voided.filter(|tp| !self.misplaced.contains_key(tp)) {
+        for tp in self.disks[&index].voided().filter(|tp| !self.misplaced.contains_key(tp)) {
             if self.lacks_a_disk || self.disks.values().any(|other| other.reach(tp).is_some()) {
                 let why = "is not the log that this disk's table describes";
                 folder::keep_in_lost(site.disk, site.dir, tp, &site.dir.partition(tp), why).await?;

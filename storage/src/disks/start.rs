@@ -19,7 +19,7 @@ use crate::cleaner::linked;
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
-use crate::recovery::run::{RecoveryReport, SegmentListing, begin_empty, recover_without};
+use crate::recovery::run::{RecoveryReport, SegmentListing, begin_empty, placed_segments, recover_without};
 
 /// The directories of a node with one shard's access to them.
 #[derive(Clone)]
@@ -92,16 +92,7 @@ impl<D: Disk> OpenDisks<D> {
         let counts = |tp, index| exists(tp) && staged.get(&(tp, index)).is_none_or(|staged| *staged == Staged::Ready);
         let in_use = self.format_filled(now_ms).await?;
         let mut placement = self.find_folders(&in_use, &counts).await?;
-        // A folder that recovery would empty may have been put back by hand, with bulk data that only another disk's journal knows of.
-        // So its disk comes last, when the other disks have such partitions in their tables.
-        let last = placement.disks_that_empty_an_only_folder();
-        let mut reports = self.recover_each(&(&in_use - &last), &counts, &placement, now_ms).await?;
-        for index in last {
-            let sites = self.sites(&in_use);
-            let later = Placement::find(&sites, &counts, self.node.offline().is_some()).await;
-            placement.add_returns(later, &sites, index).await;
-            reports.extend(self.recover_each(&[index].into(), &counts, &placement, now_ms).await?);
-        }
+        let mut reports = self.recover_each(&in_use, &counts, &placement, now_ms).await?;
         let is_unjudged = |tp| !placement.misplaced.contains_key(tp) && placement.folders_of(*tp).next().is_some();
         if reports.values().flat_map(|report| &report.waiting).any(is_unjudged) {
             // Only now do the tables have the partitions that were in a journal alone.
@@ -151,7 +142,9 @@ impl<D: Disk> OpenDisks<D> {
                 Some(offline) => {
                     format!("the folder is not there; it may be in {}, which is offline", self.node.volumes[offline].dir.absolute())
                 }
-                None => "the folder is missing, or a link that leads nowhere: mount its disk or put the folder back".to_owned(),
+                None => {
+                    "the folder is missing, lacks files, or is a link that leads nowhere: mount its disk or put the folder back".to_owned()
+                }
             };
             all.fenced.entry(tp).or_insert(why);
         }
@@ -191,7 +184,17 @@ impl<D: Disk> OpenDisks<D> {
                 placement = Placement::find(&sites, counts, lacks_a_disk).await;
             }
         }
+        // A folder that recovery would empty may have been put back by hand, with bulk data that only another disk's journal knows of.
+        let voided = placement.voided_with_records(&sites).await;
         for (&index, site) in &sites {
+            let is_wanted = |tp| counts(tp, index) && voided.get(&tp).is_some_and(|disks| disks.iter().any(|disk| *disk != index));
+            if voided.keys().any(|tp| is_wanted(*tp)) {
+                let placed = self.judge(index, placed_segments(site.disk, site.dir, &is_wanted).await)?;
+                placement.add_placed(index, placed);
+            }
+        }
+        placement.judge_each(&sites, voided.into_keys()).await;
+        for (&index, site) in &self.sites(in_use) {
             self.judge(index, placement.keep_returned(site, index).await)?;
         }
         Ok(placement)

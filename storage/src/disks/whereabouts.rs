@@ -13,7 +13,7 @@ pub(super) struct Reach {
 #[derive(Clone, Debug)]
 pub(super) struct Claim {
     pub(super) disk: usize,
-    /// `None` if neither the table nor deferred journal entries have a record.
+    /// `None` if neither the table nor the journal entries that are known have a record.
     pub(super) reach: Option<Reach>,
     /// The disks whose folder has everything that this table expects.
     pub(super) met_by: Vec<usize>,

@@ -1,9 +1,9 @@
 //! `deferred/<partition>`: the journal entries of a partition whose folder a start could not use, until a later start can.
 //!
 //! A start drains the journals, so without this file their records would be gone when the folder returns. The partition is not opened
-//! meanwhile, and its entry in the table stays as it was. Callers: `run.rs`, and `disks/misplaced.rs`, which passes the file on.
+//! meanwhile, and its entry in the table stays as it was. Callers: `run.rs`, `repair/`, and `disks/misplaced.rs`, which passes it on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -40,11 +40,18 @@ impl Deferred {
         Ok(Some(deferred))
     }
 
-    /// Whether some entry refers to bytes that are only in the partition's folder.
-    pub(crate) fn has_placed(&self) -> bool {
-        let mut has_placed = false;
-        let walked = copied::each(&self.entries, |header, _| has_placed |= header.kind == EntryKind::Placed);
-        has_placed || walked.is_err()
+    /// The segments with bytes that the entries refer to, and that are only in the partition's folder.
+    pub(crate) fn placed_segments(&self) -> BTreeSet<Offset> {
+        let mut segments = BTreeSet::new();
+        let visit = |header: &EntryHeader, _: &Bytes| {
+            // Retention may have removed those before the recovery point.
+            if header.kind == EntryKind::Placed && header.segment_base >= self.from.segment_base {
+                segments.insert(header.segment_base);
+            }
+        };
+        // The recovery that takes the entries reports one that cannot be read.
+        let _ = copied::each(&self.entries, visit);
+        segments
     }
 
     fn decode(content: &[u8]) -> Option<Deferred> {
@@ -92,6 +99,19 @@ pub(super) struct Deferrals(BTreeMap<TopicPartition, Vec<u8>>);
 impl Deferrals {
     pub(super) fn add(&mut self, header: &EntryHeader, data: &[u8]) {
         copied::append(self.0.entry(header.partition).or_default(), header, data);
+    }
+
+    /// Adds those of a later journal.
+    pub(super) fn append(&mut self, later: Deferrals) {
+        for (tp, mut entries) in later.0 {
+            self.0.entry(tp).or_default().append(&mut entries);
+        }
+    }
+
+    /// What [`Deferrals::save`] would write.
+    pub(super) fn into_files(self, table: &CheckpointTable) -> impl Iterator<Item = (TopicPartition, Deferred)> {
+        let from = |tp| table.get(&tp).map(|entry| entry.point).unwrap_or_default();
+        self.0.into_iter().map(move |(tp, entries)| (tp, Deferred { from: from(tp), entries: entries.into() }))
     }
 
     /// Writes the files. Each of their partitions has an entry in the table afterwards, by which a later start looks for its folder.

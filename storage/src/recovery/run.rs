@@ -22,9 +22,9 @@ use crate::journal::{self, EntryHeader, FrameId, ReplayEnd, ReplayReport};
 use crate::log::producers_file;
 use crate::recovery::deferred::Deferrals;
 use crate::recovery::journal_end::{is_beyond, journal_cut, log_continues};
-use crate::recovery::lost_memory;
 use crate::recovery::sorted::Sorted;
 use crate::recovery::write::put_back_all;
+use crate::recovery::{lacking, lost_memory};
 use crate::segment::name::{self, FileKind};
 
 /// What recovery found and did.
@@ -53,7 +53,7 @@ pub struct RecoveryReport {
     pub memory_loss: u32,
     /// Partitions that a checkpoint table names and that have no directory.
     pub absent: Vec<TopicPartition>,
-    /// Partitions that were left alone because their folder is away or blocked. They must not be opened here.
+    /// Partitions that were left alone because their folder is away, blocked or emptied. They must not be opened here.
     pub waiting: Vec<TopicPartition>,
     /// The segments on the disk when recovery was done; see `Store::know_segments`.
     pub segments: SegmentListing,
@@ -107,22 +107,13 @@ pub(crate) async fn recover_without<D: Disk>(
     let folders = BTreeSet::from_iter(dir.list_partitions(disk).await?);
     let blocked = BTreeSet::from_iter(dir.list_blocked(disk).await?);
     let waits = |tp| exists(tp) && (blocked.contains(&tp) || is_away(tp));
-    // The operator may put these folders back, and their last records have to go into them then.
-    let with_records = merged.iter().filter(|(_, entry)| entry.point.offset > entry.log_start && !entry.is_given_up());
-    let gone = BTreeSet::from_iter(with_records.map(|(tp, _)| *tp).filter(|tp| !folders.contains(tp)));
     // The files of an unknown partition are kept in case the metadata are the wrong ones, and so its last records must be.
-    let defers = |tp| if exists(tp) { waits(tp) || gone.contains(&tp) } else { folders.contains(&tp) };
+    let defers = |tp| if exists(tp) { waits(tp) } else { folders.contains(&tp) };
     finish_cuts(disk, dir, &merged, &|tp| blocked.contains(&tp) || waits(tp)).await?;
     let mut drained = Vec::new();
     report.journals = dir.list_journals(disk).await?;
-    let mut sorted = Sorted {
-        exists,
-        defers: &defers,
-        alignment: disk.alignment() as u32,
-        unknown: merged.keys().copied().filter(|tp| !exists(*tp)).collect(),
-        redos: BTreeMap::new(),
-        deferrals: Deferrals::default(),
-    };
+    let mut sorted = Sorted::new(exists, &defers, disk.alignment() as u32);
+    sorted.unknown.extend(merged.keys().filter(|tp| !exists(**tp)));
     let (began, mut read, mut written) = (disk.now(), Duration::ZERO, Duration::ZERO);
     for id in report.journals.clone() {
         let at = disk.now();
@@ -134,13 +125,26 @@ pub(crate) async fn recover_without<D: Disk>(
             report.notes.push(format!("{}: {}", dir.journal(id).display(), lost_memory::NOTE));
         }
         drained.push(Covered { journal: id.0, generation: replayed.generation, up_to: u64::MAX });
+        let found = lacking::among_redos((disk, dir), &merged, &sorted.redos).await;
+        if !found.is_empty() {
+            // A redo does not keep the entries themselves, so the journal is read once more.
+            sorted.deferrals.append(copy_entries((disk, dir), (id, &coverage), &merged, &|tp| found.contains_key(&tp)).await?);
+            sorted.leave_alone(found);
+        }
         let replayed_at = disk.now();
         put_back_all((disk, dir), &mut merged, &mut sorted.redos, (now_ms, sequence_max + 1), &mut report).await?;
         read += replayed_at - at;
         written += disk.now() - replayed_at;
     }
-    let redone = sorted.take_deferred((disk, dir), &merged, &mut report).await?;
-    let Sorted { mut unknown, mut redos, deferrals, .. } = sorted;
+    let mut redone = sorted.take_deferred((disk, dir), &merged, &mut report).await?;
+    sorted.leave_alone(lacking::among_redos((disk, dir), &merged, &sorted.redos).await);
+    sorted.leave_alone(lacking::among_cuts((disk, dir), &merged).await);
+    let Sorted { mut unknown, mut redos, deferrals, mut lacking, .. } = sorted;
+    lacking.retain(|tp, _| exists(*tp) && !waits(*tp));
+    redone.retain(|tp| !lacking.contains_key(tp));
+    for path in lacking.values() {
+        report.notes.push(format!("{} is missing: the partition stays offline until its files are back", path.display()));
+    }
     if !redone.is_empty() {
         // The others were put back after their journal.
         let mut resumed = redos.extract_if(.., |tp, redo| redone.contains(tp) && !redo.is_empty()).collect();
@@ -149,7 +153,7 @@ pub(crate) async fn recover_without<D: Disk>(
     }
     deferrals.save(disk, dir, &mut merged).await?;
     let with_deferred = BTreeSet::from_iter(dir.list_deferred(disk).await?);
-    let waits = |tp| waits(tp) || exists(tp) && gone.contains(&tp) && with_deferred.contains(&tp);
+    let waits = |tp| waits(tp) || lacking.contains_key(&tp);
     for (tp, entry) in merged.iter_mut().filter(|(tp, entry)| entry.producers.file().is_some() && exists(**tp) && !waits(**tp)) {
         if let Some(folded) = producers_file::fold(disk, &dir.partition(*tp), &entry.producers).await {
             entry.producers = folded;
@@ -418,6 +422,34 @@ async fn replay_journal<D: Disk>(
             Err(StorageError::corrupt(file, Some(*position), why))
         }
     }
+}
+
+/// The entries that a journal has of some partitions, as they would be deferred.
+async fn copy_entries<D: Disk>(
+    (disk, dir): (&D, &DataDir),
+    (id, coverage): (JournalId, &Coverage),
+    merged: &CheckpointTable,
+    is_wanted: &dyn Fn(TopicPartition) -> bool,
+) -> Result<Deferrals, StorageError> {
+    let mut sorted = Sorted::new(is_wanted, is_wanted, disk.alignment() as u32);
+    replay_journal((disk, dir), (id, coverage), merged, &mut sorted, &mut RecoveryReport::default()).await?;
+    Ok(sorted.deferrals)
+}
+
+/// Before a recovery: those of some partitions in which the journals have placed bytes, with the segments that hold them.
+pub(crate) async fn placed_segments<D: Disk>(
+    disk: &D,
+    dir: &DataDir,
+    is_wanted: &dyn Fn(TopicPartition) -> bool,
+) -> Result<BTreeMap<TopicPartition, BTreeSet<Offset>>, StorageError> {
+    let Tables { merged, coverage, .. } = read_tables(disk, dir).await?;
+    let mut all = Deferrals::default();
+    for id in dir.list_journals(disk).await? {
+        journal::save_left(disk, &dir.journal(id)).await?;
+        all.append(copy_entries((disk, dir), (id, &coverage), &merged, is_wanted).await?);
+    }
+    let placed = all.into_files(&merged).map(|(tp, deferred)| (tp, deferred.placed_segments()));
+    Ok(placed.filter(|(_, segments)| !segments.is_empty()).collect())
 }
 
 /// Looks at every partition's files, many directories at a time, and notes the segments. Returns the producer snapshots that `merged` does

@@ -1,6 +1,7 @@
 //! `Sorted`: gives each journal entry of a recovery to the redo of its partition, defers it, or drops it. Caller: `run.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use coreline_wire::ids::{LeaderEpoch, TopicPartition};
@@ -16,16 +17,33 @@ use crate::journal::{EntryHeader, copied};
 
 /// The entries so far.
 pub(super) struct Sorted<'a> {
-    pub(super) exists: &'a dyn Fn(TopicPartition) -> bool,
-    pub(super) defers: &'a dyn Fn(TopicPartition) -> bool,
-    pub(super) alignment: u32,
+    exists: &'a dyn Fn(TopicPartition) -> bool,
+    defers: &'a dyn Fn(TopicPartition) -> bool,
+    alignment: u32,
     /// Partitions that `exists` denies.
     pub(super) unknown: BTreeSet<TopicPartition>,
     pub(super) redos: BTreeMap<TopicPartition, Redo>,
     pub(super) deferrals: Deferrals,
+    /// Partitions that have turned out to lack a file, with its path. Their entries are deferred too.
+    pub(super) lacking: BTreeMap<TopicPartition, PathBuf>,
 }
 
-impl Sorted<'_> {
+impl<'a> Sorted<'a> {
+    pub(super) fn new(exists: &'a dyn Fn(TopicPartition) -> bool, defers: &'a dyn Fn(TopicPartition) -> bool, alignment: u32) -> Self {
+        let (unknown, redos, deferrals, lacking) = Default::default();
+        Sorted { exists, defers, alignment, unknown, redos, deferrals, lacking }
+    }
+
+    /// Takes back the redos of partitions that lack a file. The caller keeps their entries.
+    pub(super) fn leave_alone(&mut self, lacking: BTreeMap<TopicPartition, PathBuf>) {
+        self.redos.retain(|tp, _| !lacking.contains_key(tp));
+        self.lacking.extend(lacking);
+    }
+
+    fn defers(&self, tp: TopicPartition) -> bool {
+        (self.defers)(tp) || self.lacking.contains_key(&tp)
+    }
+
     /// Takes the next entry. `saved` is what the tables say of its partition.
     pub(super) fn take(
         &mut self,
@@ -42,7 +60,7 @@ impl Sorted<'_> {
         }
         if is_void {
             report.entries_skipped += u64::from(exists);
-        } else if (self.defers)(tp) {
+        } else if self.defers(tp) {
             self.deferrals.add(header, data);
         } else if exists {
             let epoch = saved.map_or(LeaderEpoch::NONE, |saved| saved.epochs.latest());
@@ -74,7 +92,7 @@ impl Sorted<'_> {
                 disk.remove_file(&dir.deferred(tp)).await?;
                 continue;
             }
-            if !(self.exists)(tp) || (self.defers)(tp) {
+            if !(self.exists)(tp) || self.defers(tp) {
                 continue;
             }
             // The partition has taken no records since, so a journal can only have the same entries.

@@ -1,4 +1,4 @@
-//! `Journaled`: which bytes of which segments the journals have. It keeps their places, not the bytes.
+//! `Journaled`: which bytes of which segments the journals and deferred entries have. Of a journal it keeps only their places.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,10 @@ use super::{Plan, source};
 use crate::data_dir::JournalId;
 use crate::error::StorageResult;
 use crate::io::{Disk, DiskFile, OfflineDisk};
-use crate::journal::EntryKind;
 use crate::journal::salvage::{self, Part};
+use crate::journal::{EntryHeader, EntryKind, FrameId, Ticket, copied};
 use crate::log::write::bulk::placed::Placed;
+use crate::recovery::deferred::Deferred;
 
 /// Beyond this many pieces, later partitions are left to another reading.
 const PIECES_MAX: usize = 1 << 20;
@@ -54,6 +55,9 @@ impl Journaled {
         let journals: Vec<_> = ids.map(|id| (id, block_on(salvage::opened_after(&plan.dir.journal(id))))).collect();
         let last_run = journals.iter().filter_map(|(_, base)| *base).max();
         let mut journaled = Journaled::default();
+        for tp in block_on(plan.dir.list_deferred(&OfflineDisk))?.into_iter().filter(|tp| *tp >= first) {
+            journaled.add_deferred(plan, tp);
+        }
         // A log may have been cut since an earlier run.
         for (id, _) in journals.into_iter().filter(|(_, base)| base.is_none() || *base == last_run) {
             let drained = plan.covers.iter().filter(|it| it.journal == id.0 && it.up_to == u64::MAX).map(|it| it.generation).max();
@@ -66,6 +70,20 @@ impl Journaled {
             }))?;
         }
         Ok(journaled)
+    }
+
+    /// Takes the entries that a start would take, as far as they can be read. The file stays, and the next start moves it to `lost/`.
+    fn add_deferred(&mut self, plan: &Plan, tp: TopicPartition) {
+        let Ok(Some(deferred)) = block_on(Deferred::read(&OfflineDisk, &plan.dir, tp)) else { return };
+        if plan.table.get(&tp).is_some_and(|entry| entry.is_given_up() || entry.point != deferred.from) {
+            return;
+        }
+        let frame = FrameId { generation: 0, sequence: Ticket(0) };
+        let _ = copied::each(&deferred.entries, |header: &EntryHeader, data: &Bytes| {
+            if self.until.is_none_or(|until| tp < until) {
+                self.add(&Part { frame, header: *header, at: 0, data, place: None });
+            }
+        });
     }
 
     fn add(&mut self, part: &Part<'_>) {

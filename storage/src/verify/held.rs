@@ -11,11 +11,12 @@ use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use coreline_wire::record::{Origin, RawBatch};
 
 use super::{Fate, Finding, Item, Severity, Visitor, of_error};
-use crate::checkpoint::table::{CheckpointTable, RecoveryPoint};
+use crate::checkpoint::table::{CheckpointEntry, CheckpointTable, RecoveryPoint};
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, OfflineDisk, OpenMode};
 use crate::journal::{self, EntryHeader, FrameId, ReplayEnd, ReplayReport};
+use crate::recovery::deferred::Deferred;
 use crate::recovery::journal_end::{is_beyond, log_continues};
 use crate::recovery::redo::{Redo, RedoBatch, RedoSegment};
 use crate::recovery::run::Coverage;
@@ -153,6 +154,26 @@ impl Head {
     /// Position after the image.
     pub(super) fn end(&self) -> u64 {
         self.start + self.bytes.len() as u64
+    }
+}
+
+/// Reports the entries that a start has deferred, and the missing segments that only they know of.
+pub(super) async fn deferred(dir: &DataDir, tp: TopicPartition, entry: Option<&CheckpointEntry>, visitor: &mut dyn Visitor) {
+    let why = "these records of the journal wait for the folder of their partition; the first start that can use it adds them".to_string();
+    visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.deferred(tp), position: None, why }));
+    if !visitor.wants(tp) || visitor.fate(tp) != Fate::Exists {
+        return;
+    }
+    let Ok(Some(deferred)) = Deferred::read(&OfflineDisk, dir, tp).await else { return };
+    if entry.is_none_or(|entry| entry.is_given_up() || entry.point != deferred.from) {
+        return;
+    }
+    for base in deferred.placed_segments() {
+        let path = dir.partition(tp).join(name::log_file(base));
+        if OfflineDisk.open(&path, OpenMode::Read).await.is_err_and(|error| error.is_not_found()) {
+            let why = format!("the file is missing, but {} refers to its records", dir.deferred(tp).display());
+            visitor.item(Item::Finding(Finding { severity: Severity::Damage, path, position: None, why }));
+        }
     }
 }
 

@@ -265,9 +265,7 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), Storag
         visitor.item(Item::Finding(Finding { severity: Severity::Note, path: state.path(dir, *tp), position: None, why }));
     }
     for tp in dir.list_deferred(&disk).await? {
-        let why =
-            "these records of the journal wait for the folder of their partition; the first start that can use it adds them".to_string();
-        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.deferred(tp), position: None, why }));
+        held::deferred(dir, tp, table.get(&tp), visitor).await;
     }
     partitions.extend(table.keys().chain(all_held.keys()).filter(|tp| staged.iter().all(|(moving, _)| moving != *tp)));
     partitions.sort();

@@ -810,7 +810,7 @@ fn a_busy_segment_is_read_in_the_middle_although_its_index_went() {
     });
 }
 
-/// The files of one partition are gone while the journal still has something for it: it alone is refused, and what the journal has is kept.
+/// The files of one partition are gone or cut short while the journal has something for it: it alone is refused, and that is kept.
 #[test]
 fn a_partition_without_its_files_keeps_no_other_from_starting() {
     block_on(async {
@@ -818,7 +818,8 @@ fn a_partition_without_its_files_keeps_no_other_from_starting() {
         let store = open(&disk).await;
         let left = beside(&store, async {
             for partition in 0..2 {
-                let log = store.open_log(tp(partition), LogConfig::default()).await.unwrap();
+                // The second batch begins a segment, so the journal has no image that would mend the first.
+                let log = store.open_log(tp(partition), LogConfig { segment_bytes: 6_000, ..LogConfig::default() }).await.unwrap();
                 append(&log, 3_000).await;
             }
             until(|| store.stats().dirty_logs == 0).await;
@@ -828,15 +829,21 @@ fn a_partition_without_its_files_keeps_no_other_from_starting() {
             disk.crash(0, CrashMode::KeepAll)
         })
         .await;
+        let short = left.fork(1);
         for file in left.files().into_iter().filter(|f| f.starts_with(dir().partition(tp(0)))) {
             left.remove_file(&file).await.unwrap();
         }
         let report = recover(&left, &dir(), &|_| true, 0).await.unwrap();
         assert!(report.notes.iter().any(|note| note.contains("the partition stays offline")), "{:?}", report.notes);
-        let kept = left.files().into_iter().find(|f| f.to_string_lossy().contains(".log.cut.")).unwrap();
-        assert_eq!(BatchHeader::parse(&left.peek(kept).unwrap()).unwrap().base_offset, 1);
-        for _ in 0..2 {
-            let store = open(&left).await;
+        assert_eq!(dir().list_deferred(&left).await.unwrap(), [tp(0)]);
+
+        short.write_file(&dir().partition(tp(0)).join("00000000000000000000.log"), &[]).await.unwrap();
+        let report = recover(&short, &dir(), &|_| true, 0).await.unwrap();
+        assert!(report.notes.iter().any(|note| note.contains("the partition stays offline")), "{:?}", report.notes);
+        let kept = short.files().into_iter().find(|f| f.to_string_lossy().contains(".log.cut.")).unwrap();
+        assert_eq!(BatchHeader::parse(&short.peek(kept).unwrap()).unwrap().base_offset, 1);
+        for disk in [&left, &left, &short, &short] {
+            let store = open(disk).await;
             let error = store.open_log(tp(0), LogConfig::default()).await.err().unwrap();
             assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
             assert_eq!(store.open_log(tp(1), LogConfig::default()).await.unwrap().log_end_offset().get(), 2);

@@ -8,11 +8,11 @@ use futures_lite::future::poll_once;
 use super::*;
 
 /// Enough for four segments.
-const RECORDS: i64 = 60;
+pub(super) const RECORDS: i64 = 60;
 
 /// How a run ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+pub(super) enum End {
     Stop,
     /// The last records are only in the journal.
     Kill,
@@ -20,19 +20,19 @@ enum End {
     EarlyKill,
 }
 
-fn folder(disk: usize) -> PathBuf {
+pub(super) fn folder(disk: usize) -> PathBuf {
     DataDir::new(path(disk)).partition(tp(0))
 }
 
-fn start(disks: &[SimDisk]) -> Node {
+pub(super) fn start(disks: &[SimDisk]) -> Node {
     block_on(Node::start(disks, 1, 1)).unwrap()
 }
 
-fn refusal(disks: &[SimDisk]) -> String {
+pub(super) fn refusal(disks: &[SimDisk]) -> String {
     block_on(Node::start(disks, 1, 1)).err().expect("the partition is fenced").to_string()
 }
 
-fn add(node: &Node, records: i64) {
+pub(super) fn add(node: &Node, records: i64) {
     block_on(node.run(async {
         for _ in 0..records {
             produce(node.log(0)).await;
@@ -40,12 +40,12 @@ fn add(node: &Node, records: i64) {
     }));
 }
 
-fn stop(node: &Node) {
+pub(super) fn stop(node: &Node) {
     block_on(node.run(join_all(node.of(0).each().map(|(_, store)| store.shutdown())))).into_iter().for_each(Result::unwrap);
 }
 
 /// Disks of which the first has a partition with [`RECORDS`] records.
-fn filled(count: usize, end: End) -> Vec<SimDisk> {
+pub(super) fn filled(count: usize, end: End) -> Vec<SimDisk> {
     let mut disks = Vec::from_iter((0..count).map(new_disk));
     let mut records = RECORDS;
     if end != End::EarlyKill {
@@ -69,7 +69,7 @@ fn records(end: End) -> i64 {
     if end == End::EarlyKill { 5 } else { RECORDS }
 }
 
-fn files(disk: &SimDisk, folder: &Path) -> Vec<String> {
+pub(super) fn files(disk: &SimDisk, folder: &Path) -> Vec<String> {
     block_on(disk.list_dir(folder)).unwrap_or_default().into_iter().map(|file| file.name).collect()
 }
 
@@ -83,7 +83,7 @@ fn copy(disks: &[SimDisk], from: usize, to: usize, names: &[String]) {
     block_on(disks[to].sync_all()).unwrap();
 }
 
-fn remove(disk: &SimDisk, folder: &Path, names: &[String]) {
+pub(super) fn remove(disk: &SimDisk, folder: &Path, names: &[String]) {
     names.iter().for_each(|name| block_on(disk.remove_file(&folder.join(name))).unwrap());
     if files(disk, folder).is_empty() {
         block_on(disk.remove_dir_all(folder)).unwrap();
@@ -96,34 +96,36 @@ fn move_files(disks: &[SimDisk], from: usize, to: usize, names: &[String]) {
     remove(&disks[from], &folder(from), names);
 }
 
-fn move_folder(disks: &[SimDisk], from: usize, to: usize) {
+pub(super) fn move_folder(disks: &[SimDisk], from: usize, to: usize) {
     move_files(disks, from, to, &files(&disks[from], &folder(from)));
 }
 
-fn has_lost(disk: &SimDisk) -> bool {
+pub(super) fn has_lost(disk: &SimDisk) -> bool {
     disk.files().iter().any(|file| file.components().any(|part| part.as_os_str() == "lost"))
 }
 
 /// Starts, checks every record and the producer, appends one, and cuts the power.
 #[track_caller]
-fn serves(disks: &mut Vec<SimDisk>, home: usize, end: i64) {
+pub(super) fn serves(disks: &mut Vec<SimDisk>, home: usize, end: i64) {
     let node = start(disks);
     assert_eq!((node.homes(), node.ends()), (vec![home], vec![Some(end)]));
-    block_on(node.run(async {
-        let log = node.log(0);
-        log.load().await.unwrap();
-        assert!(log.is_duplicate(batch(end - 1).header()), "the producer is forgotten");
-        for offset in 0..end {
-            let mut bytes = Vec::new();
-            for span in log.read(Offset::new(offset), 1, Offset::MAX, true).await.unwrap().spans {
-                let ReadSpan::Memory(some) = span else { panic!("a simulated disk has no sendfile") };
-                bytes.extend_from_slice(&some);
-            }
-            assert!(bytes == batch(offset).bytes()[..], "offset {offset} has other bytes");
-        }
-        produce(log).await;
-    }));
+    block_on(node.run(check_and_append(node.log(0))));
     *disks = after_power_cut(disks);
+}
+
+pub(super) async fn check_and_append(log: &Log<SimDisk>) {
+    let end = log.log_end_offset().get();
+    log.load().await.unwrap();
+    assert!(log.is_duplicate(batch(end - 1).header()), "the producer is forgotten");
+    for offset in 0..end {
+        let mut bytes = Vec::new();
+        for span in log.read(Offset::new(offset), 1, Offset::MAX, true).await.unwrap().spans {
+            let ReadSpan::Memory(some) = span else { panic!("a simulated disk has no sendfile") };
+            bytes.extend_from_slice(&some);
+        }
+        assert!(bytes == batch(offset).bytes()[..], "offset {offset} has other bytes");
+    }
+    produce(log).await;
 }
 
 #[test]

@@ -3,12 +3,13 @@
 
 mod by_hand;
 mod crashes;
+mod returning;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_storage::config::CleanupPolicy;
+use coreline_storage::config::{Bypass, CleanupPolicy};
 use coreline_storage::data_dir::{DataDir, JournalId, Meta};
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::disks::start::OpenDisks;
@@ -44,6 +45,13 @@ fn after_power_cut(disks: &[SimDisk]) -> Vec<SimDisk> {
     disks.iter().map(|disk| disk.crash(1, CrashMode::LoseAll)).collect()
 }
 
+/// What differs from an ordinary start.
+#[derive(Default)]
+struct Options {
+    /// Most batches go straight to their segments.
+    places: bool,
+}
+
 struct Node {
     shards: Vec<Stores<SimDisk>>,
     /// By partition; `None` if it is offline.
@@ -54,6 +62,10 @@ struct Node {
 
 impl Node {
     async fn start(disks: &[SimDisk], shards: usize, partitions: usize) -> Result<Node, Box<dyn std::error::Error>> {
+        Node::start_with(disks, shards, partitions, Options::default()).await
+    }
+
+    async fn start_with(disks: &[SimDisk], shards: usize, partitions: usize, options: Options) -> Result<Node, Box<dyn std::error::Error>> {
         let mut found = Vec::new();
         for (number, disk) in disks.iter().enumerate() {
             let dir = DataDir::new(path(number));
@@ -72,6 +84,7 @@ impl Node {
             journal_bytes_max: 512 << 10,
             journal_sync_mode: SyncMode::Dsync,
             free_bytes_min: Some(0),
+            bypass: if options.places { Bypass::From(4096) } else { Bypass::Auto },
             ..StoreConfig::default()
         };
         let mut node = Node { shards: Vec::new(), logs: Vec::new(), doubted };
