@@ -8,6 +8,7 @@
 //! checkpoint/               tables of recovery points, one per journal
 //! topics/<topic>-<partition>/  one partition each; topic id as 22 characters of url-safe base64
 //! deferred/<topic>-<partition> journal entries that wait for the folder of their partition
+//! lives                     how far topic ids that have returned are cleared here
 //! quorum/                   log and vote of the metadata quorum
 //! .flush                    an empty file, flushed to empty the device's write cache
 //! ```
@@ -148,6 +149,11 @@ impl DataDir {
 
     pub(crate) fn all_deferred(&self) -> PathBuf {
         self.root.join("deferred")
+    }
+
+    /// The file that says which returns of topic ids the directory has seen.
+    pub fn lives(&self) -> PathBuf {
+        self.root.join("lives")
     }
 
     /// Directory of the metadata quorum.

@@ -174,6 +174,13 @@ pub enum ControllerRequest {
         /// Entries of `ImportImage::reborn` of whose earlier lives no node has anything left.
         topics: Vec<(TopicId, u64)>,
     },
+    /// The same, and note their lives. Sent only if all nodes stamp their data directories, so the controller knows this request.
+    LogsStamped {
+        /// As in `LogsEmptied`.
+        topics: Vec<(TopicId, u64)>,
+        /// The ids and broker epochs of the nodes that have stamped theirs.
+        stamped: Vec<(BrokerId, i64)>,
+    },
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.

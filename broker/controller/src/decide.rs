@@ -92,6 +92,9 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::LogsEmptied { topics } => {
             Decision { records: import::emptied(image, topics), answer: ControllerResponse::Maintained }
         }
+        ControllerRequest::LogsStamped { topics, stamped } => {
+            Decision { records: import::stamped(image, topics, stamped), answer: ControllerResponse::Maintained }
+        }
         ControllerRequest::Security(request) => security::decide(image, request, env).map(ControllerResponse::Security),
         ControllerRequest::UnregisterBroker { id } => broker::unregister(image, *id).map(ControllerResponse::UnregisterBroker),
     }

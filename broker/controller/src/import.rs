@@ -8,9 +8,9 @@ use coreline_metadata::import::{ImportRecord, hidden_name};
 use coreline_metadata::planted::planted;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay;
-use coreline_metadata::{MetadataDelta, MetadataImage, PartitionImage, TopicImage, feature};
+use coreline_metadata::{MetadataDelta, MetadataImage, PartitionImage, TopicImage, feature, life};
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{LeaderEpoch, ProducerId, TopicId, TopicPartition};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId, TopicPartition};
 use coreline_wire::message::import::{
     self, ALL_TEXT_BYTES_MAX, Begin, ClosedTopic, Closure, Control, Imports, Producers, Purpose, RETIRED_PRODUCER, Run, TEXT_BYTES_MAX,
 };
@@ -46,6 +46,18 @@ pub(super) fn decide(image: &MetadataImage, control: &Control, env: &mut Env<'_>
 pub(super) fn emptied(image: &MetadataImage, topics: &[(TopicId, u64)]) -> Vec<MetadataRecord> {
     let current = topics.iter().filter(|(id, since)| image.imports.reborn.get(id) == Some(since));
     current.map(|(id, _)| MetadataRecord::Import(ImportRecord::Reborn(*id, None))).collect()
+}
+
+/// The same, and notes their lives. Not if a node has joined or restarted since it was asked: its directories may lack the stamp, and would
+/// then count as old copies.
+pub(super) fn stamped(image: &MetadataImage, topics: &[(TopicId, u64)], nodes: &[(BrokerId, i64)]) -> Vec<MetadataRecord> {
+    let mut records = emptied(image, topics);
+    if image.brokers().all(|broker| nodes.contains(&(broker.id, broker.epoch))) {
+        let current = topics.iter().filter(|(id, since)| image.imports.reborn.get(id) == Some(since));
+        records.extend(life::forget_ended(image));
+        records.extend(current.map(|(id, since)| life::note(*id, *since)));
+    }
+    records
 }
 
 /// The answer that names these closed topics.
@@ -365,4 +377,33 @@ fn out_of_turn() -> ApiError {
 
 fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Outcome<T> {
     Err(ApiError::new(code, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ControllerRequest;
+    use crate::testing::World;
+
+    #[test]
+    fn a_life_is_noted_only_if_every_run_of_a_node_has_stamped_and_is_dropped_after_its_topic() {
+        let mut world = World::cluster(2);
+        let mut reborn = |name: &str, stamped: &[(i32, i64)]| {
+            world.create_with_assignment(name, vec![vec![1]]);
+            let id = world.first_of(name).topic;
+            world.apply(&[MetadataRecord::Import(ImportRecord::Reborn(id, Some(7)))]);
+            let stamped = stamped.iter().map(|(node, age)| (BrokerId::new(*node), world.epoch(*node) - age)).collect();
+            world.submit(&ControllerRequest::LogsStamped { topics: vec![(id, 7)], stamped });
+            assert!(world.image.imports.reborn.is_empty(), "{name} takes no batches");
+            let notes = world.image.configs().filter(|(resource, _)| resource.is_life()).count();
+            let life = world.image.lives().get(&id).copied();
+            world.apply(&[MetadataRecord::RemoveTopic { id: id.0 }]);
+            assert!(world.image.lives().is_empty());
+            (life, notes)
+        };
+        assert_eq!(reborn("joined", &[(1, 0)]), (None, 0));
+        assert_eq!(reborn("restarted", &[(1, 0), (2, 1)]), (None, 0));
+        assert_eq!(reborn("first", &[(1, 0), (2, 0)]), (Some(7), 1));
+        assert_eq!(reborn("second", &[(1, 0), (2, 0)]), (Some(7), 1));
+    }
 }

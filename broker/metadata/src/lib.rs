@@ -16,6 +16,7 @@ pub mod disks;
 pub mod feature;
 pub mod image;
 pub mod import;
+pub mod life;
 pub mod node;
 pub mod partition;
 pub mod placement;

@@ -1,7 +1,8 @@
 //! `Lives`: tells a data directory that returns which of its topics were deleted and made again under the same id while it was away.
 //!
-//! The return of an id waits for every node, but not for a copy of its directory, or a volume for which an empty one has stood in. This
-//! needs the entry of the new creation, so it cannot tell once a snapshot of the metadata has taken that entry's place.
+//! The return of an id waits for every node, but not for a copy of its directory, or a volume for which an empty one has stood in. As a
+//! rule the directory's stamp shows those (`storage/src/disks/lives.rs`). This is for ids that returned while a node had an earlier
+//! release. It needs the entry of the new creation, so it cannot tell once a snapshot of the metadata has taken that entry's place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -19,7 +19,8 @@ use crate::peer::{PeerError, Purpose};
 /// True if the metadata have nothing that a client or an operator has made, and that a new cluster would not have too.
 pub(super) fn holds_nothing(image: &MetadataImage, config: &Config) -> bool {
     let mode_returns = config.has_authenticating_listener() || Mode::given(config).is_some();
-    let has_settings = image.configs().flat_map(|(_, settings)| settings.keys()).any(|key| !(mode_returns && &**key == MODE_KEY));
+    let settings = image.configs().filter(|(resource, _)| !resource.is_life());
+    let has_settings = settings.flat_map(|(_, settings)| settings.keys()).any(|key| !(mode_returns && &**key == MODE_KEY));
     let security = &image.security;
     let has_users = !security.users.is_empty() || !security.tokens.is_empty() || security.acls.iter().next().is_some();
     !image.is_cluster() && image.topic_count() == 0 && image.client_quotas().is_empty() && !has_settings && !has_users
@@ -42,6 +43,7 @@ pub(super) async fn empty<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<()>
         disk.remove_dir_all(&folder).await?;
     }
     dir.take_clean_shutdown(disk).await?;
+    disk.remove_file(&dir.lives()).await?;
     for name in ["meta.a", "meta.b"] {
         disk.remove_file(&dir.root().join(name)).await?;
     }

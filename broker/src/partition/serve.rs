@@ -29,6 +29,8 @@ pub trait Partitions<R> {
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats);
     /// True while a disk that works may have a log of a deleted topic whose id has returned.
     fn has_earlier_life(&self) -> bool;
+    /// Stamps the node's data directories: no shard has a log of an id that has returned up to this position of the metadata log.
+    fn stamp(&self, position: u64) -> LocalBoxFuture<'_, Result<(), StorageError>>;
     /// Counts the partitions that this node leads and that acknowledge nothing within `limit`, although they have enough replicas in sync.
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
     /// Has the watches of consumers look at their partitions again. Called once a second.
@@ -90,6 +92,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn has_earlier_life(&self) -> bool {
         PartitionManager::has_earlier_life(self)
+    }
+
+    fn stamp(&self, position: u64) -> LocalBoxFuture<'_, Result<(), StorageError>> {
+        Box::pin(self.stores().stamp(position))
     }
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {

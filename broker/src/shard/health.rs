@@ -12,7 +12,7 @@ use coreline_wire::ids::BrokerId;
 use futures_util::future::{join, join_all};
 
 use super::lifecycle::Phase;
-use super::{Shard, ShardReply, ShardRequest};
+use super::{Shard, ShardReply, ShardRequest, rebirth};
 use crate::config::promise::Promise;
 use crate::config::{Config, HostPort};
 use crate::metadata::disks::Disks;
@@ -135,6 +135,10 @@ pub async fn condition(shard: &Shard) -> Condition {
             all.emptied_to = None;
             all.failure.get_or_insert_with(|| format!("shard {id} does not respond"));
         }
+    }
+    if let Some(position) = all.emptied_to {
+        all.is_stamped = rebirth::stamp(shard, position).await;
+        all.emptied_to = all.is_stamped.then_some(position);
     }
     all
 }

@@ -1,10 +1,14 @@
 //! Lets a topic id return only when nothing that may hold its earlier life is out of reach: no node, no disk, no log of a coordinator.
 //!
 //! Logs, offsets and delivery state do not say which life they are of. Any node may have some, also one without a replica of the new
-//! topic, which it may get later. Caller: `handler/import_control.rs`.
+//! topic, which it may get later. Copies of data directories are out of anybody's reach, so the directories are stamped, and the metadata
+//! note the new life (`metadata/src/life.rs`). Callers: `handler/import_control.rs`, `health.rs`.
+
+use std::time::Duration;
 
 use coreline_status::health::{Facts, Report};
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::BrokerId;
 use coreline_wire::message::import::{Begin, Imports};
 
 use super::{Shard, ShardReply, ShardRequest};
@@ -12,7 +16,10 @@ use crate::controller::{ApiError, ControllerRequest};
 use crate::metadata::MetadataImage;
 use crate::metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use crate::planted::planted;
-use crate::runtime::ShardId;
+use crate::runtime::{ShardId, clock};
+
+/// Time for stamping the directories. A node has three seconds for its whole report.
+const STAMPED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Refuses before anything is created, and so in a dry run too, what [`confirm_emptied`] would refuse afterwards.
 pub(crate) async fn check_reach(shard: &Shard, begin: &Begin) -> Result<(), ApiError> {
@@ -39,7 +46,24 @@ pub(crate) async fn confirm_emptied(shard: &Shard, imports: &Imports) -> Result<
         }
     }
     let topics = reborn.map(|(topic, since)| (topic.id, since)).collect();
-    shard.controller.submit(ControllerRequest::LogsEmptied { topics }).await.map(drop).map_err(|error| ApiError::from(&error))
+    let is_stamped = |node: BrokerId| matches!(facts.reports.get(&node.get()), Some(Report::Given(own)) if own.is_stamped);
+    let request = if image.brokers().all(|broker| is_stamped(broker.id)) {
+        ControllerRequest::LogsStamped { topics, stamped: image.brokers().map(|broker| (broker.id, broker.epoch)).collect() }
+    } else {
+        ControllerRequest::LogsEmptied { topics }
+    };
+    shard.controller.submit(request).await.map(drop).map_err(|error| ApiError::from(&error))
+}
+
+/// On the metadata shard, when all shards have cleared away the earlier lives up to this position. After a failure the import asks again.
+pub(super) async fn stamp(shard: &Shard, position: u64) -> bool {
+    let why = match clock::within(STAMPED_WITHIN, shard.partitions.stamp(position)).await {
+        Some(Ok(())) => return true,
+        Some(Err(error)) => error.to_string(),
+        None => "a disk is slow".to_owned(),
+    };
+    tracing::warn!("cannot note in the data directories that a topic id has returned, so its import waits: {why}");
+    false
 }
 
 async fn facts(shard: &Shard) -> Result<Box<Facts>, ApiError> {

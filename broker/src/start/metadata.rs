@@ -143,12 +143,15 @@ pub(super) async fn open<D: Disk>(
     for note in effective::stored_notes(config, &image) {
         tracing::warn!("{note}");
     }
+    let lives = image.lives();
     let recovered = match formatted {
         true => coreline_storage::begin_empty(disk, dir).await.map(|_| Inventory::default()),
-        false => disks.recover(&|id| image.contains(id), time::now_ms()).await,
+        false => disks.recover_lives(&|id| image.contains(id), &lives, time::now_ms()).await,
     };
     let mut inventory = recovered.map_err(|error| judge_recovery(&error, &dir.topics()))?;
-    log_loss(&disks.account_for(&mut inventory, image.partitions().map(|(id, _)| id)));
+    let mut lost = inventory.disown(&lives);
+    lost.extend(disks.account_for(&mut inventory, image.partitions().map(|(id, _)| id)));
+    log_loss(&Vec::from_iter(lost));
     let (report, path) = (&inventory.report, |tp: &TopicPartition| disks.node.volumes()[inventory.homes[tp]].dir.partition(*tp));
     // Check this before a journal is opened with a new generation: its records of such a partition are kept until the metadata are
     // restored.
@@ -167,6 +170,7 @@ pub(super) async fn open<D: Disk>(
         tracing::warn!(%partition, path = %path(partition).display(), "kept the files of a partition that is not in the metadata; if its topic was deleted, remove the directory");
     }
     check_founding_id(config, &image)?;
+    disks.clear_earlier_lives(&lives).await.map_err(|error| judge_storage(&error))?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
     Ok((
         Boot { config: Arc::clone(config), image, inventory, removed, directory_id, damaged: Mutex::default() },

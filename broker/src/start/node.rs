@@ -32,7 +32,10 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     let not_recovered = |error| judge_recovery(&error, &dir.topics());
     let old = joining.local_image();
     let mut inventory = match &old {
-        Some(old) => disks.recover(&|id| !joining.is_deleted(old, id), time::now_ms()).await.inspect(|found| log_recovery(&found.report)),
+        Some(old) => {
+            let recovered = disks.recover_lives(&|id| !joining.is_deleted(old, id), &old.lives(), time::now_ms()).await;
+            recovered.inspect(|found| log_recovery(&found.report))
+        }
         None => further_dirs::empty(disks).await.map(|()| Inventory::default()),
     }
     .map_err(not_recovered)?;
@@ -44,7 +47,11 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     }
     // Only now are all replicas of this node known.
     let (id, newest) = (peers.identity().get().node_id, joining.controller().image());
+    let lives = newest.lives();
+    let emptied = inventory.disown(&lives);
     let mut lost = disks.account_for(&mut inventory, newest.partitions().filter(|(_, p)| p.replicas.contains(&id)).map(|(tp, _)| tp));
+    lost.retain(|partition| !emptied.contains(partition));
+    lost.extend(emptied);
     if !lost.is_empty() {
         log_loss(&lost);
     }
@@ -53,6 +60,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     if !lost.is_empty() {
         joining.register(lost).await?;
     }
+    disks.clear_earlier_lives(&lives).await.map_err(|error| judge_storage(&error))?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
     let (own, controller) = (peers.identity().get(), joining.controller());
     controller.wait_for_room();

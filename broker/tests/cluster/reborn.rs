@@ -1,8 +1,14 @@
 //! A topic is deleted and restored under its old id while a disk or a node with its earlier life is away.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
+use coreline_testkit::client::text;
+use coreline_testkit::frames::{ask, connect};
 use coreline_testkit::nodes::Cluster;
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use serde_json::Value;
 
 use crate::CORELINE;
@@ -69,6 +75,45 @@ fn neither_records_nor_offsets_return_with_a_disk_that_has_missed_the_deletion()
 }
 
 #[test]
+fn an_old_copy_of_one_disk_of_a_node_that_runs_alone_brings_no_deleted_topic() {
+    let (source, place) = backed_up();
+    let restore = format!("backup restore {place}");
+    let mut node = Cluster::empty(CORELINE);
+    node.add();
+    let [second, copy] = ["second", "copy"].map(|name| node.data_dir(0).with_extension(name));
+    node.arguments = vec![format!("--data-dir={}", second.display())];
+    start(&mut node);
+    run(&node, &restore);
+    produce(&node, "t", 100..200);
+    node.stop(0);
+    // The copy gets both partitions of the first life, and the first disk both of the second.
+    let gather = |node: &mut Cluster, from: &Path, to: &Path| {
+        for folder in fs::read_dir(from.join("topics")).unwrap().map(Result::unwrap) {
+            fs::rename(folder.path(), to.join("topics").join(folder.file_name())).unwrap();
+        }
+        start(node);
+        node.stop(0);
+    };
+    let first = node.data_dir(0);
+    gather(&mut node, &first, &second);
+    assert!(Command::new("cp").arg("-a").args([&second, &copy]).status().unwrap().success());
+    start(&mut node);
+    run(&node, "topic delete t");
+    run(&node, &restore);
+    node.stop(0);
+    gather(&mut node, &second, &first);
+
+    fs::remove_dir_all(&second).unwrap();
+    fs::rename(&copy, &second).unwrap();
+    for _ in 0..2 {
+        start(&mut node);
+        assert_eq!(records(&node, "t"), records(&source, "t"));
+        node.stop(0);
+    }
+    assert_eq!(fs::read_dir(second.join("lost")).unwrap().count(), 2);
+}
+
+#[test]
 fn a_node_without_a_replica_of_the_new_topic_is_waited_for_too() {
     let (source, place) = backed_up();
     let mut cluster = Cluster::start(CORELINE, 3);
@@ -89,6 +134,27 @@ fn a_node_without_a_replica_of_the_new_topic_is_waited_for_too() {
 
 #[test]
 fn a_volume_that_returns_in_place_of_its_stand_in_brings_no_deleted_topic() {
+    return_in_place_of_a_stand_in(|_| ());
+}
+
+#[test]
+#[ignore = "long: it writes 2,100 entries to the metadata log"]
+fn nor_does_it_when_a_snapshot_has_replaced_the_second_creation() {
+    return_in_place_of_a_stand_in(|cluster| {
+        // A snapshot is made every 1,000 entries, and the 1,000 before it stay in the log.
+        let controller = cluster.controller();
+        let mut stream = connect(cluster.address(controller).parse().unwrap());
+        for number in 0..2_100 {
+            let setting = AlterableConfig::default().with_name(text("max.message.bytes"));
+            let setting = setting.with_value(Some(text(&(1_000_000 + number).to_string())));
+            let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(text("t")).with_configs(vec![setting]);
+            let response = ask(&mut stream, 1, &IncrementalAlterConfigsRequest::default().with_resources(vec![topic]));
+            assert_eq!(response.responses[0].error_code, 0);
+        }
+    });
+}
+
+fn return_in_place_of_a_stand_in(meanwhile: impl Fn(&mut Cluster)) {
     let (source, place) = backed_up();
     let restore = format!("backup restore {place} --replicas 3");
     let mut cluster = Cluster::start(CORELINE, 3);
@@ -105,6 +171,7 @@ fn a_volume_that_returns_in_place_of_its_stand_in_brings_no_deleted_topic() {
     produce(&cluster, "t", 200..300);
     let expected = records(&cluster, "t");
     assert_eq!(expected.len(), records(&source, "t").len() + 100);
+    meanwhile(&mut cluster);
 
     cluster.stop(2);
     cluster.wipe(2);

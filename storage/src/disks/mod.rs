@@ -8,11 +8,13 @@
 //! | `misplaced.rs`, `whereabouts.rs`, `folder.rs` | folders that an operator has moved: the steps, the decision, and the look at one |
 //! | `twice.rs` | chooses between the logs that several disks have of a partition |
 //! | `remains.rs` | what is left of partitions that are not open |
+//! | `lives.rs` | the stamp that shows a copy from before the return of a topic id |
 //! | `stores.rs`, `stats.rs` | the stores of one shard as one |
 //! | `mover.rs`, `copy.rs`, `staging.rs` | the move of a partition: its steps, its files, and what a crash leaves |
 
 mod copy;
 mod folder;
+mod lives;
 mod misplaced;
 mod mover;
 mod remains;
@@ -33,6 +35,7 @@ use crate::data_dir::DataDir;
 use crate::io::Poison;
 use crate::space::budget::Claims;
 pub use crate::space::volume::{Trouble, Volume};
+pub use lives::Lives;
 pub use misplaced::first_unsettled;
 pub use mover::Arrival;
 pub use staging::rename;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use coreline_wire::ids::TopicPartition;
 use futures_util::future::join_all;
 
+use super::lives::{Lives, Stamp};
 use super::misplaced::{Placement, Site};
 use super::roster::{Member, Roster};
 use super::staging::{self, Staged};
@@ -47,6 +48,10 @@ pub struct Inventory {
     pub(super) surplus: Vec<(TopicPartition, usize)>,
     /// Moves to begin again, with their targets.
     pub(super) unfinished: Vec<(TopicPartition, usize)>,
+    /// What each disk knows of topic ids that have returned.
+    pub(super) stamps: BTreeMap<usize, Stamp>,
+    /// Partitions of which a disk has a log of an earlier life. That one does not count.
+    pub(super) earlier: BTreeSet<TopicPartition>,
 }
 
 impl<D: Disk> OpenDisks<D> {
@@ -87,10 +92,18 @@ impl<D: Disk> OpenDisks<D> {
 
     /// As [`crate::recover`], for all directories that are formatted or have got the folders of partitions.
     pub async fn recover(&self, exists: &dyn Fn(TopicPartition) -> bool, now_ms: i64) -> StorageResult<Inventory> {
+        self.recover_lives(exists, &Lives::new(), now_ms).await
+    }
+
+    /// The same, but logs of earlier lives do not count. They stay until [`OpenDisks::clear_earlier_lives`].
+    pub async fn recover_lives(&self, exists: &dyn Fn(TopicPartition) -> bool, lives: &Lives, now_ms: i64) -> StorageResult<Inventory> {
         let mut all = Inventory::default();
         let staged = if self.has_roster() { self.settle_moves(&mut all).await? } else { BTreeMap::new() };
-        let counts = |tp, index| exists(tp) && staged.get(&(tp, index)).is_none_or(|staged| *staged == Staged::Ready);
         let in_use = self.format_filled(now_ms).await?;
+        let stamps = self.stamps(&in_use).await?;
+        let is_earlier = |tp, index| stamps.get(&index).is_some_and(|stamp| stamp.is_before(lives, tp));
+        let is_in_place = |tp, index| staged.get(&(tp, index)).is_none_or(|staged| *staged == Staged::Ready);
+        let counts = |tp, index| exists(tp) && is_in_place(tp, index) && !is_earlier(tp, index);
         let mut placement = self.find_folders(&in_use, &counts).await?;
         let mut reports = self.recover_each(&in_use, &counts, &placement, now_ms).await?;
         let is_unjudged = |tp| !placement.misplaced.contains_key(tp) && placement.folders_of(*tp).next().is_some();
@@ -107,9 +120,12 @@ impl<D: Disk> OpenDisks<D> {
         let mut waiting = BTreeSet::new();
         for (index, Site { disk, dir }) in self.sites(&in_use) {
             let Some(mut report) = reports.remove(&index) else { continue };
-            let Some(present) = self.judge(index, dir.list_partitions(disk).await)? else { continue };
+            let Some(mut present) = self.judge(index, dir.list_partitions(disk).await)? else { continue };
             for list in [&mut report.unknown, &mut report.forgotten, &mut report.absent, &mut report.waiting] {
                 list.retain(|tp| !staged.contains_key(&(*tp, index)));
+            }
+            for list in [&mut report.unknown, &mut report.forgotten, &mut present] {
+                all.earlier.extend(list.extract_if(.., |tp| is_earlier(*tp, index)));
             }
             let is_outdated = self.is_outdated(index);
             if is_outdated {
@@ -151,7 +167,7 @@ impl<D: Disk> OpenDisks<D> {
         for (index, disk, dir) in self.known().filter(|_| self.has_roster()) {
             self.judge(index, all.clear_staged((index, disk, dir), exists, self.node.offline().is_some()).await)?;
         }
-        Ok(all)
+        Ok(Inventory { stamps, ..all })
     }
 
     /// Those of these directories that are not offline.
@@ -322,6 +338,7 @@ impl<D: Disk> OpenDisks<D> {
                     roster.advance(now_ms);
                     roster.own = roster.sequence;
                     roster.members.push(Member { id: roster.own, path: dir.absolute(), seen: 0 });
+                    self.stamp_new(disk, dir).await?;
                     roster.write(disk, dir).await?;
                     if before.is_some() {
                         dir.open_or_format_further(disk, &meta).await?;

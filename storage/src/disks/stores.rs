@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::future::join_all;
+use futures_util::lock::Mutex;
 
 use super::mover::Moves;
 use super::remains::{Remains, Trace};
@@ -31,6 +32,8 @@ pub(super) struct Parts<D: Disk> {
     homes: RefCell<BTreeMap<TopicPartition, usize>>,
     pub(super) moves: Moves,
     pub(super) remains: Remains,
+    /// The position with which this shard has stamped all directories.
+    pub(super) stamped: Mutex<u64>,
 }
 
 impl<D: Disk> From<Store<D>> for Stores<D> {
@@ -43,7 +46,8 @@ impl<D: Disk> From<Store<D>> for Stores<D> {
 
 impl<D: Disk> Stores<D> {
     fn new(node: Arc<NodeDisks>, stores: Vec<Option<Store<D>>>) -> Stores<D> {
-        Stores(Rc::new(Parts { node, stores, homes: RefCell::default(), moves: Moves::default(), remains: Remains::default() }))
+        let (homes, moves, remains, stamped) = Default::default();
+        Stores(Rc::new(Parts { node, stores, homes, moves, remains, stamped }))
     }
 
     /// Opens the stores of a shard, which share the memory of `config`. `spare` names its journal on a disk that has none for it yet.

@@ -108,6 +108,8 @@ pub struct Condition {
     pub lacks_metadata: bool,
     /// It has emptied the logs of topics that were imported under a used id, up to this position of the metadata log.
     pub emptied_to: Option<u64>,
+    /// Its data directories are stamped with that position. Earlier releases do not do that.
+    pub is_stamped: bool,
     /// The runs of imports and shrinks whose command has a connection to it. `None` from a release that does not tell.
     pub runs: Option<BTreeSet<Run>>,
     /// It is starting or stopping.

@@ -3,6 +3,7 @@
 
 mod by_hand;
 mod crashes;
+mod lives;
 mod returning;
 
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ use coreline_storage::data_dir::{DataDir, JournalId, Meta};
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::disks::start::OpenDisks;
 use coreline_storage::disks::survey::{Found, Survey};
-use coreline_storage::disks::{NodeDisks, Stores, Trouble};
+use coreline_storage::disks::{Lives, NodeDisks, Stores, Trouble};
 use coreline_storage::io::Disk;
 use coreline_storage::io::sim::{CrashMode, Event, Hang, Op, SimDisk};
 use coreline_storage::journal::SyncMode;
@@ -50,6 +51,10 @@ fn after_power_cut(disks: &[SimDisk]) -> Vec<SimDisk> {
 struct Options {
     /// Most batches go straight to their segments.
     places: bool,
+    /// What the node's own metadata know.
+    known_lives: Lives,
+    /// What they know when they have caught up.
+    lives: Lives,
 }
 
 struct Node {
@@ -75,9 +80,11 @@ impl Node {
         let node = Arc::new(NodeDisks::new(Survey::of(&found)?));
         let open = OpenDisks { disks: (0..node.volumes().len()).map(|number| disks.get(number).cloned()).collect(), node };
         open.first().1.open_or_format(open.first().0, &META).await?;
-        let mut all = open.recover(&|_| true, 0).await?;
+        let mut all = open.recover_lives(&|_| true, &options.known_lives, 0).await?;
+        let emptied = all.disown(&options.lives);
         let mut doubted = open.account_for(&mut all, (0..partitions).map(tp));
-        doubted.extend(&all.suspect);
+        doubted.extend(&all.suspect | &emptied);
+        open.clear_earlier_lives(&options.lives).await?;
         open.enrol(0).await?;
         let config = StoreConfig {
             journal_file_bytes: 128 << 10,

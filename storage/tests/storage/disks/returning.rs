@@ -51,7 +51,7 @@ fn swap(disks: &[SimDisk], homes: [usize; 2], leaves_folders: bool) {
 /// Appends bulk data to all partitions, and kills the node before a checkpoint has any of it. Returns their disks too.
 fn killed_with_bulk_data(disks: &[SimDisk], partitions: usize) -> (Vec<SimDisk>, Vec<usize>) {
     disks.iter().for_each(|disk| disk.set_clock_runs(false));
-    let node = block_on(Node::start_with(disks, 1, partitions, Options { places: true })).unwrap();
+    let node = block_on(Node::start_with(disks, 1, partitions, Options { places: true, ..Options::default() })).unwrap();
     let checkpoints = node.of(0).stats().checkpoints;
     block_on(node.run(async {
         for _ in 0..PLACED {
