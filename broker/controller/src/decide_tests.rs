@@ -262,7 +262,7 @@ fn producer_id_blocks_do_not_overlap() {
 #[test]
 fn topic_ids_are_never_taken_for_options() {
     use super::decision::Randomness;
-    let mut random = Seeded(3);
+    let mut random = Seeded::new(3);
     for _ in 0..2_000 {
         let id = random.topic_id();
         assert!(!id.is_zero() && !id.to_string().starts_with('-'), "{id}");

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, NodeFacts, PartitionImage};
+// The tests of the broker use this module too, so it is part of the library and cannot take the generator of the test kit.
+pub use coreline_storage::io::sim::Rng as Seeded;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::decide::decide;
@@ -14,27 +16,9 @@ use crate::api::{
     NodeRegistration,
 };
 
-/// SplitMix64, a small random number generator.
-pub struct Seeded(pub u64);
-
-impl Seeded {
-    #[expect(clippy::should_implement_trait, reason = "it never ends")]
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-}
-
 impl Randomness for Seeded {
     fn bytes16(&mut self) -> [u8; 16] {
-        (u128::from(self.next()) << 64 | u128::from(self.next())).to_be_bytes()
+        (u128::from(self.next_u64()) << 64 | u128::from(self.next_u64())).to_be_bytes()
     }
 }
 
@@ -78,7 +62,7 @@ impl Default for World {
 impl World {
     pub fn new() -> World {
         let mut world =
-            World { image: MetadataImage::empty(), limits: ControllerLimits::default(), random: Seeded(7), history: Vec::new() };
+            World { image: MetadataImage::empty(), limits: ControllerLimits::default(), random: Seeded::new(7), history: Vec::new() };
         world.register(1);
         world
     }

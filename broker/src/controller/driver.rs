@@ -354,7 +354,7 @@ mod tests {
 
     fn controller(log: &Rc<Memory>) -> Controller {
         let log = Rc::clone(log) as Rc<dyn MetadataLog>;
-        Controller::new(log, ControllerLimits::default(), Box::new(FewConfigs), Box::new(Seeded(1)))
+        Controller::new(log, ControllerLimits::default(), Box::new(FewConfigs), Box::new(Seeded::new(1)))
     }
 
     fn register() -> ControllerRequest {

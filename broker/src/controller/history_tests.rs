@@ -151,7 +151,7 @@ impl History {
             0 | 1 => Some(DurabilityClass::Memory),
             2 | 3 => Some(DurabilityClass::Replicated),
             4 => {
-                node.facts.boot_id = [self.random.next().to_le_bytes(); 2].concat().try_into().expect("16 bytes");
+                node.facts.boot_id = [self.random.next_u64().to_le_bytes(); 2].concat().try_into().expect("16 bytes");
                 Some(DurabilityClass::Durable)
             }
             5 => {
@@ -164,7 +164,7 @@ impl History {
             }
             _ => {
                 self.submit(ControllerRequest::FenceBroker { id, epoch: self.world.epoch(id.get()) });
-                node.facts.directory = [self.random.next().to_le_bytes(); 2].concat().try_into().expect("16 bytes");
+                node.facts.directory = [self.random.next_u64().to_le_bytes(); 2].concat().try_into().expect("16 bytes");
                 (node.id, node.last_epoch) = (None, -1);
                 None
             }
@@ -289,7 +289,7 @@ fn no_history_elects_a_replica_that_lacks_acknowledged_records_unnoticed() {
         println!("seed {seed}");
         let world = World::cluster(3 + seed as i32 % 2);
         let mut history =
-            History { world, random: Seeded(seed), complete: BTreeMap::new(), written: BTreeSet::new(), delayed: Vec::new(), seen };
+            History { world, random: Seeded::new(seed), complete: BTreeMap::new(), written: BTreeSet::new(), delayed: Vec::new(), seen };
         for step in 0..300 {
             history.step();
             if history.random.below(2) == 0 {

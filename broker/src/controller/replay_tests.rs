@@ -16,7 +16,7 @@ fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
 #[test]
 fn replaying_any_history_gives_the_live_image() {
     for seed in 0..40u64 {
-        let mut random = Seeded(seed);
+        let mut random = Seeded::new(seed);
         let mut world = World::new();
         let before = world.image.clone();
         let mut merged = MetadataDelta::default();

@@ -150,7 +150,7 @@ fn a_power_cut_anywhere_keeps_what_was_acknowledged() {
         // For each operation: the number of disk events at its acknowledgement, and the log's content after it.
         let mut history: Vec<(usize, LogContent)> = Vec::new();
         block_on(async {
-            let mut random = Seeded(seed);
+            let mut random = Seeded::new(seed);
             let mut store = open(&disk).await.expect("opens");
             history.push((disk.recorded_events(), content(&store)));
             let mut term = 1;
@@ -318,7 +318,7 @@ fn a_full_disk_is_waited_for() {
             let retry = DiskFullRetry::default();
             retry.set(true);
             store.set_disk_full_retry(retry);
-            let (mut random, mut term) = (Seeded(9), 1);
+            let (mut random, mut term) = (Seeded::new(9), 1);
             for step in 0..60 {
                 if step % 7 == 0 {
                     disk.inject(Fault { op: IoOp::Write, path_part: path_part.into(), skip: 0, times: 3, errno: libc::ENOSPC });

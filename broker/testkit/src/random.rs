@@ -24,6 +24,11 @@ impl Random {
     /// Up to `max` bytes.
     pub fn bytes(&mut self, max: u64) -> Vec<u8> {
         let len = self.below(max + 1);
+        self.exact_bytes(len as usize)
+    }
+
+    /// Exactly `len` bytes.
+    pub fn exact_bytes(&mut self, len: usize) -> Vec<u8> {
         (0..len).map(|_| self.next() as u8).collect()
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_testkit::random::Random;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::LeaderEpoch;
@@ -84,7 +85,7 @@ pub(super) struct Client {
 type Key = (String, String, i32);
 
 pub(super) struct World {
-    random: u64,
+    random: Random,
     config: GroupConfig,
     machine: GroupCoordinator,
     timers: TimerSet<Timer>,
@@ -117,7 +118,7 @@ impl World {
             ..GroupConfig::default()
         };
         let mut world = World {
-            random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x848,
+            random: Random::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x848),
             machine: GroupCoordinator::new(config.clone()),
             config,
             timers: TimerSet::default(),
@@ -154,11 +155,7 @@ impl World {
     }
 
     pub(super) fn draw(&mut self, below: u64) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % below
+        self.random.below(below)
     }
 
     pub(super) fn chance(&mut self, percent: u64) -> bool {

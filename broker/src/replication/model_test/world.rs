@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use coreline_testkit::random::Random;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use coreline_wire::{TopicId, TopicPartition};
 
@@ -91,7 +92,7 @@ struct Process {
 }
 
 struct World {
-    random: u64,
+    random: Random,
     now_us: Rc<Cell<u64>>,
     metadata: Metadata,
     processes: [Process; 3],
@@ -120,7 +121,7 @@ pub(super) fn run(seed: u64) -> Result<Seen, String> {
     let (processes, metadata) = (NODES.map(process), Metadata::new());
     let (connections, requests, committed) = Default::default();
     let mut world = World {
-        random: seed,
+        random: Random::new(seed),
         now_us,
         metadata,
         processes,
@@ -153,12 +154,8 @@ pub(super) fn run(seed: u64) -> Result<Seen, String> {
 }
 
 impl World {
-    /// SplitMix64.
     fn below(&mut self, bound: usize) -> usize {
-        self.random = self.random.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let z = (self.random ^ (self.random >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        ((z ^ (z >> 31)) % bound as u64) as usize
+        self.random.below(bound as u64) as usize
     }
 
     fn between(&mut self, low: Offset, high: Offset) -> Offset {

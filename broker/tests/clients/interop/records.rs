@@ -3,6 +3,7 @@
 use super::client::Abilities;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use coreline_testkit::harness::PARTITIONS;
+use coreline_testkit::random::Random;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -96,28 +97,9 @@ pub(crate) fn count(contents: &Contents) -> usize {
 
 // Generation -----------------------------------------------------------------------------------------------------------
 
-/// SplitMix64: enough randomness for test data, the same on every machine.
-pub(crate) struct Random(u64);
-
-impl Random {
-    pub(crate) fn new(seed: u64, purpose: &str) -> Random {
-        Random(purpose.bytes().fold(seed, |state, byte| (state ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)))
-    }
-
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-
-    pub(crate) fn bytes(&mut self, len: usize) -> Vec<u8> {
-        (0..len).map(|_| self.next() as u8).collect()
-    }
+/// Each purpose gets other numbers from the same seed.
+pub(crate) fn random_for(seed: u64, purpose: &str) -> Random {
+    Random::new(purpose.bytes().fold(seed, |state, byte| (state ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)))
 }
 
 /// The seed of this run and the time that its timestamps are relative to; `CORELINE_SEED=SEED:BASE` repeats both, `clock` draws a
@@ -149,7 +131,7 @@ pub(crate) fn now_ms() -> i64 {
 
 /// One record of every shape that the client can produce, then `ordinary` random small ones.
 pub(crate) fn shapes(seed: Seed, purpose: &str, able: &Abilities, ordinary: usize) -> Vec<Record> {
-    let mut random = Random::new(seed.seed, purpose);
+    let mut random = random_for(seed.seed, purpose);
     let some = |text: &str| Some(text.as_bytes().to_vec());
     let header = |name: &str, value: Option<&[u8]>| (name.to_owned(), value.map(<[u8]>::to_vec));
     let every_byte: Vec<u8> = (0..=255).collect();
@@ -162,7 +144,7 @@ pub(crate) fn shapes(seed: Seed, purpose: &str, able: &Abilities, ordinary: usiz
         Record { key: some("empty value"), value: some(""), ..Record::default() },
         Record { key: some(unicode), value: some("значение 値 🦀 \u{0}\u{7f}\n\r\t\"\\"), ..Record::default() },
         Record { key: some("every byte"), value: Some(every_byte.clone()), ..Record::default() },
-        Record { key: some("large"), value: Some(random.bytes(LARGE_BYTES)), ..Record::default() },
+        Record { key: some("large"), value: Some(random.exact_bytes(LARGE_BYTES)), ..Record::default() },
         Record { key: some("large, repetitive"), value: Some(b"0123456789abcdef".repeat(LARGE_BYTES / 16)), ..Record::default() },
         Record {
             key: some("many"),
@@ -220,7 +202,7 @@ pub(crate) fn shapes(seed: Seed, purpose: &str, able: &Abilities, ordinary: usiz
         let key = (random.below(5) > 0).then(|| format!("key-{}", random.below(20)).into_bytes());
         records.push(Record {
             key,
-            value: Some([format!("{i}:").into_bytes(), random.bytes(length)].concat()),
+            value: Some([format!("{i}:").into_bytes(), random.exact_bytes(length)].concat()),
             headers,
             ..Record::default()
         });
@@ -241,7 +223,7 @@ pub(crate) fn shapes(seed: Seed, purpose: &str, able: &Abilities, ordinary: usiz
 
 /// Small records for a paced run.
 pub(crate) fn bulk(seed: Seed, purpose: &str, len: usize, partitions: i32) -> Vec<Record> {
-    let mut random = Random::new(seed.seed, purpose);
+    let mut random = random_for(seed.seed, purpose);
     let value = |i: usize, random: &mut Random| format!("{i}-{:016x}", random.next()).repeat(1 + random.below(20) as usize);
     (0..len)
         .map(|i| Record {

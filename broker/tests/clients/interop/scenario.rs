@@ -257,7 +257,7 @@ impl<'a> Scenario<'a> {
     }
 
     fn kill_rounds(&mut self, rounds: usize) -> Result<(), String> {
-        let mut random = records::Random::new(self.seed.seed, "kills");
+        let mut random = records::random_for(self.seed.seed, "kills");
         let mut topics = Vec::new();
         for first in (0..rounds).step_by(KILLS_A_PRODUCER) {
             let kills = KILLS_A_PRODUCER.min(rounds - first);

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_testkit::random::Random;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -124,7 +125,7 @@ pub(super) struct Client {
 type OffsetKey = (String, String, i32);
 
 pub(super) struct World {
-    pub(super) random: u64,
+    pub(super) random: Random,
     pub(super) config: GroupConfig,
     pub(super) machine: GroupCoordinator,
     pub(super) timers: TimerSet<Timer>,
@@ -168,7 +169,7 @@ impl World {
             ..Client::default()
         };
         let mut world = World {
-            random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed,
+            random: Random::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed),
             machine: GroupCoordinator::new(config.clone()),
             config,
             timers: TimerSet::default(),
@@ -193,13 +194,8 @@ impl World {
         world
     }
 
-    /// splitmix64.
     fn draw(&mut self, below: u64) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % below
+        self.random.below(below)
     }
 
     fn chance(&mut self, percent: u64) -> bool {

@@ -2,18 +2,20 @@
 //!
 //! `CORELINE_SEED=n` runs one group; a failure prints its seed.
 
+use coreline_testkit::random::Random;
+
 use super::*;
 
 struct Group {
     topics: BTreeMap<TopicId, i32>,
     members: BTreeMap<String, (Option<String>, BTreeSet<TopicId>)>,
     targets: BTreeMap<String, Partitions>,
-    random: u64,
+    random: Random,
 }
 
 impl Group {
     fn new(seed: u64, homogeneous: bool) -> Self {
-        let mut group = Group { topics: BTreeMap::new(), members: BTreeMap::new(), targets: BTreeMap::new(), random: seed };
+        let mut group = Group { topics: BTreeMap::new(), members: BTreeMap::new(), targets: BTreeMap::new(), random: Random::new(seed) };
         for n in 0..=group.draw(6) {
             let count = group.draw(12) as i32;
             group.topics.insert(TopicId([n as u8 + 1; 16]), count);
@@ -28,11 +30,7 @@ impl Group {
     }
 
     fn draw(&mut self, below: u64) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % below
+        self.random.below(below)
     }
 
     fn spec(&self) -> GroupSpec<'_> {
@@ -173,7 +171,7 @@ fn static_members_keep_their_ranges_under_new_ids() {
     let group = |ids: [&str; 2]| {
         let members = ids.iter().zip(["a", "b"]);
         let members = members.map(|(id, instance)| ((*id).to_owned(), (Some(instance.to_owned()), BTreeSet::from([topic])))).collect();
-        Group { topics: BTreeMap::from([(topic, 3)]), members, targets: BTreeMap::new(), random: 0 }
+        Group { topics: BTreeMap::from([(topic, 3)]), members, targets: BTreeMap::new(), random: Random::new(0) }
     };
     let before = group(["m1", "m2"]).assign(Assignor::Range);
     let after = group(["m4", "m3"]).assign(Assignor::Range);
