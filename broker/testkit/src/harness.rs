@@ -5,14 +5,16 @@
 //! it against a cluster of Coreline: a stop then ends all nodes at once, and a kill one node, each time another.
 
 use crate::log::ExpectedErrors;
-use crate::probe::{admin_ready, answers_api_versions, free_port};
+use crate::nodes::Node;
+use crate::probe::{admin_ready, answers_api_versions};
 use crate::process::Ended;
 use crate::{broker, cli, kafka, toolchain};
 use nix::sys::signal::Signal;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -54,13 +56,6 @@ pub struct Broker {
     settings: Vec<String>,
 }
 
-struct Node {
-    port: u16,
-    second_port: u16,
-    cluster_port: u16,
-    child: Option<Ended>,
-}
-
 /// The number of nodes of a test that does not choose it.
 pub fn nodes_from_env() -> usize {
     std::env::var("CORELINE_INTEROP_NODES").map_or(1, |count| count.parse().expect("CORELINE_INTEROP_NODES is a number"))
@@ -79,16 +74,20 @@ impl Broker {
         let folder = folder.map_err(|error| format!("no temporary folder: {error}"))?;
         let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
         let count = if matches!(target, Target::Coreline) { count } else { 1 };
-        let nodes = (0..count).map(|_| Node { port: free_port(), second_port: free_port(), cluster_port: free_port(), child: None });
+        let mut nodes: Vec<Node> = (0..count).map(|_| Node::on_loopback()).collect();
+        if count > 1 {
+            let all: Vec<String> = nodes.iter().map(|node| node.cluster_listen.clone()).collect();
+            nodes.iter_mut().for_each(|node| node.join.clone_from(&all));
+        }
         let (program, expected) = (broker::chosen(program), ExpectedErrors::default());
-        let mut broker = Broker { program, expected, target, nodes: nodes.collect(), kills: 0, folder, settings };
+        let mut broker = Broker { program, expected, target, nodes, kills: 0, folder, settings };
         broker.start_again(shards).map_err(|reason| format!("{reason}; its last lines:\n{}", broker.log_tail()))?;
         Ok(broker)
     }
 
     /// Starts what is stopped on its old data directory and ports, and waits until it serves.
     pub fn start_again(&mut self, shards: u16) -> Result<(), String> {
-        let stopped: Vec<usize> = (0..self.nodes.len()).filter(|node| self.nodes[*node].child.is_none()).collect();
+        let stopped: Vec<usize> = (0..self.nodes.len()).filter(|node| self.nodes[*node].process.is_none()).collect();
         assert!(!stopped.is_empty(), "the broker still runs");
         for &node in &stopped {
             let mut command = match &self.target {
@@ -96,7 +95,7 @@ impl Broker {
                 Target::Kafka { .. } => self.kafka(),
             };
             let log = OpenOptions::new().create(true).append(true).open(self.log(node)).map_err(|error| format!("broker log: {error}"))?;
-            self.nodes[node].child = Some(Ended::logging_to(&mut command, log)?);
+            self.nodes[node].process = Some(Ended::logging_to(&mut command, log)?);
         }
         stopped.into_iter().try_for_each(|node| self.wait_ready(node))?;
         if self.nodes.len() > 1 { self.wait_healthy() } else { Ok(()) }
@@ -104,9 +103,9 @@ impl Broker {
 
     /// SIGTERM; the broker has to end by itself, with status 0 (Apache Kafka's JVM ends with 143).
     pub fn stop(&mut self) -> Result<(), String> {
-        (0..self.nodes.len()).for_each(|node| self.signal(node, Signal::SIGTERM));
+        self.nodes.iter().for_each(|node| node.signal(Signal::SIGTERM));
         for node in 0..self.nodes.len() {
-            let status = self.wait_ended(node)?;
+            let status = self.nodes[node].ended(STOP_WITHIN)?;
             let clean = match self.target {
                 Target::Coreline => status.code() == Some(0),
                 Target::Kafka { .. } => matches!(status.code(), Some(0 | 143)),
@@ -127,8 +126,8 @@ impl Broker {
     pub fn kill(&mut self) -> Result<(), String> {
         let node = self.kills % self.nodes.len();
         self.kills += 1;
-        self.signal(node, Signal::SIGKILL);
-        self.wait_ended(node).map(drop)
+        self.nodes[node].signal(Signal::SIGKILL);
+        self.nodes[node].ended(STOP_WITHIN).map(drop)
     }
 
     pub fn nodes(&self) -> usize {
@@ -137,12 +136,12 @@ impl Broker {
 
     /// The address of the first node.
     pub fn bootstrap(&self) -> String {
-        format!("127.0.0.1:{}", self.nodes[0].port)
+        self.nodes[0].listen.clone()
     }
 
     /// The addresses of all nodes, with commas.
     pub fn all_addresses(&self) -> String {
-        self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect::<Vec<_>>().join(",")
+        self.nodes.iter().map(|node| node.listen.as_str()).collect::<Vec<_>>().join(",")
     }
 
     /// The last lines that each node wrote, for a failure's message.
@@ -156,15 +155,6 @@ impl Broker {
         (0..self.nodes.len()).map(tail).collect::<Vec<_>>().join("\n\nthe next node:\n")
     }
 
-    fn signal(&self, node: usize, signal: Signal) {
-        self.nodes[node].child.as_ref().expect("the broker runs").signal(signal);
-    }
-
-    fn wait_ended(&mut self, node: usize) -> Result<ExitStatus, String> {
-        let mut child = self.nodes[node].child.take().expect("the broker runs");
-        child.wait(STOP_WITHIN)?.ok_or_else(|| format!("the broker still ran {STOP_WITHIN:?} after the signal"))
-    }
-
     /// Waits until all replicas are in sync and the preferred ones lead, so that a kill of any node moves leaders.
     fn wait_healthy(&self) -> Result<(), String> {
         for arguments in [&["cluster", "health", "--wait=60s"][..], &["cluster", "elect"]] {
@@ -174,15 +164,9 @@ impl Broker {
     }
 
     fn coreline(&self, node: usize, shards: u16) -> Command {
-        let (mut command, address) = (Command::new(&self.program), |port: u16| format!("127.0.0.1:{port}"));
-        let Node { port, second_port, cluster_port, .. } = self.nodes[node];
-        command.arg("serve").arg("--data-dir").arg(if node == 0 { self.data() } else { self.folder.path().join(format!("data-{node}")) });
-        command.args(["--listen", &address(port), "--admin-listen", &address(second_port)]);
-        if self.nodes.len() > 1 {
-            let all: Vec<String> = self.nodes.iter().map(|node| address(node.cluster_port)).collect();
-            command.args(["--cluster-listen", &address(cluster_port), "--join", &all.join(",")]);
-        }
-        command.args(["--shards", &shards.to_string()]);
+        let mut command = Command::new(&self.program);
+        let data_dir = if node == 0 { self.data() } else { self.folder.path().join(format!("data-{node}")) };
+        self.nodes[node].serve(&mut command, &data_dir, shards.into());
         for setting in [format!("num.partitions={PARTITIONS}"), "group.initial.rebalance.delay.ms=0".to_owned()] {
             command.args(["--set", &setting]);
         }
@@ -193,11 +177,12 @@ impl Broker {
     }
 
     fn kafka(&self) -> Command {
-        let (port, controller, data) = (self.nodes[0].port, self.nodes[0].second_port, self.data());
+        let Node { listen, cluster_listen, .. } = &self.nodes[0];
+        let data = self.data();
         let text = format!(
-            "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
-             listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
-             advertised.listeners=PLAINTEXT://127.0.0.1:{port}\ncontroller.listener.names=CONTROLLER\nlog.dirs={}\n\
+            "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{cluster_listen}\n\
+             listeners=PLAINTEXT://{listen},CONTROLLER://{cluster_listen}\n\
+             advertised.listeners=PLAINTEXT://{listen}\ncontroller.listener.names=CONTROLLER\nlog.dirs={}\n\
              offsets.topic.replication.factor=1\noffsets.topic.num.partitions=4\ngroup.initial.rebalance.delay.ms=0\n\
              transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
              share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\nnum.partitions={PARTITIONS}\n",
@@ -213,16 +198,16 @@ impl Broker {
         let node = &mut self.nodes[node];
         let deadline = Instant::now() + READY_WITHIN;
         while Instant::now() < deadline {
-            let child = node.child.as_mut().expect("just started");
+            let child = node.process.as_mut().expect("just started");
             if let Ok(Some(status)) = child.0.try_wait() {
-                node.child = None;
+                node.process = None;
                 return Err(format!("the broker ended at its start with {status}"));
             }
             let admin = match self.target {
-                Target::Coreline => admin_ready(node.second_port),
+                Target::Coreline => admin_ready(port(&node.admin_listen)),
                 Target::Kafka { .. } => true,
             };
-            if admin && answers_api_versions(node.port) {
+            if admin && answers_api_versions(port(&node.listen)) {
                 return Ok(());
             }
             thread::sleep(Duration::from_millis(10));
@@ -238,6 +223,10 @@ impl Broker {
     fn log(&self, node: usize) -> PathBuf {
         self.folder.path().join(format!("broker-{node}.log"))
     }
+}
+
+fn port(address: &str) -> u16 {
+    address.parse::<SocketAddr>().expect("an address on loopback").port()
 }
 
 impl Drop for Broker {

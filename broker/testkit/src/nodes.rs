@@ -5,7 +5,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -38,13 +38,45 @@ pub fn report(line: &str) {
     let _ = writeln!(std::io::stderr(), "cluster: {line}");
 }
 
-struct Node {
-    listen: String,
-    cluster_listen: String,
-    admin_listen: String,
+/// The addresses and the process of a node, also for the brokers of `harness.rs`.
+pub(crate) struct Node {
+    pub(crate) listen: String,
+    /// Without a port if the node uses the default one.
+    pub(crate) cluster_listen: String,
+    pub(crate) admin_listen: String,
     /// The arguments of `--join`; none for a node that runs alone.
-    join: Vec<String>,
-    process: Option<Ended>,
+    pub(crate) join: Vec<String>,
+    pub(crate) process: Option<Ended>,
+}
+
+impl Node {
+    /// A node with free ports, which has not started.
+    pub(crate) fn on_loopback() -> Node {
+        let [listen, cluster_listen, admin_listen] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+        Node { listen, cluster_listen, admin_listen, join: Vec::new(), process: None }
+    }
+
+    /// Adds the arguments with which `coreline` runs this node.
+    pub(crate) fn serve(&self, command: &mut Command, data_dir: &Path, shards: usize) {
+        command.args(["serve", "--listen", &self.listen, "--admin-listen", &self.admin_listen, "--data-dir"]).arg(data_dir);
+        command.args(["--shards", &shards.to_string()]);
+        if !self.join.is_empty() {
+            command.args(["--join", &self.join.join(",")]);
+            if self.cluster_listen.contains(':') {
+                command.args(["--cluster-listen", &self.cluster_listen]);
+            }
+        }
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        self.process.as_ref().expect("the node is running").signal(signal);
+    }
+
+    /// Waits for the end of the process.
+    pub(crate) fn ended(&mut self, within: Duration) -> Result<ExitStatus, String> {
+        let mut process = self.process.take().expect("the node is running");
+        process.wait(within)?.ok_or_else(|| format!("the broker still runs after {within:?}"))
+    }
 }
 
 /// The nodes of one trial. Dropping it kills them, and fails the trial if one has logged an unexpected error.
@@ -119,11 +151,14 @@ impl Cluster {
 
     /// Gives a new node its ports, without starting it.
     pub fn add(&mut self) -> usize {
-        let [listen, cluster_listen, admin_listen] = match self.namespaces {
-            None => [(); 3].map(|()| format!("127.0.0.1:{}", free_port())),
-            Some(_) => [":9092", "", ":9644"].map(|port| host(self.nodes.len()) + port),
+        let node = match self.namespaces {
+            None => Node::on_loopback(),
+            Some(_) => {
+                let [listen, cluster_listen, admin_listen] = [":9092", "", ":9644"].map(|port| host(self.nodes.len()) + port);
+                Node { listen, cluster_listen, admin_listen, join: Vec::new(), process: None }
+            }
         };
-        self.nodes.push(Node { listen, cluster_listen, admin_listen, join: Vec::new(), process: None });
+        self.nodes.push(node);
         self.nodes.len() - 1
     }
 
@@ -141,7 +176,7 @@ impl Cluster {
 
     /// Starts a node's process and does not wait for it. Nodes have different numbers of shards.
     pub fn spawn(&mut self, node: usize) {
-        let Node { listen, cluster_listen, admin_listen, join, process } = &self.nodes[node];
+        let Node { listen, join, process, .. } = &self.nodes[node];
         assert!(process.is_none(), "node {node} is running");
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let run = |program: &str| self.namespaces.as_ref().map_or_else(|| Command::new(program), |spaces| spaces.command(node, program));
@@ -153,12 +188,8 @@ impl Cluster {
         if kafka::is_target() {
             command.args(kafka::prepare(node, &self.data_dir(node), listen, join));
         } else {
-            command.args(["serve", "--listen", listen, "--admin-listen", admin_listen, "--data-dir"]).arg(self.data_dir(node));
-            command.args(["--shards", &self.shards.get(node).copied().unwrap_or((1 + node % 2).min(cores)).to_string()]);
-            if !join.is_empty() {
-                command.args(["--join", &join.join(",")]);
-                command.args(["--cluster-listen", cluster_listen].iter().filter(|_| self.namespaces.is_none()));
-            }
+            let shards = self.shards.get(node).copied().unwrap_or((1 + node % 2).min(cores));
+            self.nodes[node].serve(&mut command, &self.data_dir(node), shards);
             command.args(SETTINGS.iter().flat_map(|setting| ["--set", setting])).args(&self.arguments);
             command.envs(self.environment.clone());
         }
@@ -180,7 +211,7 @@ impl Cluster {
 
     pub fn signal(&self, node: usize, signal: Signal) {
         self.note(node, signal.as_str());
-        self.nodes[node].process.as_ref().expect("the node is running").signal(signal);
+        self.nodes[node].signal(signal);
     }
 
     /// `kill -9` of these nodes at once.
@@ -207,7 +238,7 @@ impl Cluster {
     }
 
     fn ended(&mut self, node: usize) -> ExitStatus {
-        self.nodes[node].process.take().unwrap().wait(PATIENCE).unwrap().unwrap_or_else(|| panic!("node {node} does not end"))
+        self.nodes[node].ended(PATIENCE).unwrap_or_else(|why| panic!("node {node}: {why}"))
     }
 
     /// Waits until a node ends by itself with an error that has this text.
