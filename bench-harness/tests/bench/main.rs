@@ -19,6 +19,7 @@ mod queue;
 mod schema;
 mod schema_check;
 mod secured;
+mod site;
 mod sshd;
 mod stock;
 mod storing_floor;

@@ -1,17 +1,15 @@
 //! A workload of OpenMessaging Benchmark against a real broker with SASL, which the driver file names.
 
 use std::fs;
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use coreline_bench::result::RunResult;
-use coreline_testkit::broker::{self, Broker};
 use coreline_testkit::{process, turn};
-use tempfile::TempDir;
 
+use crate::schema_check;
+use crate::site::Site;
 use crate::workload_files::WORKLOAD;
-use crate::{beside, schema_check};
 
 const LOGIN: [&str; 3] = [
     "security.protocol=SASL_PLAINTEXT",
@@ -19,81 +17,44 @@ const LOGIN: [&str; 3] = [
     "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"load\" password=\"long enough\";",
 ];
 
-struct Site {
-    broker: Broker,
-    dir: TempDir,
-    bench: &'static Path,
+fn start() -> Option<Site> {
+    Site::start(&[("client", &LOGIN.join("\n"))], "--set listeners=SASL_PLAINTEXT://127.0.0.1:0 --set sasl.enabled.mechanisms=PLAIN")
 }
 
-impl Site {
-    fn new() -> Option<Site> {
-        let bench = beside::bench()?;
-        let dir = broker::dir();
-        fs::write(dir.path().join("password"), "long enough").expect("a file");
-        fs::write(dir.path().join("client"), LOGIN.join("\n")).expect("a file");
-        let broker = Broker::run(coreline(
-            bench,
-            &dir,
-            "serve --data-dir data --admin-listen 127.0.0.1:0 --shards 1 --set listeners=SASL_PLAINTEXT://127.0.0.1:0 \
-             --set sasl.enabled.mechanisms=PLAIN --set group.initial.rebalance.delay.ms=0",
-        ));
-        let created = coreline(bench, &dir, "user create load --admin --password-file password --local data").output().expect("it runs");
-        assert!(created.status.success(), "{created:?}");
-        Some(Site { broker, dir, bench })
-    }
-
-    fn ask(&self, line: &str) -> String {
-        let out = coreline(self.bench, &self.dir, &format!("{line} -b {} -F client", self.broker.addr))
-            .stdout(Stdio::piped())
-            .output()
-            .expect("it runs");
-        assert!(out.status.success(), "{line}: {out:?}");
-        String::from_utf8_lossy(&out.stdout).into_owned()
-    }
-
-    /// The exit code, and what the run printed.
-    fn run(&self, workload: &str, consumer_setting: &str, options: &str) -> (Option<i32>, String) {
-        let driver = format!(
-            "driverClass: io.openmessaging.benchmark.driver.kafka.KafkaBenchmarkDriver\nreplicationFactor: 1\ntopicConfig: |\n  \
-             retention.ms=3600000\ncommonConfig: |\n  bootstrap.servers={}\n  {}\nproducerConfig: |\n  compression.type=lz4\n  \
-             max.block.ms=9\nconsumerConfig: |\n  isolation.level=read_committed\n  {consumer_setting}\n",
-            self.broker.addr,
-            LOGIN.join("\n  ")
-        );
-        fs::write(self.dir.path().join("d.yaml"), driver).expect("a file");
-        fs::write(self.dir.path().join("w.yaml"), workload).expect("a file");
-        let line = format!(
-            "run w.yaml --driver d.yaml --rate 120 --duration 2 --warmup 0 --no-probe --quiet --json r.json --html r.html \
-             --set generator.late_limit_us=10000000 --set generator.sent_share_min=0 {options}"
-        );
-        let mut command = Command::new(self.bench);
-        let out = process::run(command.args(line.split_whitespace()).current_dir(&self.dir), Duration::from_secs(180)).expect("it ends");
-        (out.status.code(), String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned())
-    }
-
-    fn text(&self, file: &str) -> String {
-        fs::read_to_string(self.dir.path().join(file)).expect("written")
-    }
-
-    fn result(&self) -> RunResult {
-        schema_check::hold("run", &serde_json::from_str(&self.text("r.json")).expect("JSON"));
-        serde_json::from_str(&self.text("r.json")).expect("a result")
-    }
+fn ask(site: &Site, line: &str) -> String {
+    site.coreline(&format!("{line} -b {} -F client", site.broker.addr))
 }
 
-fn coreline(bench: &Path, dir: &TempDir, line: &str) -> Command {
-    let mut command = broker::command(&bench.with_file_name("coreline").to_string_lossy());
-    command.args(line.split_whitespace()).current_dir(dir);
-    command
+/// The exit code, and what the run printed.
+fn run(site: &Site, workload: &str, consumer_setting: &str, options: &str) -> (Option<i32>, String) {
+    let driver = format!(
+        "driverClass: io.openmessaging.benchmark.driver.kafka.KafkaBenchmarkDriver\nreplicationFactor: 1\ntopicConfig: |\n  \
+         retention.ms=3600000\ncommonConfig: |\n  bootstrap.servers={}\n  {}\nproducerConfig: |\n  compression.type=lz4\n  \
+         max.block.ms=9\nconsumerConfig: |\n  isolation.level=read_committed\n  {consumer_setting}\n",
+        site.broker.addr,
+        LOGIN.join("\n  ")
+    );
+    site.write("d.yaml", &driver);
+    site.write("w.yaml", workload);
+    let line = format!(
+        "run w.yaml --driver d.yaml --rate 120 --duration 2 --warmup 0 --no-probe --quiet --json r.json --html r.html \
+         --set generator.late_limit_us=10000000 --set generator.sent_share_min=0 {options}"
+    );
+    site.bench(&line)
+}
+
+fn result(site: &Site) -> RunResult {
+    schema_check::hold("run", &serde_json::from_str(&site.text("r.json")).expect("JSON"));
+    serde_json::from_str(&site.text("r.json")).expect("a result")
 }
 
 #[test]
 fn a_workload_runs_where_its_driver_says_and_the_reports_say_what_ran() {
     let _turn = turn::shared();
-    let Some(site) = Site::new() else { return };
-    let (code, said) = site.run(WORKLOAD, "group.protocol=classic", "");
+    let Some(site) = start() else { return };
+    let (code, said) = run(&site, WORKLOAD, "group.protocol=classic", "");
     assert_eq!(code, Some(0), "{said}");
-    let received: Vec<u64> = site.result().delivery.consumers.iter().map(|set| set.received).collect();
+    let received: Vec<u64> = result(&site).delivery.consumers.iter().map(|set| set.received).collect();
     assert_eq!(received, [240, 240]);
     let html = site.text("r.html");
     let (page, _) = html.split_once("<script").expect("the raw data");
@@ -107,23 +68,23 @@ fn a_workload_runs_where_its_driver_says_and_the_reports_say_what_ran() {
 #[test]
 fn transactions_and_the_new_protocol_leave_existing_topics_as_they_were() {
     let _turn = turn::shared();
-    let Some(site) = Site::new() else { return };
-    site.ask("topic create orders --partitions 3 --config retention.ms=7200000");
-    site.ask("topic create payments --partitions 1");
-    let topics = || site.ask("topic list") + &site.ask("config get topic orders retention.ms");
+    let Some(site) = start() else { return };
+    ask(&site, "topic create orders --partitions 3 --config retention.ms=7200000");
+    ask(&site, "topic create payments --partitions 1");
+    let topics = || ask(&site, "topic list") + &ask(&site, "config get topic orders retention.ms");
     let before = topics();
     assert!(before.contains("payments") && before.contains("7200000"), "{before}");
     let existing = |names: &str| WORKLOAD.replace("topics: 2", &format!("existingTopicList: [{names}]"));
-    let (code, said) = site.run(&existing("orders, refunds"), "", "");
+    let (code, said) = run(&site, &existing("orders, refunds"), "", "");
     assert!(code == Some(3) && said.contains("it has no topic refunds"), "{said}");
     let options = "--set producers.transaction_records=10 --set producers.transaction_abort_every=2";
-    let (code, said) = site.run(&existing("orders, payments"), "group.protocol=consumer", options);
+    let (code, said) = run(&site, &existing("orders, payments"), "group.protocol=consumer", options);
     assert_eq!(code, Some(0), "{said}");
-    let result = site.result();
+    let result = result(&site);
     assert_eq!((result.figures["transactions.committed"], result.figures["transactions.aborted"]), (12.0, 12.0), "{said}");
     assert!(result.delivery.consumers.iter().all(|set| (set.received, set.expected, set.aborted) == (120, 120, 0)), "{said}");
     assert_eq!(topics(), before);
-    assert!(!site.ask("group list").contains("coreline-bench"), "{said}");
+    assert!(!ask(&site, "group list").contains("coreline-bench"), "{said}");
 }
 
 #[test]
