@@ -36,6 +36,8 @@ struct Partition {
     last_batches: BTreeMap<u32, i64>,
     /// A client has asked to delete the records before this offset.
     deletable: i64,
+    /// The broker has confirmed that the records before this offset are deleted.
+    deleted: i64,
 }
 
 /// The committed offset of a group in one partition.
@@ -55,6 +57,8 @@ pub struct History {
     commits: BTreeMap<(String, i32), Commits>,
     /// Set after faults that the topic's durability class does not survive. Records are not checked from then on.
     is_excused: bool,
+    /// Calls of [`History::forget`].
+    losses: u64,
     /// If set, committed offsets that go back are counted here and are no error.
     pub old_offsets: Option<u64>,
 }
@@ -68,6 +72,18 @@ impl History {
     /// Whether records may be lost.
     pub fn is_excused(&self) -> bool {
         self.is_excused
+    }
+
+    /// Forgets all records after a power cut, which may remove the end of a log that is not durable. Later records are checked again,
+    /// but the numbers of a producer may then have gaps.
+    pub fn forget(&mut self) {
+        self.partitions.clear();
+        self.losses += 1;
+    }
+
+    /// How often the records were forgotten. A response counts only if this is the same as before its request.
+    pub fn losses(&self) -> u64 {
+        self.losses
     }
 
     /// Number of records that were acknowledged or read.
@@ -122,8 +138,20 @@ impl History {
     pub fn delete_before(&mut self, partition: i32, wanted: i64) -> i64 {
         let known = self.partitions.entry(partition).or_default();
         let before = known.last_batches.values().fold(wanted, |before, offset| before.min(*offset));
-        known.deletable = known.deletable.max(before);
+        self.deleting(partition, before);
         before
+    }
+
+    /// Notes a request to delete the records before an offset, before it is sent.
+    pub fn deleting(&mut self, partition: i32, before: i64) {
+        let known = self.partitions.entry(partition).or_default();
+        known.deletable = known.deletable.max(before);
+    }
+
+    /// Notes the log start offset that the broker has answered to such a request.
+    pub fn deleted(&mut self, partition: i32, start: i64) {
+        let known = self.partitions.entry(partition).or_default();
+        known.deleted = known.deleted.max(start);
     }
 
     /// Checks a log start offset.
@@ -141,12 +169,17 @@ impl History {
             return Ok(());
         }
         self.start(partition, start)?;
+        let deleted = self.partitions.get(&partition).map_or(0, |known| known.deleted);
+        if start < deleted {
+            return Err(format!("partition {partition}: the records before {deleted} were deleted, but the log starts at {start}"));
+        }
         self.latest(partition, self.end(partition), start + records.len() as i64)?;
         self.read(partition, start, i64::MAX, records)?;
         let mut next: BTreeMap<u32, u64> = BTreeMap::new();
         for (offset, (producer, number)) in &self.partitions.entry(partition).or_default().known {
             let expected = next.insert(*producer, number + 1).unwrap_or(0);
-            if *number != expected {
+            let follows = if self.losses > 0 { *number >= expected } else { *number == expected };
+            if !follows {
                 return Err(format!(
                     "partition {partition}: lost or reordered: offset {offset} has record {number} of producer {producer}, not {expected}"
                 ));

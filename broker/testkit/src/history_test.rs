@@ -55,6 +55,29 @@ fn the_checker_accepts_losses_only_after_it_is_told_to() {
 }
 
 #[test]
+fn the_checker_finds_deleted_records_that_are_back() {
+    let mut history = history();
+    history.deleting(0, 3);
+    assert_eq!(history.check(0, 0, &log(0, &[0, 1, 2])), Ok(()), "the request may have been lost");
+    history.deleted(0, 3);
+    finds(history.check(0, 0, &log(0, &[0, 1, 2])), "were deleted");
+    assert_eq!(history.check(0, 3, &[]), Ok(()));
+}
+
+#[test]
+fn after_a_power_cut_the_checker_accepts_gaps_but_no_new_loss() {
+    let after_cut = || {
+        let mut history = history();
+        history.forget();
+        history.acknowledged(0, 1, &[(7, 3)]).unwrap();
+        history
+    };
+    assert_eq!(after_cut().check(0, 0, &log(0, &[0, 3])), Ok(()));
+    finds(after_cut().check(0, 0, &log(0, &[0])), "are lost");
+    finds(after_cut().check(0, 0, &log(0, &[0, 3, 1])), "reordered");
+}
+
+#[test]
 fn the_checker_finds_committed_offsets_that_go_back() {
     let mut history = History::default();
     [5, 8, 9].into_iter().for_each(|offset| history.committing("g", 0, offset));

@@ -78,15 +78,18 @@ impl Load {
                     continue;
                 };
                 let sent = network.now();
+                let losses = self.history().losses();
                 match client.produce(self.topic, partition, self.acks, *producer, &values).await {
                     Ok(base_offset) => {
-                        self.history().acknowledged(partition, base_offset, &records)?;
+                        if self.history().losses() == losses {
+                            self.history().acknowledged(partition, base_offset, &records)?;
+                        }
                         self.acknowledgements.lock().unwrap().entry(id).or_default().push((sent, network.now()));
                         producer.sequence += records.len() as i32;
                         break;
                     }
                     Err(Failed::Refused(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId))
-                        if self.history().is_excused() =>
+                        if losses > 0 || self.history().is_excused() =>
                     {
                         identity = None;
                     }

@@ -67,11 +67,17 @@ impl<N: Network> Client<N> {
 
     /// Fetches from the leader without waiting for records.
     pub async fn fetch(&mut self, topic: &str, partition: i32, offset: i64) -> Result<Fetched, Failed> {
+        self.fetch_within(topic, partition, offset, Duration::ZERO).await
+    }
+
+    /// The same, but the leader waits up to `wait` for a record.
+    pub async fn fetch_within(&mut self, topic: &str, partition: i32, offset: i64, wait: Duration) -> Result<Fetched, Failed> {
         let (leader, epoch) = self.leader(topic, partition)?;
         let part = FetchPartition::default().with_partition(partition).with_current_leader_epoch(epoch).with_fetch_offset(offset);
         let topic = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![part.with_partition_max_bytes(1 << 18)]);
         let request = FetchRequest::default().with_max_bytes(1 << 18).with_topics(vec![topic]);
-        let response = self.call(&leader, 12, &request, TIMEOUT).await?;
+        let request = request.with_max_wait_ms(wait.as_millis() as i32).with_min_bytes(i32::from(!wait.is_zero()));
+        let response = self.call(&leader, 12, &request, TIMEOUT + wait).await?;
         checked(response.error_code)?;
         let part = &response.responses[0].partitions[0];
         checked(part.error_code)?;

@@ -7,11 +7,10 @@
 //! on standard error; `CORELINE_LOG=debug` makes it longer. `docs/internals/testing.md` has the commands for long runs.
 #![allow(clippy::unwrap_used)]
 
-mod client;
 mod cluster;
-mod history;
+mod connection;
 mod import;
-mod load;
+mod lone_clients;
 mod membership;
 mod seeds;
 mod world;

@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coreline_broker::config::Config;
@@ -11,9 +13,24 @@ use coreline_broker::runtime::simulation::{Simulation, kill, spawn_on};
 use coreline_broker::start::simulated::{Main, SimulatedBroker};
 use coreline_storage::io::sim::{CrashMode, Fault, Rng};
 use coreline_storage::io::{IoOp, SimDisk};
+use coreline_testkit::client::{Client, Failed};
+use coreline_testkit::history::Verdict;
+use coreline_testkit::load::Load;
+use coreline_wire::ErrorCode;
 
-use crate::client::{Address, BROKER, Client};
-use crate::load::{self, DURABLE, Load, PARTITIONS, WEAK};
+use crate::lone_clients::{self, Lone};
+
+/// The broker's node in the simulation.
+const BROKER: u32 = 1;
+const PARTITIONS: i32 = 2;
+
+/// The topics of a run.
+#[derive(Clone)]
+struct Loads {
+    durable: Arc<Load>,
+    /// Its records survive the end of the process but not a power cut.
+    weak: Arc<Load>,
+}
 
 /// Options of a run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,9 +61,9 @@ pub(crate) const SETTINGS: &[&str] = &[
 
 pub(crate) fn run(seed: u64, plan: Plan) -> Ran {
     let simulation = Simulation::new(seed);
-    let address = Rc::new(Address::default());
+    let address = Lone::default();
     let lives = Rc::new(Cell::new(0));
-    let main = spawn_on(0, live(seed, plan, Rc::clone(&address), Rc::clone(&lives)));
+    let main = spawn_on(0, live(seed, plan, address.clone(), Rc::clone(&lives)));
     assert_eq!(simulation.run(main), Some(()), "all tasks wait, but no timer is left");
     let ran = Ran {
         trace: simulation.trace(),
@@ -57,25 +74,29 @@ pub(crate) fn run(seed: u64, plan: Plan) -> Ran {
     ran
 }
 
-async fn live(seed: u64, plan: Plan, address: Rc<Address>, lives: Rc<Cell<u64>>) {
+async fn live(seed: u64, plan: Plan, address: Lone, lives: Rc<Cell<u64>>) {
     let mut rng = Rng::new(seed);
     let shards = 1 + rng.below(3) as u16;
     let mut disk = SimDisk::new(seed);
-    let load = Rc::new(Load { over: Cell::new(false), durable: Default::default(), weak: Default::default(), cuts: Cell::new(0) });
-    let clients = spawn_on(0, clients(seed, Rc::clone(&load), Rc::clone(&address)));
+    let loads = Loads { durable: Load::new("durable", PARTITIONS), weak: Load::new("weak", PARTITIONS) };
+    let clients = spawn_on(0, clients(seed, loads.clone(), address.clone()));
     for _ in 0..1 + rng.below(4) {
         lives.set(lives.get() + 1);
-        disk = one_life(&mut rng, plan, &load, &address, disk, shards).await;
+        disk = one_life(&mut rng, plan, &loads, &address, disk, shards).await;
     }
     // There are no faults after this point.
     lives.set(lives.get() + 1);
     let (broker, main) = start(&disk, shards).await.unwrap_or_else(|fatal| panic!("the broker does not start again: {fatal}"));
     let broker = Rc::new(broker);
     address.set(Some(Rc::clone(&broker)));
-    load.over.set(true);
+    for load in [&loads.durable, &loads.weak] {
+        load.is_written.store(true, Ordering::Relaxed);
+    }
     let done = clock::within(Duration::from_secs(600), clients).await;
     assert!(done.flatten().is_some(), "the clients are not done ten minutes after the last fault");
-    check(&load, &Client::new(&address, 0)).await;
+    for load in [&loads.durable, &loads.weak] {
+        keep(load.topic, load.check(&address)).await;
+    }
     broker.stop();
     assert_eq!(main.await, Ok(()), "the broker does not stop cleanly");
 }
@@ -88,7 +109,7 @@ async fn start(disk: &SimDisk, shards: u16) -> Result<(SimulatedBroker, Main), S
 }
 
 /// Starts the broker, lets it serve for a while, and ends it by a stop, a kill or a fault. Returns the surviving disk.
-async fn one_life(rng: &mut Rng, plan: Plan, load: &Load, address: &Address, disk: SimDisk, shards: u16) -> SimDisk {
+async fn one_life(rng: &mut Rng, plan: Plan, loads: &Loads, address: &Lone, disk: SimDisk, shards: u16) -> SimDisk {
     if plan.lies {
         disk.lie_about_flushes();
     }
@@ -125,8 +146,7 @@ async fn one_life(rng: &mut Rng, plan: Plan, load: &Load, address: &Address, dis
         disk.kill(rng.next_u64(), CrashMode::Mixed)
     } else {
         tracing::info!("the power is cut");
-        load.cuts.set(load.cuts.get() + 1);
-        load.weak.forget();
+        loads.weak.history().forget();
         disk.crash(rng.next_u64(), CrashMode::Mixed)
     };
     clock::sleep(Duration::from_millis(rng.below(50))).await;
@@ -134,45 +154,37 @@ async fn one_life(rng: &mut Rng, plan: Plan, load: &Load, address: &Address, dis
 }
 
 /// Runs all clients until they end.
-async fn clients(seed: u64, load: Rc<Load>, address: Rc<Address>) {
-    let client = |core| Client::new(&address, core);
+async fn clients(seed: u64, loads: Loads, address: Lone) {
+    let Loads { durable, weak } = &loads;
+    let client = || Client::new(&address);
     let small = ("internal.segment.bytes", "65536");
-    for (topic, configs) in [(DURABLE, &[small][..]), (WEAK, &[small, ("durability.class", "replicated")][..])] {
-        // 36 (topic already exists): an earlier request has created the topic, but its answer was lost.
-        while !matches!(client(0).create_topic(topic, PARTITIONS, configs).await, Some(0 | 36)) {
+    for (load, configs) in [(durable, &[small][..]), (weak, &[small, ("durability.class", "replicated")][..])] {
+        // The topic exists if an earlier request has created it, but its answer was lost.
+        while !matches!(
+            client().create_topic(load.topic, PARTITIONS, 1, configs).await,
+            Ok(()) | Err(Failed::Refused(ErrorCode::TopicAlreadyExists))
+        ) {
             clock::sleep(Duration::from_millis(10)).await;
         }
     }
     let mut tasks = Vec::new();
     for partition in 0..PARTITIONS {
-        let n = partition as u64;
-        for (i, topic) in [DURABLE, DURABLE, WEAK].into_iter().enumerate() {
-            let number = partition as u32 * 10 + i as u32;
-            tasks.push(spawn_on(0, load::produce(Rc::clone(&load), client(i), topic, partition, number, seed ^ u64::from(number))));
+        for (number, load) in (partition as u32 * 10..).zip([durable, durable, weak]) {
+            let producer = Arc::clone(load).produce(address.clone(), partition, number, Duration::from_millis(30), seed);
+            tasks.push(spawn_on(0, keep(load.topic, producer)));
         }
-        tasks.push(spawn_on(0, load::consume(Rc::clone(&load), client(1), partition, seed ^ (n + 100))));
-        tasks.push(spawn_on(0, load::delete(Rc::clone(&load), client(2), partition, seed ^ (n + 200))));
-        tasks.push(spawn_on(0, load::commit(Rc::clone(&load), client(0), format!("group-{partition}"), seed ^ (n + 300))));
+        let rng = |purpose: u64| Rng::new(seed ^ (purpose + partition as u64));
+        let group = format!("group-{partition}");
+        tasks.push(spawn_on(0, keep(durable.topic, lone_clients::consume(Arc::clone(durable), client(), partition, rng(100)))));
+        tasks.push(spawn_on(0, keep(durable.topic, lone_clients::delete(Arc::clone(durable), client(), partition, rng(200)))));
+        tasks.push(spawn_on(0, keep(durable.topic, lone_clients::commit(Arc::clone(durable), client(), group, rng(300)))));
     }
     for task in tasks {
         task.await;
     }
 }
 
-/// Reads every log completely and checks it.
-async fn check(load: &Load, client: &Client) {
-    for (topic, history) in [(DURABLE, &load.durable), (WEAK, &load.weak)] {
-        for partition in 0..PARTITIONS {
-            let at = async |timestamp| client.offset_of(topic, partition, timestamp).await.expect("it runs").expect("it leads");
-            let (start, end) = (at(-2).await, at(-1).await);
-            let (mut next, mut records) = (start, Vec::new());
-            while next < end {
-                let fetched = client.fetch(topic, partition, next).await.expect("it runs");
-                assert_eq!(fetched.error, 0, "{topic}-{partition} at {next}");
-                next = fetched.records.last().expect("there is more below the end").0 + 1;
-                records.extend(fetched.records);
-            }
-            history.check(partition, start, &records);
-        }
-    }
+/// Ends the run as soon as a client finds a broken promise.
+async fn keep(topic: &'static str, client: impl Future<Output = Verdict>) {
+    client.await.unwrap_or_else(|broken| panic!("topic {topic}: {broken}"));
 }

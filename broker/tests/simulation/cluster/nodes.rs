@@ -21,7 +21,7 @@ use super::client::{Failed, Network};
 use super::invariants::check_vote_on_disk;
 use super::moments::Moments;
 use super::shape::Shape;
-use crate::client::Connection;
+use crate::connection::Connection;
 use crate::world::SETTINGS;
 
 /// How long a client's request is on its way.

@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Request, StrBytes};
 
-use crate::client::Connection;
+use crate::connection::Connection;
 
 pub(super) const TOPIC: &str = "orders";
 pub(super) const GROUPS: [&str; 2] = ["level", "behind"];
