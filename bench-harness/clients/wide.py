@@ -11,13 +11,23 @@ programs take of the CPU is not. `own` leaves out that time as the broker counts
 
 import argparse
 import os
+import re
 import shutil
+import signal
+import socket
 import struct
+import subprocess
 import sys
 import time
+import urllib.request
 
-import storage
-from storage import Broker, ask, connect, pin_this, record_batch, string
+ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
+sys.path.insert(0, os.path.join(ROOT, "broker/tests/faults"))
+from protocol import ask, record_batch, string  # noqa: E402
+
+TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(ROOT, "target"))
+# The broker's first shard runs on the first of them, this script on the others.
+CPUS = sorted(os.sched_getaffinity(0))
 
 
 def main():
@@ -27,8 +37,8 @@ def main():
     parser.add_argument("--only", default="", help="requests whose name begins so")
     parser.add_argument("--limit", type=float, default=2.0, help="ms; the status tells whether every request keeps to it")
     parser.add_argument("--shards", type=int, default=1)
-    parser.add_argument("--coreline", default=os.path.join(storage.TARGET, "release", "coreline"))
-    parser.add_argument("--work", default=os.path.join(storage.TARGET, "wide-measure"))
+    parser.add_argument("--coreline", default=os.path.join(TARGET, "release", "coreline"))
+    parser.add_argument("--work", default=os.path.join(TARGET, "wide-measure"))
     parser.add_argument("--set", action="append", default=[])
     args = parser.parse_args()
     shutil.rmtree(args.work, ignore_errors=True)
@@ -62,7 +72,7 @@ def measure(broker, args):
                 after = broker.metrics()
                 own.append(longest(after, before, "coreline_turn_own_seconds"))
                 wall.append(longest(after, before, "coreline_turn_seconds"))
-                turns.append(int(storage.total(after, "coreline_turn_seconds_count") - storage.total(before, "coreline_turn_seconds_count")))
+                turns.append(int(total(after, "coreline_turn_seconds_count") - total(before, "coreline_turn_seconds_count")))
                 before = after
             if name != "nothing":
                 worst = max(worst, min(own))
@@ -85,11 +95,105 @@ def group_ready(stream):
 def longest(after, before, name):
     """Upper bound, ms, of the highest bucket in which a turn of these lies."""
     grown = {}
-    storage.grow(grown, after, before)
-    bounds = storage.bounds(grown, name + "_bucket")
-    everything = max(bounds.values(), default=0)
-    below = [bound for bound in bounds if bounds[bound] >= everything]
+    grow(grown, after, before)
+    counts = bounds(grown, name + "_bucket")
+    everything = max(counts.values(), default=0)
+    below = [bound for bound in counts if counts[bound] >= everything]
     return min(below, default=float("inf")) * 1e3
+
+
+# The broker ----------------------------------------------------------------------------------------------------------------------
+
+
+class Broker:
+    def __init__(self, args):
+        self.args = args
+        self.data = os.path.join(args.work, "data")
+        self.log_path = os.path.join(args.work, "log")
+        self.port, self.admin = free_port(), free_port()
+        self.process = None
+
+    def start(self):
+        """Returns when a produce request with acks=all is acknowledged."""
+        command = [self.args.coreline, "serve", "--data-dir", self.data, "--listen", f"127.0.0.1:{self.port}",
+                   "--admin-listen", f"127.0.0.1:{self.admin}"]
+        command += ["--shards", str(self.args.shards)] if self.args.shards else []
+        for setting in self.args.set:
+            command += ["--set", setting]
+        environment = dict(os.environ, NO_COLOR="1")
+        with open(self.log_path, "ab") as log:
+            start = time.monotonic()
+            # Whatever this process keeps to: the broker sees all CPUs, and its first shard takes the first of them.
+            def begin():
+                os.sched_setaffinity(0, CPUS)
+
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=begin, env=environment)
+        while not accepted(self.port):
+            if self.process.poll() is not None or time.monotonic() - start > 120:
+                with open(self.log_path, encoding="utf-8", errors="replace") as log:
+                    sys.exit(f"the broker does not serve, status {self.process.returncode}:\n{log.read()[-3000:]}")
+            time.sleep(0.001)
+
+    def kill(self):
+        if self.process is not None and self.process.poll() is None:
+            self.process.send_signal(signal.SIGKILL)
+            self.process.wait()
+
+    def metrics(self):
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.admin}/metrics", timeout=30) as answer:
+            lines = answer.read().decode().splitlines()
+        return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1]) for line in lines if not line.startswith("#")}
+
+
+def accepted(port):
+    """Whether a record of a topic of its own is accepted."""
+    topic = string("first")
+    try:
+        with socket.create_connection(("127.0.0.1", port), timeout=60) as stream:
+            ask(stream, 3, 4, struct.pack(">i", 1) + topic + b"\x01")
+            batch = record_batch([b"first"])
+            body = struct.pack(">hhi", -1, -1, 10_000) + struct.pack(">i", 1) + topic + struct.pack(">iii", 1, 0, len(batch)) + batch
+            answer = ask(stream, 0, 7, body)
+            return struct.unpack_from(">h", answer, 4 + len(topic) + 4 + 4)[0] == 0
+    except (OSError, struct.error):
+        return False
+
+
+def connect(port):
+    stream = socket.create_connection(("127.0.0.1", port), timeout=120)
+    stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return stream
+
+
+def free_port():
+    with socket.socket() as free:
+        free.bind(("127.0.0.1", 0))
+        return free.getsockname()[1]
+
+
+def pin_this():
+    """Takes this process, and what it starts from now on, off the first CPU; where there is only one, it stays."""
+    os.sched_setaffinity(0, CPUS[1:] or CPUS)
+
+
+def grow(sums, after, before):
+    for series, value in after.items():
+        sums[series] = sums.get(series, 0) + value - before.get(series, 0)
+
+
+def total(metrics, name):
+    return sum(value for series, value in metrics.items() if series.split("{")[0] == name)
+
+
+def bounds(metrics, name, label=""):
+    """Cumulative counts by upper bound in seconds, of all shards together."""
+    found = {}
+    for series, value in metrics.items():
+        if series.startswith(name) and label in series:
+            bound = re.search(r'le="([^"]+)"', series).group(1)
+            bound = float("inf") if bound == "+Inf" else float(bound)
+            found[bound] = found.get(bound, 0) + value
+    return found
 
 
 # The requests: name, rounds (None for bodies that differ), API key, version, body ----------------------------------------------------

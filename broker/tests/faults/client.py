@@ -3,14 +3,11 @@
 Raw protocol, standard library only. One record to a batch; its sequence is its number, so that each batch of the log says which one it should be.
 """
 
-import os
 import random
 import socket
 import struct
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.realpath(__file__)), "../../../bench-harness/clients"))
-from storage import ask, crc32c, string, varint  # noqa: E402
+from protocol import ask, crc32c, string, varint
 
 # A broker that does not answer for so long hangs, seconds.
 HANGS_AFTER = 60

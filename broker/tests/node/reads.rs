@@ -2,7 +2,7 @@
 //! partitions take little memory and few descriptors, and all of them are there after a kill; what each durability class promises of a kill
 //! -9.
 //!
-//! The figures on a quiet machine with a release build come from `bench-harness/clients/storage.py`.
+//! The figures on a quiet machine with a release build come from the load tester's `catch-up`, `recovery` and `partitions-10k`.
 
 use std::fs::File;
 use std::net::TcpStream;
