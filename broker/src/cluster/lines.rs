@@ -1,6 +1,6 @@
 //! The quorum's connections: a line to each other member, and the answering of their lines.
 //!
-//! The library makes a new line for each request for a vote, and drops it after the election timeout. Connecting may take longer than
+//! The library makes a new line for each request for a vote, and that ends after the election timeout. Connecting may take longer than
 //! that, so such a line leaves its connection, finished or not, to the next line to that member. A candidate makes two, because as the
 //! leader it needs one for entries and one for heartbeats before the next election timeout.
 
@@ -75,7 +75,7 @@ impl<D: Disk> QuorumNetwork for Lines<D> {
     }
 }
 
-/// The library drops a heartbeat's call after one interval, so what takes longer is kept here for the next call.
+/// A call may be dropped at any time, so what takes longer is kept here for the next call.
 struct Line<D: Disk> {
     node: Weak<Node<D>>,
     left: Rc<Left>,

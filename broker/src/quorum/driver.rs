@@ -334,7 +334,7 @@ pub(super) fn library_config(config: &QuorumConfig) -> Result<openraft::Config, 
         heartbeat_interval: config.election_timeout_ms / 3,
         election_timeout_min: config.election_timeout_ms,
         election_timeout_max: config.election_timeout_ms * 5 / 3,
-        backoff: "20ms 40ms ...200ms".to_owned(),
+        backoff: Some("20ms 40ms ...200ms".to_owned()),
         // A leader that hears nobody falls silent, so that those who still hear it elect another.
         quorum_loss_probe_interval: Some(config.election_timeout_ms * 5),
         // The commit position reaches the disk late, so a leader that restarts must be elected again.

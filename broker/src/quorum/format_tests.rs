@@ -56,3 +56,9 @@ fn frames_of_the_log_keep_their_bytes() {
     let members = Membership::new(vec![[4].into(), [4, 9].into()], nodes).expect("all voters are nodes");
     pin(&StoredPayload::Membership((&members).into()), &[2, 2, 1, 4, 2, 4, 9, 2, 4, 1, b'a', 9, 0]);
 }
+
+#[test]
+fn a_stored_membership_without_voters_is_refused() {
+    let stored = super::stored::StoredMembershipConfig { configs: vec![vec![4], vec![]], nodes: vec![(4, String::new())] };
+    assert!(stored.to_membership().is_err_and(|why| why.contains("a set of voters is empty")));
+}

@@ -12,15 +12,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
+use openraft::errors::RaftError;
 use openraft::impls::{BasicNode, ProgressResponder};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
 use openraft::{ChangeMembers, EntryPayload, Precondition, Raft, ReadPolicy};
 use openraft_rt::{Instant, WatchReceiver};
 
 use super::driver::{MetadataLog, QuorumConfig, QuorumError, QuorumHandle, Writer, check_together, fatal, library_config};
 use super::mark::{Mark, shorter_than_mark};
-use super::network::{Answer, Members, Message, QuorumNetwork, entries_after};
+use super::network::{Answer, Members, Message, QuorumNetwork, append_answer, entries_after, handed_over_by};
 use super::snapshot::CONTENT_BYTES_MAX;
 use super::state_machine::{self, StateMachine};
 use super::store::LogStore;
@@ -106,7 +107,10 @@ impl<D: Disk> QuorumHandle<D> {
         }
         state.name_controller_by(log.clone());
         let settings = Arc::new(library_config(&config)?);
-        let raft = Raft::new(member, settings, Members(network), store, machine).await.map_err(fatal)?;
+        let raft = Raft::new(member, settings, Members(network), store, machine).await.map_err(|error| match error {
+            RaftError::Fatal(error) => fatal(error),
+            RaftError::APIError(error) => QuorumError::Failed(error.to_string()),
+        })?;
         let has_members = members.is_some();
         if founds && !has_members {
             let members = BTreeMap::from([(member, BasicNode::default())]);
@@ -312,15 +316,13 @@ impl<D: Disk> QuorumHandle<D> {
                 let named = previous.map(LogId::from).into_iter().chain(entries.iter().map(|entry| entry.log_id));
                 self.compare_history(vote.term, named).map_err(|error| text(&error))?;
                 let rpc = AppendEntriesRequest { vote: vote.into(), prev_log_id, entries, leader_commit };
-                match raft.append_entries(rpc).await.map_err(|error| text(&error))? {
-                    AppendEntriesResponse::Success => Answer::Done,
-                    AppendEntriesResponse::PartialSuccess(last) => Answer::AppendedUpTo(last.map(Into::into)),
-                    AppendEntriesResponse::Conflict => Answer::Conflict,
-                    AppendEntriesResponse::HigherVote(vote) => Answer::Vote((&vote).into()),
-                }
+                let last = rpc.last_log_id();
+                append_answer(raft.append_entries(rpc).await.map_err(|error| text(&error))?, last)
             }
             Message::Vote { vote, last, trial, handed_over } => {
-                let rpc = VoteRequest { vote: vote.into(), last_log_id: last.map(Into::into), leadership_transfer: handed_over };
+                let own = self.log.with(|content| content.vote);
+                let leadership_transfer_from = if handed_over { own.and_then(|own| handed_over_by(own, vote.term)) } else { None };
+                let rpc = VoteRequest { vote: vote.into(), last_log_id: last.map(Into::into), leadership_transfer_from };
                 let voted = if trial { raft.pre_vote(rpc).await } else { raft.vote(rpc).await }.map_err(|error| text(&error))?;
                 Answer::Voted { vote: (&voted.vote).into(), granted: voted.vote_granted, last: voted.last_log_id.map(Into::into) }
             }

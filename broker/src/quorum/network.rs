@@ -1,7 +1,7 @@
 //! The quorum's messages to other members, in forms whose encoding is fixed, and the sending side of the consensus library's network.
 //!
-//! Connections come from a [`QuorumNetwork`]; `member.rs` answers. The library's deadlines are not used for entries and snapshots, because
-//! they are as short as a heartbeat.
+//! Connections come from a [`QuorumNetwork`]; `member.rs` answers. The library's deadlines are used only in elections. Those for entries
+//! and snapshots are as short as a heartbeat.
 
 use std::future::Future;
 use std::io;
@@ -12,12 +12,14 @@ use futures_util::future::LocalBoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
 use super::stored::{Blob, StoredEntry, StoredLogId, StoredVote};
-use super::types::{Entry, MetadataSnapshot, QuorumTypes, Vote};
+use super::types::{Entry, LogId, MetadataSnapshot, QuorumTypes, Vote};
+use crate::runtime::clock;
 
 /// Bytes of a snapshot in one message.
 const PIECE_BYTES: usize = 1024 * 1024;
@@ -97,16 +99,58 @@ impl Member {
         self.0.call(message).await.map_err(|error| Unreachable::new(&error))
     }
 
+    /// The library never gives up a call of an election. Without a deadline, each round would hold one more connection to a silent member.
+    async fn call_in_election(&mut self, message: Message, option: &RPCOption) -> Result<Answer, Unreachable<QuorumTypes>> {
+        let answer = clock::within(option.hard_ttl(), self.call(message)).await;
+        answer.unwrap_or_else(|| Err(Unreachable::new(&io::Error::from(io::ErrorKind::TimedOut))))
+    }
+
     async fn ask_for_vote(
         &mut self,
         rpc: VoteRequest<QuorumTypes>,
+        option: &RPCOption,
         trial: bool,
     ) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
         let (vote, last) = ((&rpc.vote).into(), rpc.last_log_id.map(Into::into));
-        match self.call(Message::Vote { vote, last, trial, handed_over: rpc.leadership_transfer }).await? {
+        let handed_over = rpc.leadership_transfer_from.is_some();
+        match self.call_in_election(Message::Vote { vote, last, trial, handed_over }, option).await? {
             Answer::Voted { vote, granted, last } => Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), granted)),
             other => Err(unexpected(&other).into()),
         }
+    }
+}
+
+/// The leader that has asked for a `handed_over` election in `term`, if it is the one that this member follows with its `own` vote.
+///
+/// The message does not name it, but the chosen member always stands in the next quorum epoch, and an epoch has one leader. So a late
+/// request for epoch 6 ends the lease of the leader of epoch 5, and never that of a later one.
+pub(super) fn handed_over_by(own: Vote, term: u64) -> Option<Vote> {
+    let is_next_epoch = own.leader_id.term.checked_add(1) == Some(term);
+    (own.committed && is_next_epoch).then_some(own)
+}
+
+/// The answer to an `Append` whose entries end at `last`.
+pub(super) fn append_answer(result: AppendResult<QuorumTypes>, last: Option<LogId>) -> Answer {
+    match result {
+        Ok(appended) if appended >= last => Answer::Done,
+        Ok(appended) => Answer::AppendedUpTo(appended.map(Into::into)),
+        // Released nodes know no hint. Without one, the leader finds the common entry by a binary search.
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => Answer::Conflict,
+        Err(AppendError::HigherVote(vote)) => Answer::Vote((&vote).into()),
+    }
+}
+
+/// What an answer says about the entries after `previous` up to `last`; `None` if it cannot be the answer to them.
+fn append_result(answer: &Answer, previous: Option<LogId>, last: Option<LogId>) -> Option<AppendResult<QuorumTypes>> {
+    match *answer {
+        Answer::Done => Some(Ok(last)),
+        Answer::AppendedUpTo(appended) => {
+            let appended = appended.map(LogId::from);
+            (previous..=last).contains(&appended).then_some(Ok(appended))
+        }
+        Answer::Conflict => Some(Err(AppendError::Conflict { log_id: previous?, hint: None })),
+        Answer::Vote(vote) => Some(Err(AppendError::HigherVote(vote.into()))),
+        Answer::Voted { .. } => None,
     }
 }
 
@@ -121,45 +165,36 @@ impl RaftNetworkV2<QuorumTypes> for Member {
         &mut self,
         rpc: AppendEntriesRequest<QuorumTypes>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<QuorumTypes>, RPCError<QuorumTypes>> {
+    ) -> Result<AppendResult<QuorumTypes>, RPCError<QuorumTypes>> {
         let message = Message::Append {
             vote: (&rpc.vote).into(),
             previous: rpc.prev_log_id.map(Into::into),
             entries: rpc.entries.iter().map(Into::into).collect(),
             committed: rpc.leader_commit.map(Into::into),
         };
-        match self.call(message).await? {
-            Answer::Done => Ok(AppendEntriesResponse::Success),
-            Answer::AppendedUpTo(last) => Ok(AppendEntriesResponse::PartialSuccess(last.map(Into::into))),
-            Answer::Conflict => Ok(AppendEntriesResponse::Conflict),
-            Answer::Vote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
-            other => Err(unexpected(&other).into()),
-        }
+        let answer = self.call(message).await?;
+        append_result(&answer, rpc.prev_log_id, rpc.last_log_id()).ok_or_else(|| unexpected(&answer).into())
     }
 
-    async fn vote(
-        &mut self,
-        rpc: VoteRequest<QuorumTypes>,
-        _option: RPCOption,
-    ) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
-        self.ask_for_vote(rpc, false).await
+    async fn vote(&mut self, rpc: VoteRequest<QuorumTypes>, option: RPCOption) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
+        self.ask_for_vote(rpc, &option, false).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<QuorumTypes>,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<VoteResponse<QuorumTypes>, RPCError<QuorumTypes>> {
-        self.ask_for_vote(rpc, true).await
+        self.ask_for_vote(rpc, &option, true).await
     }
 
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest<QuorumTypes>,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<TransferLeaderResponse<QuorumTypes>, RPCError<QuorumTypes>> {
         let last = rpc.last_log_id().map(|last| (*last).into());
-        self.call(Message::HandOver { vote: rpc.from_leader().into(), to: *rpc.to_node_id(), last }).await?;
+        self.call_in_election(Message::HandOver { vote: rpc.from_leader().into(), to: *rpc.to_node_id(), last }, &option).await?;
         Ok(Ok(()))
     }
 
@@ -180,5 +215,38 @@ impl RaftNetworkV2<QuorumTypes> for Member {
             }
         };
         futures_lite::future::or(sending, async { Err(cancel.await.into()) }).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(index: u64) -> Option<LogId> {
+        Some(LogId::new_term_index(5, index))
+    }
+
+    #[test]
+    fn the_result_of_an_append_reaches_the_leader_unchanged() {
+        let conflict = AppendError::Conflict { log_id: id(3).unwrap(), hint: None };
+        for result in [Ok(id(8)), Ok(id(6)), Ok(id(3)), Err(conflict), Err(AppendError::HigherVote(Vote::new(6, 2)))] {
+            assert_eq!(append_result(&append_answer(result.clone(), id(8)), id(3), id(8)), Some(result));
+        }
+        assert!(matches!(append_answer(Ok(id(8)), id(8)), Answer::Done), "as released nodes answer");
+    }
+
+    #[test]
+    fn a_hand_over_ends_only_the_lease_of_the_leader_that_asked_for_it() {
+        let leader = Vote::new_committed(5, 1);
+        assert_eq!([5, 6, 7].map(|term| handed_over_by(leader, term)), [None, Some(leader), None]);
+        assert_eq!(handed_over_by(Vote::new(5, 1), 6), None, "a candidate hands nothing over");
+    }
+
+    #[test]
+    fn an_answer_that_does_not_fit_the_entries_counts_for_nothing() {
+        for outside in [None, id(2), id(9)] {
+            assert_eq!(append_result(&Answer::AppendedUpTo(outside.map(Into::into)), id(3), id(8)), None);
+        }
+        assert_eq!(append_result(&Answer::Conflict, None, id(8)), None, "every log has the beginning");
     }
 }

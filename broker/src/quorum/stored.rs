@@ -144,6 +144,10 @@ impl From<&Membership> for StoredMembershipConfig {
 impl StoredMembershipConfig {
     /// Converts to the library's type. The error is a message.
     pub fn to_membership(&self) -> Result<Membership, String> {
+        // The library accepts this, although no entry could be committed after it.
+        if self.configs.iter().any(Vec::is_empty) {
+            return Err("the membership of the quorum is invalid: a set of voters is empty".to_owned());
+        }
         let configs = self.configs.iter().map(|voters| voters.iter().copied().collect()).collect();
         let nodes: BTreeMap<u64, BasicNode> = self.nodes.iter().map(|(id, addr)| (*id, BasicNode::new(addr))).collect();
         Membership::new(configs, nodes).map_err(|error| format!("the membership of the quorum is invalid: {error}"))
