@@ -80,6 +80,10 @@ pub(crate) fn crate_uses(source: &Source) -> Vec<String> {
     for (line, text) in source.code_lines() {
         for &(folder, _) in CRATE_TABLE.iter().filter(|_| text.contains("coreline_")) {
             let name = format!("coreline_{}", folder.trim_end_matches("-harness"));
+            // A folder such as `model_test/` holds only tests.
+            if folder == "testkit" && source.path.contains("_test/") {
+                continue;
+            }
             // A crate's binary uses its own library.
             if folder != source.krate() && text.contains(&format!("{name}::")) && !allowed(source.krate()).contains(&folder) {
                 complaints.push(format!("{}:{line}: uses {folder}", source.path));
