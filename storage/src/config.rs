@@ -182,7 +182,7 @@ pub struct StoreConfig {
     /// Memory that outlives the process, for journal frames that are not written yet, bytes, a multiple of 64 KiB; 0 = none. Default 0,
     /// range 512 KiB to 1 GiB.
     pub shared_memory_bytes: usize,
-    /// More of that memory, for batches of class `Replicated` that bypass the journal, bytes, a multiple of 64 KiB. Default 0; both
+    /// More of that memory, for batches of the weaker classes that are written behind, bytes, a multiple of 64 KiB. Default 0; both
     /// together at most 1 GiB.
     pub arena_bytes: usize,
     /// Which batches bypass the journal. Default `Auto`.

@@ -24,9 +24,14 @@ impl Notify {
     pub(crate) fn notify(&self) {
         self.generation.set(self.generation.get() + 1);
         // Taken out first: a waker may run code that waits again.
-        let wakers = std::mem::take(&mut *self.wakers.borrow_mut());
-        for waker in wakers {
+        let mut woken = std::mem::take(&mut *self.wakers.borrow_mut());
+        for waker in woken.drain(..) {
             waker.wake();
+        }
+        // The list's memory is kept for the next waiters.
+        let mut wakers = self.wakers.borrow_mut();
+        if wakers.capacity() == 0 {
+            *wakers = woken;
         }
     }
 

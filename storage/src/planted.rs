@@ -111,6 +111,14 @@ LooseWithoutAnchor,
 AnchorReleased,
 /// A small batch goes to the journal although earlier ones are loose.
 CopySkipsLoose,
+/// A placed run is made durable by its own write, although earlier writes to its segment are not flushed.
+PlacedAfterUnflushed,
+/// A size that was set ahead is not flushed before durable writes below it.
+SizeAheadNotFlushed,
+/// A recovery point covers batches that have settled after the checkpoint took the producers.
+PointAfterProducers,
+/// The journal releases the entries of placed batches that have left the memory, although no checkpoint covers them.
+SettledEntriesReleased,
 /// Recovery writes a placed block again.
 RedoBelowPlaced,
 /// Recovery takes the bytes after the end of an anchored log for a loss of the journal.

@@ -263,7 +263,8 @@ impl<D: Disk> Store<D> {
             }
             std::future::pending().await
         };
-        let reporting = pin!(futures_lite::future::or(logs.acks.report_the_rest(&logs.disk), binding));
+        let reporting = futures_lite::future::or(logs.acks.report_the_rest(&logs.disk), logs.acks.report_when_due(&logs.disk));
+        let reporting = pin!(futures_lite::future::or(reporting, binding));
         let result = match select(writing, reporting).await {
             Either::Left((result, _)) => result,
             Either::Right((never, _)) => match never {},

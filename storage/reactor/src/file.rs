@@ -89,9 +89,18 @@ impl DirectFile {
 
     /// Writes up to 1,024 parts as one, and returns the number of bytes written.
     pub async fn write_parts_at(&self, owner: Rc<dyn Parts>, position: u64) -> io::Result<usize> {
+        self.write_parts(owner, position, 0).await
+    }
+
+    /// The same, and the bytes are durable afterwards. Unlike a separate flush, this needs no thread of the kernel.
+    pub async fn write_parts_durably_at(&self, owner: Rc<dyn Parts>, position: u64) -> io::Result<usize> {
+        self.write_parts(owner, position, libc::RWF_DSYNC).await
+    }
+
+    async fn write_parts(&self, owner: Rc<dyn Parts>, position: u64, flags: i32) -> io::Result<usize> {
         let vector = |part: &[u8]| libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len: part.len() };
         let vectors: Vec<libc::iovec> = owner.parts().into_iter().map(vector).collect();
-        let entry = opcode::Writev::new(self.number(), vectors.as_ptr(), length(vectors.len())?).offset(position).build();
+        let entry = opcode::Writev::new(self.number(), vectors.as_ptr(), length(vectors.len())?).offset(position).rw_flags(flags).build();
         // SAFETY: the vectors are held, and so is the owner. It stays shared, so what was borrowed from it stays valid.
         unsafe { self.run(entry, Some(Rc::new((vectors, owner)))) }.await
     }
@@ -106,6 +115,13 @@ impl DirectFile {
     /// Reserves space for the first `len` bytes. Size and content stay as they are.
     pub async fn reserve(&self, len: u64) -> io::Result<()> {
         let entry = opcode::Fallocate::new(self.number(), len).mode(libc::FALLOC_FL_KEEP_SIZE).build();
+        // SAFETY: the entry names no memory.
+        unsafe { self.run(entry, None) }.await.map(drop)
+    }
+
+    /// Reserves space for a range, and makes the file at least that long. The content stays as it is, and new bytes read as zeros.
+    pub async fn extend(&self, position: u64, len: u64) -> io::Result<()> {
+        let entry = opcode::Fallocate::new(self.number(), len).offset(position).build();
         // SAFETY: the entry names no memory.
         unsafe { self.run(entry, None) }.await.map(drop)
     }

@@ -1,6 +1,7 @@
 //! The background task of a store: when segments are written ahead of a checkpoint, and when one begins.
 //!
-//! Checkpoints begin under journal or memory pressure, and after 32 MiB of journal or `flush_interval` if a log has unsaved changes.
+//! Checkpoints begin under journal or memory pressure, and after 32 MiB of journal, 256 MiB of placed runs or `flush_interval` if a log has
+//! unsaved changes.
 
 use futures_util::future::{Either, select};
 
@@ -19,6 +20,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
     let store = &checkpoints.logs;
     let mut last_cycle = store.disk.now();
     let mut last_bytes = 0;
+    let mut last_placed = 0;
     // At the last cycle, and at the one before.
     let mut last_awaited = [0; 2];
     let mut last_completed = Ticket(0);
@@ -38,11 +40,11 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         let since_last = store.disk.now().saturating_sub(last_cycle);
         // What a start has to read is bounded by bytes too: where much is written, cycles come sooner.
         let JournalStats { bytes, frames_awaited, .. } = store.journal.stats();
-        let bytes = bytes + store.bulk.placed_bytes();
         let written = bytes - last_bytes;
-        let much = written >= RESTART_BYTES;
+        let placed = store.bulk.placed_bytes();
+        let much = written >= RESTART_BYTES || placed - last_placed >= PLACED_BYTES;
         let is_soon = since_last < store.config.flush_interval / 8 && store.memory.held_back().is_none();
-        let due = since_last >= store.config.flush_interval || (much && !is_soon);
+        let due = since_last >= store.config.flush_interval || (much && !is_soon) || store.memory.is_pinned();
         let waited_for = store.has_waiting_appends();
         let is_behind = journal_pressed || memory_pressed || waited_for || store.memory.unflushed() >= RESTART_BYTES / 2;
         let is_awaited = frames_awaited > last_awaited[1];
@@ -60,7 +62,8 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             // Everything durable goes under pressure, and where last blocks are little beside what is written. Otherwise only what was
             // durable at the last cycle, so that busy partitions keep their last block.
             let completed = store.journal.completed();
-            let few = written / (store.dirty_count() as u64).max(1) >= LAST_BLOCK_SHARE * store.disk.alignment() as u64;
+            let few =
+                (written + placed - last_placed) / (store.dirty_count() as u64).max(1) >= LAST_BLOCK_SHARE * store.disk.alignment() as u64;
             let horizon = if due && !few && !journal_pressed && !memory_pressed && !waited_for { last_completed } else { completed };
             let file = checkpoints.lock().await;
             // The last checkpoint may have had the lock, and nothing is written after it.
@@ -80,6 +83,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             last_cycle = store.disk.now().saturating_sub(checkpoints.idled.take());
             // What was written meanwhile counts for the next one.
             last_bytes = bytes;
+            last_placed = placed;
             last_awaited = [frames_awaited, last_awaited[0]];
             store.wake_appends();
             // Without progress (everything is in flight) wait for the journal instead of turning in a circle.
@@ -92,7 +96,11 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             store.disk.sleep(std::time::Duration::ZERO).await;
             continue;
         }
-        let is_ready = |log: &Log<D>| has_large_write(&log.inner().state.borrow(), write_bytes as u32, store.disk.alignment() as u32);
+        let is_ready = |log: &Log<D>| {
+            let state = log.inner().state.borrow();
+            let is_binders = state.last_ticket == Ticket::LOOSE || state.loose.settling.has_bound();
+            !is_binders && has_large_write(&state, write_bytes as u32, store.disk.alignment() as u32)
+        };
         if store.memory.unflushed() >= write_behind_bytes && store.dirty_logs().iter().any(is_ready) {
             store.journal.flush_written().await?;
             let _lock = checkpoints.lock().await;
@@ -118,8 +126,10 @@ async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
     store.disk.sleep(FULL_RETRY).await;
 }
 
-/// Bytes written to the journal or placed since the last cycle that make the next one due.
+/// Bytes written to the journal since the last cycle that make the next one due.
 const RESTART_BYTES: u64 = 32 << 20;
+/// The same for placed bytes. A start does not read them, but their first reader has to index them.
+const PLACED_BYTES: u64 = 256 << 20;
 /// Largest write to a segment while no acknowledgement waits for the device, in chunks.
 const UNAWAITED_CHUNKS: usize = 2;
 /// So many of them are collected before any is begun.

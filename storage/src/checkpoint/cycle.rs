@@ -11,10 +11,11 @@ use std::rc::Rc;
 use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::future::{Either, select};
 use futures_util::lock::MutexGuard;
+use futures_util::stream::{self, StreamExt};
 
 use super::Checkpoints;
 use super::log_start::take_segments_below_start;
-use super::table::{CheckpointEntry, CheckpointFile, Covered, SavedCut, SavedProducers};
+use super::table::{CheckpointEntry, CheckpointFile, Covered, RecoveryPoint, SavedCut, SavedProducers};
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::journal::Ticket;
@@ -22,12 +23,12 @@ use crate::log::aborted::AbortedFile;
 use crate::log::producers_file::{PRODUCERS_INLINE_BYTES_MAX, amendment, file_content, fold};
 use crate::log::shard_logs::ShardLogs;
 use crate::log::state::BlockHead;
-use crate::log::tail_memory::CACHED_PART;
-use crate::log::write::flusher::{FlushMode, flush_all, segment_file};
+use crate::log::write::flusher::{FlushMode, flush_all};
+use crate::log::write::segment_writer::{give_back, segment_file};
 use crate::log::write::write_size::WriteSize;
 use crate::log::{Log, LogInner, aborted_file, index_loader, sums};
 use crate::segment::name;
-use crate::segment::sums::SumMarks;
+use crate::segment::sums::{SavedSums, SumMarks};
 
 /// Flushes everything and writes the last checkpoint. Appends have stopped.
 pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
@@ -49,6 +50,9 @@ pub(super) async fn cycle<D: Disk>(
     let store = &checkpoints.logs;
     let logs = store.dirty_logs();
     flush_all(store, &logs, FlushMode::Checkpoint(horizon), size).await?;
+    if last {
+        end_files(store).await?;
+    }
     let mut flushed: Vec<Flushed<D>> = Vec::with_capacity(logs.len());
     // When the disk is full nothing of it comes into a table.
     gather(checkpoints, &logs, last, &mut flushed).await?;
@@ -90,8 +94,7 @@ pub(super) async fn cycle<D: Disk>(
         log.inner().state.borrow_mut().loose.is_barred = false;
         bound_idle_index(store, log.inner());
     }
-    // Of what is flushed a quarter of the budget stays in memory for readers. More stays only in spare memory (`log/spare.rs`).
-    let wanted_free = store.memory.pool().budget_bytes() - store.memory.pool().budget_bytes() / CACHED_PART;
+    let wanted_free = store.memory.room_after_checkpoint();
     while !store.memory.evict(wanted_free, EVICTED_PER_TURN) {
         let before = store.memory.pool().used_bytes();
         store.disk.sleep(std::time::Duration::ZERO).await;
@@ -110,6 +113,25 @@ pub(super) async fn cycle<D: Disk>(
     let gone = take_segments_below_start(checkpoints, logs.iter().map(Log::inner)).await;
     drop(file);
     gone.remove().await
+}
+
+/// Cuts back the active segments whose size was set ahead, so that a stopped broker's files end with their records.
+async fn end_files<D: Disk>(store: &ShardLogs<D>) -> Result<(), StorageError> {
+    let is_longer = |log: &Log<D>| {
+        let state = log.inner().state.borrow();
+        let active = state.segments.active();
+        active.extended > u64::from(active.size).next_multiple_of(store.disk.alignment() as u64)
+    };
+    let end = async |log: Log<D>| {
+        let log = log.inner();
+        let base = log.state.borrow().segments.active().base_offset;
+        let ended = async { give_back(store, log, &segment_file(store, log, base).await?, base).await };
+        if let Err(error) = ended.await {
+            tracing::warn!(%error, "cannot cut the segment back to its records");
+        }
+    };
+    stream::iter(store.open_logs().into_iter().filter(is_longer)).for_each_concurrent(store.config.flush_concurrency, end).await;
+    store.poison.check()
 }
 
 /// Before the last table of a run: makes it and its older copy stand alone, as earlier releases need. Returns the producer snapshots that
@@ -224,6 +246,9 @@ struct Flushed<D: Disk> {
     /// `None` for a log whose end was not read: then it did not change either.
     head: Option<Option<BlockHead>>,
     trimmed: Vec<Offset>,
+    /// Taken in the same moment as the producers. Placed blocks settle during the sync too, and the producers would not know their batches.
+    point: RecoveryPoint,
+    sums: SavedSums,
     producers: Option<SavedProducers>,
     /// With `producers`: they list no aborted transaction below this offset.
     void_below: Option<Offset>,
@@ -236,7 +261,8 @@ impl<D: Disk> Flushed<D> {
         let state = log.state.borrow();
         let written = state.segments.iter().filter(|s| s.flushed < s.written).map(|s| (s.base_offset, s.written, s.sums.marks())).collect();
         let head = (!state.head_missing).then(|| state.written_head.clone());
-        Flushed { log: log.clone(), written, head, trimmed, producers: None, void_below: None, aborted_files: None }
+        let (point, sums) = state.point_after_sync(&trimmed);
+        Flushed { log: log.clone(), written, head, trimmed, point, sums, producers: None, void_below: None, aborted_files: None }
     }
 
     /// After the sync: moves the flushed marks and what the next table says. Returns producer snapshots that no table will name any more.
@@ -245,9 +271,9 @@ impl<D: Disk> Flushed<D> {
         let state = &mut *state;
         let mut newly = 0u64;
         for (base, written, marks) in self.written {
-            if let Some(segment) = state.segments.get_mut(base) {
-                newly += u64::from(written.saturating_sub(segment.flushed));
-                segment.flushed = segment.flushed.max(written);
+            if let Some(segment) = state.segments.get_mut(base).filter(|segment| segment.flushed < written) {
+                newly += u64::from(written - segment.flushed);
+                segment.flushed = written;
                 segment.sum_marks = marks;
             }
         }
@@ -261,10 +287,16 @@ impl<D: Disk> Flushed<D> {
             }
         }
         if let Some(head) = self.head {
-            state.flushed_head = head;
+            let is_replaced = |head: &BlockHead| state.segments.get(head.segment_base).is_some_and(|segment| segment.flushed > head.end());
+            state.flushed_head = head.filter(|head| !is_replaced(head));
         }
         state.saved_void_below = self.void_below.unwrap_or(state.saved_void_below);
-        let point = state.flushed_point();
+        let (point, sums) = if planted!(PointAfterProducers) {
+            (state.flushed_point(), state.saved_sums(&state.flushed_point()))
+        } else {
+            (self.point, self.sums)
+        };
+        state.loose.settling.covered(&point);
         let mut epochs = state.epochs.clone();
         epochs.truncate_back(point.offset);
         let stale = match (&self.producers, state.saved.producers.file()) {
@@ -274,7 +306,7 @@ impl<D: Disk> Flushed<D> {
         state.saved = CheckpointEntry {
             log_start: state.log_start,
             high_watermark: state.high_watermark,
-            sums: state.saved_sums(&point),
+            sums,
             point,
             epochs,
             producers: self.producers.unwrap_or_else(|| std::mem::take(&mut state.saved.producers)),

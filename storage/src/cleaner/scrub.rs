@@ -10,7 +10,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use super::Cleaner;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile};
-use crate::log::write::flusher::segment_file;
+use crate::log::write::segment_writer::segment_file;
 use crate::log::{LogInner, sums};
 use crate::segment::sums::{SUM_BLOCK_BYTES, extend_sum};
 

@@ -296,6 +296,11 @@ impl Chunk {
         is_moved
     }
 
+    /// Whether it counts as spare memory.
+    pub(crate) fn is_set_aside(&self) -> bool {
+        self.block.spare_bytes.load(Ordering::Relaxed) > 0
+    }
+
     /// Published bytes.
     pub fn len(&self) -> usize {
         self.len.get()

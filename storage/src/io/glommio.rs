@@ -226,7 +226,11 @@ impl Disk for GlommioDisk {
     }
 
     async fn shared_memory(&self, dir: &Path, len: usize) -> IoResult<Option<SharedMemory>> {
-        self.0.memory.make(dir, len).await
+        self.0.memory.make(dir, len, 0).await
+    }
+
+    async fn shared_memory_with_later(&self, dir: &Path, len: usize, later: usize) -> IoResult<Option<SharedMemory>> {
+        self.0.memory.make(dir, len, later).await
     }
 
     async fn left_in_memory(&self, dir: &Path) -> IoResult<Option<Bytes>> {

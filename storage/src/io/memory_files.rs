@@ -23,12 +23,12 @@ impl MemoryFiles {
     }
 
     /// Makes the memory of the journal in `owner`.
-    pub(super) async fn make(&self, owner: &Path, len: usize) -> IoResult<Option<SharedMemory>> {
+    pub(super) async fn make(&self, owner: &Path, len: usize, later: usize) -> IoResult<Option<SharedMemory>> {
         let made = self.with_file(IoOp::Allocate, owner, move |file, owner| {
             let dir = file.parent().unwrap_or(file);
             shared_memory::check_dir(dir)?;
             shared_memory::remove_orphans(dir);
-            MappedMemory::create(file, owner, len)
+            MappedMemory::create_with_later(file, owner, len, later)
         });
         Ok(made.await?.map(SharedMemory::from))
     }

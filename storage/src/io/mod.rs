@@ -119,6 +119,13 @@ pub trait DiskFile: Clone + 'static {
     fn write_at(&self, buffer: Rc<Self::Buffer>, position: u64) -> impl Future<Output = IoResult<()>>;
     /// Like `write_at`, from several places in memory.
     fn write_gathered(&self, bytes: Rc<Gathered<Self::Buffer>>, position: u64) -> impl Future<Output = IoResult<()>>;
+    /// Like `write_gathered`, and these bytes are durable afterwards. Earlier writes to the file need not be.
+    fn write_gathered_durably(&self, bytes: Rc<Gathered<Self::Buffer>>, position: u64) -> impl Future<Output = IoResult<()>> {
+        async move {
+            self.write_gathered(bytes, position).await?;
+            self.sync().await
+        }
+    }
     /// Like `write_at`, for a write that a producer waits for. With `sync`, everything written to this file so far is durable afterwards.
     /// Returns the duration of that flush, or 0 if it was not measured separately.
     fn write_now(&self, buffer: Rc<Self::Buffer>, position: u64, sync: bool) -> impl Future<Output = IoResult<Duration>> {
@@ -149,6 +156,10 @@ pub trait DiskFile: Clone + 'static {
     fn size(&self) -> impl Future<Output = IoResult<u64>>;
     /// Reserves space without changing the file's size.
     fn allocate(&self, position: u64, len: u64) -> impl Future<Output = IoResult<()>>;
+    /// Like `allocate`, and a shorter file grows to the end of the range if the file system can do that. New bytes read as zeros.
+    fn extend(&self, position: u64, len: u64) -> impl Future<Output = IoResult<()>> {
+        self.allocate(position, len)
+    }
     /// Shortens or extends the file. It must not be shortened below bytes that were passed to `sendfile`.
     fn truncate(&self, size: u64) -> impl Future<Output = IoResult<()>>;
     /// Path by which the file was opened; later renames are not reflected.
@@ -183,6 +194,10 @@ pub trait Disk: Clone + 'static {
     /// Makes `len` bytes of zeros for the owner of `dir`, in memory that outlives this process, though not the machine; they take the place
     /// of what an earlier process left. `None` where there is no such memory.
     fn shared_memory(&self, dir: &Path, len: usize) -> impl Future<Output = IoResult<Option<SharedMemory>>>;
+    /// The same with `later` more bytes at the end, which take no memory until [`SharedMemory::provision`] has run for them.
+    fn shared_memory_with_later(&self, dir: &Path, len: usize, later: usize) -> impl Future<Output = IoResult<Option<SharedMemory>>> {
+        self.shared_memory(dir, len + later)
+    }
     /// What an earlier process left there.
     fn left_in_memory(&self, dir: &Path) -> impl Future<Output = IoResult<Option<Bytes>>>;
     /// Removes it; fine if there is none.

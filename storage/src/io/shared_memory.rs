@@ -1,8 +1,8 @@
 //! `SharedMemory`: memory that outlives the process: a file in a tmpfs, mapped shared. It is lost when the machine stops.
 //!
 //! One process writes it; the next one reads what is left ([`read_left`]). The head of the file names its owner, so that memory of
-//! data directories that are gone can be removed ([`remove_orphans`]). All pages are allocated at the start: a full tmpfs is an error then,
-//! not a fault later. `PrivateMemory` lends the same pieces from memory that ends with the process.
+//! data directories that are gone can be removed ([`remove_orphans`]). All pages are allocated before their first use: a full tmpfs is an
+//! error then, not a fault later. `PrivateMemory` lends the same pieces from memory that ends with the process.
 
 #![allow(unsafe_code)]
 
@@ -15,6 +15,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::ptr::NonNull;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
@@ -44,13 +45,12 @@ struct Region {
     len: usize,
     /// Ranges that a [`Piece`] has.
     lent: RefCell<Vec<Range<usize>>>,
-    #[allow(dead_code, reason = "keeps the memory")]
     keeper: Keeper,
 }
 
 #[allow(dead_code, reason = "they keep the memory")]
 enum Keeper {
-    Mapped(MappedMemory),
+    Mapped(Arc<MappedMemory>),
     /// Of [`PrivateMemory`].
     Slab(Slab),
     /// Of a simulated disk, which reads it after the end of its simulated process.
@@ -64,11 +64,13 @@ pub struct MappedMemory {
     len: usize,
     _addresses: Addresses,
     /// Locked as long as it is open.
-    _file: Flock<File>,
+    file: Flock<File>,
 }
 
 // SAFETY: it is the only owner of the mapping, which belongs to no thread; it gives out no reference into it.
 unsafe impl Send for MappedMemory {}
+// SAFETY: a shared reference only passes addresses to the kernel.
+unsafe impl Sync for MappedMemory {}
 
 /// Reserved addresses, among which a file can be mapped at the start of a huge page.
 struct Addresses(*mut libc::c_void, usize);
@@ -92,12 +94,18 @@ impl Drop for Addresses {
 impl MappedMemory {
     /// Makes `len` bytes of zeros in `file`, in place of what was there. `owner` is the directory that it belongs to.
     pub fn create(file: &Path, owner: &Path, len: usize) -> io::Result<MappedMemory> {
+        MappedMemory::create_with_later(file, owner, len, 0)
+    }
+
+    /// The same with `later` more bytes, which have no pages yet.
+    pub(super) fn create_with_later(file: &Path, owner: &Path, len: usize, later: usize) -> io::Result<MappedMemory> {
         assert!(len > WORDS_BYTES && len.is_multiple_of(ALIGNMENT_MIN), "shared memory of {len} bytes");
         let opened = open(OpenOptions::new().read(true).write(true).create(true), file)?;
         let mut opened = lock(opened, file)?;
         opened.set_len(0)?;
-        let len = OWNER_BYTES + len;
-        allocate(&opened, len)?;
+        let provided = OWNER_BYTES + len;
+        let len = provided + later;
+        opened.set_len(len as u64)?;
         opened.write_all(&owner_page(owner))?;
         let addresses = Addresses::reserve(len + HUGE_PAGE_BYTES)?;
         let aligned = addresses.0.map_addr(|address| address.next_multiple_of(HUGE_PAGE_BYTES));
@@ -110,12 +118,24 @@ impl MappedMemory {
         if start == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
-        if slabs::host_allows_huge_pages() {
-            // SAFETY: advice on that mapping, which changes no content. If it fails, as before Linux 6.1, small pages serve.
-            unsafe { libc::madvise(start, len, MADV_COLLAPSE) };
-        }
         let start = NonNull::new(start.cast()).ok_or_else(|| io::Error::other("mapped at address 0"))?;
-        Ok(MappedMemory { start, len, _addresses: addresses, _file: opened })
+        let mapped = MappedMemory { start, len, _addresses: addresses, file: opened };
+        mapped.provide(0..provided)?;
+        Ok(mapped)
+    }
+
+    /// Gives a range of the file its pages, huge ones if possible.
+    fn provide(&self, range: Range<usize>) -> io::Result<()> {
+        if slabs::host_allows_huge_pages() {
+            let first = range.start.next_multiple_of(HUGE_PAGE_BYTES);
+            for at in (first..range.end).step_by(HUGE_PAGE_BYTES).filter(|at| at + HUGE_PAGE_BYTES <= range.end) {
+                // The kernel needs one small page to make a huge one. With all of them it would clear every byte and then copy it.
+                allocate(&self.file, at..at + ALIGNMENT_MIN)?;
+                // SAFETY: advice on a part of the mapping, which changes no content. If it fails, as before Linux 6.1, small pages serve.
+                unsafe { libc::madvise(self.start.as_ptr().add(at).cast(), HUGE_PAGE_BYTES, MADV_COLLAPSE) };
+            }
+        }
+        allocate(&self.file, range)
     }
 }
 
@@ -123,7 +143,7 @@ impl From<MappedMemory> for SharedMemory {
     fn from(mapped: MappedMemory) -> SharedMemory {
         // SAFETY: `create` has mapped more than `OWNER_BYTES`.
         let (start, len) = (unsafe { mapped.start.add(OWNER_BYTES) }, mapped.len - OWNER_BYTES);
-        SharedMemory(Rc::new(Region { start, len, lent: RefCell::default(), keeper: Keeper::Mapped(mapped) }))
+        SharedMemory(Rc::new(Region { start, len, lent: RefCell::default(), keeper: Keeper::Mapped(Arc::new(mapped)) }))
     }
 }
 
@@ -134,6 +154,12 @@ impl SharedMemory {
     /// `start` is aligned to a page and valid for `len` bytes as long as `keeper` lives, and nobody else writes there meanwhile.
     pub(super) unsafe fn simulated(start: NonNull<u8>, len: usize, keeper: Rc<dyn std::any::Any>) -> SharedMemory {
         SharedMemory(Rc::new(Region { start, len, lent: RefCell::default(), keeper: Keeper::Simulated(keeper) }))
+    }
+
+    /// A job for another thread that allocates the pages from `start` on. It must succeed before they are used.
+    pub fn provision(&self, start: usize) -> impl FnOnce() -> io::Result<()> + Send + use<> {
+        let mapped = if let Keeper::Mapped(mapped) = &self.0.keeper { Some(Arc::clone(mapped)) } else { None };
+        move || mapped.map_or(Ok(()), |mapped| mapped.provide(OWNER_BYTES + start..mapped.len))
     }
 
     /// Length in bytes.
@@ -348,8 +374,8 @@ fn lock(file: File, path: &Path) -> io::Result<Flock<File>> {
         .map_err(|(_, _)| io::Error::new(io::ErrorKind::WouldBlock, format!("another process uses {}", path.display())))
 }
 
-fn allocate(file: &File, len: usize) -> io::Result<()> {
-    nix::fcntl::posix_fallocate(file, 0, len as libc::off_t).map_err(io::Error::from)
+fn allocate(file: &File, range: Range<usize>) -> io::Result<()> {
+    nix::fcntl::posix_fallocate(file, range.start as libc::off_t, range.len() as libc::off_t).map_err(io::Error::from)
 }
 
 /// Two lines: the mount namespace, and the directory, in which the second ends with the first zero.

@@ -1,7 +1,8 @@
 //! `Slabs`: large mappings with huge pages, from which a busy `ChunkPool` cuts its chunks one after the other.
 //!
 //! A slab is used again when all of its chunks are gone, which suits chunks that leave in the order of their age. Direct I/O pins and
-//! submits a huge page as one piece. The pool's owner decides how many slabs there are; without a free one, chunks come from the allocator.
+//! submits a huge page as one piece. The pool's owner decides how many slabs there are, and whether one is mapped when none is
+//! free. Otherwise chunks come from the allocator.
 
 #![allow(unsafe_code)]
 
@@ -85,6 +86,8 @@ pub(crate) struct Slabs {
     /// The slab that is being cut, and how far. Only the pool's shard takes this lock.
     current: Mutex<(Weak<Lease>, usize)>,
     count: AtomicUsize,
+    /// Up to so many bytes, `cut` maps a slab when none is free.
+    on_demand_bytes: AtomicUsize,
 }
 
 impl Slabs {
@@ -92,6 +95,11 @@ impl Slabs {
     pub(crate) fn add(&self, slab: Slab) {
         self.count.fetch_add(1, Ordering::Relaxed);
         lock(&self.free).push(slab);
+    }
+
+    /// Lets the stock grow on demand up to this size. The pages of such a slab come with their first use.
+    pub(crate) fn grow_on_demand(&self, bytes_max: usize) {
+        self.on_demand_bytes.store(bytes_max, Ordering::Relaxed);
     }
 
     /// Takes free ones of up to this many bytes, rounded up, out of the stock.
@@ -114,16 +122,30 @@ impl Slabs {
 
     /// Memory of `bytes`, a multiple of the alignment, that is the caller's alone while it holds the lease.
     pub(super) fn cut(self: &Arc<Slabs>, bytes: usize) -> Option<(NonNull<u8>, Arc<Lease>)> {
-        if bytes > CUT_BYTES_MAX || self.bytes() == 0 {
+        if bytes > CUT_BYTES_MAX || (self.bytes() == 0 && !self.may_grow()) {
             return None;
         }
         let mut current = self.current.try_lock().ok()?;
         let (lease, at) = match current.0.upgrade().filter(|_| current.1 + bytes <= SLAB_BYTES) {
             Some(lease) => (lease, current.1),
-            None => (Arc::new(Lease { slab: Some(self.free.try_lock().ok()?.pop()?), stock: Arc::downgrade(self) }), 0),
+            None => (Arc::new(Lease { slab: Some(self.next_slab()?), stock: Arc::downgrade(self) }), 0),
         };
         *current = (Arc::downgrade(&lease), at + bytes);
         Some((lease.slab.as_ref()?.address(at), lease))
+    }
+
+    fn may_grow(&self) -> bool {
+        self.bytes() + SLAB_BYTES <= self.on_demand_bytes.load(Ordering::Relaxed)
+    }
+
+    fn next_slab(&self) -> Option<Slab> {
+        let free = self.free.try_lock().ok()?.pop();
+        if free.is_some() || !self.may_grow() {
+            return free;
+        }
+        let slab = Slab::map()?;
+        self.count.fetch_add(1, Ordering::Relaxed);
+        Some(slab)
     }
 }
 
@@ -148,6 +170,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 mod tests {
     use super::*;
     use crate::io::ChunkPool;
+
+    #[test]
+    fn the_stock_grows_on_demand_only_as_far_as_chunks_need_and_it_may() {
+        let pool = ChunkPool::new(8 * SLAB_BYTES);
+        let slabs_for = |chunks: usize| {
+            let _held: Vec<_> = (0..chunks).map(|_| pool.chunk(1 << 20).unwrap()).collect();
+            pool.slabs().bytes() / SLAB_BYTES
+        };
+        assert_eq!(slabs_for(4), 0);
+        pool.slabs().grow_on_demand(3 * SLAB_BYTES);
+        assert_eq!([4, 8, 9, 16, 40].map(slabs_for), [1, 1, 2, 2, 3]);
+    }
 
     #[test]
     fn chunks_of_a_slab_do_not_overlap_and_it_returns_with_the_last_slice() {

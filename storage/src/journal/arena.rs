@@ -61,6 +61,10 @@ impl Arena {
         true
     }
 
+    pub(super) fn used_share(&self) -> f64 {
+        (self.end - self.oldest) as f64 / self.ring.len() as f64
+    }
+
     /// Whether enough waits for the next round.
     pub(super) fn is_due(&self) -> bool {
         self.end - self.taken >= self.ring.len() as u64 / DUE_PART

@@ -50,6 +50,10 @@ impl Costs {
         }
     }
 
+    pub(super) fn quick_durable_ns(&self) -> u64 {
+        self.durable.samples.iter().copied().min().unwrap_or(0)
+    }
+
     pub(super) fn summary(&self) -> JournalCosts {
         let range = |samples: &Recent| CostRange { p50_ns: samples.quantile(0.5), p99_ns: samples.quantile(0.99) };
         JournalCosts { written: range(&self.plain), durable: range(&self.durable) }

@@ -44,23 +44,23 @@ impl<D: Disk> Journal<D> {
         self.0.progress.notify();
     }
 
-    /// Whether there is an arena, in which a batch would outlive the process together with everything before it.
-    pub(crate) fn has_arena(&self) -> bool {
-        let state = self.0.state.borrow();
+    /// Whether there is an arena, in which a batch would outlive the process together with everything before it. The first call has one made.
+    pub(crate) fn ask_for_arena(&self) -> bool {
+        let state = &mut *self.0.state.borrow_mut();
+        if self.0.config.arena_bytes > 0 && !std::mem::replace(&mut state.arena_wanted, true) {
+            state.shared_memory_wanted = true;
+            self.0.work.notify();
+        }
         state.arena.is_some() && (state.frames.outlives_process(state.marks.written()) || planted!(LooseAfterUnshared))
     }
 
-    /// Puts a loose batch into the arena. True if it outlives the process from now on.
-    pub(crate) fn put_in_arena(&self, anchor: Ticket, header: &EntryHeader, data: EntryData<'_>) -> bool {
-        let is_usable = self.has_arena();
+    /// Puts a loose batch into the arena. If it outlives the process from now on: the share of the arena that is in use, 0 to 1.
+    pub(crate) fn put_in_arena(&self, anchor: Ticket, header: &EntryHeader, data: EntryData<'_>) -> Option<f64> {
+        let is_usable = self.ask_for_arena();
         let state = &mut *self.0.state.borrow_mut();
-        if self.0.config.arena_bytes > 0 && !std::mem::replace(&mut state.shared_memory_wanted, true) {
-            self.0.work.notify();
-        }
-        state.arena.as_mut().is_some_and(|arena| {
-            arena.free(state.marks.completed());
-            is_usable && arena.put(anchor, header, data)
-        })
+        let arena = state.arena.as_mut()?;
+        arena.free(state.marks.completed());
+        (is_usable && arena.put(anchor, header, data)).then(|| arena.used_share())
     }
 
     /// Whether the arena has enough for a round.

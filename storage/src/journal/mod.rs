@@ -25,6 +25,7 @@ mod entry_data;
 mod frame;
 mod held_room;
 mod marks;
+mod provision;
 mod read_ahead;
 mod recycle;
 mod replay;
@@ -130,6 +131,8 @@ struct State<D: Disk> {
     ended: bool,
     /// Entries were pushed that could be acknowledged sooner with shared memory.
     shared_memory_wanted: bool,
+    /// A log is busy enough to be written behind.
+    arena_wanted: bool,
     /// A push was refused for lack of files since the last release.
     space_refused: bool,
     stats: JournalStats,
@@ -160,6 +163,7 @@ impl<D: Disk> Journal<D> {
             drained: false,
             ended: false,
             shared_memory_wanted: false,
+            arena_wanted: false,
             space_refused: false,
             stats: opened.stats,
         };
@@ -379,9 +383,19 @@ impl<D: Disk> Journal<D> {
         state.stats.bytes + state.costs.zero_bytes
     }
 
+    /// The time of the quickest recent durable write, ns; 0 if none was measured.
+    pub(crate) fn quick_durable_ns(&self) -> u64 {
+        self.0.state.borrow().costs.quick_durable_ns()
+    }
+
     /// How long writes and flushes have stalled so far.
     pub(crate) fn stalled(&self) -> std::time::Duration {
         self.0.state.borrow().costs.stalled
+    }
+
+    /// Whether frames are built in shared memory.
+    pub(crate) fn has_shared_frames(&self) -> bool {
+        self.0.state.borrow().frames.shared.is_some()
     }
 
     /// Builds large frames in this slab from now on, or in none.

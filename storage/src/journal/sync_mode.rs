@@ -31,10 +31,11 @@ pub(super) async fn probe<D: Disk>(disk: &D, plain: &D::File, poison: &Poison, c
     let (dsync, flush) = (dsync_times[PROBE_ROUNDS / 2], flush_times[PROBE_ROUNDS / 2]);
     let one_request = disk.durable_write_is_one_request();
     let mode = choose(dsync, flush);
+    let quickest_us = dsync_times[0].min(flush_times[0]).as_micros() as u64;
     let times = if mode == SyncMode::Dsync { dsync_times } else { flush_times };
     times.iter().for_each(|time| costs.durable.push(time.as_nanos() as u64));
     let (dsync_us, flush_us) = (dsync.as_micros() as u64, flush.as_micros() as u64);
-    tracing::info!(dsync_us, flush_us, ?one_request, ?mode, "journal sync mode chosen");
+    tracing::info!(dsync_us, flush_us, quickest_us, ?one_request, ?mode, "journal sync mode chosen");
     Ok(mode)
 }
 

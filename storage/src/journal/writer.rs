@@ -20,10 +20,8 @@ use std::time::Duration;
 
 use futures_util::future::{select, try_join, try_join_all, try_join4};
 
-use super::arena::Arena;
 use super::builder::{FrameBuffer, Sealed};
 use super::recycle::JournalFile;
-use super::shared::{SharedFrames, mark_in_use};
 use super::{FrameCost, Inner, SyncMode, Ticket};
 use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskBuffer, DiskFile, JournalIo, Piece};
@@ -269,53 +267,6 @@ impl<D: Disk> Inner<D> {
                 select(pin!(self.disk.sleep(wait)), pin!(sooner)).await;
             }
         }
-    }
-
-    /// Makes the memory that outlives the process when the first entry could use it.
-    async fn provide_shared_memory(&self) -> StorageResult<()> {
-        let bytes = self.config.shared_memory_bytes;
-        let wanted = self.work.until(|| {
-            let state = self.state.borrow();
-            if state.drained || state.ended { Some(false) } else { (bytes > 0 && state.shared_memory_wanted).then_some(true) }
-        });
-        if !wanted.await {
-            return Ok(());
-        }
-        let marked = async {
-            let Some(memory) = self.disk.shared_memory(&self.dir, bytes + self.config.arena_bytes).await? else { return Ok(None) };
-            let frames = SharedFrames::new(memory.clone(), self.identity).below(bytes);
-            mark_in_use(&self.disk, &self.dir, true).await?;
-            self.disk.sync_dir(&self.dir).await.map(|()| Some((frames, Arena::new(memory, bytes))))
-        };
-        match marked.await {
-            Ok(Some((frames, arena))) => {
-                tracing::debug!(journal = %self.dir.display(), bytes, "replicated records are acknowledged from shared memory");
-                self.state.borrow_mut().frames.shared = Some(frames);
-                self.state.borrow_mut().arena = arena;
-            }
-            Ok(None) => return Ok(()),
-            Err(error) => {
-                tracing::warn!(%error, "no shared memory for the journal: replicated records are acknowledged after their write");
-            }
-        }
-        let drained = self.work.until(|| {
-            let state = self.state.borrow();
-            if state.ended { Some(false) } else { state.drained.then_some(true) }
-        });
-        // A stop on a full disk may leave loose batches.
-        if drained.await && self.state.borrow().held_bytes == 0 {
-            self.state.borrow_mut().arena = None;
-            self.state.borrow_mut().frames.shared = None;
-            let removed = async {
-                mark_in_use(&self.disk, &self.dir, false).await?;
-                self.disk.sync_dir(&self.dir).await?;
-                self.disk.remove_shared_memory(&self.dir).await
-            };
-            if let Err(error) = removed.await {
-                tracing::warn!(%error, "shared memory of the journal is not removed");
-            }
-        }
-        Ok(())
     }
 
     /// Flushes written frames on demand, for tasks other than the workers that wrote them.

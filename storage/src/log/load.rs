@@ -11,7 +11,7 @@ use super::read::locate;
 use super::saved::SavedProducers;
 use super::shard_logs::ShardLogs;
 use super::state::BlockHead;
-use super::write::flusher::segment_file;
+use super::write::segment_writer::segment_file;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile};
 use crate::segment::name;

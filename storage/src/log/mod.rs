@@ -45,6 +45,7 @@ pub use self::read::read_plan;
 pub use self::read::reader::Reader;
 use self::read::{reader, timestamp, uncached};
 use self::write::appender;
+use self::write::bulk::settle;
 pub use self::write::{ack_progress, append_plan};
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
@@ -422,7 +423,7 @@ impl<D: Disk> LogInner<D> {
     }
 
     /// Moves the durable end forward and wakes those who wait for it.
-    pub(crate) fn set_durable_end(&self, end: Offset) {
+    pub(crate) fn set_durable_end(self: &Rc<Self>, end: Offset) {
         {
             let mut state = self.state.borrow_mut();
             if state.closed && end > state.log_end() || end <= state.durable_end {
@@ -432,6 +433,11 @@ impl<D: Disk> LogInner<D> {
         }
         self.advance_ack_end();
         self.durable.notify();
+        if self.state.borrow().loose.settling.has_bound()
+            && let Ok(store) = self.store()
+        {
+            settle::settle_if_worthwhile(&store, self);
+        }
     }
 
     /// Batches of class replicated are written up to `end`.

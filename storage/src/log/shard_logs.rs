@@ -65,12 +65,13 @@ impl<D: Disk> ShardLogs<D> {
     /// A shard without logs.
     pub(crate) fn new(disk: D, volume: Arc<Volume>, config: StoreConfig, journal: Journal<D>) -> ShardLogs<D> {
         let (dir, poison, claims) = (volume.dir.clone(), volume.poison.clone(), volume.claims.clone());
+        volume.note_flush_ns(journal.quick_durable_ns());
         ShardLogs {
             memory: TailMemory::new(config.tail_budget_bytes.next_multiple_of(ALIGNMENT_MIN)),
             pieces: Pieces::new(config.uncached_budget_bytes),
             open: OpenFiles::new(&config, disk.alignment()),
             acks: Acks::default(),
-            bulk: Bulk::new(Pace::new(config.bypass, journal.costs().durable.p50_ns)),
+            bulk: Bulk::new(Pace::new(config.bypass, volume.flush_ns())),
             space: SpaceGuard::new(claims, config.free_bytes_min == Some(0)),
             damage: Damage::default(),
             cuts: CutQueue::default(),
@@ -302,11 +303,9 @@ impl<D: Disk> ShardLogs<D> {
 
     /// Lets the pace of bulk data follow the device.
     pub(crate) fn observe_device(&self) {
-        self.bulk.pace.borrow_mut().observe(
-            self.disk.now(),
-            self.journal.device_bytes() + self.segment_bytes_written(),
-            self.journal.stalled(),
-        );
+        let mut pace = self.bulk.pace.borrow_mut();
+        pace.set_flush_ns(self.volume.flush_ns());
+        pace.observe(self.disk.now(), self.journal.device_bytes() + self.segment_bytes_written(), self.journal.stalled());
     }
 
     /// Asks for a ticket to become durable; does not wait.

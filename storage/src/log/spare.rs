@@ -1,19 +1,22 @@
 //! The task that gives a busy shard's tails and journal slabs, lets tails keep flushed records in spare memory, and returns both.
 //!
-//! Another thread touches new slabs, so no append waits for a page fault. `spare_plan.rs` decides on the amounts. The task sleeps while the
-//! shard is not busy and has no slab.
+//! Another thread touches new slabs, so no append waits for a page fault. Only a bulk load takes what it needs by itself: it would be faster
+//! than that thread, and memory from the allocator would be touched besides. `spare_plan.rs` decides on the amounts. The task sleeps while
+//! the shard is not busy and has no slab.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::shard_logs::ShardLogs;
-use super::spare_plan::{Credit, Held, is_growth_quiet, share};
+use super::spare_plan::{Credit, Held, Needed, is_bulk, is_growth_quiet, share};
 use super::tail_memory::{BUSY_BYTES, CACHED_PART};
 use crate::io::Disk;
 use crate::io::host_memory::HostMemory;
 use crate::io::slabs::{SLAB_BYTES, Slab, thread_time};
 
 const ROUND: Duration = Duration::from_millis(250);
+/// The load of the first round is estimated from this part of it.
+const FIRST_LOOK_PART: u32 = 16;
 /// Free slabs go after so many rounds without much load: 10 s.
 const CALM_ROUNDS: u32 = 40;
 /// Records leave spare memory after so many: 10 minutes.
@@ -60,30 +63,38 @@ pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>) -> Never {
         store.memory.take_arrived();
         store.memory.until_busy_bytes().await;
         if store.disk.now() < began + ROUND {
-            supply(store).await;
+            store.memory.take_arrived();
+            store.disk.sleep(ROUND / FIRST_LOOK_PART).await;
+            supply(store, (store.memory.take_arrived() * u64::from(FIRST_LOOK_PART)).max(BUSY_BYTES)).await;
         }
     }
 }
 
-/// Ends when the shard has been calm for long.
-async fn supply<D: Disk>(store: &ShardLogs<D>) {
+/// Ends when the shard has been calm for long. `first` stands for the bytes of the round before.
+async fn supply<D: Disk>(store: &ShardLogs<D>, mut first: u64) {
     let (memory, slabs, budget) = (&store.memory, store.memory.pool().slabs(), store.config.tail_budget_bytes);
     let (mut stake, mut credit, mut host, mut calm, mut peak) = (Stake::new(), Credit::default(), HostMemory::default(), 0, 0);
     let (mut next_look, mut last_cost, mut journal_has_slab) = (Duration::ZERO, Duration::ZERO, false);
+    let mut journaled = store.journal.stats().data_bytes;
     while calm <= CALM_ROUNDS || (calm <= STALE_ROUNDS && slabs.bytes() > 0) {
-        let (arrived, next_round) = (memory.take_arrived(), store.disk.now() + ROUND);
+        let (arrived, next_round) = (memory.take_arrived() + std::mem::take(&mut first), store.disk.now() + ROUND);
         calm = if arrived >= BUSY_BYTES { 0 } else { calm + 1 };
         credit.earn(arrived);
-        if !journal_has_slab && arrived >= JOURNAL_BUSY_BYTES && budget >= JOURNAL_BUDGET_MIN {
+        slabs.grow_on_demand(if is_bulk(arrived) { budget } else { 0 });
+        let journaled_before = std::mem::replace(&mut journaled, store.journal.stats().data_bytes);
+        // The entries of placed runs are small.
+        let is_journal_busy = journaled - journaled_before >= JOURNAL_BUSY_BYTES.max(arrived / 2) && !store.journal.has_shared_frames();
+        if !journal_has_slab && is_journal_busy && budget >= JOURNAL_BUDGET_MIN {
             store.journal.set_slab(store.disk.compute(new_slab).await.map(|(slab, _)| slab));
             journal_has_slab = true;
         } else if calm == CALM_ROUNDS && std::mem::take(&mut journal_has_slab) {
             store.journal.set_slab(None);
         }
-        // Free slabs have to last from one checkpoint's eviction to the next.
-        peak = (arrived as usize).max(memory.unflushed() as usize).max(peak - peak / 32);
-        let ready = if calm < CALM_ROUNDS { (peak + peak / 2).max(SLAB_BYTES).min(budget - budget / CACHED_PART) } else { 0 };
+        peak = (memory.take_peak() as usize).max(peak - peak / 32);
+        let needed = Needed::after(arrived, peak, budget);
+        let ready = if calm < CALM_ROUNDS { needed.unflushed } else { 0 };
         let working = ready + budget / CACHED_PART;
+        memory.set_cached_max(needed.cached_within(slabs.bytes(), budget));
         if store.config.tail_spare_bytes.is_none() && (calm == 0 || stake.0 > 0) && next_round >= next_look {
             (host, next_look) = (store.disk.compute(HostMemory::now).await, next_round + LOOK_EVERY);
         }
@@ -99,19 +110,21 @@ async fn supply<D: Disk>(store: &ShardLogs<D>) {
             store.disk.compute(|| drop(surplus)).await;
         }
         while calm == 0 && slabs.free_bytes() < 2 * ready && store.disk.now() < next_round {
-            let beyond = (slabs.bytes() + SLAB_BYTES).saturating_sub(working);
+            let is_needed = !is_bulk(arrived) && slabs.bytes() < ready + needed.cached;
             let is_affordable = credit.is_left() && is_growth_quiet(last_cost, arrived);
-            if beyond > if is_affordable || store.config.tail_spare_bytes.is_some() { spare } else { 0 } {
+            let is_asked_for = store.config.tail_spare_bytes.is_some_and(|bytes| bytes > 0);
+            if slabs.bytes() + SLAB_BYTES > working.saturating_add(spare) || !(is_needed || is_affordable || is_asked_for) {
                 break;
             }
             let Some((slab, cost)) = store.disk.compute(new_slab).await else { break };
             slabs.add(slab);
             last_cost = cost;
-            credit.spend(if beyond > 0 { cost } else { Duration::ZERO });
+            credit.spend(if is_needed { Duration::ZERO } else { cost });
         }
         store.disk.sleep(next_round.saturating_sub(store.disk.now())).await;
     }
     memory.set_spare(0, 0);
+    memory.set_cached_max(budget / CACHED_PART);
 }
 
 /// A slab with all its pages, and the CPU time that they took.

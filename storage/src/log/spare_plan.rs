@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use super::tail_memory::CACHED_PART;
 use crate::io::host_memory::HostMemory;
+use crate::io::slabs::SLAB_BYTES;
 
 /// Spare memory is at most this part of all, and as much stays available for others.
 const HOST_PART: usize = 4;
@@ -15,6 +17,36 @@ const CREDIT_NS_MAX: i64 = 100_000_000;
 const CHEAP_SLAB: Duration = Duration::from_millis(4);
 /// Bytes in a round from which a load is bulk: 32 MiB/s.
 const BULK_BYTES: u64 = 8 << 20;
+
+/// Under a bulk load dear pages count so many times. Each holds up all requests in flight, and those must stay rarer than one in a hundred.
+const DEAR_TIMES: u32 = 8;
+/// Flushed records that a bulk load keeps for its readers in any case.
+const CACHED_BYTES_MIN: usize = 2 * SLAB_BYTES;
+
+/// The memory that a shard gets whatever it costs, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Needed {
+    /// For records until they are flushed.
+    pub(super) unflushed: usize,
+    /// For flushed ones.
+    pub(super) cached: usize,
+}
+
+impl Needed {
+    /// After a round with so many appended bytes, of which `peak` were unflushed at once.
+    pub(super) fn after(appended_bytes: u64, peak: usize, budget: usize) -> Needed {
+        let cached_max = budget / CACHED_PART;
+        // A slab is free only when all of its chunks are.
+        let unflushed = (peak + peak / 4 + SLAB_BYTES).min(budget - cached_max);
+        let cached = if is_bulk(appended_bytes) { CACHED_BYTES_MIN.min(cached_max) } else { cached_max };
+        Needed { unflushed, cached }
+    }
+
+    /// The flushed bytes that may stay in the budget, so that new records find room in slabs of this size.
+    pub(super) fn cached_within(self, slab_bytes: usize, budget: usize) -> usize {
+        slab_bytes.saturating_sub(self.unflushed).clamp(self.cached, budget / CACHED_PART)
+    }
+}
 
 /// Spare memory that is in use, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +67,12 @@ pub(super) fn share(host: HostMemory, held: Held, budget: usize) -> usize {
 
 /// Whether spare memory may grow after a round with so many bytes. Under a light load dear pages would be its longest pauses.
 pub(super) fn is_growth_quiet(last_slab_cost: Duration, appended_bytes: u64) -> bool {
-    last_slab_cost <= CHEAP_SLAB || appended_bytes >= BULK_BYTES
+    last_slab_cost <= CHEAP_SLAB || is_bulk(appended_bytes)
+}
+
+/// Whether a round with so many bytes is one of a bulk load.
+pub(super) fn is_bulk(appended_bytes: u64) -> bool {
+    appended_bytes >= BULK_BYTES
 }
 
 /// CPU time that may be spent on new memory.
@@ -48,6 +85,7 @@ impl Credit {
     }
 
     pub(super) fn spend(&mut self, time: Duration) {
+        let time = if time > CHEAP_SLAB { time * DEAR_TIMES } else { time };
         self.0 = self.0.saturating_sub(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX));
     }
 
@@ -66,6 +104,16 @@ mod tests {
             |available, by_shard, by_process| share(HostMemory { total: 400, available }, Held { by_shard, by_process, shards: 2 }, 10);
         assert_eq!([of(390, 0, 0), of(290, 0, 100), of(260, 100, 130)], [100, 50, 70]);
         assert_eq!([of(80, 100, 100), of(20, 100, 100), of(120, 0, 0)], [60, 0, 0]);
+    }
+
+    #[test]
+    fn a_bulk_load_keeps_flushed_records_only_in_memory_that_it_has() {
+        const MIB: usize = 1 << 20;
+        let bulk = Needed::after(100 << 20, 16 * MIB, 256 * MIB);
+        assert_eq!(bulk, Needed { unflushed: 28 * MIB, cached: 16 * MIB });
+        assert_eq!([0, 64, 1024].map(|slabs| bulk.cached_within(slabs * MIB, 256 * MIB) / MIB), [16, 36, 64]);
+        assert_eq!(Needed::after(1 << 20, MIB, 256 * MIB).cached_within(0, 256 * MIB), 64 * MIB, "a light load");
+        assert_eq!(Needed::after(100 << 20, 4 * MIB, 4 * MIB), Needed { unflushed: 3 * MIB, cached: MIB });
     }
 
     #[test]

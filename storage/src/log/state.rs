@@ -18,7 +18,7 @@ use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::ProducerTable;
 use crate::segment::Segment;
 use crate::segment::set::SegmentSet;
-use crate::segment::sums::SavedSums;
+use crate::segment::sums::{SavedSums, SumMarks};
 
 /// The bytes of a segment's last block that is partly filled and on the disk.
 #[derive(Clone, Debug)]
@@ -153,7 +153,8 @@ impl LogState {
             return self.first_live().map(|batch| batch.ticket_first);
         }
         let point = &self.saved.point;
-        self.tail.batches_from_position(point.segment_base, point.position).map(|(_, batch)| batch.ticket_first).min()
+        let in_memory = self.tail.batches_from_position(point.segment_base, point.position).map(|(_, batch)| batch.ticket_first);
+        in_memory.chain(self.loose.settling.first_live_frame()).min()
     }
 
     /// True when the saved checkpoint does not cover everything.
@@ -203,16 +204,26 @@ impl LogState {
     /// The recovery point that the flushed bytes allow: the end of the last batch that lies wholly in them. It does not leave a sealed
     /// segment before that was cut to its exact size, because from then on the file's size is all that says where its batches end.
     pub fn flushed_point(&self) -> RecoveryPoint {
+        self.point_if(|segment| segment.flushed, |segment| segment.trimmed)
+    }
+
+    /// The same, and the checksums before it, for the time after a sync that begins now. That sync finishes the segments in `trimmed`.
+    pub(crate) fn point_after_sync(&self, trimmed: &[Offset]) -> (RecoveryPoint, SavedSums) {
+        let point = self.point_if(|segment| segment.written, |segment| segment.trimmed || trimmed.contains(&segment.base_offset));
+        let marks = |segment: &Segment| if segment.flushed < segment.written { segment.sums.marks() } else { segment.sum_marks };
+        (point, self.sums_with(&point, marks))
+    }
+
+    fn point_if(&self, flushed: impl Fn(&Segment) -> u32, is_trimmed: impl Fn(&Segment) -> bool) -> RecoveryPoint {
         let at_end = |s: &Segment| RecoveryPoint { segment_base: s.base_offset, position: s.size, offset: s.next_offset };
-        let Some(segment) =
-            self.segments.iter().find(|s| s.flushed < s.size || (s.sealed && !s.trimmed && !planted!(PointLeavesUntrimmed)))
-        else {
+        let is_unfinished = |s: &&Segment| flushed(s) < s.size || (s.sealed && !is_trimmed(s) && !planted!(PointLeavesUntrimmed));
+        let Some(segment) = self.segments.iter().find(is_unfinished) else {
             return at_end(self.segments.active());
         };
-        if segment.flushed == segment.size {
+        if flushed(segment) == segment.size {
             return at_end(segment);
         }
-        match self.tail.batches_from_position(segment.base_offset, segment.flushed).next() {
+        match self.tail.batches_from_position(segment.base_offset, flushed(segment)).next() {
             Some((segment_base, batch)) if planted!(RecoveryPointOffByOne) => {
                 RecoveryPoint { segment_base, position: batch.end, offset: batch.next_offset }
             }
@@ -224,7 +235,11 @@ impl LogState {
 
     /// Checksums of the bytes before a recovery point, for the checkpoint.
     pub fn saved_sums(&self, point: &RecoveryPoint) -> SavedSums {
-        let found = self.segments.get(point.segment_base).map(|s| s.sums.to_saved(point.position, s.sum_marks.sum_at(point.position)));
+        self.sums_with(point, |segment| segment.sum_marks)
+    }
+
+    fn sums_with(&self, point: &RecoveryPoint, marks: impl Fn(&Segment) -> SumMarks) -> SavedSums {
+        let found = self.segments.get(point.segment_base).map(|s| s.sums.to_saved(point.position, marks(s).sum_at(point.position)));
         let found = found.unwrap_or_default();
         if found.prefix.is_none() && self.saved.point == *point { self.saved.sums.clone() } else { found }
     }

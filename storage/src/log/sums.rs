@@ -14,7 +14,7 @@ use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
 use super::LogInner;
 use super::read::{reader, scan};
-use super::write::flusher::segment_file;
+use super::write::segment_writer::segment_file;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, page_cache};
 use crate::limits::READ_AHEAD_BYTES;

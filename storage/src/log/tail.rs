@@ -121,7 +121,7 @@ impl Tail {
             chunk.memory.append(part);
         }
         assert_eq!(chunk.end(), batch.end, "a batch was written beyond the room reserved for it");
-        chunk.sums.extend(batch.position, bytes);
+        chunk.sums.extend(batch.position, bytes, batch.ticket == Ticket::LOOSE);
         chunk.batches.push(batch);
     }
 
@@ -150,6 +150,17 @@ impl Tail {
     pub fn early_sum(&self, segment_base: Offset, block: u32) -> Option<u32> {
         let end = (block + 1) * SUM_BLOCK_BYTES;
         self.pieces(segment_base, end - 1, end).next()?.0.sums.of_block(block)
+    }
+
+    /// The checksum from the start of a block up to `end`, if the log ends there and it was taken.
+    pub(crate) fn early_prefix(&self, segment_base: Offset, end: u32) -> Option<u32> {
+        self.chunks.back().filter(|last| last.segment_base == segment_base)?.sums.up_to(end)
+    }
+
+    /// The oldest chunk that counts towards the budget, if it ends at or before this place.
+    pub(super) fn oldest_in_budget(&self, up_to: (Offset, u32)) -> Option<u64> {
+        let chunk = self.chunks.get(self.chunks.partition_point(|chunk| chunk.memory.is_set_aside()))?;
+        ((chunk.segment_base, chunk.end()) <= up_to).then_some(chunk.id)
     }
 
     /// Gives back a chunk that was reserved for a batch that did not become part of the log.

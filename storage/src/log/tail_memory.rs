@@ -1,9 +1,11 @@
 //! The memory that the logs of a shard share for their newest batches: chunks by age, and the number of unflushed bytes.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
+
+use coreline_wire::ids::Offset;
 
 use super::LogInner;
 use crate::io::{ChunkPool, Disk};
@@ -18,6 +20,19 @@ const HELD_BACK_PART: u64 = 4;
 /// The delay when all of it is.
 const HELD_BACK_MAX: Duration = Duration::from_millis(20);
 
+/// A checkpoint is due when this part of the budget has settled and cannot leave.
+const PINNED_PART: usize = 16;
+/// Chunks of spare memory that are looked at when bytes settle.
+const TRIMMED_AT_ONCE: usize = 64;
+
+/// Placed bytes that stay in memory for readers.
+struct Cached<D: Disk> {
+    log: Weak<LogInner<D>>,
+    /// The segment and the position up to which the log has settled.
+    up_to: (Offset, u32),
+    bytes: usize,
+}
+
 /// See the module documentation.
 pub(crate) struct TailMemory<D: Disk> {
     pool: ChunkPool,
@@ -26,6 +41,15 @@ pub(crate) struct TailMemory<D: Disk> {
     spare: RefCell<BTreeMap<u64, Weak<LogInner<D>>>>,
     /// The most bytes of those, and the bytes of free slabs that new records need before any are kept.
     spare_limits: Cell<(usize, usize)>,
+    /// Oldest first, and their sum, which is at most `cached_max`.
+    cached: RefCell<VecDeque<Cached<D>>>,
+    cached_bytes: Cell<usize>,
+    /// The most flushed bytes that stay in the budget.
+    cached_max: Cell<usize>,
+    /// Settled bytes that could not leave since the last checkpoint, because an earlier segment is not finished.
+    pinned_bytes: Cell<usize>,
+    /// The most unflushed bytes since `spare.rs` last asked.
+    peak: Cell<u64>,
     /// Bytes appended since `spare.rs` last asked.
     arrived: Cell<u64>,
     busy: Notify,
@@ -43,6 +67,11 @@ impl<D: Disk> TailMemory<D> {
             chunks: RefCell::default(),
             spare: RefCell::default(),
             spare_limits: Cell::default(),
+            cached: RefCell::default(),
+            cached_bytes: Cell::new(0),
+            cached_max: Cell::new(budget_bytes / CACHED_PART),
+            pinned_bytes: Cell::new(0),
+            peak: Cell::new(0),
             arrived: Cell::new(0),
             busy: Notify::default(),
             next_chunk: Cell::new(0),
@@ -73,6 +102,7 @@ impl<D: Disk> TailMemory<D> {
     /// A batch was appended. True when the flusher has to be woken.
     pub(crate) fn appended(&self, bytes: u64) -> bool {
         self.unflushed.set(self.unflushed.get() + bytes);
+        self.peak.set(self.peak.get().max(self.unflushed.get()));
         if self.arrived.replace(self.arrived.get() + bytes) < BUSY_BYTES && self.arrived.get() >= BUSY_BYTES {
             self.busy.notify();
         }
@@ -86,6 +116,44 @@ impl<D: Disk> TailMemory<D> {
     /// This many bytes are flushed, or were of a log that is gone.
     pub(crate) fn flushed(&self, bytes: u64) {
         self.unflushed.set(self.unflushed.get().saturating_sub(bytes));
+    }
+
+    /// A log has settled so many more bytes, and the oldest settled ones leave for them. True if a checkpoint has to help with that.
+    pub(crate) fn note_settled(&self, log: &Rc<LogInner<D>>, up_to: (Offset, u32), bytes: usize) -> bool {
+        let mut cached = self.cached.borrow_mut();
+        cached.push_back(Cached { log: Rc::downgrade(log), up_to, bytes });
+        self.cached_bytes.set(self.cached_bytes.get() + bytes);
+        while let Some(oldest) = cached.pop_front_if(|_| self.cached_bytes.get() > self.cached_max.get()) {
+            self.cached_bytes.set(self.cached_bytes.get() - oldest.bytes);
+            if oldest.log.upgrade().is_some_and(|log| !self.release_up_to(&log, oldest.up_to)) {
+                self.pinned_bytes.set(self.pinned_bytes.get() + oldest.bytes);
+            }
+        }
+        self.trim_spare(self.spare_limits.get().1.min(self.pool.room_bytes()), TRIMMED_AT_ONCE);
+        self.is_pinned()
+    }
+
+    /// False if one of the chunks has to stay.
+    fn release_up_to(&self, log: &Rc<LogInner<D>>, up_to: (Offset, u32)) -> bool {
+        loop {
+            let Some(id) = log.state.borrow().tail.oldest_in_budget(up_to) else { return true };
+            if self.release(log, id).is_none() {
+                return false;
+            }
+            self.chunks.borrow_mut().remove(&id);
+        }
+    }
+
+    /// Whether much has settled that only a checkpoint can free.
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.pinned_bytes.get() >= self.pool.budget_bytes() / PINNED_PART
+    }
+
+    /// A checkpoint is written: the room that it should make. The rest keeps flushed records for readers.
+    pub(crate) fn room_after_checkpoint(&self) -> usize {
+        self.pinned_bytes.set(0);
+        let budget = self.pool.budget_bytes();
+        budget - (self.cached_max.get() + self.unflushed.get() as usize).min(budget / CACHED_PART)
     }
 
     /// The flusher wants to be woken after this many bytes more.
@@ -113,6 +181,16 @@ impl<D: Disk> TailMemory<D> {
     /// Bytes appended since the last call.
     pub(super) fn take_arrived(&self) -> u64 {
         self.arrived.take()
+    }
+
+    /// The most unflushed bytes since the last call.
+    pub(super) fn take_peak(&self) -> u64 {
+        self.peak.replace(self.unflushed.get())
+    }
+
+    /// So many flushed bytes stay in the budget from now on.
+    pub(super) fn set_cached_max(&self, bytes: usize) {
+        self.cached_max.set(bytes);
     }
 
     /// Waits until they reach `BUSY_BYTES`.

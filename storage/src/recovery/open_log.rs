@@ -125,6 +125,7 @@ fn order_segments(
             }
             let mut active = Segment::on_disk(base, point.offset, point.position, false);
             active.allocated = size;
+            active.extended = size;
             segments.push(active);
         } else {
             let next = files.get(index + 1).map_or(point.segment_base, |(next, _)| *next);

@@ -47,6 +47,8 @@ pub struct Segment {
     pub on_disk: bool,
     /// Space reserved in the file, bytes.
     pub allocated: u64,
+    /// The file may be this long although less is written, because its size was set ahead.
+    pub extended: u64,
     /// Sparse indexes of the batches from `index_from` on.
     pub index: SegmentIndex,
     /// Position from which `index` is complete; 0 = all of it.
@@ -87,6 +89,7 @@ impl Segment {
             generation: 0,
             on_disk: false,
             allocated: 0,
+            extended: 0,
             index: SegmentIndex::default(),
             index_from: 0,
             unloaded_bytes: 0,

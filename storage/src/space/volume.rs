@@ -26,6 +26,8 @@ pub struct Volume {
     hangs: AtomicBool,
     free: AtomicU64,
     total: AtomicU64,
+    /// The quickest durable write that a store has measured at its opening, ns.
+    flush_ns: AtomicU64,
 }
 
 /// Why a volume takes no records.
@@ -43,7 +45,7 @@ impl Volume {
     /// A volume whose size is not known yet.
     pub fn new(dir: DataDir, poison: Poison, claims: Claims) -> Volume {
         let (syncs, hangs, free, total) = Default::default();
-        Volume { dir, poison, claims, syncs, hangs, free, total }
+        Volume { dir, poison, claims, syncs, hangs, free, total, flush_ns: AtomicU64::new(u64::MAX) }
     }
 
     /// The gravest one.
@@ -60,6 +62,18 @@ impl Volume {
     /// Notes it. True if that is news.
     pub fn note_hang(&self, hangs: bool) -> bool {
         self.hangs.swap(hangs, Relaxed) != hangs
+    }
+
+    /// A store has measured the time of a small durable write, ns. The least counts, because stores open together and delay each other.
+    pub(crate) fn note_flush_ns(&self, ns: u64) {
+        if ns > 0 {
+            self.flush_ns.fetch_min(ns, Relaxed);
+        }
+    }
+
+    /// That time; 0 if no store has measured it.
+    pub(crate) fn flush_ns(&self) -> u64 {
+        Some(self.flush_ns.load(Relaxed)).filter(|ns| *ns != u64::MAX).unwrap_or(0)
     }
 
     /// As of the last [`Volume::note_space`].

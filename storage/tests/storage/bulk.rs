@@ -20,17 +20,17 @@ use futures_lite::future::{block_on, yield_now};
 
 use crate::durability::{ROOT, batch, beside, config, context, disk, of_class, open, tp, until};
 
-const BYTES: usize = 100_000;
+pub(crate) const BYTES: usize = 100_000;
 
-fn bulk() -> StoreConfig {
+pub(crate) fn bulk() -> StoreConfig {
     StoreConfig { bypass: Bypass::From(BYTES), ..config(SyncMode::Flush) }
 }
 
-fn with_arena() -> StoreConfig {
+pub(crate) fn with_arena() -> StoreConfig {
     StoreConfig { shared_memory_bytes: 512 << 10, arena_bytes: 1 << 20, ..bulk() }
 }
 
-async fn append(store: &Store<SimDisk>, log: &Log<SimDisk>, bytes: usize) {
+pub(crate) async fn append(store: &Store<SimDisk>, log: &Log<SimDisk>, bytes: usize) {
     let batch = batch(log.log_end_offset().get() as u64, bytes);
     while let Err(error) = log.append(&batch, context(5_000)) {
         assert!(matches!(error, AppendError::Backpressure), "{error}");
@@ -38,21 +38,21 @@ async fn append(store: &Store<SimDisk>, log: &Log<SimDisk>, bytes: usize) {
     }
 }
 
-async fn acked(store: &Store<SimDisk>, log: &Log<SimDisk>, batches: usize, bytes: usize) {
+pub(crate) async fn acked(store: &Store<SimDisk>, log: &Log<SimDisk>, batches: usize, bytes: usize) {
     for _ in 0..batches {
         append(store, log, bytes).await;
         until(|| log.ack_end_offset() == log.log_end_offset()).await;
     }
 }
 
-async fn settle() {
+pub(crate) async fn settle() {
     for _ in 0..3000 {
         yield_now().await;
     }
 }
 
 /// For each batch of the first partition after a start, whether it can be read. If so, it is the one that was appended.
-async fn readable(disk: &SimDisk) -> Vec<bool> {
+pub(crate) async fn readable(disk: &SimDisk) -> Vec<bool> {
     let store = open(disk, bulk()).await;
     let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
     let mut found = Vec::new();
@@ -73,6 +73,8 @@ fn bulk_data_is_written_once() {
     for (class, bypass, bytes, expected) in [
         (Durable, Bypass::Auto, 1_000_000, 1.0..1.15),
         (Replicated, Bypass::Auto, 64_000, 1.0..1.15),
+        (Memory, Bypass::Auto, 64_000, 1.0..1.15),
+        (Replicated, Bypass::Never, 64_000, 2.0..2.2),
         (Durable, Bypass::Auto, 64_000, 2.0..2.2),
         (Durable, Bypass::Never, 1_000_000, 2.0..2.2),
     ] {
@@ -84,13 +86,15 @@ fn bulk_data_is_written_once() {
             let written = || store.stats().journal_stats.bytes + store.stats().segment_bytes_written;
             beside(&store, async {
                 let log = store.open_log(tp(0), of_class(class)).await.unwrap();
-                acked(&store, &log, 1, 100).await;
+                // The arena is made for a log that is busy.
+                acked(&store, &log, 3, 64_000).await;
                 settle().await;
-                for _ in 0..20 {
+                let (written_before, size_before) = (written(), log.size_bytes());
+                for _ in 0..40 {
                     append(&store, &log, bytes).await;
                 }
                 store.shutdown().await.unwrap();
-                let per_byte = written() as f64 / log.size_bytes() as f64;
+                let per_byte = (written() - written_before) as f64 / (log.size_bytes() - size_before) as f64;
                 assert!(expected.contains(&per_byte), "{class:?} {bypass:?} {bytes}: {per_byte}");
             })
             .await;
@@ -154,10 +158,13 @@ fn on_a_full_disk_the_journal_takes_what_cannot_be_placed() {
 
 #[test]
 fn nothing_is_acknowledged_after_a_failed_write_or_flush_of_the_segment() {
-    for fail in [SimDisk::fail_write, SimDisk::fail_sync] {
+    type Fail = fn(&SimDisk, u64, i32);
+    // A run of one write needs no separate flush.
+    let cases: [(Fail, usize); 3] = [(SimDisk::fail_write, 1 << 20), (SimDisk::fail_write, 4096), (SimDisk::fail_sync, 4096)];
+    for (fail, flush_chunk_bytes) in cases {
         block_on(async {
             let disk = disk(4);
-            let store = open(&disk, bulk()).await;
+            let store = open(&disk, StoreConfig { flush_chunk_bytes, ..bulk() }).await;
             let produce = async {
                 let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
                 acked(&store, &log, 1, BYTES).await;
@@ -174,7 +181,7 @@ fn nothing_is_acknowledged_after_a_failed_write_or_flush_of_the_segment() {
 }
 
 #[test]
-fn the_arena_acknowledges_at_once_until_it_is_full_and_outlives_the_process() {
+fn the_arena_acknowledges_at_once_until_it_is_half_full_and_outlives_the_process() {
     block_on(async {
         let disk = disk(5);
         let store = open(&disk, StoreConfig { journal_bytes_max: 16 << 20, ..with_arena() }).await;
@@ -187,7 +194,7 @@ fn the_arena_acknowledges_at_once_until_it_is_full_and_outlives_the_process() {
             for _ in 0..12 {
                 append(&store, &log, BYTES).await;
             }
-            assert_eq!((log.durable_end_offset().get(), log.ack_end_offset().get()), (4, 14));
+            assert_eq!((log.durable_end_offset().get(), log.ack_end_offset().get()), (4, 9));
             let killed = disk.kill(0, CrashMode::Mixed);
             until(|| log.ack_end_offset().get() == 16).await;
             killed

@@ -13,5 +13,6 @@ mod log_model;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
 mod planted_bugs;
 mod real_disk;
+mod routes;
 mod store;
 mod transactions;

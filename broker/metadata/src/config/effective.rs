@@ -165,7 +165,12 @@ pub fn store_config(config: &Config, segment_files: usize) -> StoreConfig {
         }
         _ => 0,
     };
-    let arena_bytes = (bytes(config.journal_bypass_memory_bytes) as usize).next_multiple_of(ALIGNMENT_MAX);
+    let arena_bytes = match u64::try_from(config.journal_bypass_memory_bytes) {
+        Ok(given) => given as usize,
+        // Records that wait there take that much less of the tail than those that wait for a checkpoint.
+        Err(_) => (bytes(config.tail_memory_bytes) as usize).min(StoreConfig::default().tail_budget_bytes) / 8,
+    };
+    let arena_bytes = arena_bytes.next_multiple_of(ALIGNMENT_MAX);
     // A budget must not refuse a batch that the usual defaults take.
     let usual = StoreConfig::default();
     let [tail, journal] = ["tail.memory.bytes", "journal.max.bytes"].map(|name| config.lowered(name).is_some());

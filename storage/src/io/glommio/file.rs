@@ -121,6 +121,16 @@ impl GlommioFile {
         counted.map(drop)
     }
 
+    fn count_reservation(&self, result: io::Result<()>, position: u64) -> IoResult<()> {
+        let result = match result {
+            // Some file systems, for example NFS, cannot reserve space; then there is no reservation.
+            Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
+            other => other,
+        };
+        let result = result.map_err(|e| self.0.error(IoOp::Allocate, Some(position), e));
+        self.0.disk.count(result, |_, _| ())
+    }
+
     /// Does what a thread has left of a write and its flush; how long the flush took.
     async fn finish_write(&self, written: io::Result<Written>, all: &[u8], position: u64, sync: bool) -> IoResult<Duration> {
         let written = written.map_err(|e| self.0.error(IoOp::Write, Some(position), e));
@@ -155,6 +165,19 @@ impl DiskFile for GlommioFile {
             Ok(done) if done < bytes.buffer.len() => self.0.write_rest(&bytes.to_vec(), position, done).await,
             whole => whole.map(|len| len as u64),
         })
+    }
+
+    async fn write_gathered_durably(&self, bytes: Rc<Gathered<DmaBuffer>>, position: u64) -> IoResult<()> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        self.0.check_aligned(IoOp::Write, position, bytes.buffer.len())?;
+        let written = self.0.file.write_parts_durably_at(bytes.clone(), position).await;
+        match written.map_err(|e| self.0.error(IoOp::Write, Some(position), e)) {
+            Ok(done) if done < bytes.buffer.len() => {
+                self.count_write(self.0.write_rest(&bytes.to_vec(), position, done).await)?;
+                self.sync().await
+            }
+            whole => self.count_write(whole.map(|len| len as u64)),
+        }
     }
 
     async fn write_now(&self, buffer: Rc<DmaBuffer>, position: u64, sync: bool) -> IoResult<Duration> {
@@ -225,14 +248,12 @@ impl DiskFile for GlommioFile {
 
     async fn allocate(&self, position: u64, len: u64) -> IoResult<()> {
         let _watched = self.0.disk.calls.begin(Work::Write);
-        let result = self.0.file.reserve(position + len).await;
-        let result = match result {
-            // Some file systems, for example NFS, cannot reserve space; then there is no reservation.
-            Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
-            other => other,
-        };
-        let result = result.map_err(|e| self.0.error(IoOp::Allocate, Some(position), e));
-        self.0.disk.count(result, |_, _| ())
+        self.count_reservation(self.0.file.reserve(position + len).await, position)
+    }
+
+    async fn extend(&self, position: u64, len: u64) -> IoResult<()> {
+        let _watched = self.0.disk.calls.begin(Work::Write);
+        self.count_reservation(self.0.file.extend(position, len).await, position)
     }
 
     async fn truncate(&self, size: u64) -> IoResult<()> {

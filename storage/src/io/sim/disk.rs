@@ -269,6 +269,10 @@ impl DiskFile for SimFile {
         self.write_at(Rc::new(SimBuffer(bytes.to_vec())), position).await
     }
 
+    async fn write_gathered_durably(&self, bytes: Rc<Gathered<SimBuffer>>, position: u64) -> IoResult<()> {
+        SimFile { dsync: true, ..self.clone() }.write_gathered(bytes, position).await
+    }
+
     async fn write_piece_now(&self, piece: Rc<Piece>, position: u64, sync: bool) -> IoResult<Duration> {
         self.write_at(Rc::new(SimBuffer(piece.bytes().to_vec())), position).await?;
         if sync {
@@ -299,6 +303,14 @@ impl DiskFile for SimFile {
         let _watched = self.disk.begin(Work::Write);
         self.disk.read_only(IoOp::Allocate, &self.path, Some(position)).await?;
         self.disk.check_space(Some(self.inode), position + len, IoOp::Allocate, &self.path)
+    }
+
+    async fn extend(&self, position: u64, len: u64) -> IoResult<()> {
+        self.allocate(position, len).await?;
+        if self.size().await? >= position + len {
+            return Ok(());
+        }
+        self.truncate(position + len).await
     }
 
     async fn truncate(&self, size: u64) -> IoResult<()> {

@@ -9,7 +9,7 @@ use coreline_wire::record::control::EndTransactionMarker;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::log::shard_logs::ShardLogs;
-use crate::log::write::flusher::segment_file;
+use crate::log::write::segment_writer::segment_file;
 use crate::log::{LogInner, sums};
 use crate::segment::name;
 use crate::segment::sums::SUM_BLOCK_BYTES;

@@ -17,7 +17,7 @@ use super::{reader, scan};
 use crate::io::{Disk, DiskFile, page_cache};
 use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
-use crate::log::write::flusher::segment_file;
+use crate::log::write::segment_writer::segment_file;
 use crate::log::{LogInner, ReadSpan, sums};
 use crate::segment::sums::SUM_BLOCK_BYTES;
 

@@ -16,11 +16,21 @@ use crate::notify::Notify;
 /// Appends reported to their logs in one step. A frame with more of them is reported in several steps, so that the shard's other tasks run
 /// in between.
 const REPORTED_AT_ONCE: usize = 256;
+const PUT_OFF_SLACK: Duration = Duration::from_micros(200);
 
 /// An append whose journal frame is not reported yet.
 struct PendingAppend<D: Disk> {
     ticket: Ticket,
     log: Rc<LogInner<D>>,
+    end_offset: Offset,
+}
+
+/// An append that outlives the process, and whose acknowledgement is put off to slow its producer down.
+struct PutOff<D: Disk> {
+    due: Duration,
+    log: Rc<LogInner<D>>,
+    /// `LogInner::swaps` at the append. After a cut the offsets may be those of other batches.
+    swaps: u64,
     end_offset: Offset,
 }
 
@@ -31,11 +41,20 @@ pub(crate) struct Acks<D: Disk> {
     /// Appends of class `Replicated` whose frame is not written yet.
     written: Pending<D>,
     more: Notify,
+    /// In the order of the appends, and only of the last few milliseconds.
+    put_off: RefCell<VecDeque<PutOff<D>>>,
+    first_put_off: Notify,
 }
 
 impl<D: Disk> Default for Acks<D> {
     fn default() -> Self {
-        Acks { durable: Pending::default(), written: Pending::default(), more: Notify::default() }
+        Acks {
+            durable: Pending::default(),
+            written: Pending::default(),
+            more: Notify::default(),
+            put_off: RefCell::default(),
+            first_put_off: Notify::default(),
+        }
     }
 }
 
@@ -45,6 +64,34 @@ impl<D: Disk> Acks<D> {
         self.durable.push(ticket, log, end_offset);
         if for_write {
             self.written.push(ticket, log, end_offset);
+        }
+    }
+
+    /// Adds an append in the arena that is acknowledged at the time `due`, or when it is durable.
+    pub(crate) fn put_off(&self, due: Duration, log: &Rc<LogInner<D>>, end_offset: Offset) {
+        let mut put_off = self.put_off.borrow_mut();
+        put_off.push_back(PutOff { due, log: log.clone(), swaps: log.swaps.get(), end_offset });
+        if put_off.len() == 1 {
+            self.first_put_off.notify();
+        }
+    }
+
+    /// Background task: reports the appends that were put off.
+    pub(crate) async fn report_when_due(&self, disk: &D) -> Infallible {
+        loop {
+            let Some(due) = self.put_off.borrow().front().map(|first| first.due) else {
+                self.first_put_off.changed(self.first_put_off.generation()).await;
+                continue;
+            };
+            disk.sleep(due.saturating_sub(disk.now())).await;
+            // One wake-up serves all that are nearly due.
+            let until = disk.now() + PUT_OFF_SLACK;
+            for _ in 0..REPORTED_AT_ONCE {
+                let Some(done) = self.put_off.borrow_mut().pop_front_if(|first| first.due <= until) else { break };
+                if done.log.swaps.get() == done.swaps {
+                    done.log.set_written_end(done.end_offset);
+                }
+            }
         }
     }
 
@@ -93,6 +140,7 @@ impl<D: Disk> Acks<D> {
     pub(crate) fn clear(&self) {
         self.durable.clear();
         self.written.clear();
+        self.put_off.borrow_mut().clear();
     }
 }
 

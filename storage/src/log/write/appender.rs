@@ -11,6 +11,7 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
+use super::bulk::behind;
 use super::bulk::loose::Run;
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
@@ -146,7 +147,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         leader_epoch: place.leader_epoch,
         kind: EntryKind::Batch,
     };
-    let pushed = match is_loose(store, state, class, bytes) {
+    let pushed = match is_loose(store, state, class, bytes, ctx.now_ms) {
         true => push_loose(log, store, state, entry, data, (class, after)),
         false => push(store, state, entry, data, (class, after)),
     };
@@ -246,15 +247,18 @@ struct Pushed {
     ticket: Ticket,
     /// The class as which it is acknowledged: its own or a stronger one.
     class: DurabilityClass,
-    /// It is of class `Replicated` and outlives the process already.
+    /// It is of class `Replicated`, outlives the process already, and its producer is not slowed down.
     is_safe: bool,
 }
 
 /// Whether a batch gets its journal entry later.
-fn is_loose<D: Disk>(store: &ShardLogs<D>, state: &LogState, class: DurabilityClass, bytes: usize) -> bool {
+fn is_loose<D: Disk>(store: &ShardLogs<D>, state: &mut LogState, class: DurabilityClass, bytes: usize, now_ms: i64) -> bool {
     let mut pace = store.bulk.pace.borrow_mut();
-    let is_bulk = pace.is_large(class, bytes, || store.disk.now())
-        || class == DurabilityClass::Replicated && pace.suits_arena(bytes) && store.journal.has_arena();
+    let is_behind = class != DurabilityClass::Durable
+        && pace.suits_arena(class, bytes, state.loose.intake.is_busy_with(bytes, now_ms))
+        && store.journal.ask_for_arena();
+    // Also for a batch that goes behind, because it counts the batches.
+    let is_bulk = pace.is_large(class, bytes, || store.disk.now()) || is_behind;
     let follows_loose = state.last_ticket == Ticket::LOOSE && !planted!(CopySkipsLoose);
     follows_loose || is_bulk && !state.loose.is_barred && store.journal.can_hold(store.journal_bytes(bytes))
 }
@@ -291,8 +295,11 @@ fn push_loose<D: Disk>(
             journal.push_as(anchor, b"", after).inspect(|ticket| state.loose.anchored(*ticket))?
         }
     };
-    let is_in_arena =
-        class == DurabilityClass::Replicated && journal.put_in_arena(anchor, &EntryHeader { kind: EntryKind::Loose, ..entry }, data);
+    let arena_share = match class {
+        DurabilityClass::Durable => None,
+        _ => journal.put_in_arena(anchor, &EntryHeader { kind: EntryKind::Loose, ..entry }, data),
+    };
+    let is_in_arena = arena_share.is_some();
     if state.loose.runs.is_empty() {
         store.bulk.enlist(log);
     }
@@ -302,8 +309,16 @@ fn push_loose<D: Disk>(
     if !is_in_arena || after == AckAfter::Flush || journal.is_arena_due() {
         store.bulk.hasten();
     }
-    let class = if is_in_arena { class } else { DurabilityClass::Durable };
-    Ok(Pushed { ticket_first: image.map_or(anchor, |image| image.min(anchor)), ticket: Ticket::LOOSE, class, is_safe: is_in_arena })
+    let delay = arena_share.and_then(behind::delay);
+    if let Some(delay) = delay {
+        store.acks.put_off(store.disk.now() + delay, log, entry.last_offset.next());
+    }
+    Ok(Pushed {
+        ticket_first: image.map_or(anchor, |image| image.min(anchor)),
+        ticket: Ticket::LOOSE,
+        class: if is_in_arena { DurabilityClass::Replicated } else { DurabilityClass::Durable },
+        is_safe: is_in_arena && delay.is_none(),
+    })
 }
 
 /// Pushes the image of the block that a batch shares with bytes that only the segment has, if there are such.

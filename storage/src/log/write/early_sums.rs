@@ -23,9 +23,10 @@ impl EarlySums {
         EarlySums { whole: Vec::new(), begun: self.begun }
     }
 
-    /// A batch was appended at this position.
-    pub(in crate::log) fn extend(&mut self, at: u32, batch: EntryData<'_>) {
-        let ([head, rest], is_large) = (batch.0, batch.len() >= LARGE_BATCH_BYTES);
+    /// A batch was appended at this position. A loose one is hashed whatever its size, because its entry will need the sums.
+    pub(in crate::log) fn extend(&mut self, at: u32, batch: EntryData<'_>, is_loose: bool) {
+        let [head, rest] = batch.0;
+        let is_large = is_loose || batch.len() >= LARGE_BATCH_BYTES;
         self.extend_by_part(at, head, is_large);
         self.extend_by_part(at + head.len() as u32, rest, is_large);
     }
@@ -44,6 +45,11 @@ impl EarlySums {
         }
     }
 
+    /// The sum of the unfinished last block, if it ends here and was taken.
+    pub(in crate::log) fn up_to(&self, end: u32) -> Option<u32> {
+        self.begun.filter(|begun| begun.at == end).map(|begun| begun.sum)
+    }
+
     /// The sum of a block, if it was taken.
     pub(in crate::log) fn of_block(&self, block: u32) -> Option<u32> {
         self.whole.binary_search_by_key(&block, |(number, _)| *number).ok().map(|index| self.whole[index].1)
@@ -59,7 +65,7 @@ mod tests {
         let data: Vec<u8> = (0..400_000u32).map(|i| (i % 251) as u8).collect();
         let (mut first, block) = (EarlySums::default(), SUM_BLOCK_BYTES as usize);
         let extend = |sums: &mut EarlySums, from: usize, to: usize| {
-            sums.extend(from as u32, EntryData([&data[from..from + 61], &data[from + 61..to]]))
+            sums.extend(from as u32, EntryData([&data[from..from + 61], &data[from + 61..to]]), false)
         };
         extend(&mut first, 0, 100);
         extend(&mut first, 100, 140_000);

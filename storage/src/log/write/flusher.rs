@@ -1,5 +1,5 @@
 //! Writes batches from memory to segment files: whole blocks, in aligned direct writes, in order, and only batches that are durable
-//! in the journal. Blocks that the binder has placed are only hashed and counted as written.
+//! in the journal. It leaves out the blocks that the binder has placed (`bulk/settle.rs`).
 //!
 //! `next_write` decides (pure), `flush_log` executes. A partly filled last block is written only for a checkpoint and only if no batch
 //! follows it. The next append then puts the image of that block into the journal first (see `LogState::image_needed`), so a block with
@@ -10,20 +10,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_wire::ids::Offset;
 use futures_util::lock::Mutex;
 use futures_util::stream::StreamExt;
 
+use super::bulk::settle;
+use super::segment_writer::{Ahead, SegmentWrite, Until, gather, reserve_space, segment_file, sum_up, write_to};
 use super::write_size::WriteSize;
 use crate::error::StorageError;
-use crate::io::{Disk, DiskBuffer, DiskFile, Gathered, OpenMode};
+use crate::io::{Disk, DiskBuffer, Gathered};
 use crate::journal::Ticket;
-use crate::limits::ALIGNMENT_MIN;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::state::{BlockHead, LogState};
 use crate::log::{Log, LogInner};
-use crate::segment::name;
-use crate::segment::sums::SUM_BLOCK_BYTES;
 
 /// How far a flush goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,20 +30,6 @@ pub(crate) enum FlushMode {
     WriteBehind,
     /// Whole blocks, and the partly filled last one when it holds bytes whose journal frame is not above the ticket.
     Checkpoint(Ticket),
-}
-
-/// One write to a segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use]
-pub(crate) struct SegmentWrite {
-    /// The segment.
-    pub segment_base: Offset,
-    /// Aligned position of the first byte.
-    pub from: u32,
-    /// Position after the last byte of batches; the rest of its block is padding.
-    pub to: u32,
-    /// More may be appended to the last block: it was written before it was full.
-    pub partial: bool,
 }
 
 /// Whether a log has enough for a write before the next checkpoint, once it is durable in the journal.
@@ -97,8 +81,6 @@ pub(crate) fn next_write(state: &LogState, mode: FlushMode, completed: Ticket, w
     (to > segment.written).then_some(SegmentWrite { segment_base: base, from, to, partial: write_ragged })
 }
 
-/// Most runs of blocks that a write takes from the tail itself; the rest is copied. The kernel takes 1,024 parts.
-const LENT_RUNS_MAX: usize = 256;
 /// Bytes that are gathered for writes before other tasks run.
 const FILLED_PER_TURN: u64 = 256 << 10;
 
@@ -168,6 +150,7 @@ async fn flush_log<D: Disk>(
     loop {
         turns.wait(&store.disk).await;
         store.poison.check()?;
+        settle::settle(store, log, 0);
         let (step, placed) = {
             let state = log.state.borrow();
             let reached = state.segments.iter().find(|s| s.written < s.size).is_none_or(|s| (s.base_offset, s.written) >= target);
@@ -180,13 +163,15 @@ async fn flush_log<D: Disk>(
             let Some(step) = next_write(&state, mode, store.journal.completed(), write_bytes, alignment) else { return Ok(()) };
             (step, state.segments.get(step.segment_base).map_or(0, |segment| segment.placed))
         };
-        let is_placed = step.from < placed;
-        if !is_placed && log.is_written.get() {
+        if step.from < placed {
+            // The entry of these blocks is not durable yet, and what follows them is later still.
+            return Ok(());
+        }
+        if log.is_written.get() {
             store.bulk.progress.changed(store.bulk.progress.generation()).await;
             continue;
         }
-        let _writing = (!is_placed).then(|| store.bulk.raise(&log.is_written));
-        let step = if is_placed { SegmentWrite { to: step.to.min(placed), partial: false, ..step } } else { step };
+        let _writing = store.bulk.raise(&log.is_written);
         let (bytes, head_before) = {
             let mut state = log.state.borrow_mut();
             let bytes = gather(store, &state, &step);
@@ -198,19 +183,13 @@ async fn flush_log<D: Disk>(
             }
             (bytes, head_before)
         };
-        sum_up(store, log, &step, &bytes).await;
+        sum_up_in_turns(store, log, &step).await;
         if log.state.borrow().deleted {
             return Ok(());
         }
         let written = bytes.buffer.len() as u64;
         turns.filled.set(turns.filled.get() + written);
-        let done = if is_placed {
-            store.open.buffers().put(bytes.buffer);
-            Ok(())
-        } else {
-            write_step(store, log, &step, bytes).await
-        };
-        match done {
+        match write_step(store, log, &step, bytes).await {
             // Nothing is lost: the bytes are in the journal and in memory, and are written again when there is space. What the block holds
             // on the disk is what it held before, and its image lies in the journal before the first batch after it.
             Err(error) if error.is_disk_full() => {
@@ -240,88 +219,24 @@ async fn write_step<D: Disk>(
     bytes: Gathered<D::Buffer>,
 ) -> Result<(), StorageError> {
     let file = segment_file(store, log, step.segment_base).await?;
-    reserve_space(store, log, &file, step).await;
+    reserve_space(store, log, &file, step, Ahead::Space).await;
     store.bulk.pace.borrow_mut().write_began(store.disk.now());
-    let written = write_to(store, &file, step.from, bytes).await;
+    let written = write_to(store, &file, step.from, bytes, Until::Written).await;
     store.bulk.pace.borrow_mut().write_ended(store.disk.now(), u64::from(step.to - step.from));
     store.observe_device();
     written
 }
 
-/// Writes to an open segment, with errors as in `write_step`.
-pub(in crate::log) async fn write_to<D: Disk>(
-    store: &ShardLogs<D>,
-    file: &D::File,
-    position: u32,
-    bytes: Gathered<D::Buffer>,
-) -> Result<(), StorageError> {
-    let bytes = Rc::new(bytes);
-    match file.write_gathered(bytes.clone(), u64::from(position)).await {
-        Err(error) if error.is_disk_full() => return Err(error.into()),
-        written => store.poison.guard(written)?,
-    }
-    store.note_segment_write(bytes.buffer.len() as u64);
-    if let Some(bytes) = Rc::into_inner(bytes) {
-        store.open.buffers().put(bytes.buffer);
-    }
-    Ok(())
-}
-
-/// The bytes of a write: what the last block held already, then batches from the tail, then padding.
-pub(in crate::log) fn gather<D: Disk>(store: &ShardLogs<D>, state: &LogState, step: &SegmentWrite) -> Gathered<D::Buffer> {
-    let len = (step.to - step.from) as usize;
-    let mut buffer = store.open.buffers().take(&store.disk, len.next_multiple_of(store.disk.alignment()));
-    let bytes = buffer.bytes_mut();
-    bytes[len..].fill(0);
-    let mut from = step.from;
-    if let Some(head) = state.written_head.as_ref().filter(|h| h.segment_base == step.segment_base && h.start == step.from) {
-        bytes[..head.bytes.len()].copy_from_slice(&head.bytes);
-        from = head.end();
-    }
-    let mut copy = |from: u32, to: u32| {
-        let copied = state.tail.copy_to(step.segment_base, from, to, &mut bytes[(from - step.from) as usize..]);
-        assert_eq!(copied, (to - from) as usize, "unflushed bytes of segment {} left the memory", step.segment_base);
-    };
-    let mut lent = Vec::new();
-    let lent_max = if store.disk.alignment() == ALIGNMENT_MIN { LENT_RUNS_MAX } else { 0 };
-    for (position, blocks) in state.tail.blocks(step.segment_base, from, step.to).take(lent_max) {
-        copy(from, position);
-        from = position + blocks.as_ref().len() as u32;
-        lent.push(((position - step.from) as usize, blocks));
-    }
-    copy(from, step.to);
-    Gathered { buffer, lent }
-}
-
-/// Hashes what a write adds to its segment: from memory, so that the sums say what the disk ought to hold. Others run after each chunk.
-async fn sum_up<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, step: &SegmentWrite, bytes: &Gathered<D::Buffer>) {
-    let boundary = {
-        let state = log.state.borrow();
-        let crossing = state.tail.batches_from_position(step.segment_base, step.to).next();
-        crossing.filter(|(base, _)| *base == step.segment_base).map_or(step.to, |(_, batch)| batch.position.min(step.to))
-    };
-    let (mut at, mut turn_at, chunk_bytes) = (step.from, step.from, store.config.flush_chunk_bytes);
-    for part in bytes.parts().flat_map(|part| part.chunks(chunk_bytes)) {
-        if (at - turn_at) as usize >= chunk_bytes {
-            store.disk.sleep(Duration::ZERO).await;
-            turn_at = at;
+/// Hashes what a write adds to its segment. Others run after each chunk.
+async fn sum_up_in_turns<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, step: &SegmentWrite) {
+    let mut to = step.from;
+    while !log.state.borrow().deleted {
+        to = step.to.min(to + store.config.flush_chunk_bytes as u32);
+        sum_up(&mut log.state.borrow_mut(), step.segment_base, to, step.to, store.disk.alignment() as u32);
+        if to == step.to {
+            return;
         }
-        let LogState { segments, tail, .. } = &mut *log.state.borrow_mut();
-        let Some(segment) = segments.get_mut(step.segment_base) else { return };
-        let mut rest = &part[..part.len().min((step.to - at) as usize)];
-        while !rest.is_empty() {
-            let (block, piece) = (at / SUM_BLOCK_BYTES, rest);
-            let block_end = (block + 1) * SUM_BLOCK_BYTES;
-            rest = rest.get((block_end - at) as usize..).unwrap_or_default();
-            if block_end <= step.to
-                && let Some(sum) = tail.early_sum(step.segment_base, block)
-            {
-                segment.sums.adopt(block, sum, boundary);
-            }
-            let piece = &piece[..piece.len() - rest.len()];
-            segment.sums.extend(at, piece, store.disk.alignment() as u32, boundary);
-            at += piece.len() as u32;
-        }
+        store.disk.sleep(Duration::ZERO).await;
     }
 }
 
@@ -331,76 +246,10 @@ fn head_of(step: &SegmentWrite, written: &[u8], alignment: u32) -> BlockHead {
     BlockHead { segment_base: step.segment_base, start, bytes: Bytes::copy_from_slice(bytes) }
 }
 
-/// The segment's file, opened or created.
-pub(crate) async fn segment_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> Result<D::File, StorageError> {
-    let key = (log.tp, base);
-    if let Some(file) = store.open.files().direct(key) {
-        return Ok(file);
-    }
-    let path = log.path(&name::log_file(base));
-    let exists = log.state.borrow().segments.get(base).is_some_and(|s| s.on_disk);
-    let file = if exists {
-        loop {
-            // Compaction may put another file in its place meanwhile.
-            let swaps = log.steady().await;
-            let file = store.disk.open(&path, OpenMode::ReadWrite).await?;
-            if log.swaps.get() == swaps {
-                break file;
-            }
-        }
-    } else {
-        let file = store.disk.open(&path, OpenMode::CreateNew).await?;
-        if let Some(segment) = log.state.borrow_mut().segments.get_mut(base) {
-            segment.on_disk = true;
-        }
-        file
-    };
-    // The descriptor of a segment that was removed meanwhile would never be closed.
-    if !log.state.borrow().is_without(base) {
-        store.open.files().put_direct(key, file.clone());
-    }
-    Ok(file)
-}
-
-/// Reserves space ahead of a segment that has grown beyond a megabyte, in doubling steps. A failure is not an error: the write itself may
-/// still succeed.
-pub(in crate::log) async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, step: &SegmentWrite) {
-    let end = u64::from(step.to).next_multiple_of(store.disk.alignment() as u64);
-    let (allocated, sealed) = match log.state.borrow().segments.get(step.segment_base) {
-        Some(segment) => (segment.allocated, segment.sealed),
-        None => return,
-    };
-    if sealed || end <= allocated || end < RESERVE_FROM_BYTES || store.config.preallocate_step_bytes == 0 {
-        return;
-    }
-    let limit = u64::from(log.config.borrow().segment_bytes).next_multiple_of(store.disk.alignment() as u64);
-    let target = (end + end.min(store.config.preallocate_step_bytes)).next_multiple_of(RESERVE_FROM_BYTES).min(limit.max(end));
-    if !store.space.may_reserve(target - end) {
-        return;
-    }
-    match file.allocate(allocated, target - allocated).await {
-        Ok(()) => {
-            if let Some(segment) = log.state.borrow_mut().segments.get_mut(step.segment_base) {
-                segment.allocated = target;
-            }
-        }
-        Err(error) if error.is_disk_full() => {
-            // What was reserved of it is given back; the write needs less and may still find its place.
-            if let Ok(size) = file.size().await
-                && let Err(error) = file.truncate(size).await
-            {
-                store.poison.set(&error);
-            }
-        }
-        Err(error) => tracing::warn!(%error, "cannot preallocate disk space for the segment"),
-    }
-}
-
-/// Segments below this size get no reservation.
-const RESERVE_FROM_BYTES: u64 = 1 << 20;
-
 #[cfg(test)]
 mod tests {
+    use coreline_wire::ids::Offset;
+
     use super::*;
     use crate::checkpoint::table::CheckpointEntry;
     use crate::log::state::tests::{state_with, tail_batch};

@@ -7,4 +7,5 @@ pub(super) mod appender;
 pub(crate) mod bulk;
 pub(super) mod early_sums;
 pub(crate) mod flusher;
+pub(crate) mod segment_writer;
 pub(crate) mod write_size;

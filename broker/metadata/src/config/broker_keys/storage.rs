@@ -25,10 +25,11 @@ subject! {
     /// Batches of at least this size are written only to their segment, not to the journal too, and are acknowledged after its flush.
     /// -1 chooses by the disk's speed and load; 0 means none. Coreline's own.
     journal_bypass_bytes: i64 = "journal.bypass.bytes" => Spec::new("-1").range(-1, 1024 * 1024 * 1024).unit(Unit::Bytes);
-    /// More memory per shard in `journal.memory.dir`, from which `replicated` batches that bypass the journal are acknowledged at once.
-    /// They wait there for 100 ms, and other partitions' durable writes do not flush them. 0 means none. Coreline's own.
+    /// More memory per shard in `journal.memory.dir`, in which the records of busy `replicated` and `memory` partitions wait for their
+    /// segment, without the journal. They are acknowledged at once and flushed within about 100 ms. The memory is taken when the first
+    /// partition gets busy. -1 is an eighth of `tail.memory.bytes`, at most 32 MiB; 0 means none. Coreline's own.
     journal_bypass_memory_bytes: i64 =
-        "journal.bypass.memory.bytes" => Spec::new("0").range(0, 256 * 1024 * 1024).unit(Unit::Bytes);
+        "journal.bypass.memory.bytes" => Spec::new("-1").range(-1, 256 * 1024 * 1024).unit(Unit::Bytes);
     /// Memory per shard for records that are not in their segment files yet. At the limit appends wait for the flusher. Responses that
     /// clients have not read yet may hold half as much in addition. Coreline's own.
     tail_memory_bytes: i64 =

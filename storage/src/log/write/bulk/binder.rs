@@ -1,7 +1,7 @@
 //! The task that gives loose batches their journal entries, in rounds: the group commit of bulk data.
 //!
 //! A round takes all loose runs, writes and flushes the long ones side by side, and pushes the entries together, so that they share a
-//! frame. The next round writes while that frame does. The binder needs neither the checkpoint lock nor new room in the journal, so
+//! frame. If producers wait for that frame, so does the next round. The binder needs neither the checkpoint lock nor new room in the journal, so
 //! whoever holds the lock may wait for it.
 
 use std::convert::Infallible;
@@ -16,12 +16,13 @@ use futures_util::stream::{self, StreamExt};
 
 use super::loose::Run;
 use super::placed::Placed;
+use super::settle::BoundRun;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile};
-use crate::journal::{EntryHeader, EntryKind};
+use crate::journal::{EntryHeader, EntryKind, Ticket};
 use crate::log::LogInner;
 use crate::log::shard_logs::ShardLogs;
-use crate::log::write::flusher::{SegmentWrite, gather, reserve_space, segment_file, write_to};
+use crate::log::write::segment_writer::{Ahead, SegmentWrite, Until, gather, reserve_space, segment_file, write_to};
 
 /// Ends only with an error of the device or the journal.
 pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> Result<Infallible, StorageError> {
@@ -39,14 +40,19 @@ pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> Result<Infallible, Sto
         bulk.is_urgent.set(false);
         bulk.rounds_begun.set(bulk.rounds_begun.get() + 1);
         // Boxed, so that a store without bulk data does not pay for the size of this future.
-        Box::pin(round(store)).await?;
+        let awaited_frame = Box::pin(round(store)).await?;
         bulk.rounds_done.set(bulk.rounds_begun.get());
         bulk.progress.notify();
         store.observe_device();
+        // Begun at once, the next round would have the one batch that came meanwhile, and the device a frame for each batch.
+        if let Some(frame) = awaited_frame {
+            store.journal.wait(frame).await?;
+        }
     }
 }
 
-async fn round<D: Disk>(store: &ShardLogs<D>) -> Result<(), StorageError> {
+/// Returns the frame with the entries, if acknowledgements wait for it.
+async fn round<D: Disk>(store: &ShardLogs<D>) -> Result<Option<Ticket>, StorageError> {
     let (logs, arena_end) = (store.bulk.waiting.take(), store.journal.arena_end());
     let mut runs = Vec::with_capacity(logs.len());
     for log in &logs {
@@ -56,7 +62,9 @@ async fn round<D: Disk>(store: &ShardLogs<D>) -> Result<(), StorageError> {
         store.journal.wait(after).await?;
     }
     let files = store.bulk.raise(&store.bulk.uses_files);
-    let placing = stream::iter(&mut runs).for_each_concurrent(RUNS_AT_ONCE, async |(log, run, placed)| {
+    let is_awaited = runs.iter().any(|(_, run, _)| !run.is_in_arena);
+    let at_once = if is_awaited { RUNS_AT_ONCE } else { UNAWAITED_RUNS_AT_ONCE };
+    let placing = stream::iter(&mut runs).for_each_concurrent(at_once, async |(log, run, placed)| {
         if let Some(entry) = describe(store, log, run) {
             // A failed device has poisoned the store. After any other error, such as a full disk, the journal takes a copy.
             *placed = place(store, log, run).await.ok().map(|()| entry);
@@ -71,7 +79,7 @@ async fn round<D: Disk>(store: &ShardLogs<D>) -> Result<(), StorageError> {
         store.journal.give_back(run.held_bytes);
     }
     store.journal.bound_arena(arena_end);
-    Ok(())
+    Ok(is_awaited.then(|| store.journal.usage().newest))
 }
 
 /// The `Placed` entry of a run, if placing it pays.
@@ -94,17 +102,21 @@ async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> R
     let (base, alignment) = (run.segment_base, store.disk.alignment());
     let floor = |position: u32| position - position % alignment as u32;
     let live = || Some(log.state.borrow()).filter(|state| !state.deleted).ok_or(StorageError::Closed);
-    let (written, placed) = live()?.segments.get(base).map(|s| (s.written, s.placed)).ok_or(StorageError::Closed)?;
+    let (written, flushed, placed) = live()?.segments.get(base).map(|s| (s.written, s.flushed, s.placed)).ok_or(StorageError::Closed)?;
     let all = SegmentWrite { segment_base: base, from: floor(written).max(placed), to: floor(run.to), partial: false };
     let file = segment_file(store, log, base).await?;
-    reserve_space(store, log, &file, &all).await;
-    let write_bytes = (WRITE_CHUNKS * store.config.flush_chunk_bytes).next_multiple_of(alignment);
-    for from in (all.from..all.to).step_by(write_bytes) {
-        let step = SegmentWrite { from, to: all.to.min(from + write_bytes as u32), ..all };
+    reserve_space(store, log, &file, &all, Ahead::SpaceAndSize).await;
+    store.poison.check()?;
+    let write_bytes = (WRITE_CHUNKS * store.config.flush_chunk_bytes).next_multiple_of(alignment) as u32;
+    // The entry vouches for the whole file up to the run. A durable write covers only its own bytes, and not those of the flusher before it.
+    let follows_durable = all.from <= flushed.max(placed) || planted!(PlacedAfterUnflushed);
+    let is_one_step = follows_durable && all.to - all.from <= write_bytes && !planted!(PlacedBeforeSync);
+    for from in (all.from..all.to).step_by(write_bytes as usize) {
+        let step = SegmentWrite { from, to: all.to.min(from + write_bytes), ..all };
         let bytes = gather(store, &*live()?, &step);
-        write_to(store, &file, from, bytes).await?;
+        write_to(store, &file, from, bytes, if is_one_step { Until::Durable } else { Until::Written }).await?;
     }
-    if !planted!(PlacedBeforeSync) {
+    if !is_one_step && !planted!(PlacedBeforeSync) {
         store.poison.guard(file.sync().await)?;
     }
     if placed == 0 && !planted!(PlacedBeforeDirSync) {
@@ -138,6 +150,8 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
         let ticket = store.journal.push_held(entry(EntryKind::Placed, run.from, first, last), &placed)?;
         state.tail.bind(run.segment_base, run.from, run.to, ticket);
         state.loose.anchored(ticket);
+        let file_end = run.to - run.to % store.disk.alignment() as u32;
+        state.loose.settling.add(BoundRun { segment_base: run.segment_base, file_end, next_offset: Offset::new(last.next_offset()) });
         store.bulk.placed_bytes.set(store.bulk.placed_bytes() + u64::from(run.to - run.from));
     } else {
         for (position, header, bytes) in &batches {
@@ -158,5 +172,7 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
 const UNAWAITED_DELAY: Duration = Duration::from_millis(100);
 /// Runs that are written at the same time.
 const RUNS_AT_ONCE: usize = 16;
+/// The same if nobody waits for the round. They keep the device busy, and a durable write of another log has little ahead of it.
+const UNAWAITED_RUNS_AT_ONCE: usize = 4;
 /// Largest write, in the flusher's chunks.
 const WRITE_CHUNKS: usize = 4;

@@ -5,6 +5,8 @@
 
 use coreline_wire::ids::Offset;
 
+use super::behind::Intake;
+use super::settle::Settling;
 use crate::journal::Ticket;
 
 /// Loose batches that follow each other in one segment.
@@ -32,6 +34,9 @@ pub(crate) struct Loose {
     pub(crate) image: Ticket,
     /// The table on the disk has an unfinished cut, which a start would repeat over placed bytes.
     pub(crate) is_barred: bool,
+    /// What has become of earlier runs.
+    pub(crate) settling: Settling,
+    pub(crate) intake: Intake,
 }
 
 impl Loose {

@@ -1,20 +1,25 @@
 //! Bulk data is written once: large batches go to their segments, and the journal gets only a description of them.
 //!
 //! A batch without a journal entry is *loose*, and so are all later batches of its log. The binder *binds* them in rounds: it *places* a
-//! long run (writes its whole blocks, flushes the segment, pushes a `Placed` entry) and copies a short one into the journal. From then on
-//! they are batches like all others, except that the flusher finds some blocks written already.
+//! long run (makes its whole blocks durable in the segment, then pushes a `Placed` entry) and copies a short one into the journal. A durable
+//! batch is acknowledged when that entry is durable. A batch of a weaker class is written *behind*: it waits in the arena, which outlives
+//! the process, and is acknowledged at once.
 //!
 //! | file | owns |
 //! |---|---|
 //! | `loose.rs` | the loose batches of one log, and its anchor; pure |
 //! | `pace.rs` | the size from which a batch is large, by what the device does; pure |
+//! | `behind.rs` | which logs are written behind, and how their producers slow down; pure |
 //! | `binder.rs` | the rounds |
 //! | `placed.rs` | the bytes of a `Placed` entry; pure |
+//! | `settle.rs` | placed blocks count as flushed, and leave the memory |
 
+pub(crate) mod behind;
 pub(crate) mod binder;
 pub(crate) mod loose;
 pub(crate) mod pace;
 pub(crate) mod placed;
+pub(crate) mod settle;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -48,10 +48,9 @@ struct Window {
 impl Pace {
     /// `flush_ns` is the time of a small durable write, 0 if it was not measured.
     pub(crate) fn new(setting: Bypass, flush_ns: u64) -> Pace {
-        let large_bytes = flush_ns.saturating_mul(LARGE_BYTES_PER_FLUSH_NS).clamp(LARGE_BYTES_MIN, LARGE_BYTES_MAX) as usize;
         Pace {
             setting,
-            large_bytes,
+            large_bytes: large_bytes(flush_ns),
             last_large: None,
             flood_until: Duration::ZERO,
             window: Window::default(),
@@ -63,6 +62,11 @@ impl Pace {
             is_one_of_several: false,
             announced: 0,
         }
+    }
+
+    /// Another store has measured the same device.
+    pub(crate) fn set_flush_ns(&mut self, flush_ns: u64) {
+        self.large_bytes = large_bytes(flush_ns);
     }
 
     /// Whether a batch is to be loose, although its acknowledgement then waits for the segment's flush.
@@ -80,7 +84,7 @@ impl Pace {
         }
         if self.limit.is_some() {
             // A producer that waits for no flush so far, and has few small batches in flight, would lose more than the device gains.
-            return class == DurabilityClass::Durable || bytes >= self.large_bytes;
+            return class == DurabilityClass::Durable || bytes >= self.large_bytes.max(LIMITED_REPLICATED_BYTES);
         }
         // A large batch now and then would also wait for its anchor, and save little.
         let now = now();
@@ -88,9 +92,13 @@ impl Pace {
             && self.last_large.replace(now).is_some_and(|last| now.saturating_sub(last) < LARGE_GAP_PER_BYTE * bytes as u32)
     }
 
-    /// Whether a batch of class `Replicated` is to wait in the arena.
-    pub(crate) fn suits_arena(&self, bytes: usize) -> bool {
-        self.setting != Bypass::Never && bytes >= ARENA_BYTES_MIN.min(self.run_bytes_min(true))
+    /// Whether a batch of a weaker class is to wait in the arena. `is_busy`: its log gets enough for a run in each round.
+    pub(crate) fn suits_arena(&self, class: DurabilityClass, bytes: usize, is_busy: bool) -> bool {
+        match self.setting {
+            Bypass::Never => false,
+            Bypass::From(least) => class == DurabilityClass::Replicated && bytes >= least.min(ARENA_BYTES_MIN),
+            Bypass::Auto => is_busy,
+        }
     }
 
     /// The shortest run that is placed.
@@ -164,9 +172,15 @@ impl Pace {
     }
 }
 
-/// A fast device writes so much in the time that placing adds.
-const LARGE_BYTES_PER_FLUSH_NS: u64 = 1;
-const LARGE_BYTES_MIN: u64 = 192 << 10;
+fn large_bytes(flush_ns: u64) -> usize {
+    let flush_ns = if flush_ns == 0 { FLUSH_NS_ASSUMED } else { flush_ns };
+    (flush_ns.saturating_mul(LARGE_BYTES_PER_FLUSH_US) / 1000).clamp(LARGE_BYTES_MIN, LARGE_BYTES_MAX) as usize
+}
+
+/// Placing costs about one more small durable write, and saves writing the bytes again at about this rate.
+const LARGE_BYTES_PER_FLUSH_US: u64 = 500;
+const FLUSH_NS_ASSUMED: u64 = 400_000;
+const LARGE_BYTES_MIN: u64 = 48 << 10;
 /// Below the 1 MB to which clients fill their largest batches.
 const LARGE_BYTES_MAX: u64 = 768 << 10;
 /// Large batches are a stream from 4 MB/s on.
@@ -177,6 +191,7 @@ const FLOOD_LEAD_MIN: Duration = Duration::from_millis(200);
 const FLOOD_LEAD_MAX: Duration = Duration::from_millis(600);
 /// Placing writes about four blocks besides the records, so shorter runs save next to nothing.
 const LIMITED_BYTES: usize = 32 << 10;
+const LIMITED_REPLICATED_BYTES: usize = 192 << 10;
 /// Producers of smaller batches are not in a hurry.
 const ARENA_BYTES_MIN: usize = 8 << 10;
 /// The device is the limit if, in two such windows in a row, the flusher writes for this part of the time, this much, and this slowly.

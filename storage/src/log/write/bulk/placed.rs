@@ -1,6 +1,6 @@
 //! `Placed`: what the journal has of batches that are durable in their segment. Pure; the layout is in `FORMAT.md`.
 //!
-//! It has all that recovery wants to know of them, so a start reads no placed bytes, and damage to them shows when they are read.
+//! It has all that recovery wants to know of them, so a start reads hardly any placed bytes, and damage to them shows when they are read.
 
 use bytes::{Buf, BufMut, Bytes};
 use coreline_wire::record::BatchHeader;
@@ -36,7 +36,8 @@ impl Placed {
             let (from, to) = (block * SUM_BLOCK_BYTES, (block + 1) * SUM_BLOCK_BYTES);
             let begun = if hashed.at > from { hashed } else { PrefixSum { at: from, sum: 0 } };
             let hash = || tail.shares(base, begun.at, to.min(run.to)).fold(begun.sum, |sum, bytes| extend_sum(sum, bytes.as_ref()));
-            out.put_u32_le(tail.early_sum(base, block).filter(|_| to <= run.to).unwrap_or_else(hash));
+            let early = if to <= run.to { tail.early_sum(base, block) } else { tail.early_prefix(base, run.to) };
+            out.put_u32_le(early.unwrap_or_else(hash));
         }
         tail.shares(base, run.to - rest, run.to).for_each(|bytes| out.put_slice(bytes.as_ref()));
         for (_, header, bytes) in tail.whole_batches(base, run.from, run.to) {
