@@ -12,6 +12,8 @@ mod idle_state;
 mod log_model;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
 mod planted_bugs;
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
+mod power_cuts;
 mod real_disk;
 mod routes;
 mod store;
