@@ -18,8 +18,8 @@ fn each_planted_bug_is_found() {
         .copied()
         // The simulation of a cluster finds that one, and `transactions.rs` those after it.
         .filter(|bug| *bug < Bug::RetentionAboveWatermark)
-        // `bulk.rs` finds these.
-        .filter(|bug| ![Bug::LooseAfterUnshared, Bug::BindingWithoutRoom].contains(bug))
+        // `bulk.rs` and `routes.rs` find these.
+        .filter(|bug| ![Bug::LooseAfterUnshared, Bug::BindingWithoutRoom, Bug::PlacedAfterUnflushed].contains(bug))
         .filter(|bug| only.as_ref().is_none_or(|names| names.split(',').any(|name| name == format!("{bug:?}"))))
     {
         plant(Some(bug));

@@ -90,6 +90,43 @@ fn so_does_a_stream_across_many_segments_with_the_checkpoints_that_finish_them()
 }
 
 #[test]
+fn a_placed_run_makes_the_flushers_writes_before_it_durable_too() {
+    block_on(async {
+        let disk = disk(8);
+        let store = open(&disk, StoreConfig { flush_chunk_bytes: 32 << 10, ..bulk() }).await;
+        let end = beside(&store, async {
+            let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
+            // The size is then set ahead far enough, so that no flush for it comes between.
+            acked(&store, &log, 7, BYTES).await;
+            let placed = store.stats().segment_bytes_written;
+            while store.stats().segment_bytes_written == placed {
+                acked(&store, &log, 1, 10_000).await;
+                settle().await;
+            }
+            acked(&store, &log, 1, BYTES).await;
+            assert_eq!(store.stats().checkpoints, 0);
+            log.log_end_offset()
+        })
+        .await;
+        let store = open(&disk.crash(0, CrashMode::LoseAll), bulk()).await;
+        let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
+        for offset in 0..end.get() {
+            assert!(log.read(Offset::new(offset), 1, Offset::MAX, true).await.unwrap().bytes > 10_000);
+        }
+    });
+}
+
+/// Random work seldom has the flusher write just before a run, with neither a checkpoint nor a new size between them.
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
+#[test]
+fn that_finds_its_planted_bug() {
+    use coreline_storage::planted::{Bug, plant};
+    plant(Some(Bug::PlacedAfterUnflushed));
+    assert!(std::panic::catch_unwind(a_placed_run_makes_the_flushers_writes_before_it_durable_too).is_err());
+    plant(None);
+}
+
+#[test]
 fn a_stop_cuts_the_file_back_to_its_records_also_after_a_crash() {
     block_on(async {
         let running = disk(4);
