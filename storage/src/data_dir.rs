@@ -183,6 +183,11 @@ impl DataDir {
         (tp.to_string() == name).then_some(tp)
     }
 
+    /// A topic id as it is written in the name of a partition's folder.
+    pub fn parse_topic(text: &str) -> Option<TopicId> {
+        (text.len() == TOPIC_ID_CHARS).then(|| parse_topic_id(text))?
+    }
+
     /// Takes the directory for this process, creating it when missing. Blocking: call it before the executors start, and keep the lock
     /// until the end.
     pub fn lock(&self) -> StorageResult<DataDirLock> {

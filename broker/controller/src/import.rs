@@ -399,6 +399,7 @@ mod tests {
             let life = world.image.lives().get(&id).copied();
             world.apply(&[MetadataRecord::RemoveTopic { id: id.0 }]);
             assert!(world.image.lives().is_empty());
+            assert_eq!(world.image.noted_lives().get(&id).copied(), life);
             (life, notes)
         };
         assert_eq!(reborn("joined", &[(1, 0)]), (None, 0));

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_storage::data_dir::DataDir;
 use coreline_wire::ids::TopicId;
 
 use crate::record::MetadataRecord;
@@ -29,6 +30,15 @@ impl MetadataImage {
         }
         let since = |id| self.config(&ConfigResource::topic(&name(id)))?.get(KEY)?.parse().ok();
         self.topics().filter_map(|topic| Some((topic.id, since(topic.id)?))).collect()
+    }
+
+    /// The same, also of deleted topics. Such a note counts again if the id returns while a node has an earlier release, so a directory's
+    /// stamp must not stay below it.
+    pub fn noted_lives(&self) -> BTreeMap<TopicId, u64> {
+        let notes = self.configs().filter(|(resource, _)| resource.is_life());
+        notes
+            .filter_map(|(resource, note)| Some((DataDir::parse_topic(&resource.name[NAME_PREFIX.len()..])?, note.get(KEY)?.parse().ok()?)))
+            .collect()
     }
 }
 

@@ -170,7 +170,7 @@ pub(super) async fn open<D: Disk>(
         tracing::warn!(%partition, path = %path(partition).display(), "kept the files of a partition that is not in the metadata; if its topic was deleted, remove the directory");
     }
     check_founding_id(config, &image)?;
-    disks.clear_earlier_lives(&lives).await.map_err(|error| judge_storage(&error))?;
+    disks.clear_earlier_lives(&image.noted_lives()).await.map_err(|error| judge_storage(&error))?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
     Ok((
         Boot { config: Arc::clone(config), image, inventory, removed, directory_id, damaged: Mutex::default() },

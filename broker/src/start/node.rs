@@ -48,6 +48,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     // Only now are all replicas of this node known.
     let (id, newest) = (peers.identity().get().node_id, joining.controller().image());
     let lives = newest.lives();
+    let noted_lives = newest.noted_lives();
     let emptied = inventory.disown(&lives);
     let mut lost = disks.account_for(&mut inventory, newest.partitions().filter(|(_, p)| p.replicas.contains(&id)).map(|(tp, _)| tp));
     lost.retain(|partition| !emptied.contains(partition));
@@ -60,7 +61,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     if !lost.is_empty() {
         joining.register(lost).await?;
     }
-    disks.clear_earlier_lives(&lives).await.map_err(|error| judge_storage(&error))?;
+    disks.clear_earlier_lives(&noted_lives).await.map_err(|error| judge_storage(&error))?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
     let (own, controller) = (peers.identity().get(), joining.controller());
     controller.wait_for_room();

@@ -25,14 +25,14 @@ const VERSION: u32 = 1;
 /// The topics whose id has returned, with the position of the metadata log at which their present life began.
 pub type Lives = BTreeMap<TopicId, u64>;
 
-/// What the file says: 0 without one, `None` if it is damaged.
+/// What the file says. `None` if it is damaged, or missing: an earlier release may have formatted the directory after the id returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Stamp(Option<u64>);
 
 impl Stamp {
     async fn read<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<Stamp> {
         let path = dir.lives();
-        let Some(file) = disk.read_file(&path, SMALL_FILE_BYTES_MAX).await? else { return Ok(Stamp(Some(0))) };
+        let Some(file) = disk.read_file(&path, SMALL_FILE_BYTES_MAX).await? else { return Ok(Stamp(None)) };
         match open_envelope(&path, &file, KIND, VERSION) {
             Ok(content) => Ok(Stamp(content.bytes.as_slice().try_into().ok().map(u64::from_le_bytes))),
             Err(StorageError::Corrupt { .. }) => Ok(Stamp(None)),
@@ -78,18 +78,26 @@ impl<D: Disk> OpenDisks<D> {
     }
 
     /// Moves what the directories have of earlier lives to `lost/`, and stamps them. Follows their recovery, and comes before the stores
-    /// are opened. [`Inventory::disown`] must have seen these lives, and the loss must have been reported.
+    /// are opened. [`Inventory::disown`] must have seen those of these lives whose topics exist, and the loss must have been reported.
     pub async fn clear_earlier_lives(&self, lives: &Lives) -> StorageResult<()> {
-        let Some(&newest) = lives.values().max() else { return Ok(()) };
+        // Also before any id has returned, so that a copy that is taken now can be told from a directory of an earlier release.
+        let newest = lives.values().max().copied().unwrap_or(0);
         for (index, disk, dir) in self.online() {
             let cleared = async {
                 let stamp = Stamp::read(disk, dir).await?;
                 if stamp >= Stamp(Some(newest)) || dir.read_meta(disk).await?.is_none() {
                     return Ok(());
                 }
+                if lives.is_empty() {
+                    // A start must not fail on a full disk for a stamp that nothing needs yet.
+                    return raise(disk, dir, newest).await.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) });
+                }
                 if stamp == Stamp(None) {
                     let path = dir.lives();
-                    tracing::warn!("{} is damaged: cannot tell whether the directory is from before a restore of topics", path.display());
+                    tracing::warn!(
+                        "{} is missing or damaged: cannot tell whether the directory is from before a restore of topics",
+                        path.display()
+                    );
                 }
                 clear(disk, dir, &|tp| stamp.is_before(lives, tp)).await?;
                 raise(disk, dir, newest).await

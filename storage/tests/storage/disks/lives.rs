@@ -102,3 +102,13 @@ fn a_damaged_stamp_proves_nothing_and_is_written_again() {
     assert_eq!(start_in_life(&disks, true).ends(), [Some(2)]);
     assert_eq!(disks[0].peek(&file), Some(sound));
 }
+
+#[test]
+fn a_directory_that_an_earlier_release_has_formatted_has_no_stamp_and_keeps_its_logs() {
+    let (disks, _) = live_again(&filled(1, End::Stop));
+    let file = DataDir::new(path(0)).lives();
+    let sound = disks[0].peek(&file).unwrap();
+    block_on(disks[0].remove_file(&file)).unwrap();
+    assert_eq!(start_in_life(&disks, true).ends(), [Some(2)]);
+    assert_eq!((disks[0].peek(&file), has_lost(&disks[0])), (Some(sound), false));
+}
