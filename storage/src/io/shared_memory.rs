@@ -8,10 +8,10 @@
 
 use std::cell::RefCell;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::ptr::NonNull;
 use std::rc::Rc;
@@ -19,7 +19,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use nix::fcntl::{Flock, FlockArg};
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, Flock, FlockArg};
+use nix::unistd::{Whence, lseek};
 
 use super::slabs::{self, HUGE_PAGE_BYTES, SLAB_BYTES, Slab};
 use crate::limits::{ALIGNMENT_MAX, ALIGNMENT_MIN};
@@ -159,7 +161,12 @@ impl SharedMemory {
     /// A job for another thread that allocates the pages from `start` on. It must succeed before they are used.
     pub fn provision(&self, start: usize) -> impl FnOnce() -> io::Result<()> + Send + use<> {
         let mapped = if let Keeper::Mapped(mapped) = &self.0.keeper { Some(Arc::clone(mapped)) } else { None };
-        move || mapped.map_or(Ok(()), |mapped| mapped.provide(OWNER_BYTES + start..mapped.len))
+        move || {
+            let Some(mapped) = mapped else { return Ok(()) };
+            let range = OWNER_BYTES + start..mapped.len;
+            // What it has got by then would keep the tmpfs full for the other shards.
+            mapped.provide(range.clone()).inspect_err(|_| drop(free(&mapped.file, range)))
+        }
     }
 
     /// Length in bytes.
@@ -318,13 +325,22 @@ pub fn check_dir(dir: &Path) -> io::Result<()> {
 
 /// What a process left in `file`, if there is any.
 pub fn read_left(file: &Path) -> io::Result<Option<Bytes>> {
-    let mut opened = match open(OpenOptions::new().read(true), file) {
+    let opened = match open(OpenOptions::new().read(true), file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         other => other?,
     };
-    opened.seek(SeekFrom::Start(OWNER_BYTES as u64))?;
-    let mut bytes = Vec::new();
-    opened.take(crate::limits::SHARED_MEMORY_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    let end = (opened.metadata()?.len() as usize).min(OWNER_BYTES + crate::limits::SHARED_MEMORY_BYTES_MAX);
+    let mut bytes = vec![0; end.saturating_sub(OWNER_BYTES)];
+    // Most of the file is a hole unless the arena was used, and zeros that are not touched cost nothing.
+    let mut from = OWNER_BYTES;
+    while from < end {
+        let data = match lseek(&opened, from as libc::off_t, Whence::SeekData) {
+            Err(Errno::ENXIO) => break,
+            data => (data? as usize).min(end - 1),
+        };
+        from = (lseek(&opened, data as libc::off_t, Whence::SeekHole)? as usize).clamp(data + 1, end);
+        opened.read_exact_at(&mut bytes[data - OWNER_BYTES..from - OWNER_BYTES], data as u64)?;
+    }
     Ok(Some(Bytes::from(bytes)).filter(|bytes| bytes.len() > WORDS_BYTES))
 }
 
@@ -378,6 +394,11 @@ fn allocate(file: &File, range: Range<usize>) -> io::Result<()> {
     nix::fcntl::posix_fallocate(file, range.start as libc::off_t, range.len() as libc::off_t).map_err(io::Error::from)
 }
 
+fn free(file: &File, range: Range<usize>) -> io::Result<()> {
+    let hole = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    nix::fcntl::fallocate(file, hole, range.start as libc::off_t, range.len() as libc::off_t).map_err(io::Error::from)
+}
+
 /// Two lines: the mount namespace, and the directory, in which the second ends with the first zero.
 fn owner_page(owner: &Path) -> Vec<u8> {
     let owner = std::path::absolute(owner).unwrap_or_else(|_| owner.to_path_buf());
@@ -407,6 +428,24 @@ mod tests {
 
     fn create(file: &Path, owner: &Path, len: usize) -> io::Result<SharedMemory> {
         MappedMemory::create(file, owner, len).map(SharedMemory::from)
+    }
+
+    #[test]
+    fn the_later_part_takes_no_pages_until_it_is_provided_and_is_read_back_across_holes() {
+        const MIB: usize = 1 << 20;
+        let dir = tempfile::tempdir_in(DEFAULT_DIR).unwrap();
+        let file = dir.path().join("memory");
+        let memory = SharedMemory::from(MappedMemory::create_with_later(&file, dir.path(), MIB, 8 * MIB).unwrap());
+        let taken_mib = || std::fs::metadata(&file).unwrap().blocks() as usize * 512 / MIB;
+        memory.take(8192..8193).unwrap().bytes_mut()[0] = 1;
+        // A tmpfs with huge pages rounds up.
+        assert!((1..=2).contains(&taken_mib()), "{}", taken_mib());
+        memory.provision(MIB)().unwrap();
+        assert!(taken_mib() >= 9, "{}", taken_mib());
+        memory.take(9 * MIB - 1..9 * MIB).unwrap().bytes_mut()[0] = 2;
+        let left = read_left(&file).unwrap().unwrap();
+        let written = Vec::from_iter(left.iter().copied().enumerate().filter(|(_, byte)| *byte != 0));
+        assert_eq!((left.len(), written), (9 * MIB, vec![(8192, 1), (9 * MIB - 1, 2)]));
     }
 
     #[test]

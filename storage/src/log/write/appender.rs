@@ -254,8 +254,10 @@ struct Pushed {
 /// Whether a batch gets its journal entry later.
 fn is_loose<D: Disk>(store: &ShardLogs<D>, state: &mut LogState, class: DurabilityClass, bytes: usize, now_ms: i64) -> bool {
     let mut pace = store.bulk.pace.borrow_mut();
+    // A larger batch would often find no room, and then wait for two flushes.
+    let fits_arena = bytes <= store.config.arena_bytes / 4;
     let is_behind = class != DurabilityClass::Durable
-        && pace.suits_arena(class, bytes, state.loose.intake.is_busy_with(bytes, now_ms))
+        && pace.suits_arena(class, bytes, state.loose.intake.is_busy_with(bytes, now_ms) && fits_arena)
         && store.journal.ask_for_arena();
     // Also for a batch that goes behind, because it counts the batches.
     let is_bulk = pace.is_large(class, bytes, || store.disk.now()) || is_behind;

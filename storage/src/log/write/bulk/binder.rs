@@ -39,11 +39,16 @@ pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> Result<Infallible, Sto
         select(pin!(urgent), pin!(async { store.disk.sleep(UNAWAITED_DELAY).await })).await;
         bulk.is_urgent.set(false);
         bulk.rounds_begun.set(bulk.rounds_begun.get() + 1);
+        let placed_before = bulk.placed_bytes();
         // Boxed, so that a store without bulk data does not pay for the size of this future.
         let awaited_frame = Box::pin(round(store)).await?;
         bulk.rounds_done.set(bulk.rounds_begun.get());
         bulk.progress.notify();
         store.observe_device();
+        if bulk.placed_bytes() / SPACE_LOOK_BYTES > placed_before / SPACE_LOOK_BYTES {
+            // That task looks at the free space, for which no round should wait.
+            store.wake_background();
+        }
         // Begun at once, the next round would have the one batch that came meanwhile, and the device a frame for each batch.
         if let Some(frame) = awaited_frame {
             store.journal.wait(frame).await?;
@@ -170,6 +175,8 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
 
 /// Longest time that batches in the arena wait for their round.
 const UNAWAITED_DELAY: Duration = Duration::from_millis(100);
+/// The free space is looked at whenever so much more is placed.
+const SPACE_LOOK_BYTES: u64 = 8 << 20;
 /// Runs that are written at the same time.
 const RUNS_AT_ONCE: usize = 16;
 /// The same if nobody waits for the round. They keep the device busy, and a durable write of another log has little ahead of it.
