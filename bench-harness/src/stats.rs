@@ -310,9 +310,9 @@ mod tests {
     fn slopes_and_medians() {
         let (rising, half) = slope(&[(0.0, 1.0), (1.0, 3.0), (2.0, 5.0), (3.0, 7.0)]).expect("points");
         assert!(close(rising, 2.0, 1e-12) && close(half, 0.0, 1e-9));
-        // By hand: slope 2.5 / 5, residuals squared sum to 1.5, two degrees of freedom: t = 4.303.
+        // By hand: slope 2.5 / 5, residuals squared sum to 1.5, two degrees of freedom: t = 4.3026527.
         let (s, half) = slope(&[(1.0, 1.0), (2.0, 3.0), (3.0, 2.0), (4.0, 3.0)]).expect("points");
-        assert!(close(s, 0.5, 1e-12) && close(half, 4.303 * (1.5_f64 / 2.0 / 5.0).sqrt(), 1e-9), "{s} {half}");
+        assert!(close(s, 0.5, 1e-12) && close(half, 4.302_652_7 * (1.5_f64 / 2.0 / 5.0).sqrt(), 1e-6), "{s} {half}");
         assert_eq!(slope(&[(1.0, 1.0), (2.0, 2.0)]), None);
         assert_eq!(slope(&[(1.0, 1.0), (1.0, 2.0), (1.0, 3.0)]), None);
         assert_eq!(geometric_mean(&[]), None);

@@ -44,7 +44,8 @@ impl<D: Disk> Journal<D> {
         self.0.progress.notify();
     }
 
-    /// Whether there is an arena, in which a batch would outlive the process together with everything before it. The first call has one made.
+    /// Whether there is an arena, in which a batch would outlive the process together with everything before it. The first call has one
+    /// made.
     pub(crate) fn ask_for_arena(&self) -> bool {
         let state = &mut *self.0.state.borrow_mut();
         if self.0.config.arena_bytes > 0 && !std::mem::replace(&mut state.arena_wanted, true) {

@@ -1,8 +1,8 @@
 //! The task that gives a busy shard's tails and journal slabs, lets tails keep flushed records in spare memory, and returns both.
 //!
-//! Another thread touches new slabs, so no append waits for a page fault. Only a bulk load takes what it needs by itself: it would be faster
-//! than that thread, and memory from the allocator would be touched besides. `spare_plan.rs` decides on the amounts. The task sleeps while
-//! the shard is not busy and has no slab.
+//! Another thread touches new slabs, so no append waits for a page fault. Only a bulk load takes what it needs by itself: it would be
+//! faster than that thread, and memory from the allocator would be touched besides. `spare_plan.rs` decides on the amounts. The task sleeps
+//! while the shard is not busy and has no slab.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Power cuts on real file systems: images of ext4 and XFS are taken while a store is under load on each route, and recovered. Each must have
-//! every record that was durable before it was taken, and nothing but what was appended. `.ci/long power-cuts` runs it.
+//! Power cuts on real file systems: images of ext4 and XFS are taken while a store is under load on each route, and recovered. Each must
+//! have every record that was durable before it was taken, and nothing but what was appended. `.ci/long power-cuts` runs it.
 //!
-//! `POWER_CUTS` is the number of images of each file system, and `CORELINE_SEED` the first seed of the loads. The moments are not repeatable.
+//! `POWER_CUTS` is the number of images of each file system, and `CORELINE_SEED` the first seed of the loads. The moments are not
+//! repeatable.
 #![allow(clippy::unwrap_used)] // what a test takes for granted may panic
 
 mod device;

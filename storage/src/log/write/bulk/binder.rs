@@ -1,8 +1,8 @@
 //! The task that gives loose batches their journal entries, in rounds: the group commit of bulk data.
 //!
 //! A round takes all loose runs, writes and flushes the long ones side by side, and pushes the entries together, so that they share a
-//! frame. If producers wait for that frame, so does the next round. The binder needs neither the checkpoint lock nor new room in the journal, so
-//! whoever holds the lock may wait for it.
+//! frame. If producers wait for that frame, so does the next round. The binder needs neither the checkpoint lock nor new room in the
+//! journal, so whoever holds the lock may wait for it.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -113,7 +113,8 @@ async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> R
     reserve_space(store, log, &file, &all, Ahead::SpaceAndSize).await;
     store.poison.check()?;
     let write_bytes = (WRITE_CHUNKS * store.config.flush_chunk_bytes).next_multiple_of(alignment) as u32;
-    // The entry vouches for the whole file up to the run. A durable write covers only its own bytes, and not those of the flusher before it.
+    // The entry vouches for the whole file up to the run. A durable write covers only its own bytes, and not those of the flusher before
+    // it.
     let follows_durable = all.from <= flushed.max(placed) || planted!(PlacedAfterUnflushed);
     let is_one_step = follows_durable && all.to - all.from <= write_bytes && !planted!(PlacedBeforeSync);
     for from in (all.from..all.to).step_by(write_bytes as usize) {

@@ -1,9 +1,9 @@
 //! Bulk data is written once: large batches go to their segments, and the journal gets only a description of them.
 //!
 //! A batch without a journal entry is *loose*, and so are all later batches of its log. The binder *binds* them in rounds: it *places* a
-//! long run (makes its whole blocks durable in the segment, then pushes a `Placed` entry) and copies a short one into the journal. A durable
-//! batch is acknowledged when that entry is durable. A batch of a weaker class is written *behind*: it waits in the arena, which outlives
-//! the process, and is acknowledged at once.
+//! long run (makes its whole blocks durable in the segment, then pushes a `Placed` entry) and copies a short one into the journal. A
+//! durable batch is acknowledged when that entry is durable. A batch of a weaker class is written *behind*: it waits in the arena, which
+//! outlives the process, and is acknowledged at once.
 //!
 //! | file | owns |
 //! |---|---|
