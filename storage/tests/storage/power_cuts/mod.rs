@@ -165,6 +165,7 @@ impl Load {
     }
 
     /// Takes images and checks them. Returns the records that they had to have.
+    #[allow(clippy::disallowed_methods, reason = "this thread takes the images; the store has another")]
     fn cut_power(self) -> Result<i64, String> {
         let device = Device::new(self.file_system);
         let progress = Progress::default();
