@@ -7,6 +7,7 @@ cd "$(dirname "$0")/../.."
 # These crates name their license and are published without its text. They get the standard text that comes with Rust.
 declare -A standard=([buddy-alloc]=MIT [glommio-ng]=Apache-2.0 [openraft]=Apache-2.0 [openraft-macros]=Apache-2.0 [openraft-rt]=Apache-2.0)
 standard+=([maud]=Apache-2.0 [maud_macros]=Apache-2.0 [instant-xml]=Apache-2.0 [instant-xml-macros]=Apache-2.0)
+standard+=([compio-buf]=MIT [compio-driver]=MIT [compio-log]=MIT [mod_use]=MIT [synchrony]=MIT)
 standard_texts=$(rustc --print sysroot)/share/doc/rust/licenses
 
 fail() { echo "notices.sh: $*" >&2; exit 1; }

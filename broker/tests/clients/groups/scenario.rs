@@ -6,6 +6,7 @@ use coreline_testkit::harness::{Broker, Target};
 use super::group::{Feed, Group, Kind, Programs, run};
 use crate::CORELINE;
 use std::io::Write;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// How long nothing may happen where nothing must: longer than a rebalance that was going to come takes.
@@ -36,9 +37,20 @@ pub(crate) fn life(programs: &Programs, kind: Kind) -> Result<String, String> {
     if done.is_err() || !kind.statics {
         return done;
     }
+    if kind.protocol == "consumer" {
+        lengthen_session(&broker, "static")?;
+    }
     let mut group = Group::watch(programs, &broker, "static", &feed)?;
     let done = static_member(programs, kind, &mut broker, &mut feed, &mut group, &mut steps);
     finish(done, group, &broker, &steps)
+}
+
+/// A static member has to be back before its session is over, also on a machine where its program takes many seconds to start.
+fn lengthen_session(broker: &Broker, group: &str) -> Result<(), String> {
+    let mut command = Command::new(CORELINE);
+    command.args(["config", "set", "group", group, "consumer.session.timeout.ms=30000", "--brokers", &broker.bootstrap()]);
+    let output = command.output().map_err(|error| format!("coreline config set: {error}"))?;
+    if output.status.success() { Ok(()) } else { Err(format!("coreline config set: {}", String::from_utf8_lossy(&output.stderr))) }
 }
 
 fn live(programs: &Programs, kind: Kind, broker: &mut Broker, feed: &mut Feed, group: &mut Group, steps: &mut Steps) -> Result<(), String> {
