@@ -224,8 +224,13 @@ mod tests {
         let config = Config::default();
         let settings = topic_settings(&config, &MetadataImage::empty(), "t");
         assert_eq!(log_config(&config, "t", &settings), LogConfig::default());
-        let store =
-            StoreConfig { shared_memory_bytes: 8 << 20, uncached_budget_bytes: 64 << 20, tail_spare_bytes: None, ..StoreConfig::default() };
+        let store = StoreConfig {
+            shared_memory_bytes: 8 << 20,
+            arena_bytes: 32 << 20,
+            uncached_budget_bytes: 64 << 20,
+            tail_spare_bytes: None,
+            ..StoreConfig::default()
+        };
         assert_eq!(store_config(&config, store.open_files_max), store);
     }
 
