@@ -1,4 +1,5 @@
 //! Appends that wait for their journal frame, and the report to their logs once it is written or durable: a bounded number at a time.
+//! Also the appends in the arena whose acknowledgement is put off to slow their producer down.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
