@@ -151,8 +151,13 @@ impl Connection {
         };
         ClientError::check(answer.error_code, None, || format!("{}: ApiVersions", self.at))?;
         self.versions = Versions(answer.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect());
-        if answer.supported_features.iter().any(|feature| feature.name.as_str() == "coreline.version") {
-            self.versions.0.extend(coreline_wire::api::OWN.iter().map(|spec| (spec.key.code(), (spec.min, spec.max))));
+        // Coreline does not list its own APIs; a feature stands for each pair.
+        for spec in coreline_wire::api::OWN {
+            let is_for_schemas = matches!(spec.key, coreline_wire::ApiKey::DescribeSchemas | coreline_wire::ApiKey::AlterSchemas);
+            let needed = if is_for_schemas { coreline_registry::FEATURE } else { "coreline.version" };
+            if answer.supported_features.iter().any(|feature| feature.name.as_str() == needed) {
+                self.versions.0.insert(spec.key.code(), (spec.min, spec.max));
+            }
         }
         self.answer = answer;
         Ok(())

@@ -63,10 +63,10 @@ fn refused(refusal: Refusal) -> ClientError {
 }
 
 /// The encoded body of a request or response, with the version of its header.
-struct Body<const KEY: i16, const HEADER: i16>(Vec<Bytes>);
+pub(super) struct Body<const KEY: i16, const HEADER: i16>(pub(super) Vec<Bytes>);
 
 impl<const KEY: i16> Body<KEY, 0> {
-    fn read<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
+    pub(super) fn read<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         import::decode(&self.0.concat()).map_err(|error| ClientError::Protocol { at: super::api_name(KEY), why: error.to_string() })
     }
 }

@@ -24,6 +24,7 @@
 //! | `share_groups`, `share_member`, `streams_groups` | the same for the other types of groups; a share consumer |
 //! | `flexible` | messages that `kafka-protocol` lacks |
 //! | `transactions` | transactions at their coordinators and in partitions; aborting them |
+//! | `schemas` | the schema registry |
 
 pub mod address;
 pub mod assign;
@@ -53,6 +54,7 @@ pub mod peek;
 pub mod produce;
 pub mod records;
 pub mod sasl;
+pub mod schemas;
 pub mod security;
 pub mod share_groups;
 pub mod share_member;

@@ -12,7 +12,9 @@ use crate::api::ApiKey;
 /// The structure of an API's request.
 pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
     Some(match api {
-        ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend => return None,
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas => {
+            return None;
+        }
         ApiKey::ShareFetch => &super::share_requests::SHARE_FETCH,
         ApiKey::ShareAcknowledge => &super::share_requests::SHARE_ACKNOWLEDGE,
         ApiKey::ListOffsets => &LIST_OFFSETS,

@@ -96,6 +96,9 @@ pub const fn row(api: ApiKey) -> Row {
         Api::AlterReplicaLogDirs | Api::ElectLeaders | Api::AlterPartitionReassignments => cluster(Alter),
 
         Api::AlterUserScramCredentials | Api::ImportControl | Api::ImportAppend => cluster(Alter),
+        // On the topic that a subject counts as. Deletions, settings and imports need the rows of other APIs.
+        Api::DescribeSchemas => each(&[(Topic, Describe)]),
+        Api::AlterSchemas => each(&[(Topic, Write)]),
         // Only for the tokens of others.
         Api::CreateDelegationToken => each(&[(User, CreateTokens)]),
         Api::DescribeDelegationToken => each(&[(DelegationToken, Describe), (User, DescribeTokens)]),
