@@ -8,6 +8,7 @@ cd "$(dirname "$0")/../.."
 declare -A standard=([buddy-alloc]=MIT [glommio-ng]=Apache-2.0 [openraft]=Apache-2.0 [openraft-macros]=Apache-2.0 [openraft-rt]=Apache-2.0)
 standard+=([maud]=Apache-2.0 [maud_macros]=Apache-2.0 [instant-xml]=Apache-2.0 [instant-xml-macros]=Apache-2.0)
 standard+=([compio-buf]=MIT [compio-driver]=MIT [compio-log]=MIT [mod_use]=MIT [synchrony]=MIT)
+standard+=([jsonschema-graph]=MIT [jsonschema-regex]=MIT [jsonschema-value]=MIT [uuid-simd]=MIT [vsimd]=MIT)
 standard_texts=$(rustc --print sysroot)/share/doc/rust/licenses
 
 fail() { echo "notices.sh: $*" >&2; exit 1; }

@@ -7,7 +7,7 @@ use coreline_broker::security::audit;
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
 use coreline_broker::start::{bundle, clone, log_tool, logging, preflight, recover, shards};
-use coreline_broker::sys::Allocator;
+use coreline_broker::sys::{self, Allocator};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -15,6 +15,7 @@ static ALLOCATOR: Allocator = Allocator;
 fn main() -> ExitCode {
     // Until the settings are known. Reading them would otherwise take 10 MB of huge pages, which stay.
     preflight::set_huge_pages(false);
+    coreline_schema::serve_if_child(|| sys::give_way(true));
     let config = match cli::parse() {
         Command::Serve(config) => *config,
         Command::Log(command) => return ExitCode::from(u8::try_from(log_tool::run(&command)).unwrap_or(1)),

@@ -13,6 +13,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("text", &[]),
     ("auth", &[]),
     ("registry", &[]),
+    ("schema", &[]),
     ("tuning", &["text"]),
     ("storage", &["wire", "reactor"]),
     ("metadata", &["wire", "text", "auth", "registry", "storage"]),
@@ -21,8 +22,8 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("client", &["wire", "text", "auth", "registry"]),
     ("http", &["auth", "registry"]),
     ("status", &["wire", "text"]),
-    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "status"]),
-    ("console", &["wire", "auth", "registry", "client", "status", "cli"]),
+    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "status", "schema"]),
+    ("console", &["wire", "auth", "registry", "client", "status", "cli", "schema"]),
     (
         "broker",
         &[
@@ -41,6 +42,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "status",
             "cli",
             "console",
+            "schema",
         ],
     ),
     ("bench-harness", &["wire", "text", "tuning", "client", "status", "cli"]),

@@ -1,0 +1,191 @@
+//! Runs a job on the right format, and keeps recently used schemas parsed.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use sha2::{Digest, Sha256};
+
+use crate::avro::Avro;
+use crate::job::{
+    Answer, Checked, Difference, Direction, Error, Fingerprint, Format, Incompatibility, Job, Message, Payload, Schema, Style,
+};
+use crate::json::shorten;
+use crate::json_schema::JsonSchema;
+use crate::protobuf::Protobuf;
+
+/// The state of a parser process.
+#[derive(Default)]
+pub(crate) struct Engine {
+    /// The most recently used comes first.
+    cache: VecDeque<(Schema, Arc<Parsed>)>,
+}
+
+enum Parsed {
+    Avro(Avro),
+    Protobuf(Box<Protobuf>),
+    Json(Box<JsonSchema>),
+}
+
+impl Engine {
+    pub(crate) fn run(&mut self, job: &Job<'_>) -> Result<Answer, Error> {
+        // The libraries panic on some malformed input. The cache only ever holds whole entries.
+        let answer = catch_unwind(AssertUnwindSafe(|| self.answer(job)));
+        answer.unwrap_or_else(|_| Err("the parser failed on this schema".into())).map_err(|why| Error::Invalid(brief(why)))
+    }
+
+    fn answer(&mut self, job: &Job<'_>) -> Result<Answer, String> {
+        Ok(match job {
+            Job::Check(schema) => Answer::Checked(self.parsed(schema)?.check(schema.format)),
+            Job::Compare { new, older, direction } => Answer::Compared(self.compare(new, older, *direction)?),
+            Job::Descriptor(schema) => Answer::Text(match &*self.parsed(schema)? {
+                Parsed::Protobuf(protobuf) => protobuf.descriptor(),
+                _ => schema.text.clone(),
+            }),
+            Job::Inline(schema) => Answer::Text(match &*self.parsed(schema)? {
+                Parsed::Avro(avro) => avro.inlined_text(),
+                _ => schema.text.clone(),
+            }),
+            Job::Decode { schema, payloads, style } => Answer::Decoded(self.parsed(schema)?.decode_some(payloads, *style)),
+            Job::Encode { schema, message, texts } => {
+                let parsed = self.parsed(schema)?;
+                Answer::Encoded(texts.iter().map(|text| parsed.encode(message, text).map_err(brief)).collect())
+            }
+        })
+    }
+
+    fn compare(&mut self, new: &Schema, older: &[Schema], direction: Direction) -> Result<Vec<Incompatibility>, String> {
+        let new = self.parsed(new)?;
+        for (index, old) in older.iter().enumerate() {
+            let mut found = Vec::new();
+            let mut report = |differences: Vec<Difference>, reader: &str, writer: &str| {
+                found.extend(differences.into_iter().take(DIFFERENCES_MAX).map(|difference| Incompatibility {
+                    older: index,
+                    kind: difference.kind.to_string(),
+                    path: difference.path,
+                    reason: brief(difference.reason.replace("{reader}", reader).replace("{writer}", writer)),
+                }));
+            };
+            match self.parsed(old) {
+                Ok(old) => {
+                    if direction != Direction::Forward {
+                        report(new.differences_from_writer(&old), "new", "old");
+                    }
+                    if direction != Direction::Backward {
+                        report(old.differences_from_writer(&new), "old", "new");
+                    }
+                }
+                Err(why) => {
+                    let reason = format!("The old schema cannot be parsed, so nothing can be compared with it: {why}");
+                    report(vec![Difference { kind: "INVALID_OLD_SCHEMA", path: "/".into(), reason }], "new", "old");
+                }
+            }
+            if !found.is_empty() {
+                return Ok(found);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    fn parsed(&mut self, schema: &Schema) -> Result<Arc<Parsed>, String> {
+        let position = self.cache.iter().position(|(cached, _)| cached == schema);
+        let entry = match position.and_then(|position| self.cache.remove(position)) {
+            Some(entry) => entry,
+            None => (schema.clone(), Arc::new(Parsed::new(schema)?)),
+        };
+        let parsed = Arc::clone(&entry.1);
+        self.cache.push_front(entry);
+        let mut bytes = 0;
+        let fits = |(schema, _): &&(Schema, Arc<Parsed>)| {
+            bytes += schema.text.len() + schema.references.iter().map(|reference| reference.text.len()).sum::<usize>();
+            bytes <= CACHED_TEXT_BYTES_MAX
+        };
+        let kept = self.cache.iter().take(CACHED_SCHEMAS_MAX).take_while(fits).count();
+        self.cache.truncate(kept.max(1));
+        Ok(parsed)
+    }
+}
+
+impl Parsed {
+    fn new(schema: &Schema) -> Result<Parsed, String> {
+        Ok(match schema.format {
+            Format::Avro => Parsed::Avro(Avro::parse(schema)?),
+            Format::Protobuf => Parsed::Protobuf(Box::new(Protobuf::parse(schema)?)),
+            Format::Json => Parsed::Json(Box::new(JsonSchema::parse(schema)?)),
+        })
+    }
+
+    fn check(&self, format: Format) -> Checked {
+        let (text, normalized_text, record_names) = match self {
+            Parsed::Avro(avro) => (avro.text(), avro.normalized_text(), avro.record_names()),
+            Parsed::Protobuf(protobuf) => (protobuf.text(), protobuf.normalized_text(), protobuf.record_names()),
+            Parsed::Json(json) => (json.text(), json.normalized_text(), json.record_names()),
+        };
+        Checked {
+            fingerprint: fingerprint(format, &text),
+            normalized_fingerprint: fingerprint(format, &normalized_text),
+            text,
+            normalized_text,
+            record_names,
+            invalid_default: if let Parsed::Avro(avro) = self { avro.invalid_default().map(brief) } else { None },
+        }
+    }
+
+    /// Why this schema cannot read the records of `writer`.
+    fn differences_from_writer(&self, writer: &Parsed) -> Vec<Difference> {
+        match (self, writer) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.differences_from_writer(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.differences_from_writer(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.differences_from_writer(writer),
+            _ => {
+                let reason = "Incompatible because of different schema type".to_string();
+                vec![Difference { kind: "SCHEMA_TYPE_CHANGED", path: "/".into(), reason }]
+            }
+        }
+    }
+
+    /// Decodes payloads until the answer is full.
+    fn decode_some(&self, payloads: &[Payload], style: Style) -> Vec<Result<String, String>> {
+        let mut texts = Vec::new();
+        let mut bytes = 0;
+        for payload in payloads {
+            let text = match self {
+                Parsed::Avro(avro) => avro.decode(&payload.bytes, style),
+                Parsed::Protobuf(protobuf) => protobuf.decode(payload, style),
+                Parsed::Json(_) => JsonSchema::decode(&payload.bytes),
+            };
+            // A record may have been refused for the size of its text, which takes time too.
+            bytes += text.as_ref().map_or(ANSWER_BYTES / 512, String::len);
+            texts.push(text.map_err(brief));
+            if bytes >= ANSWER_BYTES {
+                break;
+            }
+        }
+        texts
+    }
+
+    fn encode(&self, message: &Message, text: &str) -> Result<Payload, String> {
+        let bytes = match self {
+            Parsed::Avro(avro) => avro.encode(text)?,
+            Parsed::Protobuf(protobuf) => return protobuf.encode(message, text),
+            Parsed::Json(json) => json.encode(text)?,
+        };
+        Ok(Payload { message: Message::First, bytes })
+    }
+}
+
+/// The metadata keeps these, so neither the hash nor the layout of the texts may change without a feature level.
+fn fingerprint(format: Format, text: &str) -> Fingerprint {
+    Sha256::new().chain_update(format.name()).chain_update([0]).chain_update(text).finalize().into()
+}
+
+/// Libraries quote whole schemas and records in their errors.
+fn brief(why: String) -> String {
+    shorten(why, 800)
+}
+
+const DIFFERENCES_MAX: usize = 20;
+const CACHED_SCHEMAS_MAX: usize = 128;
+/// A parsed schema takes up to 50 times its text.
+const CACHED_TEXT_BYTES_MAX: usize = 3 << 20;
+const ANSWER_BYTES: usize = 8 << 20;

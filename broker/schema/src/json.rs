@@ -1,0 +1,312 @@
+//! JSON that keeps the order of members and every digit of numbers.
+//!
+//! `serde_json` can do both only through features that would change it for the whole program.
+
+use std::fmt::{self, Write};
+
+/// A JSON value. It prints compactly, on one line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Json {
+    /// `null`.
+    Null,
+    /// `true` or `false`.
+    Bool(bool),
+    /// A number as it was written.
+    Number(String),
+    /// A string, without its escapes.
+    String(String),
+    /// An array.
+    Array(Vec<Json>),
+    /// The members of an object as they were written, also repeated ones.
+    Object(Vec<(String, Json)>),
+}
+
+/// Most arrays and objects inside one another. Everything that walks a value recurses.
+pub(crate) const DEPTH_MAX: usize = 400;
+
+impl Json {
+    /// Parses one value. The error has the line and column.
+    pub fn parse(text: &str) -> Result<Json, String> {
+        Reader { text, at: 0, comments: false }.whole()
+    }
+
+    /// Also skips `/* */` and `//` comments, as Java's parser of Avro schemas does.
+    pub(crate) fn parse_with_comments(text: &str) -> Result<Json, String> {
+        Reader { text, at: 0, comments: true }.whole()
+    }
+
+    /// The last member of an object with this name.
+    pub fn get(&self, name: &str) -> Option<&Json> {
+        self.members().iter().rev().find(|(key, _)| key == name).map(|(_, value)| value)
+    }
+
+    /// The members, if this is an object, and else none.
+    pub fn members(&self) -> &[(String, Json)] {
+        if let Json::Object(members) = self { members } else { &[] }
+    }
+
+    /// The text, if this is a string.
+    pub fn as_str(&self) -> Option<&str> {
+        if let Json::String(text) = self { Some(text) } else { None }
+    }
+
+    /// The items, if this is an array.
+    pub fn as_array(&self) -> Option<&[Json]> {
+        if let Json::Array(items) = self { Some(items) } else { None }
+    }
+
+    /// The number, if this is an integer in range, written without fraction or exponent.
+    pub fn as_i64(&self) -> Option<i64> {
+        if let Json::Number(digits) = self { digits.parse().ok() } else { None }
+    }
+
+    /// Sorts the members of all objects by name.
+    pub(crate) fn sort(&mut self) {
+        match self {
+            Json::Array(items) => items.iter_mut().for_each(Json::sort),
+            Json::Object(members) => {
+                members.sort_by(|a, b| a.0.cmp(&b.0));
+                members.iter_mut().for_each(|(_, value)| value.sort());
+            }
+            _ => {}
+        }
+    }
+
+    /// The same for the libraries that take `serde_json`'s values. Long numbers lose digits.
+    pub(crate) fn to_value(&self) -> serde_json::Value {
+        use serde_json::Value;
+        match self {
+            Json::Null => Value::Null,
+            Json::Bool(value) => Value::Bool(*value),
+            Json::Number(digits) => match digits.parse() {
+                Ok(number) => Value::Number(number),
+                Err(_) if digits.starts_with('-') => Value::from(f64::MIN),
+                Err(_) => Value::from(f64::MAX),
+            },
+            Json::String(text) => Value::String(text.clone()),
+            Json::Array(items) => items.iter().map(Json::to_value).collect(),
+            Json::Object(members) => Value::Object(members.iter().map(|(name, value)| (name.clone(), value.to_value())).collect()),
+        }
+    }
+
+    /// The beginning of the text, for an error message.
+    pub(crate) fn excerpt(&self) -> String {
+        shorten(self.to_string(), 60)
+    }
+}
+
+impl From<&str> for Json {
+    fn from(text: &str) -> Json {
+        Json::String(text.to_string())
+    }
+}
+
+impl fmt::Display for Json {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Json::Null => f.write_str("null"),
+            Json::Bool(value) => write!(f, "{value}"),
+            Json::Number(digits) => f.write_str(digits),
+            Json::String(text) => write_string(f, text),
+            Json::Array(items) => {
+                f.write_char('[')?;
+                for (index, item) in items.iter().enumerate() {
+                    f.write_str(if index == 0 { "" } else { "," })?;
+                    item.fmt(f)?;
+                }
+                f.write_char(']')
+            }
+            Json::Object(members) => {
+                f.write_char('{')?;
+                for (index, (name, value)) in members.iter().enumerate() {
+                    f.write_str(if index == 0 { "" } else { "," })?;
+                    write_string(f, name)?;
+                    f.write_char(':')?;
+                    value.fmt(f)?;
+                }
+                f.write_char('}')
+            }
+        }
+    }
+}
+
+/// Cuts a text that an error message quotes.
+pub(crate) fn shorten(mut text: String, bytes_max: usize) -> String {
+    if text.len() > bytes_max {
+        text.truncate(text.floor_char_boundary(bytes_max));
+        text.push_str("...");
+    }
+    text
+}
+
+/// Writes a string in quotes. All control characters are escaped, so that a record cannot command a terminal.
+pub(crate) fn write_string(out: &mut impl Write, text: &str) -> fmt::Result {
+    out.write_char('"')?;
+    let mut written = 0;
+    for (at, special) in text.match_indices(|c: char| c == '"' || c == '\\' || c.is_control()) {
+        out.write_str(&text[written..at])?;
+        written = at + special.len();
+        match special {
+            "\"" | "\\" => write!(out, "\\{special}")?,
+            "\n" => out.write_str("\\n")?,
+            "\r" => out.write_str("\\r")?,
+            "\t" => out.write_str("\\t")?,
+            _ => special.chars().try_for_each(|c| write!(out, "\\u{:04X}", u32::from(c)))?,
+        }
+    }
+    out.write_str(&text[written..])?;
+    out.write_char('"')
+}
+
+struct Reader<'a> {
+    text: &'a str,
+    at: usize,
+    comments: bool,
+}
+
+/// What was expected at the reader's position.
+type Expected = &'static str;
+
+impl Reader<'_> {
+    fn whole(mut self) -> Result<Json, String> {
+        let value = self.value(0).and_then(|value| if self.peek().is_none() { Ok(value) } else { Err("the end of the text") });
+        value.map_err(|expected| {
+            let before = &self.text[..self.text.floor_char_boundary(self.at)];
+            let line = before.matches('\n').count() + 1;
+            let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+            format!("invalid JSON at line {line}, column {column}: expected {expected}")
+        })
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Json, Expected> {
+        match self.peek() {
+            Some(b'[' | b'{') if depth == DEPTH_MAX => Err("at most 400 levels of nesting"),
+            Some(b'[') => self.list(b']', |reader| reader.value(depth + 1)).map(Json::Array),
+            Some(b'{') => self.list(b'}', |reader| reader.member(depth + 1)).map(Json::Object),
+            Some(b'"') => self.string().map(Json::String),
+            Some(b'-' | b'0'..=b'9') => self.number(),
+            _ if self.take("null") => Ok(Json::Null),
+            _ if self.take("true") => Ok(Json::Bool(true)),
+            _ if self.take("false") => Ok(Json::Bool(false)),
+            _ => Err("a value"),
+        }
+    }
+
+    fn list<T>(&mut self, end: u8, item: impl Fn(&mut Self) -> Result<T, Expected>) -> Result<Vec<T>, Expected> {
+        self.at += 1;
+        let mut items = Vec::new();
+        while self.peek() != Some(end) {
+            if !items.is_empty() && !self.take(",") {
+                return Err(if end == b']' { "`,` or `]`" } else { "`,` or `}`" });
+            }
+            items.push(item(self)?);
+        }
+        self.at += 1;
+        Ok(items)
+    }
+
+    fn member(&mut self, depth: usize) -> Result<(String, Json), Expected> {
+        if self.peek() != Some(b'"') {
+            return Err("a name in double quotes");
+        }
+        let name = self.string()?;
+        if self.peek() != Some(b':') {
+            return Err("`:`");
+        }
+        self.at += 1;
+        Ok((name, self.value(depth)?))
+    }
+
+    fn string(&mut self) -> Result<String, Expected> {
+        let start = self.at;
+        let mut is_plain = true;
+        loop {
+            self.at += 1;
+            match self.text.as_bytes().get(self.at) {
+                Some(b'"') => break,
+                Some(b'\\') => {
+                    is_plain = false;
+                    self.at += 1;
+                }
+                Some(0x20..) => {}
+                _ => return Err("the closing `\"`"),
+            }
+        }
+        self.at += 1;
+        if is_plain {
+            return Ok(self.text[start + 1..self.at - 1].to_string());
+        }
+        serde_json::from_str(&self.text[start..self.at]).map_err(|_| "valid escapes in the string before")
+    }
+
+    fn number(&mut self) -> Result<Json, Expected> {
+        let start = self.at;
+        self.take("-");
+        if !self.take("0") {
+            self.digits()?;
+        }
+        if self.take(".") {
+            self.digits()?;
+        }
+        if self.take("e") || self.take("E") {
+            if !self.take("+") {
+                self.take("-");
+            }
+            self.digits()?;
+        }
+        Ok(Json::Number(self.text[start..self.at].to_string()))
+    }
+
+    fn digits(&mut self) -> Result<(), Expected> {
+        let count = self.rest().iter().take_while(|byte| byte.is_ascii_digit()).count();
+        self.at += count;
+        if count == 0 { Err("a digit") } else { Ok(()) }
+    }
+
+    /// The next byte after white space.
+    fn peek(&mut self) -> Option<u8> {
+        loop {
+            self.at += match self.rest() {
+                [b' ' | b'\t' | b'\n' | b'\r', ..] => 1,
+                [b'/', b'/', rest @ ..] if self.comments => 2 + rest.iter().take_while(|byte| **byte != b'\n').count(),
+                [b'/', b'*', rest @ ..] if self.comments => match rest.windows(2).position(|pair| pair == b"*/") {
+                    Some(length) => length + 4,
+                    None => return Some(b'/'),
+                },
+                rest => return rest.first().copied(),
+            };
+        }
+    }
+
+    fn take(&mut self, word: &str) -> bool {
+        let is_next = self.rest().starts_with(word.as_bytes());
+        self.at += if is_next { word.len() } else { 0 };
+        is_next
+    }
+
+    fn rest(&self) -> &[u8] {
+        &self.text.as_bytes()[self.at..]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn order_and_digits_survive() {
+        let text = r#"{"z":123456789012345678901234567890.10,"a":[-0,1E+400,"ä\n\"\u001B"],"m":{}}"#;
+        assert_eq!(Json::parse(&text.replace(',', " ,\n")).unwrap().to_string(), text);
+    }
+
+    #[test]
+    fn invalid_texts_are_refused_with_their_place() {
+        for bad in ["", "[1,]", "[,1]", "{\"a\":1,}", "01", "1.", "-", "\"a", "\"a\\", "\"\\x\"", "\"\n\"", "nul", "1 2", "/**/1", "{a:1}"]
+        {
+            assert!(Json::parse(bad).is_err(), "{bad}");
+        }
+        assert_eq!(Json::parse("[1,\n ä]").unwrap_err(), "invalid JSON at line 2, column 2: expected a value");
+        assert!(Json::parse(&"[".repeat(100_000)).unwrap_err().contains("400 levels"));
+        assert_eq!(Json::parse_with_comments("/* a */ 1 // b"), Ok(Json::Number("1".into())));
+    }
+}

@@ -1,0 +1,129 @@
+//! Avro by example: texts, identity, references, compatibility and records.
+
+use coreline_schema::{Direction, Format, Parsers, Schema, Style};
+
+use crate::{decode, encode, kinds, refusal, with};
+
+fn avro(text: &str) -> Schema {
+    Schema::new(Format::Avro, text)
+}
+
+fn record(name: &str, fields: &str) -> String {
+    format!(r#"{{"type":"record","name":"{name}","fields":[{fields}]}}"#)
+}
+
+#[test]
+fn spelling_does_not_count_but_defaults_and_logical_types_do() {
+    let check = |text: &str| Parsers::new().check(&avro(text)).unwrap();
+    assert_eq!(check(r#"{ "type": "string" }"#), check(r#""string""#));
+    let loose = check(r#"/* c */ {"fields":[{"type":{"type":"int"},"name":"n","default":1}],"name":"a.B","type":"record"}"#);
+    assert_eq!(loose.text, r#"{"type":"record","name":"B","namespace":"a","fields":[{"name":"n","type":"int","default":1}]}"#);
+    assert_eq!(loose.record_names, ["a.B"]);
+    assert_ne!(loose.normalized_fingerprint, check(&loose.text.replace(":1", ":2")).normalized_fingerprint);
+    assert_ne!(check(r#""int""#).normalized_fingerprint, check(r#"{"type":"int","logicalType":"date"}"#).normalized_fingerprint);
+    let [one, other] = [r#"{"type":"int","a":1,"b":2}"#, r#"{"type":"int","b":2,"a":1}"#].map(check);
+    assert_ne!(one.fingerprint, other.fingerprint);
+    assert_eq!(one.normalized_fingerprint, other.normalized_fingerprint);
+}
+
+#[test]
+fn what_java_accepts_is_accepted() {
+    let checked = Parsers::new().check(&avro(&record("db-1.shop.Row", r#"{"name":"s","type":"string","default":null}"#))).unwrap();
+    assert_eq!(checked.invalid_default.unwrap(), "Invalid default for field s of db-1.shop.Row: expected string, found null");
+    assert!(Parsers::new().check(&avro(r#"{"type":"error","name":"Oops","fields":[]}"#)).is_ok());
+}
+
+#[test]
+fn invalid_schemas_are_refused_with_the_reason() {
+    for (text, why) in [
+        ("string", "line 1, column 1"),
+        (r#"{"type":"bad-object"}"#, "bad-object"),
+        (r#"{"type":"record","name":"R"}"#, "\"fields\" is missing"),
+        (&record("R", r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#), "Duplicate field"),
+        (&record("R", r#"{"name":"a b","type":"int"}"#), "a b"),
+        (&record("1R", ""), "1R"),
+        (&record("R", &format!(r#"{{"name":"a","type":{}}}"#, record("R", ""))), "defined twice"),
+        (r#"["int","int"]"#, "duplicate"),
+        (r#"["int",["long"]]"#, "union"),
+        (r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "B"),
+    ] {
+        assert!(refusal(&avro(text)).contains(why), "{text}: {}", refusal(&avro(text)));
+    }
+}
+
+#[test]
+fn references_stay_names_in_the_text_and_are_compared_by_content() {
+    let order = record("shop.Order", r#"{"name":"to","type":"Customer"}"#);
+    let customer = record("shop.Customer", r#"{"name":"at","type":"geo.Place"}"#);
+    let version = |of: &str| {
+        let place = record("geo.Place", &format!(r#"{{"name":"zip","type":"{of}"}}"#));
+        with(avro(&order), &[("shop.Customer", &customer), ("any name", &place)])
+    };
+    let parsers = Parsers::new();
+    assert!(parsers.check(&version("int")).unwrap().text.ends_with(r#""type":"Customer"}]}"#));
+    assert_eq!(kinds(&avro(&parsers.inlined(&version("long")).unwrap()), &version("int")), [""; 0]);
+    let found = parsers.incompatibilities(&version("int"), &[version("int"), version("long")], Direction::Full).unwrap();
+    assert_eq!((found.len(), found[0].older, found[0].path.as_str()), (1, 1, "/fields/0/type/fields/0/type/fields/0/type"));
+    assert!(found[0].reason.contains("in the new schema does not match with the old schema"), "{}", found[0]);
+    assert!(refusal(&avro(&order)).contains("shop.Customer"));
+}
+
+#[test]
+fn a_union_that_is_partly_readable_is_incompatible() {
+    assert_eq!(kinds(&avro(r#"["null","int"]"#), &avro(r#"["null","int","string"]"#)), ["MISSING_UNION_BRANCH"]);
+    assert_eq!(kinds(&avro(r#""int""#), &avro(r#"["null","int"]"#)), ["TYPE_MISMATCH"]);
+    assert_eq!(kinds(&avro(r#""int""#), &Schema::new(Format::Json, "{}")), ["SCHEMA_TYPE_CHANGED"]);
+    assert_eq!(kinds(&avro(r#""int""#), &avro("broken")), ["INVALID_OLD_SCHEMA"]);
+}
+
+#[test]
+fn records_keep_every_digit_in_both_styles() {
+    let schema = avro(&record(
+        "R",
+        r#"{"name":"id","type":"long"},{"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":30,"scale":2}},
+        {"name":"note","type":["null","string"],"default":null},{"name":"tags","type":{"type":"map","values":{"type":"array","items":"float"}}},
+        {"name":"next","type":["null","R"],"default":null}"#,
+    ));
+    let next = r#"{"id":-1,"price":-0.01,"note":null,"tags":{},"next":null}"#;
+    let readable =
+        format!(r#"{{"id":9007199254740993,"price":1234567890123456789012345.67,"note":"ä\n","tags":{{"a":[0.1,"NaN"]}},"next":{next}}}"#);
+    let bytes = encode(&schema, &readable).unwrap().bytes;
+    assert_eq!(decode(&schema, &bytes, Style::Readable).unwrap(), readable);
+    let standard = decode(&schema, &bytes, Style::Standard).unwrap();
+    assert!(standard.contains(r#""note":{"string":"ä\n"}"#) && standard.contains(r#""next":{"R":{"id":-1,"price":"ÿ""#), "{standard}");
+    assert_eq!(encode(&schema, &standard).unwrap().bytes, bytes);
+    // Another implementation reads the same bytes.
+    let theirs = apache_avro::Schema::parse_str(&schema.text).unwrap();
+    let reader = apache_avro::reader::datum::GenericDatumReader::builder(&theirs).build().unwrap();
+    let read = format!("{:?}", reader.read_value(&mut bytes.as_slice()).unwrap());
+    assert!(read.contains("Long(9007199254740993)") && read.contains("Float(0.1)"), "{read}");
+    for (json, why) in [
+        (r#"{"id":1.5,"price":0,"tags":{}}"#, "at id: expected long, found 1.5"),
+        (r#"{"id":1,"price":0,"tags":{"a":["x"]}}"#, "at tags.a.0: expected float, found \"x\""),
+        (r#"{"id":1,"price":0,"tags":{},"nots":"x"}"#, "the schema has no field \"nots\""),
+        (r#"{"id":1,"price":0}"#, "the field \"tags\" is missing and has no default"),
+    ] {
+        assert_eq!(encode(&schema, json).unwrap_err(), why);
+    }
+    for length in 0..bytes.len() {
+        assert!(decode(&schema, &bytes[..length], Style::Readable).is_err(), "{length}");
+    }
+}
+
+#[test]
+fn plain_bytes_have_no_length() {
+    assert_eq!(encode(&avro(r#""bytes""#), r#""ab""#).unwrap().bytes, b"ab");
+    assert_eq!(decode(&avro(r#""bytes""#), b"ab", Style::Standard).unwrap(), r#""ab""#);
+}
+
+#[test]
+fn a_few_bytes_cannot_ask_for_endless_work() {
+    let huge = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
+    for (text, why) in [
+        (r#"{"type":"array","items":"null"}"#, "MiB as JSON"),
+        (r#""string""#, "ends too early"),
+        (&record("R", r#"{"name":"r","type":"R"}"#), "levels"),
+    ] {
+        assert!(decode(&avro(text), &huge, Style::Readable).unwrap_err().contains(why), "{text}");
+    }
+}
