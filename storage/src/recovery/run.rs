@@ -143,7 +143,7 @@ pub(crate) async fn recover_without<D: Disk>(
     lacking.retain(|tp, _| exists(*tp) && !waits(*tp));
     redone.retain(|tp| !lacking.contains_key(tp));
     for path in lacking.values() {
-        report.notes.push(format!("{} is missing: the partition stays offline until its files are back", path.display()));
+        report.notes.push(format!("{} is missing or incomplete: the partition stays offline until its files are back", path.display()));
     }
     if !redone.is_empty() {
         // The others were put back after their journal.

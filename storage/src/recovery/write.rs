@@ -14,13 +14,12 @@ use crate::checkpoint::table::{CheckpointEntry, CheckpointTable, RecoveryPoint, 
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
-use crate::limits::ALIGNMENT_MIN;
 use crate::log::producers_file::{load_producers, save_producers};
 use crate::recovery::journal_end::{journal_cut, log_continues};
 use crate::recovery::redo::{Redo, RedoSegment};
 use crate::recovery::run::RecoveryReport;
 use crate::segment::name::{self, FileKind};
-use crate::segment::sums::{SUM_BLOCK_BYTES, SUMS_FILE_BYTES_MAX, SavedSums, SegmentSums, decode_signed, extend_sum, sign};
+use crate::segment::sums::{SUM_BLOCK_BYTES, SUMS_FILE_BYTES_MAX, SavedSums, SegmentSums, decode_signed, sign};
 
 /// Size of one write during recovery, bytes.
 const WRITE_BYTES: usize = 1 << 20;
@@ -233,10 +232,6 @@ async fn check_placed<D: Disk>(disk: &D, dir: &Path, segment: &RedoSegment, end:
     if size < u64::from(end) {
         return Err(StorageError::corrupt(&path, Some(size), format!("the file ends before position {end}, up to which it was flushed")));
     }
-    if let Some(missing) = never_written(&file, segment).await? {
-        let why = format!("the file has only zeros from here to position {end}, up to which it was flushed");
-        return Err(StorageError::corrupt(&path, Some(u64::from(missing)), why));
-    }
     if planted!(RedoBelowPlaced) {
         let mut block = disk.buffer(disk.alignment());
         let position = u64::from(end) - block.len() as u64;
@@ -244,21 +239,6 @@ async fn check_placed<D: Disk>(disk: &D, dir: &Path, segment: &RedoSegment, end:
         file.write_at(Rc::new(block), position).await?;
     }
     Ok(())
-}
-
-/// A file whose size was set ahead is long enough also if it is an older copy. Then its last placed block is zeros, and has the wrong sum.
-/// Returns the position of that block. Any other wrong sum is damage, which shows when the records are read.
-async fn never_written<F: DiskFile>(file: &F, segment: &RedoSegment) -> Result<Option<u32>, StorageError> {
-    let Some((_, last)) = segment.placed.last() else { return Ok(None) };
-    let end = last.file_end();
-    let from = (end - 1) / SUM_BLOCK_BYTES * SUM_BLOCK_BYTES;
-    let bytes = file.read_at(u64::from(from), (end - from) as usize).await?;
-    let is_right = match last.sums.last() {
-        Some(sum) if end.is_multiple_of(SUM_BLOCK_BYTES) => extend_sum(0, &bytes) == *sum,
-        _ => extend_sum(extend_sum(0, &bytes), &last.rest) == last.end.sum,
-    };
-    let is_zero = bytes.iter().rev().take(ALIGNMENT_MIN).all(|byte| *byte == 0);
-    Ok((is_zero && !is_right).then_some(end - ALIGNMENT_MIN as u32))
 }
 
 /// Writes the bytes of one segment in place; `head` is what stands before them in their first block, when the journal has it.

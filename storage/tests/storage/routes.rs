@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::time::Duration;
 
 use coreline_storage::StoreConfig;
 use coreline_storage::config::Bypass;
@@ -12,7 +13,7 @@ use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::sim::{CrashMode, Hang, SimDisk};
 use coreline_storage::io::{Disk, DiskBuffer, DiskFile, OpenMode};
 use coreline_storage::journal::SyncMode;
-use coreline_storage::{Log, LogConfig};
+use coreline_storage::{Log, LogConfig, Store};
 use coreline_wire::ids::Offset;
 use futures_lite::future::block_on;
 
@@ -179,6 +180,58 @@ fn an_older_copy_of_a_segment_is_refused_although_it_is_long_enough() {
             assert!(error.contains("00000000000000000000.log"), "{error}");
         }
     });
+}
+
+async fn checkpoint(disk: &SimDisk, store: &Store<SimDisk>) {
+    until(|| {
+        disk.advance(Duration::from_secs(1));
+        store.stats().dirty_logs == 0
+    })
+    .await;
+}
+
+/// A folder is copied while its node runs, or the copy is broken off. The start with it must not use up the journal.
+#[test]
+fn a_copy_that_is_completed_after_a_start_has_all_records() {
+    for (config, class) in [(StoreConfig { bypass: Bypass::Never, ..bulk() }, Durable), (bulk(), Durable), (with_arena(), Replicated)] {
+        for (last_bytes, is_checkpointed, is_broken_off) in (0..8).map(|case| ([300, BYTES][case & 1], case & 2 > 0, case & 4 > 0)) {
+            let case = format!("{:?}, {class:?}, {last_bytes} bytes, checkpoint: {is_checkpointed}, cut: {is_broken_off}", config.bypass);
+            block_on(async {
+                let disk = disk(5);
+                let store = open(&disk, config.clone()).await;
+                let (mut copy, disk) = beside(&store, async {
+                    let log = store.open_log(tp(0), of_class(class)).await.unwrap();
+                    acked(&store, &log, 4, BYTES).await;
+                    checkpoint(&disk, &store).await;
+                    let copy = disk.peek(first_segment()).unwrap();
+                    acked(&store, &log, 1, BYTES).await;
+                    if is_checkpointed {
+                        checkpoint(&disk, &store).await;
+                    }
+                    acked(&store, &log, 1, last_bytes).await;
+                    (copy, disk.kill(0, CrashMode::KeepAll))
+                })
+                .await;
+                let whole = disk.peek(first_segment()).unwrap();
+                copy.truncate(if is_broken_off { 64 << 10 } else { usize::MAX });
+                disk.write_file(&first_segment(), &copy).await.unwrap();
+                let store = open(&disk, config.clone()).await;
+                let is_served = store.open_log(tp(0), of_class(class)).await.is_ok();
+                assert!(!(is_served && (is_broken_off || is_checkpointed)), "{case}");
+                drop(store);
+                // Otherwise the journal had all that the copy lacked.
+                if !is_served {
+                    disk.write_file(&first_segment(), &whole).await.unwrap();
+                }
+                let store = open(&disk, config.clone()).await;
+                let log = store.open_log(tp(0), of_class(class)).await.unwrap();
+                assert_eq!(log.log_end_offset().get(), 6, "{case}");
+                for offset in 0..6 {
+                    assert!(log.read(Offset::new(offset), 1, Offset::MAX, true).await.is_ok(), "{case}: offset {offset}");
+                }
+            });
+        }
+    }
 }
 
 /// Appends until the store has its arena.

@@ -840,8 +840,7 @@ fn a_partition_without_its_files_keeps_no_other_from_starting() {
         short.write_file(&dir().partition(tp(0)).join("00000000000000000000.log"), &[]).await.unwrap();
         let report = recover(&short, &dir(), &|_| true, 0).await.unwrap();
         assert!(report.notes.iter().any(|note| note.contains("the partition stays offline")), "{:?}", report.notes);
-        let kept = short.files().into_iter().find(|f| f.to_string_lossy().contains(".log.cut.")).unwrap();
-        assert_eq!(BatchHeader::parse(&short.peek(kept).unwrap()).unwrap().base_offset, 1);
+        assert_eq!(dir().list_deferred(&short).await.unwrap(), [tp(0)]);
         for disk in [&left, &left, &short, &short] {
             let store = open(disk).await;
             let error = store.open_log(tp(0), LogConfig::default()).await.err().unwrap();
