@@ -314,6 +314,11 @@ fn old_message_formats_are_refused_before_anything_is_copied() {
     source.side.ok("produce c -v old");
     source.behave(Manner { has_old_format_at: Some(10), ..Manner::default() });
     source.move_to(&target, "--dry-run").fails(1, "offset 10 has message format 0 or 1");
+
+    // After a downgrade of the format, the old records are the newest.
+    source.side.ok("produce c -v older");
+    source.behave(Manner { has_old_format_at: Some(11), ..Manner::default() });
+    source.move_to(&target, "--dry-run").fails(1, "offset 11 has message format 0 or 1");
 }
 
 #[test]

@@ -9,8 +9,9 @@ use coreline_wire::ApiKey;
 use coreline_wire::acl::{Acl, Operation, ResourceType};
 use coreline_wire::message::import::{self, Control, ControlResponse};
 use coreline_wire::record::crc32c::crc32c;
-use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use kafka_protocol::messages::{OffsetCommitRequest, UpdateFeaturesRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::CORELINE;
@@ -91,6 +92,50 @@ fn three_waves_and_a_cancel_undo_no_change_of_either_operator() {
     assert_eq!(ledger(&target), None, "the cutover of all topics ends the migration");
     let said = target.migrate(&source, "--dry-run").fails_with(1, &["may be in use; add --exclude shop-a"]);
     assert!(!said.contains("delete"), "{said}");
+}
+
+#[test]
+fn a_first_wave_opens_neither_the_targets_own_topics_nor_its_own_to_everybody() {
+    let source = protected();
+    let target = Side::start("--set authorization.mode=on --set super.users=User:ANONYMOUS --set allow.everyone.if.no.acl.found=true");
+    run_all(&source, &["topic create logs pay", "acl add bob --allow read --topic lo*"]);
+    target.ok("topic create local");
+    for options in [format!("{CUTOVER} --dry-run"), CUTOVER.to_owned()] {
+        target.migrate(&source, &options).fails_with(1, &["everybody could use 1 topic without an ACL, such as 'pay'"]);
+    }
+    source.ok("acl add ann --allow read --topic pay");
+    let (changes, said) = as_announced(&target, &source, CUTOVER);
+    assert_eq!(changes.len(), 2, "{said}");
+    assert!(changes.contains(&"add the ACL 'allow User:bob read on topic logs'".to_owned()), "{said}");
+    assert!(said.contains("it concerns what the target serves already"), "{said}");
+}
+
+#[test]
+fn a_wave_waits_for_offsets_in_a_transaction_that_writes_only_to_topics_that_stay() {
+    let source = Side::start("");
+    let target = Side::start("");
+    run_all(&source, &["topic create input t"]);
+    let mut job = source.transaction("job");
+    job.write_offset("input", 0).unwrap();
+    let wave = format!("{CUTOVER} --topic input");
+    target.migrate(&source, &format!("{wave} --cutover-timeout 1s")).fails(1, "group 'job' has offsets in an open transaction");
+    job.end(true).unwrap();
+    target.migrate(&source, &wave).ok();
+    assert!(target.ok("offsets get -g job").contains("input"));
+}
+
+#[test]
+fn a_target_without_share_groups_is_refused_before_anything_is_copied() {
+    let source = Side::start("--set share.coordinator.state.topic.num.partitions=1");
+    let target = Side::start("");
+    run_all(&source, &["topic create jobs", "group reset workers --share --topic jobs --to 0 --execute"]);
+    let off = FeatureUpdateKey::default().with_feature("share.version".into()).with_upgrade_type(2);
+    let answer = frames::ask(&mut target.broker.connect(), 1, &UpdateFeaturesRequest::default().with_feature_updates(vec![off]));
+    assert_eq!(answer.error_code, 0);
+    for options in ["--dry-run", CUTOVER] {
+        target.migrate(&source, options).fails(1, "group 'workers' is a share group, and the target has none");
+    }
+    assert_eq!(target.ok("topic list"), "");
 }
 
 #[test]

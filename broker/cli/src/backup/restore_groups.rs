@@ -6,11 +6,12 @@ use coreline_wire::ErrorCode;
 
 use crate::client::groups::Listed;
 use crate::client::metadata::Topics;
-use crate::client::{ClientError, Cluster, To};
+use crate::client::{ClientError, Cluster};
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::out::quoted;
 use crate::transfer::groups::{self, Group, Groups};
+use crate::transfer::queues;
 
 const METADATA_MAX: &str = "offset.metadata.max.bytes";
 const HAS_MEMBERS: &str = "it is a share group with members";
@@ -80,10 +81,9 @@ impl Facts {
             let rows = rows::describe(cluster, &Resource::Broker(broker.id), Some(&[METADATA_MAX.to_owned()]))?;
             metadata_max = rows.iter().filter_map(|row| row.value.as_ref()?.parse().ok()).fold(metadata_max, usize::min);
         }
-        let features = cluster.retry(|cluster| cluster.about(&To::Any))?.finalized_features;
         Ok(Facts {
             present: cluster.list_groups()?.into_iter().map(|listed| (listed.group.clone(), listed)).collect(),
-            has_share_groups: features.iter().any(|feature| feature.name.as_str() == "share.version" && feature.max_version_level > 0),
+            has_share_groups: queues::are_offered(cluster)?,
             metadata_max,
         })
     }

@@ -9,6 +9,7 @@ use coreline_wire::record::control::EndTransactionMarker;
 use super::ledger::Ledger;
 use super::marks::Marks;
 use super::memo::{self, Memo};
+use super::protection::{self, Guarded};
 use super::rule_plan;
 use super::survey::{self, LABEL, Selection, address};
 use super::trouble::{Outcome, Place, Trouble};
@@ -150,7 +151,10 @@ fn cancel(target: &mut Cluster, chosen: &[ClosedTopic], ledger: &mut Ledger) -> 
 }
 
 fn open(args: &MigrateArgs, target: &mut Cluster, topics: &[ClosedTopic]) -> Outcome<()> {
-    if let Some(why) = plan::unprotected(args, topics.iter().any(|topic| Memo::of(topic).has_rights), target)? {
+    // The source is lost, so nobody knows whether it allowed everyone.
+    let guarded = Guarded { topics: topics.iter().map(|topic| topic.name.clone()).collect() };
+    let has_rights = topics.iter().any(|topic| Memo::of(topic).has_rights);
+    if let Some(why) = protection::exposure(args, has_rights.then_some(&guarded), target)? {
         return Err(Trouble::failed(why));
     }
     for topic in topics.iter().filter(|topic| Memo::of(topic).has_doubts == Some(true)) {

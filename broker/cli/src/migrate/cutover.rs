@@ -14,7 +14,7 @@ use super::ledger::Ledger;
 use super::survey::{Clusters, Offsets, Survey, id_of, offsets, partitions};
 use super::trouble::{Outcome, Place, Trouble};
 use super::verify::Verifier;
-use super::{MigrateArgs, conclude, count, fence, named, pause, plan};
+use super::{MigrateArgs, conclude, count, fence, named, pause, plan, protection};
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
 use crate::client::{ClientError, Cluster, To, text};
@@ -22,7 +22,7 @@ use crate::failure::Failure;
 use crate::out::{Out, harmless};
 use crate::transfer::groups::Groups;
 use crate::transfer::import::Importer;
-use crate::transfer::queues;
+use crate::transfer::{open_offsets, queues};
 
 /// Default of `--cutover-timeout` with a fence: twice the time after which a client's abandoned transaction usually ends.
 const FENCED_MAX: Duration = Duration::from_secs(120);
@@ -168,8 +168,8 @@ impl Cutover<'_> {
         if let Some(why) = migration.sync_rules(true)?.exposure(migration.args) {
             return Err(Trouble::failed(why));
         }
-        let has_rights = plan::enforces_rights(&mut migration.clusters.source).on_source()?;
-        if let Some(why) = plan::unprotected(migration.args, has_rights, &mut migration.clusters.target)? {
+        let guarded = protection::guarded(&mut migration.clusters.source, migration.survey.names()).on_source()?;
+        if let Some(why) = protection::exposure(migration.args, guarded.as_ref(), &mut migration.clusters.target)? {
             return Err(Trouble::failed(why));
         }
         let repeats = queues::warnings(&mut migration.clusters.target, &self.standing.groups).on_target()?;
@@ -269,7 +269,16 @@ fn unfinished_transaction(source: &mut Cluster, survey: &Survey) -> Result<Optio
         .iter()
         .filter(|one| one.started_ms.is_some())
         .find(|one| one.partitions.iter().any(|(topic, _)| survey.copies(topic)) || !one.partitions.iter().any(|(topic, _)| stays(topic)));
-    Ok(found.map(|one| format!("transaction '{}' is open, with a timeout of {} s", one.id, one.timeout_ms / 1000)))
+    if let Some(one) = found {
+        return Ok(Some(format!("transaction '{}' is open, with a timeout of {} s", one.id, one.timeout_ms / 1000)));
+    }
+    // One that writes only to topics that stay may have read a copied one.
+    let has_offsets = all.iter().flat_map(|one| &one.partitions).any(|(topic, _)| topic == "__consumer_offsets");
+    if !has_offsets || survey.copied.is_empty() {
+        return Ok(None);
+    }
+    let groups = source.retry(|source| open_offsets::groups(source, &survey.names()))?;
+    Ok(groups.first().map(|group| format!("group '{group}' has offsets in an open transaction")))
 }
 
 pub(super) fn switch(args: &MigrateArgs) -> Outcome<()> {

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
 use super::trouble::{Outcome, Place, Trouble};
-use super::{MigrateArgs, count, lockout, plan};
+use super::{MigrateArgs, count, lockout, protection};
 use crate::acl::rights;
 use crate::client::{Cluster, Settings, Stop};
 use crate::failure::Failure;
@@ -38,7 +38,7 @@ pub(super) fn obstacle(source: &mut Cluster, from: &Settings, topics: &[String])
         acls => acls.on_source()?,
     };
     match acls {
-        Some(acls) if plan::enforces_rights(source).on_source()? => lockout::obstacle(source, from, acls, topics).on_source(),
+        Some(acls) if protection::enforces_rights(source).on_source()? => lockout::obstacle(source, from, acls, topics).on_source(),
         _ => Ok(Some(needs_acls.to_owned())),
     }
 }

@@ -97,10 +97,6 @@ impl Marks {
     pub(super) fn has_moved(&self, topic: &Topic) -> bool {
         self.moved.get(&mark(&topic.name)) == Some(&crc32c(topic.id.as_bytes()))
     }
-
-    pub(super) fn has_moved_name(&self, name: &str) -> bool {
-        self.moved.contains_key(&mark(&name))
-    }
 }
 
 pub(super) fn mark_of(rule: &Rule) -> Mark {

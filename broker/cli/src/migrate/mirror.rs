@@ -6,7 +6,7 @@ use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
 
 use super::follow::Migration;
 use super::memo::{self, Memo};
-use super::plan;
+use super::protection;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::Clusters;
 use super::trouble::{Outcome, Place, Trouble};
@@ -33,7 +33,7 @@ impl Mirror {
             defaults: Defaults::of(&mut clusters.target).on_target()?,
             had_imports,
             differences: BTreeSet::new(),
-            has_rights: plan::enforces_rights(&mut clusters.source).on_source()?,
+            has_rights: protection::enforces_rights(&mut clusters.source).on_source()?,
             refused: Vec::new(),
         })
     }

@@ -14,6 +14,7 @@
 //! | `memo` | the note of each copy |
 //! | `marks`, `ledger` | what is remembered from wave to wave; the topic that keeps it |
 //! | `cutover`, `fence` | the steps of the cutover; shutting out the source's clients |
+//! | `protection` | whether a cutover would open a protected topic to everybody |
 //! | `lockout` | whether the ACL fence would shut out the command too |
 //! | `verify` | comparing the records of both clusters |
 //! | `abandon` | `--cancel` and `--source-lost` |
@@ -32,6 +33,7 @@ mod memo;
 mod mirror;
 mod obstacles;
 mod plan;
+mod protection;
 mod rule_plan;
 mod rule_sync;
 mod survey;
@@ -93,7 +95,7 @@ pub struct MigrateArgs {
     /// How to stop the source's producers [default: you stop them].
     #[arg(long, value_name = "HOW", requires = "cutover", help_heading = CUTOVER)]
     fence: Option<FenceKind>,
-    /// Cut over even if the target has kept a right to these topics that the source does not give.
+    /// Cut over even if the target gives a right to these topics that the source does not give.
     #[arg(long, help_heading = CUTOVER)]
     keep_rights: bool,
     /// Shell command that cuts the clients off from the source, but not this host.

@@ -15,8 +15,8 @@ use crate::client::metadata::Metadata;
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::{ClientError, Cluster, Partition};
 use crate::config::rows::{self, Resource};
-use crate::transfer::AT_ONCE;
 use crate::transfer::groups::{self, Group, Groups};
+use crate::transfer::{AT_ONCE, queues};
 
 const METADATA_LIMIT: &str = "offset.metadata.max.bytes";
 /// Of a fetch that only looks at the first batches.
@@ -30,6 +30,12 @@ pub(super) fn of_groups(clusters: &mut Clusters, survey: &Survey, wanted: &Group
     let stored = if listed.is_empty() { Groups::new() } else { groups::stored(target, |_| true).on_target()? };
     let of_listed = |listed: &Listed| conflict(&wanted[&listed.group], listed, stored.get(&listed.group), |topic| survey.copies(topic));
     let mut found = Vec::from_iter(listed.iter().filter_map(of_listed));
+
+    if let Some((name, _)) = wanted.iter().find(|(_, group)| group.is_share)
+        && !queues::are_offered(target).on_target()?
+    {
+        found.push(format!("group '{name}' is a share group, and the target has none; turn on its feature share.version"));
+    }
 
     let Some(broker) = survey.target.brokers.first().filter(|_| !wanted.is_empty()) else { return Ok(found) };
     let rows = rows::describe(target, &Resource::Broker(broker.id), Some(&[METADATA_LIMIT.to_owned()])).on_target()?;
@@ -70,13 +76,20 @@ pub(super) fn of_copies(clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec
             None => {}
         }
     }
+    // Old formats are the oldest records of a log, or the newest after a downgrade of its format. Only a copy reads all between them.
+    let mut last: Offsets = next.keys().map(|partition| (partition.clone(), ends[partition] - 1)).collect();
     for partition in in_old_format(clusters, &next)? {
         stopped.push(format!("{} cannot be copied: {}", named(&partition), old_format(next[&partition])));
+        last.remove(&partition);
+    }
+    last.retain(|partition, offset| *offset > next[partition]);
+    for partition in in_old_format(clusters, &last)? {
+        stopped.push(format!("{} cannot be copied: {}", named(&partition), old_format(last[&partition])));
     }
     Ok(stopped)
 }
 
-/// The partitions whose batch at this offset has message format 0 or 1. Such records are the oldest of a log, so no further ones are read.
+/// The partitions whose batch at this offset has message format 0 or 1.
 fn in_old_format(clusters: &mut Clusters, next: &Offsets) -> Outcome<Vec<Partition>> {
     let mut found = Vec::new();
     for some in Vec::from_iter(next.keys().cloned()).chunks(AT_ONCE) {

@@ -12,8 +12,7 @@ use super::memo::Memo;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::{Clusters, Survey, id_of, partitions};
 use super::trouble::{Outcome, Place, Trouble};
-use super::{MigrateArgs, count, fence, obstacles};
-use crate::acl::rights;
+use super::{MigrateArgs, count, fence, obstacles, protection};
 use crate::client::metadata::{Topic, Topics};
 use crate::client::{ClientError, Cluster, To};
 use crate::moment::show_bytes;
@@ -114,8 +113,8 @@ pub(super) fn check_and_show(
     // A command that follows can wait for a group. One that is meant to end would fail after all its work.
     let of_groups = obstacles::of_groups(clusters, survey, &groups)?;
     if args.cutover || args.once || args.dry_run { &mut refusals } else { &mut plan.warnings }.extend(of_groups);
-    let source_enforces = enforces_rights(&mut clusters.source).on_source()?;
-    let unprotected = unprotected(args, source_enforces, &mut clusters.target)?;
+    let guarded = protection::guarded(&mut clusters.source, survey.names()).on_source()?;
+    let unprotected = protection::exposure(args, guarded.as_ref(), &mut clusters.target)?;
     if args.cutover { &mut refusals } else { &mut plan.warnings }.extend(unprotected.into_iter().chain(outlook.exposure(args)));
     if args.fence.is_some() {
         refusals.extend(fence::obstacle(&mut clusters.source, &clusters.from, &survey.names())?);
@@ -225,26 +224,6 @@ impl Plan {
         }
         Ok(out.flush()?)
     }
-}
-
-pub(super) fn enforces_rights(cluster: &mut Cluster) -> Result<bool, ClientError> {
-    match rules::acls(cluster) {
-        Ok(None) => return Ok(false),
-        Err(error) if !rules::is_not_offered(&error) => return Err(error),
-        // An authorizer that does not list its rules has some all the same.
-        _ => {}
-    }
-    match cluster.retry(rights::Rules::settings) {
-        // Only Coreline has a mode that enforces nothing, and it tells its settings.
-        Err(error) if rules::is_withheld(&error) => Ok(true),
-        settings => Ok(settings?.mode != "report"),
-    }
-}
-
-/// Says so if a cutover would show everybody what the source protects.
-pub(super) fn unprotected(args: &MigrateArgs, source_enforces: bool, target: &mut Cluster) -> Outcome<Option<String>> {
-    let why = "the source enforces ACLs and the target does not; a cutover needs `coreline acl mode on`, or --without-acls";
-    Ok((source_enforces && !args.without_acls && !enforces_rights(target).on_target()?).then(|| why.to_owned()))
 }
 
 /// A partition that is being moved has more for a while.

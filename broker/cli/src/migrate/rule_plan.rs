@@ -44,8 +44,6 @@ impl Kind {
 /// What the target serves already, and what is on its way there.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Scope {
-    /// Whether some of the open topics may come from an earlier wave.
-    pub(super) has_cut_over: bool,
     pub(super) open_topics: Names,
     pub(super) live_groups: Names,
     pub(super) live_transactional_ids: Names,
@@ -229,8 +227,7 @@ impl Scope {
         // A group or transactional id may span waves, and its further clients need their rights.
         let is_new_grant = acl.permission == Permission::Allow && change.after.is_some();
         match acl.resource {
-            // The first wave brings the source's prefixes and wildcards whole, for the topics that are yet to be created.
-            ResourceType::Topic => (self.has_cut_over || !is_pattern(acl)) && covers_any(acl, &self.open_topics),
+            ResourceType::Topic => covers_any(acl, &self.open_topics),
             ResourceType::Group => !is_new_grant && covers_any(acl, &self.live_groups),
             ResourceType::TransactionalId => !is_new_grant && covers_any(acl, &self.live_transactional_ids),
             _ => false,

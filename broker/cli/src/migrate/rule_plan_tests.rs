@@ -41,7 +41,6 @@ impl World {
         _ = self.wave(topic);
         self.scope.coming_topics.remove(topic);
         self.scope.open_topics.insert(topic.to_owned());
-        self.scope.has_cut_over = true;
     }
 
     fn on_source(&mut self, edits: &[&str]) {
@@ -176,7 +175,7 @@ fn after_a_wave_without_marks_nothing_is_guessed() {
     let mut world = World::with_source(&["allow bob topic a", "allow ann topic b", "allow ann group of-b", "allow bob group other"]);
     world.on_source(&["quota bob 1", "quota ann 1", "allow cy topic c"]);
     world.on_target(&["allow eve topic b", "quota bob 9"]);
-    world.scope = Scope { has_cut_over: true, open_topics: ["a".into()].into(), coming_groups: ["of-b".into()].into(), ..Scope::default() };
+    world.scope = Scope { open_topics: ["a".into()].into(), coming_groups: ["of-b".into()].into(), ..Scope::default() };
     // A copy of that wave has noted that it brought the quota, which the operator has raised since.
     world.marks = Marks::first([mark_of(&rule("quota bob 1").0)].into_iter(), true);
     let plan = world.wave("b");

@@ -48,7 +48,7 @@ impl Wave<'_> {
         for entries in [&mut sides.source, &mut sides.target] {
             entries.retain(|rule, _| !sides.unlisted.contains(&Kind::of(rule)));
         }
-        let scope = scope(clusters, survey, ledger, &marks, &sides)?;
+        let scope = scope(clusters, survey, ledger, &sides)?;
         // A cutover of all topics ends the migration, and its ledger with it.
         if self.is_opening && !clusters.selection.is_all() {
             survey.copied.iter().for_each(|topic| marks.add_moved(topic));
@@ -134,17 +134,14 @@ impl Outlook {
     }
 }
 
-fn scope(clusters: &mut Clusters, survey: &Survey, ledger: &Ledger, marks: &Marks, sides: &Sides) -> Outcome<Scope> {
-    let has_source_id = |name: &str| survey.source.topic(name).zip(survey.target.topic(name)).is_some_and(|(a, b)| a.id == b.id);
+fn scope(clusters: &mut Clusters, survey: &Survey, ledger: &Ledger, sides: &Sides) -> Outcome<Scope> {
     let mut scope = Scope {
-        has_cut_over: marks.follows_unmarked_wave
-            || ledger.open_topics.iter().any(|name| marks.has_moved_name(name) || has_source_id(name)),
         open_topics: ledger.open_topics.clone(),
         coming_topics: ledger.copies.iter().map(|copy| copy.name.clone()).chain(survey.names()).collect(),
         wave: survey.names().into_iter().collect(),
         ..Scope::default()
     };
-    if !scope.has_cut_over {
+    if scope.open_topics.is_empty() {
         return Ok(scope);
     }
     // Groups and transactional ids are many, so they are listed only if one of their rules differs.

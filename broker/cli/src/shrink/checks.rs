@@ -4,18 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
-use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
 
 use super::GroupOffsets;
 use crate::client::metadata::{Topic, Topics};
-use crate::client::{ClientError, Cluster, To, text, topic_name};
+use crate::client::{ClientError, Cluster};
 use crate::config::rows::{self, Resource};
 use crate::moment::show_bytes;
 use crate::out::list;
-use crate::transfer;
 use crate::transfer::checks::Right;
 use crate::transfer::groups::{self, Groups};
+use crate::transfer::open_offsets;
 
 /// A group that the user cannot see would be overlooked.
 pub(super) const RIGHTS: &[Right] = &[
@@ -31,8 +29,6 @@ pub(super) const RIGHTS: &[Right] = &[
 const MEMBERS_NAMED_MAX: usize = 5;
 /// Most groups and transactions that it names.
 const CLIENTS_NAMED_MAX: usize = 20;
-/// Pairs of group and partition in one request for open offsets, unless the topic alone has more.
-const PAIRS_AT_ONCE: usize = 20_000;
 
 /// The settings of a topic that a shrink depends on.
 pub(super) struct Terms {
@@ -156,39 +152,10 @@ pub(super) fn clients(cluster: &mut Cluster, topic: &str) -> Result<Option<Strin
     let writing = open.iter().filter(|one| one.partitions.iter().any(|(name, _)| name == topic));
     running.extend(writing.map(|one| format!("transaction '{}' is open", one.id)));
     if !open.is_empty() {
-        let committing = cluster.retry(|cluster| with_open_offsets(cluster, topic))?;
+        let committing = cluster.retry(|cluster| open_offsets::groups(cluster, &[topic.to_owned()]))?;
         running.extend(committing.iter().map(|group| format!("group '{group}' has offsets in an open transaction")));
     }
     Ok((!running.is_empty()).then(|| format!("stop the clients of topic '{topic}' first: {}", some_of(&running))))
-}
-
-/// The groups that have offsets of the topic in an open transaction. Those would be committed later, and mean other records by then.
-///
-/// A transaction names only the coordinator's partition, so the groups are asked. Each partition is named, since a group may have no
-/// committed offset in it yet.
-fn with_open_offsets(cluster: &mut Cluster, topic: &str) -> Result<BTreeSet<String>, ClientError> {
-    let partitions = cluster.topics(&[topic.to_owned()], false)?.into_iter().flat_map(|topic| topic.partitions);
-    let indexes = Vec::from_iter(partitions.map(|p| p.index));
-    let groups_at_once = (PAIRS_AT_ONCE / indexes.len().max(1)).clamp(1, transfer::AT_ONCE);
-    let asked = vec![OffsetFetchRequestTopics::default().with_name(topic_name(topic)).with_partition_indexes(indexes)];
-    let mut listed = groups::list(cluster)?;
-    listed.retain(|group| group.kind != "share");
-    listed.sort_by_key(|group| group.coordinator);
-    let mut found = BTreeSet::new();
-    for some in listed.chunk_by(|a, b| a.coordinator == b.coordinator).flat_map(|alike| alike.chunks(groups_at_once)) {
-        let ask = |name: &str| OffsetFetchRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(Some(asked.clone()));
-        let request = OffsetFetchRequest::default().with_require_stable(true).with_groups(some.iter().map(|one| ask(&one.group)).collect());
-        for group in cluster.call(&To::Node(some[0].coordinator), |_| request)?.groups {
-            groups::check_read(group.error_code, &group.group_id)?;
-            for code in group.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code) {
-                match ErrorCode::from_code(code) {
-                    ErrorCode::UnstableOffsetCommit => _ = found.insert(group.group_id.to_string()),
-                    _ => groups::check_read(code, &group.group_id)?,
-                }
-            }
-        }
-    }
-    Ok(found)
 }
 
 fn some_of(clients: &[String]) -> String {

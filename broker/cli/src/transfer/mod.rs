@@ -8,6 +8,7 @@
 //! | `settings` | the effective settings of topics |
 //! | `groups` | the offsets of consumer groups and share groups |
 //! | `queues` | the requests for those of share groups |
+//! | `open_offsets` | the groups that have offsets in an open transaction |
 //! | `finished` | the jobs that a share group has finished above its start offset |
 //! | `rules` | ACLs, quotas and the settings of groups |
 //! | `rule_changes` | how two sets of them differ, in a line for each change |
@@ -21,6 +22,7 @@ pub(crate) mod finished;
 pub(crate) mod groups;
 pub(crate) mod import;
 pub(crate) mod meter;
+pub(crate) mod open_offsets;
 pub(crate) mod queues;
 pub(crate) mod rule_changes;
 pub(crate) mod rules;

@@ -22,6 +22,12 @@ use crate::client::metadata::Topics;
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::{ClientError, Cluster, Partition, To, text, topic_name};
 
+/// Whether the cluster has share groups.
+pub(crate) fn are_offered(cluster: &mut Cluster) -> Result<bool, ClientError> {
+    let features = cluster.retry(|cluster| cluster.about(&To::Any))?.finalized_features;
+    Ok(features.iter().any(|feature| feature.name.as_str() == "share.version" && feature.max_version_level > 0))
+}
+
 /// Share groups in one request. The coordinator asks other nodes about each of their partitions, one group after the other.
 pub(super) const GROUPS_AT_ONCE: usize = 20;
 /// Most groups that get a warning of their own.
