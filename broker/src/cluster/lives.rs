@@ -1,8 +1,9 @@
 //! `Lives`: tells a data directory that returns which of its topics were deleted and made again under the same id while it was away.
 //!
 //! The return of an id waits for every node, but not for a copy of its directory, or a volume for which an empty one has stood in. As a
-//! rule the directory's stamp shows those (`storage/src/disks/lives.rs`). This is for ids that returned while a node had an earlier
-//! release. It needs the entry of the new creation, so it cannot tell once a snapshot of the metadata has taken that entry's place.
+//! rule the directory's stamp shows those (`storage/src/disks/lives.rs`). This is for a directory that an earlier release left
+//! without a stamp, and for ids that returned while a node had such a release. The latter have no note of their life, so they are found
+//! only until a snapshot of the metadata takes the place of the entry that created them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +33,11 @@ impl Lives {
     pub fn ended<D: Disk>(&self, log: &QuorumHandle<D>) -> BTreeSet<TopicId> {
         let was_known = |id: &TopicId| self.image.topic(*id).is_some() || self.image.was_removed(*id);
         let is_new = |id: &TopicId, index: u64| index > self.image.position.index && self.created_at.get(id) != Some(&index);
-        created_at(log).into_iter().filter(|(id, index)| was_known(id) && is_new(id, *index)).map(|(id, _)| id).collect()
+        let created = created_at(log).into_iter().filter(|(id, index)| is_new(id, *index));
+        // The own log may have entries beyond its image, if it did not know yet that they are committed.
+        let seen_to = |id: &TopicId| self.created_at.get(id).copied().unwrap_or(0).max(self.image.position.index);
+        let noted = log.image().lives().into_iter().filter(|(id, since)| seen_to(id) <= *since);
+        created.chain(noted).map(|(id, _)| id).filter(was_known).collect()
     }
 }
 

@@ -141,6 +141,8 @@ fn a_volume_that_returns_in_place_of_its_stand_in_brings_no_deleted_topic() {
 #[ignore = "long: it writes 2,100 entries to the metadata log"]
 fn nor_does_it_when_a_snapshot_has_replaced_the_second_creation() {
     return_in_place_of_a_stand_in(|cluster| {
+        // A volume that an earlier release has used last has no stamp.
+        fs::remove_file(cluster.data_dir(2).with_extension("volume").join("lives")).unwrap();
         // A snapshot is made every 1,000 entries, and the 1,000 before it stay in the log.
         let controller = cluster.controller();
         let mut stream = connect(cluster.address(controller).parse().unwrap());
