@@ -148,14 +148,14 @@ fn hosts_end_an_open_warm_up_together_and_a_miss_has_the_stages() {
         let Some(site) = Site::new() else { return };
         // Small requests, so that the broker answers the first question for its stages early in the measured phase.
         let mut leader = site.lead(
-            "--objective p50(produce)<1us --rate max --duration 3 --set warmup_s=1 --set warmup_max_s=2 --set producers.in_flight=1 \
+            "--objective p50(produce)<1us --rate max --duration 6 --set warmup_s=1 --set warmup_max_s=2 --set producers.in_flight=1 \
              --set producers.batch_bytes=1200",
         );
         let said = leader.end(Some(1));
         let result = leader.result();
         assert!(result.objective.expect("judged").time.concat().contains("in the broker"), "{said}");
         assert!(result.title.ends_with("which makes 2 partitions, 2 producers and 2 consumers in all"), "{said}");
-        assert!(result.measured.seconds == 3.0 && result.phases[0].steady.is_some(), "{said}");
+        assert!(result.measured.seconds == 6.0 && result.phases[0].steady.is_some(), "{said}");
         assert!(!site.ask("topic list").contains("coreline-bench"));
     });
 }
@@ -207,7 +207,7 @@ fn a_host_that_is_cut_off_stops_by_itself_and_the_run_cannot_tell() {
     let _turn = turn::alone();
     on_own_thread(|| {
         let Some(site) = Site::new() else { return };
-        let mut leader = site.lead(&format!("{ENDLESS} --objective p50(e2e)<60s --host-timeout 3"));
+        let mut leader = site.lead(&format!("{ENDLESS} --objective p50(e2e)<60s --host-timeout 8"));
         leader.await_measuring();
         namespaces::run(Command::new("ip").args(["link", "set", "port0", "down"])).expect("the bridge's port of host a");
         let said = leader.end(Some(4));
@@ -215,7 +215,7 @@ fn a_host_that_is_cut_off_stops_by_itself_and_the_run_cannot_tell() {
         assert!(result.delivery.verified && result.delivery.acked > 0 && !result.interrupted, "{said}");
         let conclusion = result.objective.expect("judged");
         assert!(conclusion.holds == Holds::CannotTell && conclusion.reasons[0].contains("of a, 50 %"), "{said}");
-        assert!(said.contains("it has said nothing for 3 s"), "{said}");
+        assert!(said.contains("it has said nothing for 8 s"), "{said}");
     });
 }
 

@@ -89,6 +89,7 @@ fn transactions_and_the_new_protocol_leave_existing_topics_as_they_were() {
 
 #[test]
 fn a_million_topics_are_a_workload_and_one_host_says_what_it_would_take() {
+    let _turn = turn::shared();
     let dir = tempfile::tempdir().expect("a directory");
     let workload = WORKLOAD.replace("topics: 2", "topics: 1000000").replace("partitionsPerTopic: 3", "partitionsPerTopic: 1");
     fs::write(dir.path().join("w.yaml"), workload).expect("a file");

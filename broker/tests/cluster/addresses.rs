@@ -12,12 +12,16 @@ use crate::CORELINE;
 const RECORDS: &str = "1\n2\n3\n";
 const RESTARTS_MAX: usize = 20;
 
-/// Creates a topic with one partition on these nodes, and writes the records to it.
+/// Creates a topic with one partition on these nodes, of which the first leads, and writes the records to it.
 fn fill(cluster: &mut Cluster, topic: &str, nodes: &[usize]) {
     let ids: Vec<String> = nodes.iter().map(|node| cluster.id(*node).to_string()).collect();
     cluster.coreline(&["topic", "create", topic, "-p", "1", "-r", &nodes.len().to_string(), "-c", "min.insync.replicas=2"]);
     cluster.coreline(&["cluster", "move", &format!("{topic}:0"), "--to", &ids.join(","), "--wait"]);
     cluster.wait_until_whole();
+    // A follower that stops at once may not have learned that the records are committed, and cannot commit them alone.
+    while cluster.leader(topic, 0) != nodes[0] {
+        cluster.wait_for("the preferred leader", |cluster| cluster.try_coreline(0, &["cluster", "elect"], ""));
+    }
     cluster.try_coreline(0, &["produce", topic], RECORDS).unwrap();
 }
 
