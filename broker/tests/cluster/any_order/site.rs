@@ -12,6 +12,7 @@ use coreline_testkit::sockets::{Sockets, sleep};
 use coreline_testkit::{PATIENCE, broker};
 use futures_lite::future::block_on;
 use serde_json::Value;
+use tempfile::TempDir;
 
 use super::model::{Topic, Verdict};
 use super::rights::{Rule, Rules};
@@ -34,6 +35,19 @@ const SETTINGS: [&str; 7] = [
     "auto.create.topics.enable=false",
 ];
 
+const PLACED: [&str; 1] = ["journal.bypass.bytes=1"];
+const BEHIND: [&str; 4] =
+    ["journal.bypass.bytes=1", "journal.bypass.memory.bytes=4194304", "journal.memory.bytes=4194304", "log.durability.class=replicated"];
+
+/// The test's batches are small and would all go through the journal. Two seeds in seven send them by the routes of bulk loads.
+fn route_of(seed: u64) -> &'static [&'static str] {
+    match seed % 7 {
+        5 => &PLACED,
+        6 => &BEHIND,
+        _ => &[],
+    }
+}
+
 pub(super) struct Site {
     pub(super) cluster: Cluster,
     pub(super) client: Client<Sockets>,
@@ -45,6 +59,8 @@ pub(super) struct Site {
     pub(super) is_disk_away: bool,
     /// Where its backups go.
     pub(super) place: PathBuf,
+    /// The shared memory of nodes that write behind. It goes with the site, so that a killed node leaves nothing.
+    memory: Option<TempDir>,
 }
 
 impl Site {
@@ -60,8 +76,9 @@ impl Site {
             all.iter().for_each(|node| cluster.set_join(*node, &all));
         }
         let client = Client::new(&cluster.sockets);
-        let mut site =
-            Site { cluster, client, nodes, topics: BTreeMap::new(), rules: Rules::new(), transaction: None, is_disk_away: false, place };
+        let memory = (route_of(seed) == BEHIND).then(|| tempfile::tempdir_in("/dev/shm").unwrap());
+        let (topics, rules) = Default::default();
+        let mut site = Site { cluster, client, nodes, topics, rules, transaction: None, is_disk_away: false, place, memory };
         all.iter().for_each(|node| site.spawn(*node));
         site.cluster.wait_until_whole();
         for line in ["acl mode report", "acl add ANONYMOUS --admin", "acl mode on"] {
@@ -80,10 +97,11 @@ impl Site {
     /// Starts a node's process and does not wait for it.
     pub(super) fn spawn(&mut self, node: usize) {
         let [first, second] = self.disks(node);
-        // With the shared memory beside the data, a killed node leaves nothing behind.
-        let memory = first.with_extension("memory");
+        // Beside the data there is no tmpfs as a rule, so the node does without shared memory.
+        let memory = self.memory.as_ref().map_or_else(|| first.with_extension("memory"), |memory| memory.path().to_owned());
         fs::create_dir_all(&memory).unwrap();
-        self.cluster.arguments = Vec::from_iter(SETTINGS.iter().map(|setting| format!("--set={setting}")));
+        let settings = SETTINGS.iter().chain(route_of(self.cluster.seed));
+        self.cluster.arguments = Vec::from_iter(settings.map(|setting| format!("--set={setting}")));
         self.cluster.arguments.push(format!("--set=journal.memory.dir={}", memory.display()));
         self.cluster.arguments.push(format!("--data-dir={}", second.display()));
         self.cluster.arguments.push("--console-listen=off".to_owned());
