@@ -137,6 +137,14 @@ impl StageStamps {
         self.spent_us[to as usize] = self.spent_us(to).saturating_add(us);
     }
 
+    /// Call before a request is parked. If it was parked before, it was not ready then, so no wait for its shard has delayed it so far.
+    pub fn park_again(&mut self) {
+        if self.spent_us(Stage::Park) > 0 {
+            self.shift(Stage::ShardWait, Stage::Park, u64::MAX);
+            self.owner_wait_us = 0;
+        }
+    }
+
     /// Notes the throttle time of the response.
     pub fn throttle(&mut self, ms: u64) {
         self.spent_us[Stage::Throttle as usize] = u32::try_from(ms.saturating_mul(1000)).unwrap_or(u32::MAX);
@@ -208,6 +216,17 @@ mod tests {
 
     fn sum(stamps: &StageStamps) -> u64 {
         Stage::ALL.iter().map(|s| u64::from(stamps.spent_us(*s))).sum()
+    }
+
+    #[test]
+    fn a_long_poll_that_is_woken_too_early_has_waited_for_records_and_not_for_its_shard() {
+        let mut stamps = StageStamps::start(0);
+        for round in 0..50 {
+            stamps.park_again();
+            stamps.mark(Stage::ShardWait, round * 10_000 + 6_000);
+            stamps.mark(Stage::Park, (round + 1) * 10_000);
+        }
+        assert_eq!((stamps.active_us(), sum(&stamps)), (6_000, 500_000));
     }
 
     #[test]

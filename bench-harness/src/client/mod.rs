@@ -10,6 +10,7 @@
 //! | `access`, `login` | what a server with TLS or SASL needs; logging in |
 //! | `stream` | the bytes of a connection, with or without TLS |
 //! | `poll` | epoll and the clock: when a thread sleeps, spins and wakes up |
+//! | `standstill` | the waits that a long pause of a thread can have caused |
 //! | `produce`, `fetch` | the two hot APIs in place, in their last versions before the flexible ones |
 
 pub mod access;
@@ -21,6 +22,7 @@ mod login;
 pub mod poll;
 pub mod produce;
 pub(crate) mod samples;
+mod standstill;
 pub mod stream;
 pub mod topology;
 pub mod versions;

@@ -16,6 +16,8 @@ use nix::sys::timerfd::{ClockId, TimerFd, TimerFlags};
 
 use crate::clock::now_ns;
 
+use super::standstill::Standstill;
+
 /// Events handled at once; few, so that deadlines are checked between them.
 const EVENTS: usize = 32;
 const TIMER: u64 = u64::MAX;
@@ -80,6 +82,9 @@ pub struct Poll {
     /// The last pause without a CPU (from and to), and the sum of all pauses.
     held_up: (u64, u64),
     held_up_ns: u64,
+    /// When the last wait ended.
+    woken_ns: Option<u64>,
+    standstill: Standstill,
     events: Vec<EpollEvent>,
 }
 
@@ -97,6 +102,8 @@ impl Poll {
             aim: (0, 0),
             held_up: (0, 0),
             held_up_ns: 0,
+            woken_ns: None,
+            standstill: Standstill::default(),
             events: vec![EpollEvent::empty(); EVENTS],
         })
     }
@@ -133,7 +140,11 @@ impl Poll {
             Err(e) => return Err(e.into()),
         };
         let woken = now_ns();
-        self.note_pause(if asleep { sleep_until } else { now }, woken);
+        let due = if asleep { sleep_until } else { now };
+        self.note_pause(due, woken);
+        // The thread may also have been stopped between two waits.
+        self.standstill.note(self.woken_ns.replace(woken).unwrap_or(now), now);
+        self.standstill.note(due, woken);
         if asleep && woken >= sleep_until {
             self.margin.learn(woken - sleep_until);
         }
@@ -161,6 +172,11 @@ impl Poll {
     /// pause is known.
     pub fn held_up(&self, from: u64, to: u64) -> u64 {
         self.held_up.1.min(to).saturating_sub(self.held_up.0.max(from))
+    }
+
+    /// How much of a wait from `from` to `to` a standstill of this thread can have caused.
+    pub(crate) fn stood_still(&self, from: u64, to: u64) -> u64 {
+        self.standstill.part_of(from, to)
     }
 
     /// How long before a deadline it wakes up, nanoseconds.

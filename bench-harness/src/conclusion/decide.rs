@@ -2,7 +2,7 @@
 //!
 //! A late load generator only adds to the measured times. So it cannot fake "met", and it leaves a miss open only if it can account for it.
 
-use super::{Conclusion, Holds};
+use super::{Conclusion, Holds, asked};
 use crate::figures::metric;
 use crate::latency::{Latency as Histogram, SAMPLES_BEYOND};
 use crate::objective::{Comparison, Figure, Figures, Objective, Term, share_percent, show_time};
@@ -36,6 +36,10 @@ pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
         for (term, outcome) in objective.terms.iter().zip(&terms).filter(|(_, outcome)| !outcome.met) {
             match outcome.measured {
                 None => doubts.push(too_few(result, term).unwrap_or_else(|| format!("{} was {}", term.figure, outcome.shown))),
+                Some(_) if was_not_offered(result, term) => doubts.push(format!(
+                    "the server took all that the run offered, and that is only {}. Use a higher --rate, or --rate max",
+                    outcome.shown
+                )),
                 Some(_) => match excusing_lateness(result, term) {
                     Some(late_ns) => doubts.push(format!(
                         "the load generator was late by {}, which can account for {} of {}. {ON_TIME}",
@@ -74,6 +78,14 @@ pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
 
 fn is_latency_limit(term: &Term) -> bool {
     term.figure.latency().is_some() && matches!(term.comparison, Comparison::AtMost | Comparison::Below)
+}
+
+/// Whether a term asks for more throughput than a server that kept up has got.
+fn was_not_offered(result: &RunResult, term: &Term) -> bool {
+    let is_throughput = matches!(term.figure, Figure::RecordsPerSecond | Figure::BytesPerSecond);
+    let has_rate = result.settings.get("load.rate").is_some_and(|rate| rate != "max");
+    let has_kept_up = result.figure(Figure::Delivered).is_ok_and(|share| share + asked::undue_share(result) >= DELIVERED_MIN);
+    is_throughput && matches!(term.comparison, Comparison::AtLeast | Comparison::Above) && has_rate && has_kept_up
 }
 
 /// How long a run would have to be for a quantile that has too few records.
@@ -120,7 +132,7 @@ fn shortfalls(result: &RunResult, objective: &Objective) -> Vec<String> {
     }
     let delivered = result.figure(Figure::Delivered).unwrap_or(0.0);
     // Records that are on their way at the end are in the histograms, so a limit of latency judges them already.
-    if delivered < DELIVERED_MIN && !objective.terms.iter().any(is_latency_limit) {
+    if delivered + asked::undue_share(result) < DELIVERED_MIN && !objective.terms.iter().any(is_latency_limit) {
         let required = share_percent(DELIVERED_MIN);
         all.push(format!("only {} % of the schedule was delivered, {required} % are required", share_percent(delivered)));
     }

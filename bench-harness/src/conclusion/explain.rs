@@ -4,6 +4,7 @@ use coreline_cli::latency::samples::StandstillCause;
 use coreline_cli::latency::{Api, BOUNDS_US, Cause, Report, Samples, StandstillRow, Verdict, analyze, older_nodes, show_share};
 use coreline_cli::out::harmless;
 
+use super::asked;
 use crate::objective::{Figure, Figures, Latency, show_time};
 use crate::result::{Metric, RunResult};
 use crate::run::UNSENT;
@@ -45,6 +46,8 @@ struct Client {
     /// The figure, counted from when the records were sent instead of from when they were due.
     sent_ns: Option<f64>,
     linger_ns: f64,
+    /// A wait that the run's settings ask for, and that is at least half of the figure.
+    asked: Option<asked::Wait>,
 }
 
 /// `figure` is a latency that the run has measured.
@@ -55,6 +58,9 @@ pub(super) fn explain(result: &RunResult, figure: Figure, sampled: &Result<Sampl
         Err(Unsampled::NotKept) => unknown("This server does not tell the stages of its requests; only Coreline does.".to_owned()),
         Err(Unsampled::Failed(why)) => unknown(format!("The cluster did not tell the stages of its requests: {}.", harmless(why))),
     };
+    if let Some(asked) = &client.asked {
+        explanation.sentences.insert(0, asked.sentence.clone());
+    }
     if let Some(sent_ns) = client.sent_ns.filter(|sent_ns| client.ns > NEAR * sent_ns) {
         explanation.sentences.push(format!(
             "Counted from sending, it is only {}: the records waited in the client, for producers.linger_ms, for a CPU, or for the \
@@ -83,7 +89,7 @@ fn in_cluster(samples: &Samples, client: &Client) -> Explanation {
     parts.sort_by(|a, b| b.ns.total_cmp(&a.ns));
     let mut sentences = Vec::new();
     let groups = name_cause(&parts, client, &mut sentences);
-    if groups.is_none() && samples.missing.is_empty() {
+    if groups.is_none() && samples.missing.is_empty() && client.asked.is_none() {
         sentences.push(outside(samples).to_owned());
     }
     sentences.push(format!(
@@ -96,9 +102,9 @@ fn in_cluster(samples: &Samples, client: &Client) -> Explanation {
     if !missing.is_empty() {
         sentences.push(format!("That lacks the stages of {}, where the time may have gone too.", missing.join(", ")));
     }
-    sentences.extend(groups.and_then(|_| difference(&parts, client)));
+    sentences.extend(groups.filter(|_| client.asked.is_none()).and_then(|_| difference(&parts, client)));
     sentences.extend(older_nodes(&samples.nodes));
-    Explanation { sentences, groups: groups.unwrap_or(OUTSIDE) }
+    Explanation { sentences, groups: groups.unwrap_or(if client.asked.is_some() { &[] } else { OUTSIDE }) }
 }
 
 fn outside(samples: &Samples) -> &'static str {
@@ -178,7 +184,16 @@ impl Client {
         let ns = result.figure(figure).unwrap_or_default();
         let median_ns = figure.latency().and_then(|latency| result.figure(Figure::Quantile(latency, 0.5)).ok()).unwrap_or(ns);
         let linger_ms = result.settings.get("producers.linger_ms").and_then(|ms| ms.parse().ok()).unwrap_or(0.0);
-        Client { figure, ns, median_ns, sent_ns: from_sending(result, figure), linger_ns: linger_ms * 1e6 }
+        let sent_ns = from_sending(result, figure);
+        let asked = figure.latency().and_then(|latency| asked::longest(result, latency, ns - sent_ns.unwrap_or(0.0)));
+        // A record waits for anything between nothing and the whole of such a time.
+        let reached = match figure {
+            Figure::Quantile(_, quantile) => quantile,
+            Figure::Mean(_) => 0.5,
+            _ => 1.0,
+        };
+        let asked = asked.filter(|wait| FAR * reached * wait.ns >= ns);
+        Client { figure, ns, median_ns, sent_ns, linger_ns: linger_ms * 1e6, asked }
     }
 
     /// Whether most records were far quicker, so that passing events can have made the figure.
@@ -310,6 +325,30 @@ mod tests {
         let all_records_slow = said(&[(10_000, 455_000)], 300_000);
         for sentences in [too_short, all_records_slow] {
             assert!(sentences[0].starts_with("Most of the time was spent outside the broker"), "{sentences:?}");
+        }
+    }
+
+    #[test]
+    fn a_wait_that_the_settings_ask_for_is_named_first_and_is_not_outside() {
+        let said = |settings: &[(&str, &str)]| {
+            let mut result = run(&[(10_000, 455_000)], &[(10_000, 20)]);
+            result.measured.counts.acked_bytes = 1_000_000;
+            let all = [("producers.count", "1"), ("consumers.a.latency", "true"), ("consumers.a.max_wait_ms", "500")];
+            result.settings.extend(all.iter().chain(settings).map(|(key, value)| (key.to_string(), value.to_string())));
+            explain(&result, P99, &Ok(cluster(vec![band(9_000, "send", 100)]))).sentences.join(" ")
+        };
+        let committed = ("consumers.a.isolation", "read_committed");
+        for (settings, reason) in [
+            (&[("producers.linger_ms", "450")][..], "450 ms for their batch"),
+            (&[("producers.transaction_ms", "400"), committed], "400 ms for the commit"),
+            (&[("producers.transaction_records", "301"), committed], "300 ms for the commit"),
+            (&[("consumers.a.min_bytes", "1000000")], "500 ms until a fetch"),
+        ] {
+            let text = said(settings);
+            assert!(text.starts_with("The run's own settings") && text.contains(reason) && !text.contains("outside"), "{text}");
+        }
+        for harmless in [("producers.linger_ms", "5"), ("producers.transaction_ms", "400"), ("consumers.a.min_bytes", "1000")] {
+            assert!(said(&[harmless]).starts_with("Most of the time was spent outside"), "{harmless:?}");
         }
     }
 

@@ -5,8 +5,10 @@
 //! | `decide` | met, missed or cannot tell |
 //! | `partial` | the same for a run that lacks a load host |
 //! | `explain` | where the time of a missed latency went |
+//! | `asked` | the waits that the run's settings ask for |
 //! | `hosts` | the findings of the host check that bear on it |
 
+mod asked;
 mod decide;
 mod explain;
 mod hosts;

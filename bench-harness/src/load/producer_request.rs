@@ -83,7 +83,7 @@ impl Producer {
             let end = c.shared.end_ns.load(Ordering::Relaxed);
             let could = should.min(end).max(self.lanes[lane].free_since_ns);
             let late = c.now.saturating_sub(could);
-            c.cells.record_each(Metric::Lateness, &batch.intended.each, late);
+            c.cells.record_each(Metric::Lateness, &batch.intended.each, late + c.poll.stood_still(should.min(end), could));
             let own = late.saturating_sub(c.poll.held_up(could, c.now));
             c.cells.record_each(Metric::LatenessOwn, &batch.intended.each, own);
         }

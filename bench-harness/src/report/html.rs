@@ -44,11 +44,33 @@ pub fn run(result: &RunResult) -> String {
     let delivery = serde_json::to_value(&result.delivery).unwrap_or_default();
     let generator = serde_json::to_value(&result.generator).unwrap_or_default();
     body.push_str(&folded("Delivery", &pairs(flat(&delivery))));
-    body.push_str(&folded("Load generator", &pairs(flat(&generator))));
+    body.push_str(&folded("Load generator", &pairs(flat(&generator).into_iter().map(|(key, value)| (generator_label(&key), value)))));
     body.push_str(&around(result.disk.as_ref(), result.host.as_ref()));
     body.push_str(&folded("Scenario", &pairs(result.settings.clone())));
     body.push_str(&folded("As text", &format!("<pre>{}</pre>", escape(&terminal::run(result)))));
     page(&format!("{}: {}", result.scenario, target(result)), &body, result, &format!("{}.json", result.scenario))
+}
+
+/// What a field of the generator's check means.
+fn generator_label(key: &str) -> String {
+    let label = match key {
+        "late_limit_us" => "allowed lateness, µs",
+        "late_p99_us" => "lateness, p99, µs",
+        "late_carried" => "the quantile of lateness that is judged, and its µs",
+        "late_own_p99_us" => "lateness without waits for a CPU, p99, µs",
+        "late_max_us" => "longest lateness, µs",
+        "sent_share" => "share of the schedule that was sent",
+        "cpu_user_s" => "CPU seconds in the program",
+        "cpu_system_s" => "CPU seconds in the kernel",
+        "cpu_s_per_gb" => "CPU seconds per GB",
+        "cpu_s_per_million" => "CPU seconds per million records",
+        "spin_us" => "busy waiting before each record, µs",
+        "busiest_thread" => "share of the time that the busiest thread ran",
+        "waited_for_cpu_s" => "seconds that threads waited for a CPU",
+        "steal_s" => "CPU seconds that the hypervisor took",
+        _ => return key.replace("quiet.", "without steal: ").replace("_us", ", µs").replace('_', " "),
+    };
+    label.to_owned()
 }
 
 fn target(result: &RunResult) -> String {

@@ -67,7 +67,7 @@ pub(super) fn generator(scenario: &Scenario, measured: &Measured, outcome: &Outc
         late_carried: late.and_then(|l| [0.99, 0.9, 0.5].iter().find_map(|q| Some((*q, us(l.quantile(*q)?))))),
         late_own_p99_us: measured.latency.get(&Metric::LatenessOwn).and_then(|l| l.quantile(0.99)).map(us),
         late_max_us: late.and_then(crate::latency::Latency::max).map(us),
-        sent_share: sent_share(scenario, c),
+        sent_share: sent_share(scenario, measured),
         cpu_user_s,
         cpu_system_s,
         cpu_s_per_gb: (bytes > 0).then(|| measured.generator_cpu_s / bytes as f64 * 1e9),
@@ -94,8 +94,15 @@ pub(super) fn quiet(outcome: &mut Outcome) -> Option<Quiet> {
     sieve.finish(1_000).filter(|_| timed)
 }
 
-fn sent_share(scenario: &Scenario, c: &Counts) -> f64 {
-    if scenario.load.rate.is_none() || c.scheduled == 0 { 1.0 } else { c.sent as f64 / c.scheduled as f64 }
+fn sent_share(scenario: &Scenario, measured: &Measured) -> f64 {
+    let Counts { scheduled, sent, .. } = measured.counts;
+    if scenario.load.rate.is_none() || scheduled == 0 {
+        return 1.0;
+    }
+    let share = sent as f64 / scheduled as f64;
+    // The last records linger beyond the measured phase, whatever the server does.
+    let lingering = scenario.producers.linger_ms / 1e3 / measured.seconds;
+    (share + lingering).min(1.0).max(share)
 }
 
 /// Errors of all threads by kind.

@@ -52,6 +52,15 @@ fn mistake(span: Span, why: &str) -> Mistake {
 
 /// The keys at the top of a file.
 pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Mistake> {
+    top_entries(text).map_err(|mistake| {
+        // The parser names the line on which the value before a tab begins.
+        let mut lines = text.lines().zip(1..).skip(mistake.line.saturating_sub(1));
+        let tabbed = lines.find(|(line, _)| line.contains('\t')).filter(|_| mistake.why.contains("tab"));
+        Mistake { line: tabbed.map_or(mistake.line, |(_, number)| number), ..mistake }
+    })
+}
+
+fn top_entries(text: &str) -> Result<Vec<Entry>, Mistake> {
     let mut reader = Reader { events: Parser::new_from_str(text), anchors: BTreeMap::new() };
     let mut top = None;
     loop {

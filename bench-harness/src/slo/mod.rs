@@ -11,10 +11,10 @@ use crate::conclusion::{Conclusion, Holds, backlog_slope, decide};
 use crate::error::BenchError;
 use crate::figures::metric;
 use crate::interrupt::{self, Flag};
-use crate::objective::{Figures, Objective, Outcome};
+use crate::objective::{Figures, Latency, Objective, Outcome};
 use crate::result::RunResult;
 use crate::run::Progress;
-use crate::scenario::{Scenario, Shape};
+use crate::scenario::{Acks, Scenario, Shape};
 use crate::session::{self, Around};
 
 pub use search::{Answer, Purpose, Search, Step, Sure};
@@ -139,6 +139,9 @@ pub fn check(scenario: &Scenario, objective: &Objective, plan: &Plan) -> Result<
     let reads = scenario.consumers.iter().any(|consumers| consumers.latency);
     if let Some(latency) = objective.latencies().find(|l| metric(*l) == crate::result::Metric::E2eResponse).filter(|_| !reads) {
         return refuse(format!("impossible: {latency} is not measured; the scenario needs [consumers.NAME] with latency = true"));
+    }
+    if let Some(latency) = objective.latencies().find(|latency| *latency != Latency::E2e && scenario.producers.acks == Acks::None) {
+        return refuse(format!("impossible: {latency} is not measured, because acks=0 has no responses; use e2e, or acks=1"));
     }
     if objective.text.contains("loss") && scenario.consumers.is_empty() {
         return refuse("impossible: loss is not measured because the scenario has no consumers".into());

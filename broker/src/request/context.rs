@@ -96,6 +96,7 @@ impl RequestContext {
     /// Waits for something that may take long and is nobody's fault (a long poll, a rebalance): meanwhile the request is not work that
     /// the watchdog expects to progress (until it is woken), and its time is charged to the park stage.
     pub async fn parked<T>(&self, wait: impl Future<Output = T>) -> T {
+        self.stamp(StageStamps::park_again);
         let released = self.track.work.borrow_mut().take();
         let out = match released.as_ref().map(WorkGuard::pulse) {
             None => wait.await,
