@@ -81,6 +81,8 @@ handlers! {
     DeleteRecords => handle delete_records,
     ImportControl => handle import_control,
     ImportAppend => handle import_append,
+    DescribeSchemas => handle describe_schemas,
+    AlterSchemas => handle alter_schemas,
     InitProducerId => handle init_producer_id,
     OffsetForLeaderEpoch => handle offset_for_leader_epoch,
     AddOffsetsToTxn => handle add_offsets_to_txn,

@@ -10,6 +10,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, Topi
 use coreline_wire::message::import::{Control, Imports};
 use serde::{Deserialize, Serialize};
 
+use super::schemas::{SchemaRequest, SchemaResponse};
 use super::security::{SecurityRequest, SecurityResponse};
 
 /// A request to the controller.
@@ -181,6 +182,8 @@ pub enum ControllerRequest {
         /// The ids and broker epochs of the nodes that have stamped theirs.
         stamped: Vec<(BrokerId, i64)>,
     },
+    /// Change the schema registry. Sent only at `schema.version` 1, so the controller knows this request.
+    Schemas(SchemaRequest),
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.
@@ -251,6 +254,8 @@ pub enum ControllerResponse {
     Refused(ApiError),
     /// To `Import`.
     Import(Result<Imports, ApiError>),
+    /// To `Schemas`.
+    Schemas(SchemaResponse),
 }
 
 /// A topic to create.

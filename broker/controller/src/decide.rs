@@ -11,7 +11,7 @@ use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
     broker, client_quota, config, disks, election, features, import, isr, liveness, maintain, partitions, placement, producer_id, reassign,
-    registration, security, topic,
+    registration, schemas, security, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
 
@@ -95,6 +95,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::LogsStamped { topics, stamped } => {
             Decision { records: import::stamped(image, topics, stamped), answer: ControllerResponse::Maintained }
         }
+        ControllerRequest::Schemas(request) => schemas::decide(image, request, env.limits).map(ControllerResponse::Schemas),
         ControllerRequest::Security(request) => security::decide(image, request, env).map(ControllerResponse::Security),
         ControllerRequest::UnregisterBroker { id } => broker::unregister(image, *id).map(ControllerResponse::UnregisterBroker),
     }

@@ -52,6 +52,8 @@ pub struct ControllerLimits {
     pub policy: Arc<Policy>,
     /// `cluster.founding.id`.
     pub cluster_id: Option<String>,
+    /// `schema.registry.max.bytes`.
+    pub schema_bytes_max: usize,
 }
 
 impl Default for ControllerLimits {
@@ -68,6 +70,7 @@ impl Default for ControllerLimits {
             partitions_max: 1_000_000,
             policy: Arc::default(),
             cluster_id: None,
+            schema_bytes_max: 64 << 20,
         }
     }
 }

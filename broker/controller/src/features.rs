@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use coreline_metadata::MetadataImage;
-use coreline_metadata::feature::{CORELINE, SHARE, STREAMS};
+use coreline_metadata::feature::{CORELINE, SCHEMA, SHARE, STREAMS};
 use coreline_metadata::record::MetadataRecord;
 use coreline_wire::api;
 use coreline_wire::error_code::ErrorCode;
@@ -44,8 +44,9 @@ pub struct Feature {
 }
 
 /// The features that come on once all nodes have them.
-const OF_ALL_NODES: [Feature; 3] = [
+const OF_ALL_NODES: [Feature; 4] = [
     Feature { name: CORELINE, min: 0, max: 1, initial: 1 },
+    Feature { name: SCHEMA, min: 0, max: 1, initial: 1 },
     Feature { name: SHARE, min: 0, max: 2, initial: 2 },
     Feature { name: STREAMS, min: 0, max: 1, initial: 1 },
 ];
@@ -55,9 +56,9 @@ pub fn supported() -> impl Iterator<Item = Feature> {
     let group = Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 };
     let metadata = Feature { name: METADATA_VERSION_FEATURE, min: METADATA_VERSION, max: METADATA_VERSION, initial: METADATA_VERSION };
     let group = api::find(CONSUMER_GROUP_HEARTBEAT).map(|_| group);
-    let [own, share, streams] = OF_ALL_NODES;
+    let [own, schema, share, streams] = OF_ALL_NODES;
     let transaction = Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 };
-    [own].into_iter().chain(group).chain([metadata, share, streams, transaction])
+    [own].into_iter().chain(group).chain([metadata, schema, share, streams, transaction])
 }
 
 pub(super) fn needs_all_nodes(name: &str) -> bool {
@@ -94,7 +95,7 @@ pub fn update_features(
                 let level = match (update.name.as_str(), update.level) {
                     (name, 0) if name == TRANSACTION_VERSION_FEATURE || needs_all_nodes(name) => SWITCHED_OFF,
                     // Older nodes may have joined meanwhile, so `after_upgrade` sets it.
-                    (CORELINE, _) if image.is_cluster() => 0,
+                    (CORELINE | SCHEMA, _) if image.is_cluster() => 0,
                     (_, level) => level,
                 };
                 records.push(MetadataRecord::FeatureLevel { name: update.name.clone(), level });
@@ -129,16 +130,20 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         let range = if feature.min == feature.max { feature.min.to_string() } else { format!("{}-{}", feature.min, feature.max) };
         return refuse(format!("node {node} has the level(s) {range}"));
     }
+    let is_awaited = feature.name == SCHEMA && image.is_cluster() && image.feature(SCHEMA).is_none();
     match (update.level.cmp(&current), update.direction) {
         (std::cmp::Ordering::Less, UpgradeType::Upgrade) => refuse("that is a downgrade, and the request asks for an upgrade".to_owned()),
         (std::cmp::Ordering::Greater, UpgradeType::SafeDowngrade | UpgradeType::UnsafeDowngrade) => {
             refuse("that is an upgrade, and the request asks for a downgrade".to_owned())
         }
-        (std::cmp::Ordering::Greater, _) if needs_all_nodes(feature.name) && image.feature(CORELINE).is_none() => {
+        (std::cmp::Ordering::Greater, _) if needs_all_nodes(feature.name) && (image.feature(CORELINE).is_none() || is_awaited) => {
             refuse("it comes on by itself once every node is upgraded and running".to_owned())
         }
         (std::cmp::Ordering::Less, _) if feature.name == CORELINE && image.imports.last_run > 0 => {
             refuse("older nodes cannot read the metadata once a topic was imported or shrunk".to_owned())
+        }
+        (std::cmp::Ordering::Less, _) if [CORELINE, SCHEMA].contains(&feature.name) && !image.schemas.is_unused() => {
+            refuse("older nodes cannot read the metadata once the schema registry was used".to_owned())
         }
         (std::cmp::Ordering::Less, UpgradeType::SafeDowngrade) if feature.name == CORELINE => {
             refuse("older nodes cannot read what newer features have stored, so the downgrade must be marked as unsafe".to_owned())

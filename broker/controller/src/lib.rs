@@ -43,6 +43,7 @@ mod registration;
 mod replica_state;
 mod returning;
 pub mod rules;
+pub mod schemas;
 pub mod security;
 pub mod security_acls;
 pub mod security_tokens;

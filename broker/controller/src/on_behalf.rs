@@ -17,6 +17,7 @@ use coreline_wire::error_code::ErrorCode;
 
 use super::api::{ApiError, ConfigAlteration, ControllerRequest, TopicSelector};
 use super::decision::ControllerLimits;
+use super::schemas::{SchemaRequest, subject};
 use super::security::SecurityRequest;
 use super::security_tokens::TokenChange;
 
@@ -40,6 +41,11 @@ pub(super) fn refusal<W: Witness>(
         ControllerRequest::AlterConfigs { resources, .. } => resources.iter().find_map(|alteration| config_refusal(&gate, alteration)),
         ControllerRequest::AlterClientQuotas { .. } => whole(ApiKey::AlterClientQuotas),
         ControllerRequest::Import(_) => whole(ApiKey::ImportControl),
+        ControllerRequest::Schemas(request) => {
+            return subject::authorize(&gate, request)
+                .err()
+                .map(|error| ApiError::new(ErrorCode::ClusterAuthorizationFailed, error.message));
+        }
         ControllerRequest::ElectLeaders { .. } => whole(ApiKey::ElectLeaders),
         ControllerRequest::Reassign { .. } => whole(ApiKey::AlterPartitionReassignments),
         ControllerRequest::UpdateFeatures { .. } => whole(ApiKey::UpdateFeatures),
@@ -73,6 +79,7 @@ pub(super) fn refusal_without_caller(image: &MetadataImage, request: &Controller
         }
         DeleteTopics { .. } | CreatePartitions { .. } | AlterConfigs { .. } | AlterClientQuotas { .. } => true,
         ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } | Import(_) => true,
+        Schemas(request) => !matches!(request, SchemaRequest::CatchUp),
         _ => false,
     };
     let message = "Authorization is on, and the node that received this request has not said who sent it.";

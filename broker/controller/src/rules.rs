@@ -46,6 +46,7 @@ impl ControllerLimits {
             ),
             leaders_return: config.auto_leader_rebalance_enable,
             cluster_id: config.cluster_founding_id.clone(),
+            schema_bytes_max: usize::try_from(config.schema_registry_max_bytes).unwrap_or(0),
             cluster_wide: promise::given(config),
             policy: Arc::new(Policy::of(config)),
             ..ControllerLimits::default()

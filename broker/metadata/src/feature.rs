@@ -8,6 +8,8 @@ pub const CORELINE: &str = "coreline.version";
 pub const SHARE: &str = "share.version";
 /// Level 1: streams groups (KIP-1071).
 pub const STREAMS: &str = "streams.version";
+/// Level 1: every node speaks version 4 of the protocol between nodes, and the metadata may hold schemas.
+pub const SCHEMA: &str = coreline_registry::FEATURE;
 
 impl MetadataImage {
     /// True if one of these features is finalized at `level` or above. None counts while older nodes are admitted.

@@ -12,6 +12,7 @@ use super::client_quota::ClientQuotas;
 use super::import::ImportImage;
 use super::node::{DirectoryEpochs, FormerDurability, NodeFacts};
 pub use super::partition::PartitionImage;
+use super::schemas::SchemaImage;
 use super::security::SecurityImage;
 use super::shared_map::{BucketKey, SharedMap, fnv1a};
 use super::topic_name;
@@ -43,6 +44,8 @@ pub struct MetadataImage {
     pub security: Arc<SecurityImage>,
     /// The topics that are closed to clients.
     pub imports: Arc<ImportImage>,
+    /// The schema registry.
+    pub schemas: Arc<SchemaImage>,
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerImage>>>,
     pub(crate) topics: SharedMap<TopicId, Arc<TopicImage>>,
     pub(crate) topic_ids: SharedMap<Arc<str>, TopicId>,

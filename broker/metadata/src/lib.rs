@@ -2,7 +2,7 @@
 //!
 //! `record` has the records of the metadata log, `replay` applies them. `image` is the state, `delta` the changes between two images, and
 //! `publish` sends both to the shards. `topic_name` validates names, and `shared_map` lets consecutive images share unchanged parts.
-//! `partition` is the state of one partition, `node` what only the nodes of a cluster have.
+//! `partition` is the state of one partition, `node` what only the nodes of a cluster have, `schemas` the schema registry.
 //!
 //! Beside it stands what controller, coordinators and broker all need: the settings (`config`), who may do what (`access`), the shard of a
 //! partition (`placement`), the claims of transactions (`claim`), fixed texts of the protocol, and the planted bugs.
@@ -26,6 +26,7 @@ pub mod publish;
 pub mod record;
 pub mod replay;
 pub mod restore;
+pub mod schemas;
 pub mod security;
 pub mod security_users;
 pub mod shared_map;

@@ -130,6 +130,12 @@ pub mod bugs {
         FirstSharePartitionFixed,
         /// A share session outlives its replacement, and its end releases that one's records.
         OldSessionReleases,
+        /// The controller commits a schema although its subject has changed since the node's check.
+        StaleSubjectAccepted,
+        /// The id of a hard-deleted schema is given out again.
+        SchemaIdUsedAgain,
+        /// After a loss of metadata, schema ids go on where the remaining entries end.
+        SchemaIdsNotJumped,
         /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
         PermitOutlivesMarker,
         /// A first batch stays in the append queue of its shard while it asks the coordinator.

@@ -3,7 +3,7 @@
 //! A batch of records is one log entry and takes effect as a whole. It is encoded as one byte of format version followed by postcard. To
 //! keep logs readable, variants are only added at the end, and a record whose fields change becomes a new variant. A reader rejects a log
 //! with an unknown version or variant. A node that runs alone writes no variant from `RegisterNode` on, except `Security` and
-//! those of imports.
+//! those of imports and schemas.
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::client_quota::QuotaEntityType;
 use crate::import::ImportRecord;
 use crate::node::FormerDurability;
+use crate::schemas::SchemaRecord;
 use crate::security::SecurityRecord;
 use crate::{ConfigResourceKind, Endpoint, NodeFacts, PartitionImage};
 
@@ -173,6 +174,20 @@ pub enum MetadataRecord {
     Security(SecurityRecord),
     /// A step of an import or a shrink. Needs `coreline.version` 1.
     Import(ImportRecord),
+    /// A change of the schema registry. Needs `schema.version` 1.
+    Schema(SchemaRecord),
+}
+
+impl MetadataRecord {
+    /// For how many ordinary records it counts where their number bounds the size of an entry or a message. A schema can have 1 MiB.
+    pub fn weight(&self) -> usize {
+        /// About the size of an ordinary record.
+        const RECORD_BYTES: usize = 50;
+        match self {
+            MetadataRecord::Schema(record) => 1 + record.size_bytes() / RECORD_BYTES,
+            _ => 1,
+        }
+    }
 }
 
 /// Why a batch of records cannot be read.

@@ -63,6 +63,7 @@ pub fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Met
             delta.security_changed = true;
         }
         MetadataRecord::Import(record) => crate::import::replay(image, delta, record),
+        MetadataRecord::Schema(record) => Arc::make_mut(&mut image.schemas).replay(record),
         MetadataRecord::ProducerIdBlock { next_producer_id, .. } => {
             // Never reuse ids, whatever the record says.
             image.next_producer_id = image.next_producer_id.max(*next_producer_id);

@@ -3,13 +3,16 @@
 //! A log that has lost a vote or an entry must not vote under its old member id.
 
 use crate::controller::api::NodeRegistration;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, feature};
 use crate::peer::Hello;
 
 /// Why the node's release cannot take part, if it cannot.
 pub(super) fn is_too_old(image: &MetadataImage, node: &Hello) -> Option<&'static str> {
-    (image.has_level(coreline_metadata::feature::CORELINE, 1) && !node.is_upgraded())
-        .then_some("the cluster is at coreline.version 1, which this node's release lacks: install the release of the other nodes")
+    if image.has_level(feature::CORELINE, 1) && !node.is_upgraded() {
+        return Some("the cluster is at coreline.version 1, which this node's release lacks: install the release of the other nodes");
+    }
+    (image.has_level(feature::SCHEMA, 1) && !node.has_schemas())
+        .then_some("the cluster is at schema.version 1, which this node's release lacks: install the release of the other nodes")
 }
 
 /// Why the node's log must be replaced, if it must. `generations` are that of the node's log and that of the leader's.

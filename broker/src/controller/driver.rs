@@ -185,10 +185,11 @@ impl Controller {
             let before = self.0.log.image();
             let mut image = MetadataImage::clone(&before);
             let mut records: Vec<MetadataRecord> = Vec::new();
+            let mut weight = 0;
             let (mut answers, mut trail) = (Vec::new(), Trail::default());
             // No other task sees this image, so the loop may yield while the image is incomplete.
             let mut pace = Pace::new();
-            while records.len() < RECORDS_PER_ENTRY
+            while weight < RECORDS_PER_ENTRY
                 && let Some((request, answer)) = rest.pop_front()
             {
                 if let Some(error) = Trail::refusal(&request) {
@@ -208,6 +209,7 @@ impl Controller {
                     replay_batch(&mut image, &mut MetadataDelta::default(), some);
                     pace.steps(some.len()).await;
                 }
+                weight += decision.records.iter().map(MetadataRecord::weight).sum::<usize>();
                 records.extend(decision.records);
                 answers.push((answer, decision.answer));
             }

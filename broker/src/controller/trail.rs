@@ -12,6 +12,7 @@ use crate::config::registry;
 use crate::metadata::MetadataImage;
 use crate::metadata::import::ImportRecord;
 use crate::metadata::record::MetadataRecord;
+use crate::metadata::schemas::SchemaRecord;
 use crate::metadata::security::SecurityRecord;
 use crate::security::audit::{self, Change};
 use crate::security::authorizer::Caller;
@@ -111,6 +112,19 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
                 SecurityRecord::RemoveToken { id } => add("remove-token", id, String::new()),
                 SecurityRecord::ClusterSecret(_) | SecurityRecord::Bootstrapped => {}
             },
+            MetadataRecord::Schema(record) => match record {
+                SchemaRecord::Version { subject, number, entry } => {
+                    let action = if entry.is_deleted { "delete-schema" } else { "register-schema" };
+                    add(action, subject, format!("version {number}, id {}", entry.id));
+                }
+                SchemaRecord::RemoveVersion { subject, number } => add("purge-schema", subject, format!("version {number}")),
+                SchemaRecord::Settings(settings) => {
+                    add("set-schema-config", &settings.subject.as_deref().unwrap_or("(global)"), schema_settings(settings));
+                }
+                // With a registration it follows from the version.
+                SchemaRecord::NextId { id, .. } if !records.iter().any(is_new_schema) => add("move-schema-ids", id, String::new()),
+                SchemaRecord::NextId { .. } | SchemaRecord::Schema { .. } | SchemaRecord::Adopted | SchemaRecord::Retired { .. } => {}
+            },
             // Nodes write the others, or they follow from those above.
             _ => {}
         }
@@ -120,4 +134,23 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
         image.topic_name(topic).into_iter().for_each(|name| add(action, name, format!("{count} partition(s)")));
     }
     changes
+}
+
+fn is_new_schema(record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::Schema(SchemaRecord::Schema { .. }))
+}
+
+/// What is set from now on. Metadata can be long and confidential, so only its presence shows.
+fn schema_settings(settings: &coreline_registry::Settings) -> String {
+    let config = &settings.config;
+    let fields = [
+        settings.mode.map(|mode| format!("mode={mode}")),
+        config.compatibility.map(|level| format!("compatibility={level}")),
+        config.normalize.map(|normalize| format!("normalize={normalize}")),
+        config.alias.as_ref().map(|alias| format!("alias={alias}")),
+        config.compatibility_group.as_ref().map(|group| format!("compatibilityGroup={group}")),
+        config.default_metadata.as_ref().map(|_| "defaultMetadata".to_owned()),
+        config.override_metadata.as_ref().map(|_| "overrideMetadata".to_owned()),
+    ];
+    fields.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

@@ -20,6 +20,7 @@ use super::admission::Admission;
 use super::claim::Claim;
 use super::first_batch::{self, TRY_AGAIN, Waiting};
 use super::recode::{ReadHere, Unread};
+use super::schema_check::{SchemaCheck, UNSURE};
 use super::transaction::Turn;
 use super::{Partition, PartitionConfig, PartitionManager};
 use crate::error::{append_error_code, storage_error_code};
@@ -173,6 +174,8 @@ enum Validation {
     Done(ValidBatch),
     /// The validation runs on a thread of the pool.
     Running(Task<Result<ValidBatch, Produced>>),
+    /// The batch may name a schema that this node has not heard of yet. Its records are kept for a second validation.
+    Unsure(Box<(Result<Validation, Produced>, Bytes)>),
 }
 
 /// Checks a part before its turn. A validation that takes long continues on another thread.
@@ -185,7 +188,48 @@ fn check_part<D: Disk>(
     let partition = leading(partitions, part.partition, appender)?;
     let config = partition.config();
     check_min_isr(&partition, acks)?;
-    validate(&partition, part.records, &config, appender, time::now_ms())
+    if config.schemas.is_none() {
+        return validate(&partition, part.records, &config, appender, None);
+    }
+    let schemas = schema_check(partitions, &config, false);
+    match validate(&partition, part.records.clone(), &config, appender, schemas) {
+        Ok(Validation::Done(batch)) => Ok(Validation::Done(batch)),
+        Err(refused) if refused.error != UNSURE => Err(refused),
+        first => Ok(Validation::Unsure(Box::new((first, part.records)))),
+    }
+}
+
+fn schema_check<D: Disk>(partitions: &PartitionManager<D>, config: &PartitionConfig, is_current: bool) -> Option<SchemaCheck> {
+    config.schemas.map(|rules| SchemaCheck { rules, image: Arc::clone(&partitions.image().schemas), is_current })
+}
+
+/// Finishes a validation. After an unknown schema id it catches up with the controller, and validates again.
+async fn settle<D: Disk>(
+    partitions: &PartitionManager<D>,
+    id: TopicPartition,
+    (first, records): (Result<Validation, Produced>, Bytes),
+    appender: Appender,
+) -> Result<ValidBatch, Produced> {
+    let finish = async |validation: Result<Validation, Produced>| match validation? {
+        Validation::Done(batch) => Ok(batch),
+        Validation::Running(validation) => validation.await,
+        Validation::Unsure(_) => Err(Produced::failed(UNSURE, None)),
+    };
+    let again = async |is_current: bool| {
+        let partition = leading(partitions, id, appender)?;
+        let config = partition.config();
+        finish(validate(&partition, records.clone(), &config, appender, schema_check(partitions, &config, is_current))).await
+    };
+    let is_unsure = |outcome: &Result<ValidBatch, Produced>| outcome.as_ref().is_err_and(|refused| refused.error == UNSURE);
+    let mut outcome = finish(first).await;
+    // A batch before this one in the queue may have waited for the same schema.
+    if is_unsure(&outcome) {
+        outcome = again(false).await;
+    }
+    match partitions.catch_up.get() {
+        Some(catch_up) if is_unsure(&outcome) && catch_up().await => again(true).await,
+        _ => outcome,
+    }
 }
 
 fn check_min_isr<D: Disk>(partition: &Partition<D>, acks: Acks) -> Result<(), Produced> {
@@ -218,6 +262,7 @@ async fn arrive<D: Disk>(
         Validation::Done(batch) => Ok(batch),
         // Later requests in the append queue wait too, which keeps a producer's batches in order. The shard's other tasks continue.
         Validation::Running(validation) => validation.await,
+        Validation::Unsure(unsure) => Box::pin(settle(partitions, unplaced.partition, *unsure, terms.appender)).await,
     };
     // The partition may have been deleted meanwhile.
     let partition = leading(partitions, unplaced.partition, terms.appender)?;
@@ -363,7 +408,7 @@ fn validate<D: Disk>(
     records: Bytes,
     config: &PartitionConfig,
     appender: Appender,
-    now_ms: i64,
+    schemas: Option<SchemaCheck>,
 ) -> Result<Validation, Produced> {
     let origin = match appender {
         Appender::Client { zstd_allowed } => Origin::Client { zstd_allowed },
@@ -382,7 +427,7 @@ fn validate<D: Disk>(
         // The topic's settings do not apply to the coordinator's batches, so that groups always work.
         return Ok(Validation::Done(batch));
     }
-    let unread = Unread::new(batch, config, (Arc::clone(&partition.topic), partition.id.partition), now_ms);
+    let unread = Unread::new(batch, config, (Arc::clone(&partition.topic), partition.id.partition), time::now_ms()).with_schemas(schemas);
     match unread.read_here() {
         ReadHere::Read(read) => read.map(Validation::Done).map_err(|refused| in_log(partition, refused)),
         ReadHere::TakesLong(unread) => {

@@ -101,6 +101,8 @@ pub struct PartitionManager<D: Disk> {
     pub ask_coordinator: OnceCell<AskCoordinator>,
     /// Likewise.
     pub ask_replicas: OnceCell<AskReplicas>,
+    /// Likewise.
+    pub catch_up: OnceCell<super::schema_check::CatchUpForAppend>,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
     pub frame_cost: Cell<FrameCost>,
     /// When an append last stopped waiting for the disk inside the append queue.
@@ -137,6 +139,7 @@ impl<D: Disk> PartitionManager<D> {
             watches: Default::default(),
             ask_coordinator: OnceCell::new(),
             ask_replicas: OnceCell::new(),
+            catch_up: OnceCell::new(),
             disk_waited_us: Cell::new(0),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }

@@ -29,6 +29,7 @@ mod reborn;
 pub mod recode;
 mod relations;
 pub mod role;
+pub mod schema_check;
 pub mod serve;
 mod stalled;
 mod succession;
@@ -89,6 +90,8 @@ pub struct PartitionConfig {
     pub throttled_followers: ThrottledReplicas,
     /// Set while the topic is closed to clients.
     pub closed: Option<Closed>,
+    /// Set if the topic validates the schema ids of records.
+    pub schemas: Option<schema_check::SchemaRules>,
 }
 
 impl PartitionConfig {
@@ -116,6 +119,7 @@ impl PartitionConfig {
         PartitionConfig {
             log,
             closed,
+            schemas: schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
             compression,
             record_bytes_max: settings.max_decompressed_message_bytes,

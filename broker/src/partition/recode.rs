@@ -19,6 +19,7 @@ use coreline_wire::record::validate::{self, Fault, MAX_FAULTS, RecordRules, Reco
 use coreline_wire::record::{BatchHeader, Unpacker};
 
 use super::PartitionConfig;
+use super::schema_check::SchemaCheck;
 use crate::partition::messages::Produced;
 
 /// Maximum decompressed size of a batch, unless `max.message.bytes` is larger. Kafka has no limit.
@@ -48,6 +49,7 @@ pub struct Unread {
     timestamp_type: TimestampType,
     /// Name of the topic and number of the partition, for error messages.
     partition: (Arc<str>, i32),
+    schemas: Option<SchemaCheck>,
 }
 
 /// The result of a validation on the shard's own thread.
@@ -81,7 +83,13 @@ impl Unread {
             codec: codec.map(|codec| (codec, config.compression_level)),
             timestamp_type,
             partition,
+            schemas: None,
         }
+    }
+
+    /// Also checks the schema ids of the records.
+    pub fn with_schemas(self, schemas: Option<SchemaCheck>) -> Unread {
+        Unread { schemas, ..self }
     }
 
     /// Validates the records, unless this would delay the shard's other tasks too long.
@@ -124,6 +132,9 @@ impl Unread {
 
     fn finish(self, validated: Result<i64, RecordsError>) -> Result<ValidBatch, Produced> {
         let max_timestamp = validated.map_err(|error| self.refuse(&error))?;
+        if let Some(schemas) = &self.schemas {
+            schemas.check(&self.batch, &self.partition.0, self.rules.unpacked_bytes_max)?;
+        }
         match self.codec {
             Some(codec) => self.recompress(codec),
             None => put_right(self.batch, max_timestamp, self.timestamp_type),
@@ -209,6 +220,7 @@ mod tests {
         let log = LogConfig { cleanup_policy: CleanupPolicy { delete: !compact, compact }, ..LogConfig::default() };
         let none = crate::partition::throttled::ThrottledReplicas::of(&[]);
         PartitionConfig {
+            schemas: None,
             throttled_leaders: none.clone(),
             throttled_followers: none,
             closed: None,

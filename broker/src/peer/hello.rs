@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 3);
+const VERSIONS: (u16, u16) = (1, 4);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -75,6 +75,11 @@ impl Hello {
     /// True if the node can read all that level 1 of `coreline.version` allows.
     pub fn is_upgraded(&self) -> bool {
         self.versions.1 >= 3
+    }
+
+    /// True if the node can also read all that level 1 of `schema.version` allows.
+    pub fn has_schemas(&self) -> bool {
+        self.versions.1 >= 4
     }
 
     /// Decides whether this node accepts a connection from `other`.

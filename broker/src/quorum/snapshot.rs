@@ -5,7 +5,8 @@
 //!
 //! A node that runs alone writes version 1. Version 2 is for clusters: the bytes of version 1, then `snapshot_cluster.rs` in postcard, its
 //! length as a u64, and a magic. Version 3 is written once there are users or rights: the bytes of version 1 or 2, then the security
-//! records in the same way. Version 4 adds the imports likewise, once there has been one.
+//! records in the same way. Version 4 adds the imports likewise, once there has been one, and version 5 the records of the schema
+//! registry, once it is used.
 //! The bytes name their version themselves, because they also travel between nodes.
 
 use std::collections::BTreeMap;
@@ -22,23 +23,27 @@ use crate::metadata::image::{ConfigMap, PartitionImage};
 use crate::metadata::import::ImportImage;
 use crate::metadata::node::DirectoryEpochs;
 use crate::metadata::restore::Restore;
+use crate::metadata::schemas::SchemaRecord;
 use crate::metadata::security::SecurityRecord;
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage};
 
 /// Newest version of the content that this build reads and writes.
-pub const CONTENT_VERSION: u32 = 4;
+pub const CONTENT_VERSION: u32 = 5;
 /// The end of version 2. Version 1 ends with the length of a short list, so never with this.
 const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
 /// The end of version 3.
 const SECURITY_MAGIC: &[u8; 8] = b"CLQSvrs3";
 /// The end of version 4.
 const IMPORTS_MAGIC: &[u8; 8] = b"CLQSvrs4";
+/// The end of version 5.
+const SCHEMAS_MAGIC: &[u8; 8] = b"CLQSvrs5";
 /// Maximum size of a snapshot in bytes, enough for about ten million partitions.
 pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 /// The version of encoded content.
 pub fn version_of(bytes: &[u8]) -> u32 {
     match bytes.last_chunk() {
+        Some(SCHEMAS_MAGIC) => 5,
         Some(IMPORTS_MAGIC) => 4,
         Some(SECURITY_MAGIC) => 3,
         Some(CLUSTER_MAGIC) => 2,
@@ -69,6 +74,8 @@ pub struct SnapshotContent {
     security: Vec<SecurityRecord>,
     #[rkyv(with = rkyv::with::Skip)]
     imports: Arc<ImportImage>,
+    #[rkyv(with = rkyv::with::Skip)]
+    schemas: Vec<SchemaRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -137,6 +144,7 @@ impl SnapshotContent {
             cluster: ClusterContent::of(image),
             security: image.security.records(),
             imports: Arc::clone(&image.imports),
+            schemas: image.schemas.records(),
         }
     }
 
@@ -152,19 +160,29 @@ impl SnapshotContent {
         if *self.imports != ImportImage::default() {
             append_part(&mut bytes, &*self.imports, IMPORTS_MAGIC);
         }
+        if !self.schemas.is_empty() {
+            append_part(&mut bytes, &self.schemas, SCHEMAS_MAGIC);
+        }
         bytes
     }
 
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
         let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
+        let (bytes, schemas) = take_part(bytes, SCHEMAS_MAGIC).map_err(|why| invalid(&format!("its part for schemas: {why}")))?;
         let (bytes, imports) = take_part(bytes, IMPORTS_MAGIC).map_err(|why| invalid(&format!("its part for imports: {why}")))?;
         let (bytes, security) = take_part(bytes, SECURITY_MAGIC).map_err(|why| invalid(&format!("its part for security: {why}")))?;
         let (bytes, cluster) = take_part(bytes, CLUSTER_MAGIC).map_err(|why| invalid(&format!("its part for the cluster: {why}")))?;
         let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
         aligned.extend_from_slice(bytes);
         let content = rkyv::from_bytes::<SnapshotContent, rancor::Error>(&aligned).map_err(|error| invalid(&error))?;
-        Ok(SnapshotContent { cluster, security: security.unwrap_or_default(), imports: Arc::new(imports.unwrap_or_default()), ..content })
+        Ok(SnapshotContent {
+            cluster,
+            security: security.unwrap_or_default(),
+            imports: Arc::new(imports.unwrap_or_default()),
+            schemas: schemas.unwrap_or_default(),
+            ..content
+        })
     }
 
     /// Builds the image. The error message describes a contradiction in the content.
@@ -199,6 +217,7 @@ impl SnapshotContent {
             cluster.add_to(&mut image)?;
         }
         self.security.iter().for_each(|record| Arc::make_mut(&mut image.security).replay(record));
+        self.schemas.iter().for_each(|record| Arc::make_mut(&mut image.schemas).replay(record));
         Ok(image)
     }
 }

@@ -34,6 +34,8 @@ use crate::runtime::blocking::compute;
 /// Above this number of partitions, another thread encodes the snapshot, because it would block the shard for more than about a
 /// millisecond.
 const INLINE_PARTITIONS_MAX: usize = 4_000;
+/// The same for the bytes of the schema registry.
+const INLINE_SCHEMA_BYTES_MAX: usize = 256 << 10;
 /// Number of records to replay before other tasks run. A record takes about 100 ns to 2 us.
 const RECORDS_PER_TURN: usize = 512;
 
@@ -310,7 +312,7 @@ impl<D: Disk> RaftSnapshotBuilder<QuorumTypes> for SnapshotBuilder<D> {
 
     async fn build_snapshot(&mut self) -> Result<MetadataSnapshot, io::Error> {
         let (image, meta) = (Arc::clone(&self.image), self.meta.clone());
-        let bytes = if image.partition_count() <= INLINE_PARTITIONS_MAX {
+        let bytes = if image.partition_count() <= INLINE_PARTITIONS_MAX && image.schemas.used_bytes() <= INLINE_SCHEMA_BYTES_MAX {
             store(&image, &meta)
         } else {
             compute(move || store(&image, &meta)).await

@@ -195,7 +195,7 @@ pub(super) fn one_message(content: &LogContent, range: Range<u64>) -> Vec<Entry>
     let mut records = 0;
     let fits = |entry: &&Entry| {
         let before = records;
-        records += if let EntryPayload::Normal(batch) = &entry.payload { batch.0.len() } else { 0 };
+        records += if let EntryPayload::Normal(batch) = &entry.payload { batch.0.iter().map(|record| record.weight()).sum() } else { 0 };
         before < RECORDS_PER_MESSAGE
     };
     content.entries.range(range).map(|(_, entry)| entry).take_while(fits).cloned().collect()

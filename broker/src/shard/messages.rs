@@ -62,6 +62,8 @@ pub enum ShardRequest {
     Metrics,
     /// Traffic and sizes of a shard's topics.
     Topics,
+    /// Whether a topic has or had records on any node, from the metadata shard.
+    WasWritten(coreline_wire::TopicId),
     /// A sample of latency for the history on the metadata shard; answered with `Pong`.
     KeepSample(Arc<Part>),
     /// A shard's samples that the history may lack.
@@ -99,6 +101,8 @@ pub enum ShardReply {
     Metrics(Box<ShardSnapshot>),
     /// To `Topics`.
     Topics(Vec<TopicShare>),
+    /// To `WasWritten`; `None` if a leader does not answer.
+    WasWritten(Option<bool>),
     /// To `NewestSamples`.
     NewestSamples(Vec<Arc<Part>>),
     /// To `History`.
@@ -118,7 +122,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Connection(_) => Kind::Ordinary,
             ShardRequest::Partition(PartitionRequest::Import { .. }) => Kind::Parked,
             // It waits for commit and publication, which may in turn wait for this shard.
-            ShardRequest::Controller(_) | ShardRequest::Quorum | ShardRequest::Health(_) => Kind::Parked,
+            ShardRequest::Controller(_) | ShardRequest::Quorum | ShardRequest::Health(_) | ShardRequest::WasWritten(_) => Kind::Parked,
             ShardRequest::Group(_) | ShardRequest::Partition(_) | ShardRequest::Condition => Kind::Ordinary,
             ShardRequest::Publish(_) | ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Kind::Ordinary,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
@@ -133,7 +137,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Partition(_) | ShardRequest::Share(_) => Queue::Fetch,
             ShardRequest::Connection(_) => Queue::Net,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
-            ShardRequest::Health(_) | ShardRequest::Condition => Queue::Background,
+            ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
         }
     }
@@ -188,6 +192,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             },
             ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted(|| Box::new(shard.snapshot()))),
             ShardRequest::Topics => ShardReply::Topics(super::topics::shares(&shard).await),
+            ShardRequest::WasWritten(topic) => ShardReply::WasWritten(Box::pin(super::topics::was_written(&shard, topic)).await),
             ShardRequest::Health(listener) => ShardReply::Health(Box::new(Box::pin(super::health::facts(&shard, &listener)).await)),
             ShardRequest::Condition => ShardReply::Condition(super::health::of_shard(&shard).await),
             ShardRequest::KeepSample(part) => {

@@ -4,6 +4,7 @@
 
 pub mod ask;
 pub mod attendance;
+pub mod catch_up;
 pub mod commit_pause;
 pub mod deposed;
 pub mod disks;
@@ -99,6 +100,8 @@ pub struct Shard {
     pub partitions: Rc<dyn Partitions<ShardReply>>,
     /// Client of the controller.
     pub controller: ControllerClient,
+    /// Those who wait until the image is as new as the controller's.
+    pub catch_up: catch_up::CatchUp,
     /// The state of the quorum; only on the metadata shard of a node of a cluster.
     pub quorum: Option<Rc<dyn quorum::QuorumSource>>,
     /// Client of the group coordinator.

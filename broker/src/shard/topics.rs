@@ -43,3 +43,14 @@ pub async fn of_node(shard: &Shard) -> Option<Vec<TopicShare>> {
     }
     Some(all)
 }
+
+/// On the metadata shard: whether a topic has or had records. `None` if the leader of a partition does not answer.
+pub(super) async fn was_written(shard: &Shard, topic: TopicId) -> Option<bool> {
+    let mut shares = of_node(shard).await?;
+    if let Some(quorum) = &shard.quorum {
+        shares.extend(quorum.ends().await);
+    }
+    let ends: HashMap<i32, _> = shares.iter().filter(|share| share.topic == topic).flat_map(TopicShare::to_ends).collect();
+    let has_records = ends.values().any(|end| end.get() > 0);
+    (has_records || ends.len() >= shard.image().topic(topic)?.partitions.len()).then_some(has_records)
+}

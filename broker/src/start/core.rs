@@ -180,6 +180,7 @@ impl<D: Disk> Core<D> {
             consumers: Rc::default(),
             authorizer: RefCell::default(),
             producer_ids: RefCell::default(),
+            catch_up: Default::default(),
             quotas,
             telemetry,
             logins: Logins::new(Arc::clone(&process.providers)),
@@ -206,6 +207,7 @@ impl<D: Disk> Core<D> {
         shard.net.attach(Rc::downgrade(&shard));
         let _ = partitions.ask_coordinator.set(relay::asking(&shard));
         let _ = partitions.ask_replicas.set(relay::confirming(&shard));
+        let _ = partitions.catch_up.set(crate::shard::catch_up::for_appends(&shard));
         let mut storing = stores::run(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.

@@ -26,7 +26,7 @@ use crate::cluster::node_file::NodeFile;
 use crate::controller::decide::decide;
 use crate::controller::decision::Env;
 use crate::controller::rules::RegisteredConfigs;
-use crate::controller::{ControllerLimits, ControllerRequest, SystemRandom};
+use crate::controller::{ControllerLimits, ControllerRequest, SystemRandom, schemas};
 use crate::error::{Fatal, judge_storage};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
@@ -100,7 +100,7 @@ fn recover(command: &RecoverCommand) -> Result<String, Failure> {
     refuse_if_led(&dir, &found.image, tls).map_err(|fatal| Failure::Failed(fatal.sentence))?;
     let (entry, topics) = (found.image.position.index, found.image.topic_count());
     let loss = format!(
-        "Its metadata have {topics} topics, as of entry {entry}. Later changes of topics, settings and in-sync replicas are lost,\n\
+        "Its metadata have {topics} topics, as of entry {entry}. Later changes of topics, settings, schemas and in-sync replicas are lost,\n\
          and so may be records that this node has not copied.\n"
     );
     if !execute {
@@ -150,7 +150,7 @@ pub(super) fn leap(mut image: MetadataImage, node: BrokerId) -> MetadataImage {
             PartitionImage { leader_epoch, unclean_epoch: leader_epoch, partition_epoch: known.partition_epoch + EPOCHS, ..known.clone() };
         MetadataRecord::PartitionState { partition, state: Box::new(state) }
     });
-    let records: Vec<MetadataRecord> = leaps.collect();
+    let records: Vec<MetadataRecord> = leaps.chain(schemas::after_loss(&image)).collect();
     replay_batch(&mut image, &mut MetadataDelta::default(), &records);
     image.next_producer_id = image.next_producer_id + PRODUCER_IDS;
     image.position.index += ENTRIES;

@@ -38,6 +38,7 @@ mod prometheus;
 mod reassignment;
 mod reborn;
 mod restore_in_use;
+mod schemas;
 mod several_disks;
 mod signs;
 mod stock;

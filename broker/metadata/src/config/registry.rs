@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn a_topic_key_agrees_with_the_broker_key_that_gives_its_default() {
         // In Kafka, too, these are settings of topics alone.
-        let alone = ["remote.", "follower.replication.", "leader.replication.", "internal.", "errors."];
+        let alone = ["remote.", "follower.replication.", "leader.replication.", "internal.", "errors.", "confluent."];
         for key in TOPIC_KEYS.iter().filter(|key| !alone.iter().any(|prefix| key.name.starts_with(prefix))) {
             let name = key.synonym().unwrap_or_else(|| panic!("{} has no broker key", key.name));
             let broker = broker_key(name).unwrap_or_else(|| panic!("{name} is not declared"));

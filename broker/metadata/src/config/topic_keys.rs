@@ -1,6 +1,6 @@
 //! Every topic setting, declared once, with the broker setting that gives its default.
 //!
-//! Names, defaults and bounds match Apache Kafka 4.4; only `durability.class` is not a Kafka setting.
+//! Names, defaults and bounds match Apache Kafka 4.4; `durability.class` and those of Confluent are not Kafka settings.
 
 use coreline_wire::record::attributes::Compression;
 
@@ -15,6 +15,13 @@ pub const COMPRESSION_TYPES: &[&str] = &["uncompressed", "zstd", "lz4", "snappy"
 pub const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
 /// Values of `durability.class`, strongest first.
 pub const DURABILITY_CLASSES: &[&str] = &["durable", "replicated", "memory"];
+
+/// Values of `confluent.key.subject.name.strategy` and `confluent.value.subject.name.strategy`.
+const SUBJECT_NAME_STRATEGIES: &[&str] = &[
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
 
 /// Checks a compression level of gzip.
 pub fn gzip_level(text: &str) -> Result<(), String> {
@@ -51,6 +58,16 @@ settings! {
         /// Level of zstd where the broker compresses.
         compression_zstd_level: i32 = "compression.zstd.level" =>
             Spec::new("3").range(-131_072, 22).dynamic().synonym("compression.zstd.level");
+        /// Refuse a batch with a key that does not name a schema of the topic's subject, by its id or GUID. A null key passes.
+        confluent_key_schema_validation: bool = "confluent.key.schema.validation" => Spec::new("false").dynamic().only_when_set();
+        /// The subject for `confluent.key.schema.validation`: `TOPIC-key`, the schema's record name, or `TOPIC-` and that name.
+        confluent_key_subject_name_strategy: String = "confluent.key.subject.name.strategy" =>
+            Spec::new(SUBJECT_NAME_STRATEGIES[0]).one_of(SUBJECT_NAME_STRATEGIES).dynamic().only_when_set();
+        /// Refuse a batch with a value that does not name a schema of the topic's subject, by its id or GUID. A null value passes.
+        confluent_value_schema_validation: bool = "confluent.value.schema.validation" => Spec::new("false").dynamic().only_when_set();
+        /// The subject for `confluent.value.schema.validation`: `TOPIC-value`, the schema's record name, or `TOPIC-` and that name.
+        confluent_value_subject_name_strategy: String = "confluent.value.subject.name.strategy" =>
+            Spec::new(SUBJECT_NAME_STRATEGIES[0]).one_of(SUBJECT_NAME_STRATEGIES).dynamic().only_when_set();
         /// How long a tombstone stays after the first compaction that processed it.
         delete_retention_ms: i64 = "delete.retention.ms" =>
             Spec::new("86400000").at_least(0).unit(Unit::Ms).dynamic().synonym("log.cleaner.delete.retention.ms");

@@ -46,6 +46,10 @@ subject! {
 
     /// Largest push of client metrics, both compressed and decompressed (KIP-714).
     telemetry_max_bytes: i32 = "telemetry.max.bytes" => Spec::new("1048576").at_least(1).unit(Unit::Bytes);
+    /// Most bytes of schemas, versions and settings in the schema registry, which every node keeps in memory. Beyond it, new ones are
+    /// refused. The controller's value counts, so give all nodes the same. Coreline's own.
+    schema_registry_max_bytes: i64 =
+        "schema.registry.max.bytes" => Spec::new("67108864").range(0, 512 << 20).unit(Unit::Bytes).only_when_set();
 
     /// Number of samples over which client quotas measure a rate. An idle client may use almost the whole window's quota at once.
     quota_window_num: i32 = "quota.window.num" => Spec::new("11").range(2, 10_000);
