@@ -104,10 +104,13 @@ fn a_first_wave_opens_neither_the_targets_own_topics_nor_its_own_to_everybody() 
         target.migrate(&source, &options).fails_with(1, &["everybody could use 1 topic without an ACL, such as 'pay'"]);
     }
     source.ok("acl add ann --allow read --topic pay");
-    let (changes, said) = as_announced(&target, &source, CUTOVER);
+    let (changes, said) = as_announced(&target, &source, "--once");
     assert_eq!(changes.len(), 2, "{said}");
     assert!(changes.contains(&"add the ACL 'allow User:bob read on topic logs'".to_owned()), "{said}");
     assert!(said.contains("it concerns what the target serves already"), "{said}");
+    target.ok("acl remove ann --allow read --topic pay --execute");
+    target.migrate(&source, CUTOVER).fails(1, "without an ACL, such as 'pay'");
+    target.migrate(&source, &format!("{CUTOVER} --keep-rights")).ok();
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn open(args: &MigrateArgs, target: &mut Cluster, topics: &[ClosedTopic]) -> Out
     // The source is lost, so nobody knows whether it allowed everyone.
     let guarded = Guarded { topics: topics.iter().map(|topic| topic.name.clone()).collect() };
     let has_rights = topics.iter().any(|topic| Memo::of(topic).has_rights);
-    if let Some(why) = protection::exposure(args, has_rights.then_some(&guarded), target)? {
+    if let Some(why) = protection::exposure(args, has_rights.then_some(&guarded), target, &[])? {
         return Err(Trouble::failed(why));
     }
     for topic in topics.iter().filter(|topic| Memo::of(topic).has_doubts == Some(true)) {

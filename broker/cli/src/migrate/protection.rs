@@ -1,16 +1,19 @@
 //! Finds out whether a cutover would show everybody the topics that the source protects.
 
+use std::collections::BTreeSet;
+
 use coreline_wire::acl::{Acl, ResourceType};
 
 use super::trouble::{Outcome, Place};
 use super::{MigrateArgs, count};
 use crate::acl::rights;
 use crate::client::{ClientError, Cluster};
+use crate::transfer::rule_changes::{Rule, RuleChange};
 use crate::transfer::rules;
 
 /// What a source that enforces ACLs protects.
 pub(super) struct Guarded {
-    /// The topics of the wave that only its refusal of everybody without an ACL protects, as far as that is known.
+    /// The topics of the wave that not everybody can use there, as far as that is known.
     pub(super) topics: Vec<String>,
 }
 
@@ -28,20 +31,25 @@ pub(super) fn enforces_rights(cluster: &mut Cluster) -> Result<bool, ClientError
     }
 }
 
-/// `None` if the source enforces nothing. The other topics get their ACLs with the wave.
+/// `None` if the source enforces nothing.
 pub(super) fn guarded(source: &mut Cluster, mut topics: Vec<String>) -> Result<Option<Guarded>, ClientError> {
     if !enforces_rights(source)? {
         return Ok(None);
     }
     if allows_everyone(source)? {
-        topics.clear();
+        let acls = topic_acls(source, &[])?;
+        topics.retain(|topic| is_covered(topic, &acls));
     }
-    keep_uncovered(source, &mut topics)?;
     Ok(Some(Guarded { topics }))
 }
 
-/// Says why a cutover must not open the topics.
-pub(super) fn exposure(args: &MigrateArgs, guarded: Option<&Guarded>, target: &mut Cluster) -> Outcome<Option<String>> {
+/// Says why a cutover must not open the topics. The target has yet to get the `pending` changes.
+pub(super) fn exposure(
+    args: &MigrateArgs,
+    guarded: Option<&Guarded>,
+    target: &mut Cluster,
+    pending: &[RuleChange],
+) -> Outcome<Option<String>> {
     let Some(guarded) = guarded.filter(|_| !args.without_acls) else { return Ok(None) };
     if !enforces_rights(target).on_target()? {
         let why = "the source enforces ACLs and the target does not; a cutover needs `coreline acl mode on`, or --without-acls";
@@ -50,12 +58,12 @@ pub(super) fn exposure(args: &MigrateArgs, guarded: Option<&Guarded>, target: &m
     if args.keep_rights || guarded.topics.is_empty() || !allows_everyone(target).on_target()? {
         return Ok(None);
     }
-    let mut open = guarded.topics.clone();
-    keep_uncovered(target, &mut open).on_target()?;
+    let acls = topic_acls(target, pending).on_target()?;
+    let open = Vec::from_iter(guarded.topics.iter().filter(|topic| !is_covered(topic, &acls)));
     Ok(open.first().map(|first| {
         format!(
             "everybody could use {} without an ACL, such as '{first}': allow.everyone.if.no.acl.found is true on the target, and the \
-             source does not say that it is there; before the cutover, add ACLs or --keep-rights",
+             source may not allow that; before the cutover, add ACLs or --keep-rights",
             count(open.len(), "topic")
         )
     }))
@@ -69,13 +77,23 @@ fn allows_everyone(cluster: &mut Cluster) -> Result<bool, ClientError> {
     }
 }
 
-fn keep_uncovered(cluster: &mut Cluster, topics: &mut Vec<String>) -> Result<(), ClientError> {
+/// A cluster's ACLs for topics, as they are after some changes.
+fn topic_acls(cluster: &mut Cluster, changes: &[RuleChange]) -> Result<BTreeSet<Acl>, ClientError> {
     let mut acls = match rules::acls(cluster) {
-        Err(error) if rules::is_not_offered(&error) => return Ok(()),
-        acls => Vec::from_iter(acls?.into_iter().flatten()),
+        Err(error) if rules::is_not_offered(&error) => BTreeSet::new(),
+        acls => acls?.unwrap_or_default(),
     };
+    for change in changes {
+        match &change.rule {
+            Rule::Acl(acl) if change.after.is_some() => _ = acls.insert(acl.clone()),
+            Rule::Acl(acl) => _ = acls.remove(acl),
+            _ => {}
+        }
+    }
     acls.retain(|acl| acl.resource == ResourceType::Topic);
-    acls.dedup_by(|a: &mut Acl, b: &mut Acl| a.pattern == b.pattern && a.name == b.name);
-    topics.retain(|topic| !acls.iter().any(|acl| acl.covers(topic)));
-    Ok(())
+    Ok(acls)
+}
+
+fn is_covered(topic: &str, acls: &BTreeSet<Acl>) -> bool {
+    acls.iter().any(|acl| acl.covers(topic))
 }

@@ -15,6 +15,8 @@ use crate::transfer::rule_changes::{Entries, Rule, RuleChange};
 
 type Names = BTreeSet<String>;
 
+const ANYBODY: &str = "User:*";
+
 /// The rules of both clusters.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sides {
@@ -81,13 +83,16 @@ enum Reason {
     NotCopied,
     Unclear,
     Live,
+    /// A grant that a denial limits on the source, which is not copied.
+    Limited,
 }
 
 pub(super) fn for_wave(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
     let plan = compare(sides, marks, scope);
     // A prefix or wildcard that also covers open topics is left out. The coming topics get that rule by name instead.
     let mut by_name = Entries::new();
-    for kept in plan.kept.iter().filter(|kept| matches!(kept.reason, Reason::Live | Reason::Unclear) && kept.change.after.is_some()) {
+    let is_left_out = |kept: &&Kept| matches!(kept.reason, Reason::Live | Reason::Unclear | Reason::Limited) && kept.change.after.is_some();
+    for kept in plan.kept.iter().filter(is_left_out) {
         let Some(acl) = topic_acl(&kept.change.rule).filter(|acl| is_pattern(acl)) else { continue };
         let named = |topic: &String| Rule::Acl(Acl { pattern: PatternType::Literal, name: topic.clone(), ..acl.clone() });
         let of_earlier_waves = covered(acl, &scope.open_topics).map(named).filter(|rule| sides.target.contains_key(rule));
@@ -137,11 +142,12 @@ fn compare(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
     plan.marks.lacks_acls &= sides.unlisted.contains(&Kind::Acl);
     plan.marks.lacks_others &= sides.unlisted.contains(&Kind::Quota) && sides.unlisted.contains(&Kind::GroupSetting);
     let administrators = administrators(&sides.target);
+    let withheld = withheld_denials(sides, scope);
     for rule in sides.source.keys().chain(sides.target.keys()).collect::<BTreeSet<_>>() {
         let change = RuleChange { rule: rule.clone(), before: sides.target.get(rule).cloned(), after: sides.source.get(rule).cloned() };
         let mark = mark_of(rule);
         let is_unmarked = if Kind::of(rule) == Kind::Acl { marks.lacks_acls } else { marks.lacks_others };
-        let verdict = judge(&change, marks.rules.get(&mark).copied(), is_unmarked, scope);
+        let verdict = judge(&change, marks.rules.get(&mark).copied(), is_unmarked, &withheld, scope);
         match verdict.agreed {
             Some(agreed) => _ = plan.marks.rules.insert(mark, agreed),
             None => _ = plan.marks.rules.remove(&mark),
@@ -160,6 +166,35 @@ fn compare(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
     plan
 }
 
+/// The source's denials that the target does not get, because they would shut out clients that it serves already.
+fn withheld_denials<'a>(sides: &'a Sides, scope: &Scope) -> Vec<&'a Acl> {
+    let lacking = sides.source.iter().filter(|(rule, _)| !sides.target.contains_key(rule));
+    let withheld = lacking.filter_map(|(rule, value)| {
+        let Rule::Acl(acl @ Acl { permission: Permission::Deny, .. }) = rule else { return None };
+        scope.is_live(&RuleChange { rule: rule.clone(), before: None, after: Some(value.clone()) }).then_some(acl)
+    });
+    // One that shuts everybody out of one name only says that this has moved.
+    withheld.filter(|acl| is_pattern(acl) || acl.principal != ANYBODY).collect()
+}
+
+/// Whether a new grant would give more on the target than on the source, for lack of one of these denials.
+fn is_limited(change: &RuleChange, withheld: &[&Acl], scope: &Scope) -> bool {
+    let Rule::Acl(grant @ Acl { permission: Permission::Allow, .. }) = &change.rule else { return false };
+    // Such a topic gets the denial by name.
+    let is_for_coming = grant.resource == ResourceType::Topic && !is_pattern(grant) && scope.coming_topics.contains(&grant.name);
+    let limits = |denial: &&Acl| {
+        let is_anybody = |acl: &Acl| acl.principal == ANYBODY;
+        let is_for_all = |acl: &Acl| acl.operation == Operation::All;
+        // Most grants imply Describe.
+        let denies_implied = matches!(denial.operation, Operation::Describe | Operation::DescribeConfigs);
+        denial.resource == grant.resource
+            && (denial.covers(&grant.name) || grant.covers(&denial.name))
+            && (denial.principal == grant.principal || is_anybody(denial) || is_anybody(grant))
+            && (denial.operation == grant.operation || is_for_all(denial) || is_for_all(grant) || denies_implied)
+    };
+    change.after.is_some() && !is_for_coming && withheld.iter().any(limits)
+}
+
 struct Verdict {
     action: Action,
     agreed: Option<Agreed>,
@@ -172,7 +207,7 @@ enum Action {
 }
 
 /// Decides about one rule. `change` leads from the target's state to the source's, which may be equal.
-fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, scope: &Scope) -> Verdict {
+fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, withheld: &[&Acl], scope: &Scope) -> Verdict {
     let source = change.after.as_deref().map(digest);
     let target = change.before.as_deref().map(digest);
     let mut agreed = settled(stored, target);
@@ -202,6 +237,7 @@ fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, scope: 
         _ if target != last => Reason::ChangedOnTarget,
         Some(Origin::Found) => Reason::NotCopied,
         _ if scope.is_live(change) => Reason::Live,
+        _ if is_limited(change, withheld, scope) => Reason::Limited,
         Some(Origin::Unclear) if !scope.is_only_for_coming(&change.rule) => Reason::Unclear,
         _ => return Verdict { action: Action::Change, agreed: Some(Agreed { origin: Origin::Writing, value: target }) },
     };
@@ -297,6 +333,7 @@ impl fmt::Display for Kept {
             Reason::NotCopied => ": it may be the target's own",
             Reason::Unclear => ": an earlier wave left no marks, so it may have been removed on the target",
             Reason::Live => ": it concerns what the target serves already",
+            Reason::Limited => ": the source limits it by a denial that is not copied",
         })
     }
 }

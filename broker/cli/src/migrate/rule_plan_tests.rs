@@ -155,6 +155,22 @@ fn a_new_pattern_reaches_only_the_topics_that_are_still_to_open() {
 }
 
 #[test]
+fn no_grant_arrives_without_the_denial_that_limits_it() {
+    let mut world = World::with_source(&["allow * topic pay-+", "allow bob topic later", "deny bob topic *", "allow ann topic logs-+"]);
+    world.on_source(&["allow * group *", "deny bob group *", "allow ann group of-ann"]);
+    world.scope.open_topics.insert("own".to_owned());
+    world.scope.live_groups.insert("own".to_owned());
+    let of_first = ["allow * topic pay-1", "deny bob topic pay-1", "allow ann topic logs-+", "allow ann group of-ann"];
+    for _ in 0..2 {
+        _ = world.wave("pay-1");
+        world.assert_target(&of_first);
+    }
+    world.cut_over("pay-1");
+    _ = world.wave("later");
+    world.assert_target(&[&of_first[..], &["allow bob topic later", "deny bob topic later"]].concat());
+}
+
+#[test]
 fn a_revoked_pattern_that_live_topics_need_blocks_only_the_waves_that_it_covers() {
     let administrator = ["allow root topic *", "allow root cluster kafka-cluster"];
     let mut world = World::with_source(&["allow bob topic shop-+", "deny eve topic *"]);
