@@ -242,6 +242,7 @@ impl Walk<'_> {
         let Condition { operator, value, .. } = self.condition;
         let is_ordering = !matches!(operator, Operator::Equal | Operator::Unequal);
         self.has_value = true;
+        self.holds |= self.strictness == Strictness::Loose && *operator != Operator::Unequal && leaf.may_be_meant(value, is_ordering);
         match leaf.compare(value, is_ordering, self.strictness) {
             Some(order) => self.holds |= operator.accepts(order),
             None if *operator == Operator::Unequal => self.holds = true,
@@ -298,6 +299,21 @@ impl Leaf<'_> {
                 None => Some(text.cmp(wanted.text.as_bytes())),
             },
         }
+    }
+
+    /// Whether the two may fulfil the comparison for a reader, whatever their bytes say.
+    fn may_be_meant(self, wanted: &Value, is_ordering: bool) -> bool {
+        let Leaf::Text(text) = self else { return false };
+        let typed = wanted.text.as_bytes();
+        if !is_ordering && wanted.typed.as_ref().is_some_and(|typed| typed.as_bytes() == text) {
+            return true;
+        }
+        let begins_with_digit = |text: &[u8]| text.first().is_some_and(u8::is_ascii_digit);
+        if wanted.instant.is_some() || wanted.number.is_some() || !begins_with_digit(text) || !begins_with_digit(typed) {
+            return false;
+        }
+        // Versions, addresses, times of day and dates in other forms do not sort like text. A month or an hour is a part of a date.
+        is_ordering || instant(text).is_some() && text.iter().zip(typed).take("2026-04-01".len()).all(|(one, other)| one == other)
     }
 
     /// A date, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970. The size tells the unit from 1973 on.

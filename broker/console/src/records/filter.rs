@@ -101,6 +101,11 @@ impl Filter {
                 let bare = text.trim().strip_prefix('/').and_then(|rest| rest.trim_end_matches(['g', 'i', 'm', 's']).strip_suffix('/'));
                 let bare = bare.filter(|bare| !bare.is_empty()).unwrap_or(text);
                 filter.may_mean(Doubt::AsLooseRegex, Pattern::regex(&format!("(?imsR){bare}")).map(Test::Pattern));
+                if bare.contains(": ") || bare.contains(", ") {
+                    // The page shows JSON with spaces that the record may lack.
+                    let unspaced = bare.replace(": ", r":\s*").replace(", ", r",\s*");
+                    filter.may_mean(Doubt::AsLooseRegex, Pattern::regex(&unspaced).map(Test::Pattern));
+                }
                 filter.may_mean(Doubt::AsText, Pattern::text(text).map(Test::Pattern));
                 filter.may_mean(Doubt::AsFields, as_fields(Strictness::Exact));
                 filter.near.extend(Pattern::beyond_ascii(text).map(|pattern| (Doubt::BeyondAscii, Test::Pattern(pattern))));

@@ -67,6 +67,8 @@ pub(super) struct Value {
     /// Milliseconds since 1970, if it is a date.
     pub(super) instant: Option<i64>,
     pub(super) is_quoted: bool,
+    /// As it was typed, if that has escapes. `C:\temp` may be meant without a tab.
+    pub(super) typed: Option<String>,
 }
 
 impl Operator {
@@ -84,7 +86,11 @@ impl Operator {
 
 impl Value {
     fn new(text: String, is_quoted: bool) -> Value {
-        Value { number: Number::parse(text.as_bytes()), instant: instant(text.as_bytes()), text, is_quoted }
+        Value { number: Number::parse(text.as_bytes()), instant: instant(text.as_bytes()), text, is_quoted, typed: None }
+    }
+
+    fn with_escapes(typed: &str, is_quoted: bool) -> Value {
+        Value { typed: typed.contains('\\').then(|| typed.to_owned()), ..Value::new(unescaped(typed), is_quoted) }
     }
 }
 
@@ -242,8 +248,8 @@ impl Parser<'_> {
 
     fn value(&mut self) -> Result<Value, String> {
         self.rest = self.rest.trim_start();
-        if let Some(text) = self.quoted()? {
-            return Ok(Value::new(text, true));
+        if let Some(typed) = self.in_quotes()? {
+            return Ok(Value::with_escapes(&typed, true));
         }
         let ends_value = |at: &usize| {
             let rest = &self.rest[*at..];
@@ -266,18 +272,23 @@ impl Parser<'_> {
                  for patterns, choose Regex."
             ));
         }
-        Ok(Value::new(unescaped(text), false))
+        Ok(Value::with_escapes(text, false))
     }
 
     /// Text in quotes, with the escapes of JSON.
     fn quoted(&mut self) -> Result<Option<String>, String> {
+        Ok(self.in_quotes()?.map(|typed| unescaped(&typed)))
+    }
+
+    /// The same as it was typed.
+    fn in_quotes(&mut self) -> Result<Option<String>, String> {
         let mut chars = self.rest.chars();
         let Some(closing) = chars.next().and_then(closing_quote) else { return Ok(None) };
         let mut text = String::new();
         while let Some(c) = chars.next() {
             if closing.contains(c) {
                 self.rest = chars.as_str();
-                return Ok(Some(unescaped(&text)));
+                return Ok(Some(text));
             }
             match if c == '\\' { chars.next() } else { None } {
                 Some(quote) if closing.contains(quote) => text.push(quote),

@@ -449,3 +449,17 @@ fn what_cannot_be_searched_is_a_doubt() {
     let without_room = Filter::new("text", "ü", "all").unwrap().judge(&record(None, br#""\u00fc""#), false);
     assert_eq!(without_room.verdict, Verdict::Doubt(Doubt::TooLarge));
 }
+
+#[test]
+fn backslashes_dotted_numbers_parts_of_dates_and_shown_spaces_leave_a_doubt() {
+    let stored = br#"{"path":"C:\\temp\\new","day":"01.04.2026","version":"1.10.0","time":"9:30","at":"2026-04-01T10:00:00Z","id":1}"#;
+    let record = record(None, stored);
+    let searches = [r#"path="C:\temp\new""#, r"path=C:\temp\new and id=1", "day>15.03.2026", "version>1.9.0", "time<10:00", "at=2026-04"];
+    let searches = searches.into_iter().chain(["at<=2026-04", "at=2026-04-01T10", "at=2026-04-01 10:00:00 UTC"]);
+    for (kind, query) in searches.map(|query| ("json", query)).chain([("regex", r#""id": \d+"#)]) {
+        assert_ne!(verdict(kind, query, &record), Verdict::Miss, "{query}");
+    }
+    for query in [r#"path="D:\temp\new""#, "at=2026-05", "version=1.1.0"] {
+        assert_eq!(verdict("json", query, &record), Verdict::Miss, "{query}");
+    }
+}
