@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coreline_storage::io::Disk;
+use coreline_storage::{ReadError, StorageError};
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::LeaderEpoch;
 use futures_util::future::join_all;
@@ -127,15 +128,20 @@ async fn move_starts<D: Disk>(replicas: &Replicas<D>) {
     }
     let moves: Vec<_> = due.iter().map(|(start, partition)| (&partition.log, *start)).collect();
     let error = match replicas.partitions.stores().delete_records_of_many(&moves).await {
-        Ok(moved) => moved.into_iter().find_map(Result::err).map(|error| error.to_string()),
-        Err(error) => Some(error.to_string()),
+        Ok(moved) => moved.into_iter().filter_map(Result::err).min_by_key(is_closed),
+        Err(error) => Some(error.into()),
     };
     if let Some(error) = error {
-        if due[0].1.should_log_error() {
+        if !is_closed(&error) && due[0].1.should_log_error() {
             tracing::error!(partitions = due.len(), %error, "cannot delete the records that the leader has deleted, trying again");
         }
         replicas.unless_stopped(clock::sleep(RETRY_AFTER)).await;
     }
     // The fetcher reports the new start, or asks for the move again.
     due.iter().for_each(|(_, partition)| partition.tell_watchers());
+}
+
+/// The log has just gone to another disk, and the next try finds it there.
+fn is_closed(error: &ReadError) -> bool {
+    matches!(error, ReadError::Storage(StorageError::Closed))
 }
