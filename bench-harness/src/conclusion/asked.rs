@@ -14,8 +14,8 @@ pub(super) struct Wait {
 pub(super) fn longest(result: &RunResult, latency: Latency, unsent_ns: f64) -> Option<Wait> {
     let mut waits = Vec::new();
     // A batch that is full does not linger.
-    let linger_ns = number(result, "producers.linger_ms").map(|ms| (ms * 1e6).min(unsent_ns)).filter(|_| latency != Latency::Service);
-    waits.extend(linger_ns.map(|ns| wait(ns, "for their batch", "linger.ms (producers.linger_ms)")));
+    let linger_ns = number(result, "producers.linger_ms").map(|ms| ms * 1e6).filter(|_| latency != Latency::Service);
+    waits.extend(linger_ns.map(|ns| Wait { ns: ns.min(unsent_ns), ..wait(ns, "for their batch", "linger.ms (producers.linger_ms)") }));
     let sets = result.settings.keys().filter_map(|key| key.strip_prefix("consumers.")?.strip_suffix(".latency"));
     let setting = |set: &str, key: &str| result.settings.get(&format!("consumers.{set}.{key}")).map(String::as_str);
     for set in sets.filter(|set| latency == Latency::E2e && setting(set, "latency") == Some("true")) {
@@ -30,8 +30,7 @@ pub(super) fn longest(result: &RunResult, latency: Latency, unsent_ns: f64) -> O
 
 /// The share of the measured seconds whose records no server can have acknowledged by their end.
 pub(super) fn undue_share(result: &RunResult) -> f64 {
-    let linger_ns = number(result, "producers.linger_ms").unwrap_or(0.0) * 1e6;
-    linger_ns.max(transaction_ns(result).unwrap_or(0.0)) / 1e9 / result.measured.seconds
+    number(result, "producers.linger_ms").unwrap_or(0.0) / 1e3 / result.measured.seconds
 }
 
 fn wait(ns: f64, reason: &str, keys: &str) -> Wait {
