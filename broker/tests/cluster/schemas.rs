@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use coreline_client::schemas::SchemaError;
@@ -229,6 +229,10 @@ fn a_topic_takes_only_records_with_a_schema_of_its_subject() {
     assert_eq!(plain(&[good.clone(), None]), STORED);
     assert_eq!(plain(&[good.clone(), Some(framed(key.id)), None, Some(framed(99))]), refused(&[1, 3]));
     assert_eq!(plain(&[good.clone(), Some(b"text".to_vec()), Some(Vec::new())]), refused(&[1, 2]));
+    let before = broker.metric("coreline_foreground_allocations_total");
+    assert_eq!(plain(&vec![good.clone(); 20_000]), STORED);
+    let allocations = broker.metric("coreline_foreground_allocations_total") - before;
+    assert!(before > 0.0 && allocations < 10_000.0, "{allocations} allocations for 20,000 records");
     // The larger ones are validated on another thread.
     for (codec, count) in [(Compression::Lz4, 10), (Compression::Zstd, 20_000), (Compression::Gzip, 20_000)] {
         let mut records = vec![good.clone(); count];
@@ -313,6 +317,7 @@ fn sixteen_writers_under_kills_get_one_meaning_for_each_id() {
     let mut cluster = Cluster::start(CORELINE, 3);
     let addresses = Vec::from_iter((0..3).map(|node| cluster.address(node)));
     let (seed, is_over) = (cluster.seed, AtomicBool::new(false));
+    let attempts = &AtomicU64::new(0);
     let (progress, acknowledged) = std::sync::mpsc::channel();
     let mut all = Vec::new();
     std::thread::scope(|scope| {
@@ -320,7 +325,7 @@ fn sixteen_writers_under_kills_get_one_meaning_for_each_id() {
         let _ending = Ending(&is_over);
         for writer in 0..16 {
             let (addresses, is_over, progress) = (&addresses, &is_over, progress.clone());
-            scope.spawn(move || write(addresses, Random::new(seed ^ writer), is_over, |version| progress.send(version).unwrap()));
+            scope.spawn(move || write(addresses, Random::new(seed ^ writer), attempts, is_over, |version| progress.send(version).unwrap()));
         }
         let mut await_some = || (0..20).for_each(|_| all.push(acknowledged.recv_timeout(PATIENCE).expect("no schema is registered")));
         for round in 0..number("CORELINE_ROUNDS").unwrap_or(2) {
@@ -366,11 +371,11 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// Registers through any node, and asks another one for the id at once. Writers meet, because the subject follows the clock.
-fn write(addresses: &[String], mut random: Random, is_over: &AtomicBool, acknowledge: impl Fn(SubjectVersion)) {
+/// Registers through any node, and asks another one for the id at once. All writers are at one subject at a time.
+fn write(addresses: &[String], mut random: Random, attempts: &AtomicU64, is_over: &AtomicBool, acknowledge: impl Fn(SubjectVersion)) {
     while !is_over.load(Ordering::Relaxed) {
         let node = random.below(3) as usize;
-        let subject = format!("s-{}", coreline_cli::now_ms() / 500);
+        let subject = format!("s-{}", attempts.fetch_add(1, Ordering::Relaxed) / 16);
         let proposal = avro(&subject, WIDENING[random.below(4) as usize], random.below(50));
         let attempt = || {
             let version = connect(&addresses[node])?.schemas().register(proposal)?;
