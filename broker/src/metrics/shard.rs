@@ -367,8 +367,12 @@ fn empty(len: usize) -> Vec<Option<Distribution>> {
     std::iter::repeat_with(|| None).take(len).collect()
 }
 
+/// Kafka's keys are their own slots. Coreline's are far above those, and take the last ones.
 fn api_slot(api: ApiKey) -> usize {
-    (api as i16 as usize) & (API_SLOTS - 1)
+    match api.code() - ApiKey::ImportControl.code() {
+        own @ 0.. => API_SLOTS - 1 - own as usize,
+        _ => api.code() as usize,
+    }
 }
 
 #[cfg(test)]
@@ -377,8 +381,9 @@ mod tests {
 
     #[test]
     fn every_api_and_error_has_a_slot_of_its_own() {
-        for spec in api::ALL {
-            assert!((0..API_SLOTS as i16).contains(&(spec.key as i16)), "{}", spec.name);
+        let mut slots = std::collections::BTreeSet::new();
+        for spec in api::ALL.iter().chain(api::OWN) {
+            assert!(api_slot(spec.key) < API_SLOTS && slots.insert(api_slot(spec.key)), "{}", spec.name);
         }
         for code in ErrorCode::ALL {
             assert!((-1..ERROR_SLOTS as i16 - 1).contains(&code.code()), "{}", code.name());
