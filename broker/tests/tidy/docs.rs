@@ -75,7 +75,8 @@ fn own_marks(listing: &str) -> Vec<String> {
     ];
     let of_kafka: Vec<&str> = listing.lines().filter_map(|line| line.split('\t').nth(1)).chain(unlisted).collect();
     let mut complaints = Vec::new();
-    for key in BROKER_KEYS.iter().chain(TOPIC_KEYS) {
+    // Confluent's settings are neither Kafka's nor Coreline's, and their names say so.
+    for key in BROKER_KEYS.iter().chain(TOPIC_KEYS).filter(|key| !key.name.starts_with("confluent.")) {
         let is_own = !of_kafka.contains(&key.name);
         if is_own != key.doc_text().contains("Coreline's own") {
             let remedy = if is_own { "Kafka lacks it, so end its comment with" } else { "Kafka has it, so its comment must not say" };
