@@ -259,6 +259,9 @@ struct Options {
     /// Web console, or `off` [default: 127.0.0.1:9645].
     #[arg(long, value_name = "HOST:PORT")]
     console_listen: Option<String>,
+    /// Schema registry and records over HTTP, such as 127.0.0.1:8081 [default: off].
+    #[arg(long, value_name = "HOST:PORT")]
+    http_listen: Option<String>,
     /// Address advertised to clients [default: the listener's].
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<String>,
@@ -305,6 +308,7 @@ impl Options {
             ("--listen", "listeners", self.listen),
             ("--admin-listen", "admin.listen", self.admin_listen),
             ("--console-listen", "console.listen", self.console_listen),
+            ("--http-listen", "http.listen", self.http_listen),
             ("--advertise", "advertised.listeners", self.advertise),
             ("--shards", "shards", self.shards),
             ("--cpus", "cpus", self.cpus),

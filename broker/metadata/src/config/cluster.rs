@@ -104,7 +104,8 @@ pub(super) fn port_clash(config: &Config) -> Option<(&'static str, String)> {
     let mut taken: Vec<(String, HostPort)> = listeners.collect();
     let between_nodes = (config.is_clustered() && !taken.is_empty()).then(|| ("cluster.listen", config.cluster_bind_address()));
     let console = config.chosen_console_address().map(|address| ("console.listen", address));
-    for (key, address) in between_nodes.into_iter().chain([("admin.listen", config.admin_listen())]).chain(console) {
+    let http = config.http_address().map(|address| ("http.listen", address));
+    for (key, address) in between_nodes.into_iter().chain([("admin.listen", config.admin_listen())]).chain(console).chain(http) {
         if let Some((name, other)) = taken.iter().find(|(_, other)| overlap(&address, other)) {
             let also = if key == "cluster.listen" { ", and name that port in cluster.join" } else { "" };
             return Some((key, format!("{address} is also the port of {name} ({other}): set {key}=HOST:PORT with a free port{also}")));

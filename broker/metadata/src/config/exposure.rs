@@ -102,6 +102,7 @@ impl Config {
 pub(super) fn check(config: &Config) -> Vec<(&'static str, String)> {
     let mut refusals = super::sasl::check(config);
     refusals.extend(super::console::check(config));
+    refusals.extend(super::console::check_http(config));
     let listeners = config.client_listeners();
     // Beside a secured listener, a name such as EXTERNAL hides that a listener is open; PLAINTEXT says so.
     if listeners.len() > 1 && listeners.iter().any(|listener| listener.protocol != Protocol::Plaintext) {

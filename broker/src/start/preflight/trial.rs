@@ -41,6 +41,7 @@ pub fn of_host(config: &Config) -> Vec<String> {
     let cluster = config.is_clustered().then(|| ("cluster.listen", config.cluster_bind_address()));
     let addresses = listeners.chain(cluster).chain([("admin.listen", config.admin_listen())]);
     let addresses = addresses.chain(config.chosen_console_address().map(|address| ("console.listen", address)));
+    let addresses = addresses.chain(config.http_address().map(|address| ("http.listen", address)));
     let binds = addresses.map(|(key, address)| may_bind(&address).map_err(|error| format!("{key}: cannot listen on {address}: {error}")));
     let outcomes = [
         resources::divide(config).and_then(|(budget, _)| super::check_host(budget.shards as i32)).map(drop).map_err(|fatal| fatal.sentence),

@@ -6,7 +6,8 @@ use crate::config::sasl::{ALGORITHMS, check_jaas};
 
 subject! {
     /// Listeners that other hosts may use without authentication or encryption, on purpose: the broker does not warn of them or refuse
-    /// to start. `ADMIN` is `admin.listen`, `CONSOLE` the console, `CLUSTER` the port between nodes. Coreline's own.
+    /// to start. `ADMIN` is `admin.listen`, `CONSOLE` the console, `HTTP` is `http.listen`, `CLUSTER` the port between nodes.
+    /// Coreline's own.
     insecure_listeners: Option<Vec<String>> = "insecure.listeners" => Spec::unset();
     /// File with the private key and the certificate chain of TLS listeners: PEM, PKCS12 or JKS. It is read again when it changes.
     ssl_keystore_location: Option<String> = "ssl.keystore.location" => Spec::unset().per_listener();

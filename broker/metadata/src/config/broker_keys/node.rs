@@ -38,6 +38,12 @@ subject! {
     console_read_only: bool = "console.read.only" => Spec::new("false");
     /// Further host names by which browsers reach the console, such as that of a proxy. Coreline's own.
     console_host_names: Option<Vec<String>> = "console.host.names" => Spec::unset();
+    /// Address of the schema registry and of records over HTTP, `HOST:PORT`, or `off`. Port 0 takes a free port. Coreline's own.
+    http_listen: String = "http.listen" => Spec::new("off").check(console::check_listen);
+    /// Listener whose logins and rights apply on `http.listen`. If not set, the first with SASL, else the first. Coreline's own.
+    http_listener: Option<String> = "http.listener" => Spec::unset();
+    /// Further host names by which clients reach `http.listen` if it has no login, such as that of a load balancer. Coreline's own.
+    http_host_names: Option<Vec<String>> = "http.host.names" => Spec::unset();
     /// Number of shards, each a pinned core with its own executor; 0 uses every CPU that the process's limits allow. Can change at any
     /// restart: data does not depend on it. Coreline's own.
     shards: i32 = "shards" => Spec::new("0").range(0, 1024);
