@@ -18,7 +18,7 @@
 //! | `partitioner`, `produce` | assigning records to partitions, sending batches to leaders |
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
 //! | `batches`, `gaps` | fetching batches as they are stored, for copies; telling a gap from a slow leader |
-//! | `host`, `peek` | a client inside a broker: its bound on memory, and its small fetches |
+//! | `host`, `peek`, `poll` | a client inside a broker: its bound on memory, its small fetches, and those that wait |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |
 //! | `share_groups`, `share_member`, `streams_groups` | the same for the other types of groups; a share consumer |
@@ -51,6 +51,7 @@ pub mod offsets;
 pub mod partitioner;
 pub mod password;
 pub mod peek;
+pub mod poll;
 pub mod produce;
 pub mod records;
 pub mod sasl;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::ops::Range;
+use std::time::Duration;
 
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::FetchRequest;
@@ -14,7 +15,7 @@ use super::records::{Aborted, Fetched, WalkError, Want, walk};
 use super::{ClientError, Cluster, Partition, To, topic_name};
 
 /// Limits of a decompressed batch, in bytes. Memory for the second is asked for only when a batch exceeds the first.
-const UNPACKED_MAX: [usize; 2] = [2 << 20, 16 << 20];
+pub(super) const UNPACKED_MAX: [usize; 2] = [2 << 20, 16 << 20];
 
 /// What to fetch from a partition.
 #[derive(Clone, Debug)]
@@ -44,7 +45,7 @@ impl Cluster {
     /// Passes records to `each` while it returns true.
     pub fn peek(&mut self, partition: &Partition, peek: &Peek, each: &mut dyn FnMut(&Fetched<'_>) -> bool) -> Result<Peeked, ClientError> {
         let (mut from, end) = (peek.offsets.start, peek.offsets.end);
-        let data = self.retry(|cluster| cluster.fetch_one(partition, peek))?;
+        let data = self.retry(|cluster| cluster.fetch_one(partition, peek, Duration::ZERO))?;
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             let first = self.offsets_at(std::slice::from_ref(partition), EARLIEST, false)?.get(partition).map_or(0, |at| at.offset);
             return Ok(Peeked { next: if first > from { first.min(end) } else { end }, bytes: 0, skipped: None, is_short: first <= from });
@@ -91,7 +92,8 @@ impl Cluster {
         })
     }
 
-    fn fetch_one(&mut self, partition: &Partition, peek: &Peek) -> Result<PartitionData, ClientError> {
+    /// `wait` is the longest wait for a first record.
+    pub(super) fn fetch_one(&mut self, partition: &Partition, peek: &Peek, wait: Duration) -> Result<PartitionData, ClientError> {
         let leader = self.by_leader(std::slice::from_ref(partition))?.into_keys().next().map_or(To::Any, To::Node);
         let asked = FetchPartition::default()
             .with_partition(partition.1)
@@ -100,6 +102,8 @@ impl Cluster {
         let topic = FetchTopic::default().with_topic(topic_name(&partition.0)).with_partitions(vec![asked]);
         let request =
             FetchRequest::default().with_max_bytes(peek.bytes).with_isolation_level(peek.committed.into()).with_topics(vec![topic]);
+        let wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+        let request = request.with_max_wait_ms(wait_ms).with_min_bytes(wait_ms.min(1));
         let answer = self.call(&leader, |_| request)?;
         let what = || format!("cannot fetch topic '{}' partition {}", partition.0, partition.1);
         ClientError::check(answer.error_code, None, what)?;

@@ -14,25 +14,34 @@ pub(crate) struct Claims<'a> {
     pub(crate) fetch_dest: &'a str,
 }
 
-/// A name must be known, because its owner can point it at this host. Ports are not compared: tunnels and containers change them.
 pub(crate) fn check(claims: Claims<'_>, bound: IpAddr, has_tls: bool, knows: &dyn Fn(&str) -> bool) -> Result<(), Trouble> {
-    let name = claims.host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(claims.host, |(name, _)| name);
-    let name = name.trim_matches(['[', ']']);
-    let is_own_address = name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback() || bound.is_unspecified() || address == bound);
-    if !(is_own_address || name.eq_ignore_ascii_case("localhost") || knows(name)) {
+    if let Some(name) = unknown_name(claims.host, bound, knows) {
         return Err(Trouble::new(
             403,
             format!("The console is not known as '{name}'. If that name is yours, add it to console.host.names."),
         ));
     }
+    if is_foreign(claims, has_tls) {
+        return Err(Trouble::new(403, "This request does not come from a page of the console: its Origin must match its Host."));
+    }
+    Ok(())
+}
+
+/// A name must be known, because its owner can point it at this host. Ports are not compared: tunnels and containers change them.
+pub(crate) fn unknown_name<'a>(host: &'a str, bound: IpAddr, knows: &dyn Fn(&str) -> bool) -> Option<&'a str> {
+    let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
+    let name = name.trim_matches(['[', ']']);
+    let is_own_address = name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback() || bound.is_unspecified() || address == bound);
+    (!(is_own_address || name.eq_ignore_ascii_case("localhost") || knows(name))).then_some(name)
+}
+
+/// Whether a page of another site has caused the request.
+pub(crate) fn is_foreign(claims: Claims<'_>, has_tls: bool) -> bool {
     // A proxy may add TLS.
     let origin = claims.origin.strip_prefix("https://").or(claims.origin.strip_prefix("http://").filter(|_| !has_tls));
     let is_own_origin = origin.is_some_and(|origin| origin.eq_ignore_ascii_case(claims.host));
     let is_embedded = matches!(claims.fetch_site, "cross-site" | "same-site") && claims.fetch_dest != "document";
-    if is_embedded || !is_own_origin && (claims.is_post || !claims.origin.is_empty()) {
-        return Err(Trouble::new(403, "This request does not come from a page of the console: its Origin must match its Host."));
-    }
-    Ok(())
+    is_embedded || !is_own_origin && (claims.is_post || !claims.origin.is_empty())
 }
 
 /// Where to go after a login: never to another site.

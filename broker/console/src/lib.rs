@@ -5,7 +5,7 @@
 //!
 //! | file, in the order of a request | owns |
 //! |---|---|
-//! | `server` | connections, bodies, and the threads that do the work |
+//! | `stream`, `server` | TLS, connections, bodies, and the threads that do the work |
 //! | `guard` | which requests come from the console's own pages |
 //! | `site`, `login`, `sessions` | routes, and who the user is |
 //! | `pages/`, `changes/` | what is shown, and the forms |
@@ -13,7 +13,9 @@
 //! | `layout`, `parts`, `params`, `reply` | the frame and parts of pages; fields of requests; responses |
 //! | `outlet` | downloads that are sent while they are made |
 //! | `limits`, `memory`, `pace` | all bounds, and sharing the CPU |
+//! | [`api`] | a second port, for programs: schemas and records |
 
+pub mod api;
 mod changes;
 mod guard;
 mod layout;
@@ -30,6 +32,7 @@ mod reply;
 mod server;
 mod sessions;
 mod site;
+mod stream;
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

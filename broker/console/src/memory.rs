@@ -9,8 +9,18 @@ use coreline_cli::embed::Room;
 use crate::limits::MEMORY_BYTES_MAX;
 use crate::reply::Trouble;
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Memory(Arc<AtomicUsize>);
+#[derive(Clone, Debug)]
+pub(crate) struct Memory {
+    held: Arc<AtomicUsize>,
+    bytes_max: usize,
+}
+
+impl Default for Memory {
+    /// The console's.
+    fn default() -> Memory {
+        Memory::of(MEMORY_BYTES_MAX)
+    }
+}
 
 /// Grows to the most that its holder has needed at once. One thread uses it at a time.
 #[derive(Debug)]
@@ -21,8 +31,17 @@ pub(crate) struct Lease {
 }
 
 impl Memory {
+    pub(crate) fn of(bytes_max: usize) -> Memory {
+        Memory { held: Arc::default(), bytes_max }
+    }
+
+    /// A lease that holds nothing yet.
+    pub(crate) fn empty_lease(&self) -> Lease {
+        Lease { memory: self.clone(), held: AtomicUsize::new(0), was_refused: AtomicBool::new(false) }
+    }
+
     pub(crate) fn lease(&self, bytes: usize) -> Result<Lease, Trouble> {
-        let lease = Lease { memory: self.clone(), held: AtomicUsize::new(0), was_refused: AtomicBool::new(false) };
+        let lease = self.empty_lease();
         if lease.admit(bytes) { Ok(lease) } else { Err(Trouble::no_memory()) }
     }
 }
@@ -36,7 +55,7 @@ impl Lease {
     /// Gives all back, and says whether something was refused since the last time.
     pub(crate) fn release(&self) -> bool {
         let held = self.held.swap(0, Relaxed);
-        let before = self.memory.0.fetch_sub(held, Relaxed);
+        let before = self.memory.held.fetch_sub(held, Relaxed);
         debug_assert!(held <= before, "a lease held {held} bytes of {before}");
         self.was_refused.swap(false, Relaxed)
     }
@@ -45,7 +64,8 @@ impl Lease {
 impl Room for Lease {
     fn admit(&self, bytes: usize) -> bool {
         let more = bytes.saturating_sub(self.held.load(Relaxed));
-        let fits = self.memory.0.fetch_update(Relaxed, Relaxed, |all| all.checked_add(more).filter(|all| *all <= MEMORY_BYTES_MAX)).is_ok();
+        let grown = |all: usize| all.checked_add(more).filter(|all| *all <= self.memory.bytes_max);
+        let fits = self.memory.held.fetch_update(Relaxed, Relaxed, grown).is_ok();
         self.held.fetch_add(if fits { more } else { 0 }, Relaxed);
         self.was_refused.fetch_or(!fits, Relaxed);
         fits

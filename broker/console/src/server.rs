@@ -14,10 +14,9 @@ use hyper::header::HeaderValue;
 use hyper::server::conn::http1;
 use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 
 use crate::guard::Claims;
 use crate::limits::{
@@ -29,7 +28,8 @@ use crate::outlet::{Chunks, Deadline, Outlet};
 use crate::params::Params;
 use crate::reply::{Reply, Trouble};
 use crate::site::{Request, Site};
-use crate::{Work, layout, locked};
+use crate::stream::{open, until};
+use crate::{Work, layout};
 
 const HEADERS: [(&str, &str); 5] = [
     ("content-security-policy", "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'"),
@@ -51,10 +51,6 @@ struct Server {
     searches: Arc<Semaphore>,
     downloads: Arc<Semaphore>,
 }
-
-/// With or without TLS, so that hyper is compiled once.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 pub(crate) fn run(port: std::net::TcpListener, site: Arc<Site>) -> io::Result<()> {
     let first = port.accept();
@@ -96,32 +92,15 @@ impl Server {
         let server = Arc::clone(self);
         tokio::spawn(async move {
             let deadline: Deadline = Arc::new(Mutex::new(Instant::now() + life));
-            let mut conversation = std::pin::pin!(server.converse(socket, peer, refusal, &deadline));
-            loop {
-                let until = *locked(&deadline);
-                if until <= Instant::now() || timeout_at(until.into(), &mut conversation).await.is_ok() {
-                    break;
-                }
-            }
+            until(&deadline, server.converse(socket, peer, refusal, &deadline)).await;
             drop(place);
         });
     }
 
     async fn converse(&self, socket: TcpStream, peer: IpAddr, mut refusal: Option<Trouble>, deadline: &Deadline) -> io::Result<()> {
-        /// The first byte of a TLS handshake.
-        const HANDSHAKE: u8 = 22;
-        socket.set_nodelay(true)?;
-        let (began, mut first) = (Instant::now(), [0]);
-        timeout(RECEIVED_WITHIN, socket.peek(&mut first)).await??;
-        let stream: Box<dyn Stream> = match self.site.process.tls() {
-            Some(tls) if first == [HANDSHAKE] => {
-                Box::new(timeout(RECEIVED_WITHIN, tokio_rustls::TlsAcceptor::from(tls).accept(socket)).await??)
-            }
-            tls => {
-                refusal = refusal.or(tls.map(|_| Trouble::input("This console has TLS. Begin its address with https://.")));
-                Box::new(socket)
-            }
-        };
+        let began = Instant::now();
+        let (stream, lacks_tls) = open(socket, &*self.site.process, RECEIVED_WITHIN).await?;
+        refusal = refusal.or(lacks_tls.then(|| Trouble::input("This console has TLS. Begin its address with https://.")));
         let refusal = &refusal;
         let service = hyper::service::service_fn(|request| async move {
             let answer = if let Some(trouble) = refusal { Err(trouble.clone()) } else { self.answer(request, peer, deadline).await };

@@ -478,6 +478,24 @@ pub const OPEN_PORTS: MetricSpec = MetricSpec {
     kind: MetricKind::Gauge,
     help: "Listeners that other hosts can use without authentication and that insecure.listeners does not name.",
 };
+/// Answered requests of the HTTP API.
+pub const HTTP_REQUESTS: MetricSpec = MetricSpec {
+    name: "coreline_http_requests_total",
+    kind: MetricKind::Counter,
+    help: "Requests answered on http.listen, by api (schemas, produce, consume, offsets, topics, other) and HTTP status.",
+};
+/// Their duration.
+pub const HTTP_REQUEST_TIME: MetricSpec = MetricSpec {
+    name: "coreline_http_request_seconds_total",
+    kind: MetricKind::Counter,
+    help: "Time from the headers of requests on http.listen to their responses, by api. It includes the wait for new records.",
+};
+/// Connections of the HTTP API.
+pub const HTTP_CONNECTIONS: MetricSpec =
+    MetricSpec { name: "coreline_http_connections", kind: MetricKind::Gauge, help: "Open connections on http.listen, at most 1,024." };
+/// Its long polls.
+pub const HTTP_WAITING_READS: MetricSpec =
+    MetricSpec { name: "coreline_http_waiting_reads", kind: MetricKind::Gauge, help: "Reads on http.listen that may wait for records, at most 64." };
 /// Information about the build.
 pub const BUILD_INFO: MetricSpec =
     MetricSpec { name: "coreline_build_info", kind: MetricKind::Gauge, help: "Always 1; the labels describe the build." };
@@ -532,7 +550,8 @@ pub fn all() -> Vec<MetricSpec> {
 /// Every metric that `/metrics` can show: [`all`], and those of topics, clients, ports and the cluster.
 pub fn declared() -> Vec<MetricSpec> {
     let of_clients = [CLIENT_METRIC, CLIENT_METRIC_TOTAL, CLIENT_METRIC_CLIENTS, CLIENT_METRIC_PUSHES, CLIENT_METRIC_LEFT_OUT];
-    [&all()[..], &OF_TOPICS, &of_clients, &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH], &super::seconds::declared()]
+    let of_http = [HTTP_REQUESTS, HTTP_REQUEST_TIME, HTTP_CONNECTIONS, HTTP_WAITING_READS];
+    [&all()[..], &OF_TOPICS, &of_clients, &of_http, &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH], &super::seconds::declared()]
         .concat()
 }
 

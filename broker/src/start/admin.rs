@@ -204,6 +204,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
     let mut text = blocking::compute_soon(move || render(&snapshots, &ProcessFacts::read(), scope)).await;
     OPEN_PORTS.append_head(&mut text);
     text += &format!("{} {}\n", OPEN_PORTS.name, shard.config.open_ports().len());
+    super::console::append_http_metrics(&mut text);
     let mut certificates = String::new();
     shard.net.certificates().append_metrics(&mut certificates);
     text += &seconds::with_twins(&certificates, scope == Scope::Shards);

@@ -1,34 +1,48 @@
-//! Starts the web console: binds its port, and gives it the way to this node's listener, the certificates and the audit log.
+//! Starts the web console and the HTTP API: binds their ports, and gives them the way to a listener, the certificates and the audit log.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
 use coreline_cli::embed::{OwnNode, Route};
-use coreline_console::{Options, Process, Work};
+use coreline_console::{Options, Process, Work, api};
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 
 use super::addresses::resolve;
-use crate::config::{Config, HostPort, Source};
+use crate::config::{Config, HostPort, Listener, Source};
 use crate::error::Fatal;
 use crate::metadata::Endpoint;
+use crate::metrics::registry::{HTTP_CONNECTIONS, HTTP_REQUEST_TIME, HTTP_REQUESTS, HTTP_WAITING_READS};
 use crate::net::accept::BoundListener;
 use crate::security::audit;
 use crate::sys;
 use crate::tls::{Certificates, TlsContext};
 
-/// This broker as the console sees it.
+/// This broker as the console or the HTTP API sees it.
 struct Broker {
     config: Arc<Config>,
     certificates: Arc<Certificates>,
-    /// The console's listener as it is advertised.
+    /// Their listener as it is advertised.
     endpoint: Endpoint,
     /// Where that listener is reached from this host.
     address: SocketAddr,
+    /// What the audit log calls the port.
+    port_name: &'static str,
 }
+
+/// What both ports need of the starting node.
+struct Node<'a> {
+    config: &'a Arc<Config>,
+    certificates: &'a Arc<Certificates>,
+    bound: &'a [BoundListener],
+    endpoints: &'a [Endpoint],
+}
+
+/// Set once the HTTP API has started.
+static HTTP_COUNTS: OnceLock<Arc<api::Counts>> = OnceLock::new();
 
 /// Called by the main thread, which is not pinned, after all other ports are bound.
 pub(super) fn start(
@@ -37,32 +51,76 @@ pub(super) fn start(
     bound: &[BoundListener],
     endpoints: &[Endpoint],
 ) -> Result<(), Fatal> {
+    let node = Node { config, certificates, bound, endpoints };
+    // First, because the console's default port gives way.
+    start_http(&node)?;
+    start_console(&node)
+}
+
+fn start_http(node: &Node<'_>) -> Result<(), Fatal> {
+    let config = node.config;
+    let Some(wanted) = config.http_address() else { return Ok(()) };
+    let listener = config.listener_of_http().map_err(|why| Fatal::new(format!("http.listen: {why}")))?;
+    let broker = node.through(listener, "HTTP").ok_or_else(|| Fatal::new(format!("http.listener: listener {} has no address", listener.name)))?;
+    let advertised = node.endpoints.iter().map(|endpoint| &endpoint.host);
+    let options = api::Options {
+        mechanisms: mechanisms(config, listener),
+        host_names: config.http_host_names.iter().flatten().chain(advertised).chain([&wanted.host]).cloned().collect(),
+    };
+    let started = TcpListener::bind(resolve(&wanted, "http.listen")?).and_then(|port| {
+        // The default backlog of 128 would make a crowd of clients wait a second for their connections.
+        socket2::SockRef::from(&port).listen(api::BACKLOG)?;
+        api::start(port, options, Box::new(broker))
+    });
+    let (at, counts) =
+        started.map_err(|error| Fatal::new(format!("http.listen: cannot listen on {wanted}: {error}; choose another address, or off")))?;
+    HTTP_COUNTS.get_or_init(|| counts);
+    tracing::info!("schemas and records on {}://{at}", node.scheme());
+    Ok(())
+}
+
+/// Appends the metrics of `http.listen`, if that port is open.
+pub(super) fn append_http_metrics(text: &mut String) {
+    let Some(counts) = HTTP_COUNTS.get().map(|counts| counts.read()) else { return };
+    HTTP_REQUESTS.append_head(text);
+    for ((api, status), requests) in &counts.requests {
+        *text += &format!("{}{{api=\"{api}\",status=\"{status}\"}} {requests}\n", HTTP_REQUESTS.name);
+    }
+    HTTP_REQUEST_TIME.append_head(text);
+    for (api, time) in &counts.times {
+        *text += &format!("{}{{api=\"{api}\"}} {}\n", HTTP_REQUEST_TIME.name, time.as_secs_f64());
+    }
+    for (spec, value) in [(HTTP_CONNECTIONS, counts.connections), (HTTP_WAITING_READS, counts.waiting_reads)] {
+        spec.append_head(text);
+        *text += &format!("{} {value}\n", spec.name);
+    }
+}
+
+fn start_console(node: &Node<'_>) -> Result<(), Fatal> {
+    let config = node.config;
     let Some(wanted) = config.console_address() else { return Ok(()) };
     let Ok(listener) = config.listener_of_console().inspect_err(|why| tracing::info!("no console: {why}")) else { return Ok(()) };
-    let own = bound.iter().find(|own| *own.entrance.name == *listener.name).and_then(|own| own.socket.local_addr().ok()?.as_socket());
-    let (mut address, endpoint) = own
-        .zip(endpoints.iter().find(|endpoint| endpoint.name == listener.name))
-        .ok_or_else(|| Fatal::new(format!("console.listener: listener {} has no address", listener.name)))?;
-    if address.ip().is_unspecified() {
-        address.set_ip(if address.is_ipv4() || listener.has_no_host() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
-    }
-    let advertised = endpoints.iter().map(|endpoint| &endpoint.host);
+    let broker = node.through(listener, "CONSOLE").ok_or_else(|| Fatal::new(format!("console.listener: listener {} has no address", listener.name)))?;
+    let advertised = node.endpoints.iter().map(|endpoint| &endpoint.host);
     let options = Options {
-        mechanisms: listener.protocol.is_sasl().then(|| config.of_listener(&listener.name).sasl_enabled_mechanisms.clone()),
+        mechanisms: mechanisms(config, listener),
         is_read_only: config.console_read_only,
         host_names: config.console_host_names.iter().flatten().chain(advertised).chain([&wanted.host]).cloned().collect(),
     };
-    let broker = Broker { config: Arc::clone(config), certificates: Arc::clone(certificates), endpoint: endpoint.clone(), address };
     let started =
         bind(config, resolve(&wanted, "console.listen")?).and_then(|port| coreline_console::start(port, options, Box::new(broker)));
     match started {
-        Ok(at) => tracing::info!("console on {}://{at}", if certificates.admin.is_some() { "https" } else { "http" }),
+        Ok(at) => tracing::info!("console on {}://{at}", node.scheme()),
         Err(error) if config.chosen_console_address().is_none() => tracing::warn!("no console: {wanted}: {error}"),
         Err(error) => {
             return Err(Fatal::new(format!("console.listen: cannot listen on {wanted}: {error}; choose another address, or off")));
         }
     }
     Ok(())
+}
+
+fn mechanisms(config: &Config, listener: &Listener) -> Option<Vec<String>> {
+    listener.protocol.is_sasl().then(|| config.of_listener(&listener.name).sasl_enabled_mechanisms.clone())
 }
 
 /// The default port gives way to a free one.
@@ -80,6 +138,23 @@ fn bind(config: &Config, address: SocketAddr) -> std::io::Result<TcpListener> {
     let shares_host = of_clients.contains(&0) || is_admin_chosen && config.is_clustered() && !config.joins_other_hosts();
     let free = SocketAddr::new(address.ip(), 0);
     if is_own || shares_host { TcpListener::bind(free) } else { TcpListener::bind(&[address, free][..]) }
+}
+
+impl Node<'_> {
+    fn scheme(&self) -> &'static str {
+        if self.certificates.admin.is_some() { "https" } else { "http" }
+    }
+
+    /// `None` if the listener has no address.
+    fn through(&self, listener: &Listener, port_name: &'static str) -> Option<Broker> {
+        let own = self.bound.iter().find(|own| *own.entrance.name == *listener.name)?;
+        let mut address = own.socket.local_addr().ok()?.as_socket()?;
+        let endpoint = self.endpoints.iter().find(|endpoint| endpoint.name == listener.name)?.clone();
+        if address.ip().is_unspecified() {
+            address.set_ip(if address.is_ipv4() || listener.has_no_host() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+        }
+        Some(Broker { config: Arc::clone(self.config), certificates: Arc::clone(self.certificates), endpoint, address, port_name })
+    }
 }
 
 impl Broker {
@@ -121,7 +196,7 @@ impl Process for Broker {
     }
 
     fn login_failed(&self, user: Option<&str>, browser: IpAddr, reason: &str) {
-        audit::login_failed(user, browser, "CONSOLE", if user.is_some() { "password" } else { "OAUTHBEARER" }, reason);
+        audit::login_failed(user, browser, self.port_name, if user.is_some() { "password" } else { "OAUTHBEARER" }, reason);
     }
 
     fn give_back_memory(&self) {

@@ -109,9 +109,14 @@ pub struct Client(Cluster);
 impl Client {
     /// Connects and logs in.
     pub fn connect(route: Route, login: &Login, room: Arc<dyn Room>) -> Result<Client, NoClient> {
+        Client::connect_as("coreline-console", route, login, room)
+    }
+
+    /// The same with another client id.
+    pub fn connect_as(client_id: &str, route: Route, login: &Login, room: Arc<dyn Room>) -> Result<Client, NoClient> {
         let settings = Settings {
             brokers: vec![route.node.advertised.clone()],
-            client_id: "coreline-console".into(),
+            client_id: client_id.into(),
             timeout: READ_WITHIN,
             answer: READ_WITHIN,
             stop: Stop::default(),
@@ -135,6 +140,11 @@ impl Client {
     pub fn produce(mut self, words: &[String], record: Copied) -> Ran {
         self.0.set_timeout(CHANGE_WITHIN);
         hosted::run(self.0, words, Vec::new(), Some(record.0))
+    }
+
+    /// Its connections, for a caller that needs Kafka's error codes.
+    pub fn cluster(&mut self) -> &mut Cluster {
+        &mut self.0
     }
 
     /// Frees what it knows about partitions and groups.

@@ -1,0 +1,136 @@
+//! `Credentials`: the `Authorization` header, and `Accounts`: what the broker has said about each. Time is an argument.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use coreline_auth::scram::Hash;
+use coreline_cli::coding::from_base64;
+use coreline_cli::embed::Login;
+use tokio::sync::Semaphore;
+
+use super::answer::Refusal;
+use super::limits::{ACCOUNT_IDLE_MAX, ACCOUNTS_MAX, LOGIN_REMEMBERED_FOR};
+use crate::locked;
+
+pub(super) struct Credentials {
+    /// A token has none.
+    pub(super) user: Option<String>,
+    /// The ways to try, in order; never empty.
+    pub(super) logins: Vec<Login>,
+}
+
+impl Credentials {
+    pub(super) fn parse(header: &str, mechanisms: &[String]) -> Result<Credentials, Refusal> {
+        let offers = |wanted: &str| mechanisms.iter().any(|offered| offered.eq_ignore_ascii_case(wanted));
+        let refused = |why: &str| Refusal::new(401, format!("{why} The listener's mechanisms are {}.", mechanisms.join(", ")));
+        let (scheme, secret) = header.trim().split_once(' ').unwrap_or_default();
+        if scheme.eq_ignore_ascii_case("bearer") {
+            let by_token = Credentials { user: None, logins: vec![Login::by_token(secret.trim())] };
+            return if offers("OAUTHBEARER") { Ok(by_token) } else { Err(refused("This port takes no tokens.")) };
+        }
+        if !scheme.eq_ignore_ascii_case("basic") {
+            return Err(refused("Log in as a Kafka user, with Authorization: Basic or Bearer."));
+        }
+        let pair = from_base64(secret.trim().as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
+        let (user, password) = pair.split_once(':').ok_or_else(|| Refusal::new(401, "Basic needs USER:PASSWORD in base64."))?;
+        let logins = Login::by_password(user, password, &offers);
+        if logins.is_empty() { Err(refused("This port takes no passwords.")) } else { Ok(Credentials { user: Some(user.to_owned()), logins }) }
+    }
+}
+
+/// One value of the `Authorization` header.
+pub(super) struct Account {
+    /// Held during a check, so that many requests with the same credentials cause one.
+    pub(super) turn: Arc<Semaphore>,
+    verdict: Mutex<Verdict>,
+}
+
+#[derive(Clone, Default)]
+pub(super) enum Verdict {
+    #[default]
+    Untried,
+    Refused,
+    Accepted {
+        login: Login,
+        at: Instant,
+    },
+}
+
+impl Account {
+    pub(super) fn new() -> Arc<Account> {
+        Arc::new(Account { turn: Arc::new(Semaphore::new(1)), verdict: Mutex::default() })
+    }
+
+    pub(super) fn verdict(&self) -> Verdict {
+        locked(&self.verdict).clone()
+    }
+
+    pub(super) fn judge(&self, verdict: Verdict) {
+        *locked(&self.verdict) = verdict;
+    }
+
+    /// The login, if it needs no new check.
+    pub(super) fn login(&self, now: Instant) -> Option<Login> {
+        match self.verdict() {
+            Verdict::Accepted { login, at } if now.saturating_duration_since(at) < LOGIN_REMEMBERED_FOR => Some(login),
+            _ => None,
+        }
+    }
+}
+
+pub(super) struct Accounts {
+    /// Headers are looked up by a hash with this key, so that the time of a lookup says nothing about a secret.
+    key: String,
+    all: BTreeMap<Vec<u8>, (Instant, Arc<Account>)>,
+}
+
+impl Accounts {
+    pub(super) fn new(key: String) -> Accounts {
+        Accounts { key, all: BTreeMap::new() }
+    }
+
+    pub(super) fn of(&mut self, header: &str, now: Instant) -> Arc<Account> {
+        let name = Hash::Sha256.sign(self.key.as_bytes(), header.as_bytes());
+        if self.all.len() >= ACCOUNTS_MAX && !self.all.contains_key(&name) {
+            let worth = |(used, account): &(Instant, Arc<Account>)| (matches!(account.verdict(), Verdict::Accepted { .. }), *used);
+            let least = self.all.iter().min_by_key(|(_, entry)| worth(entry)).map(|(name, _)| name.clone());
+            self.all.remove(&least.unwrap_or_default());
+        }
+        let (used, account) = self.all.entry(name).or_insert_with(|| (now, Account::new()));
+        *used = now;
+        Arc::clone(account)
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.all.retain(|_, (used, _)| now.saturating_duration_since(*used) < ACCOUNT_IDLE_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_is_remembered_for_a_minute_and_wrong_ones_do_not_push_it_out() {
+        let (mut accounts, now) = (Accounts::new("key".into()), Instant::now());
+        accounts.of("right", now).judge(Verdict::Accepted { login: Login::default(), at: now });
+        let later = now + LOGIN_REMEMBERED_FOR / 2;
+        (0..2 * ACCOUNTS_MAX).for_each(|n| accounts.of(&n.to_string(), later).judge(Verdict::Refused));
+        assert_eq!(accounts.all.len(), ACCOUNTS_MAX);
+        assert!(accounts.of("right", later).login(later).is_some());
+        assert!(accounts.of("right", later).login(now + LOGIN_REMEMBERED_FOR).is_none());
+        accounts.expire(later + ACCOUNT_IDLE_MAX);
+        assert!(accounts.all.is_empty());
+    }
+
+    #[test]
+    fn credentials_need_a_mechanism_of_their_kind() {
+        let user = |header, mechanism: &str| Credentials::parse(header, &[mechanism.to_owned()]).map(|given| given.user).ok();
+        // ann:a:b
+        assert_eq!(user("basic YW5uOmE6Yg==", "PLAIN"), Some(Some("ann".to_owned())));
+        assert_eq!(user("Bearer x", "OAUTHBEARER"), Some(None));
+        assert_eq!(user("Basic YW5uOmE6Yg==", "OAUTHBEARER"), None);
+        assert_eq!(["", "Basic", "Basic !", "Basic YW5u", "Bearer x"].map(|header| user(header, "PLAIN")), [const { None }; 5]);
+    }
+}
