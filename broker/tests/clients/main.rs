@@ -5,6 +5,7 @@
 mod groups;
 mod interop;
 mod queues;
+mod serializers;
 mod start;
 mod tools;
 

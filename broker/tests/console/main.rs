@@ -1,6 +1,7 @@
-//! The web console of real brokers, through plain HTTP and through Chromium. `cost.py` measures it.
+//! The web console of real brokers, through plain HTTP and through Chromium, and their HTTP API. `cost.py` measures the console.
 #![allow(clippy::unwrap_used)]
 
+mod api;
 mod bounds;
 mod browser;
 #[allow(dead_code)]

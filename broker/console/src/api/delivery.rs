@@ -31,8 +31,6 @@ struct Delivery<'a> {
     records: &'a [(i32, NewRecord)],
     queues: BTreeMap<i32, Queue>,
     outcomes: Vec<Outcome>,
-    /// Whether the broker may know a sequence number that the producer does not.
-    is_in_doubt: bool,
 }
 
 /// Fails only if nothing was sent.
@@ -40,7 +38,7 @@ pub(super) fn deliver(call: &mut Call<'_>, topic: &str, records: &[(i32, NewReco
     let producing = Producing { acks: -1, codec: Compression::None, level: None, idempotent: true, batch_bytes: BATCH_BYTES };
     let mut producer = call.producer.take().map_or_else(|| Producer::new(call.cluster, producing), Ok)?;
     let unsent = Rc::new(Refusal::new(503, "It was not sent, because the time ran out or an earlier record of its partition failed."));
-    let mut delivery = Delivery { topic, records, queues: BTreeMap::new(), outcomes: vec![Err(unsent); records.len()], is_in_doubt: false };
+    let mut delivery = Delivery { topic, records, queues: BTreeMap::new(), outcomes: vec![Err(unsent); records.len()] };
     for (at, (partition, _)) in records.iter().enumerate() {
         delivery.queues.entry(*partition).or_insert_with(|| Queue { waiting: VecDeque::new(), batch_bytes: BATCH_BYTES }).waiting.push_back(at);
     }
@@ -49,7 +47,8 @@ pub(super) fn deliver(call: &mut Call<'_>, topic: &str, records: &[(i32, NewReco
         delivery.round(call.cluster, &mut producer, deadline);
         delivery.queues.retain(|_, queue| !queue.waiting.is_empty());
     }
-    *call.producer = (!delivery.is_in_doubt).then_some(producer);
+    // After a failure the broker may know a sequence number that the producer does not, and would take a new batch for a duplicate.
+    *call.producer = delivery.outcomes.iter().all(Result::is_ok).then_some(producer);
     Ok(delivery.outcomes)
 }
 
@@ -59,7 +58,7 @@ impl Delivery<'_> {
         cluster.set_timeout(OPERATION_MAX);
         let Err(error) = self.send(cluster, producer, &mut batches) else { return };
         if let (1, Some((partition, count))) = (batches.len(), batches.first_key_value()) {
-            return self.fail(*partition, *count, error);
+            return self.fail(*partition, *count, error, producer.in_doubt > 0);
         }
         // The client names one error for all. Each batch is sent again alone, with the same sequence number, to learn its own.
         let shared = Rc::new(of_failure(error));
@@ -70,7 +69,7 @@ impl Delivery<'_> {
             }
             cluster.set_timeout(Duration::from_secs(1));
             if let Err(error) = self.send(cluster, producer, &mut BTreeMap::from([(partition, count)])) {
-                self.fail(partition, count, error);
+                self.fail(partition, count, error, producer.in_doubt > 0);
             }
         }
     }
@@ -95,9 +94,10 @@ impl Delivery<'_> {
         result
     }
 
-    fn fail(&mut self, partition: i32, count: usize, error: ClientError) {
+    fn fail(&mut self, partition: i32, count: usize, error: ClientError, is_in_doubt: bool) {
         use ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge, RecordListTooLarge, TopicAuthorizationFailed};
         match &error {
+            _ if is_in_doubt => self.give_up(partition, count, &Rc::new(of_failure(error))),
             ClientError::Kafka { code: MessageTooLarge | RecordListTooLarge, .. } if count > 1 => {
                 let queue = self.queues.get_mut(&partition).expect("a batch comes from a queue");
                 queue.batch_bytes = queue.waiting.iter().take(count).map(|at| size(&self.records[*at].1)).sum::<usize>() / 2;
@@ -111,7 +111,6 @@ impl Delivery<'_> {
     }
 
     fn give_up(&mut self, partition: i32, count: usize, refusal: &Rc<Refusal>) {
-        self.is_in_doubt = true;
         self.refuse(partition, count, refusal);
         self.take(partition, usize::MAX);
     }

@@ -1,0 +1,134 @@
+//! Logins, TLS and ACLs on the HTTP port.
+
+use std::process::Command;
+
+use coreline_testkit::{cli, needs};
+use serde_json::json;
+
+use super::caller::Caller;
+use super::{avro, start};
+use crate::CORELINE;
+use crate::certificates::Authority;
+use crate::provider::{EXPECTED, Signer};
+use crate::visitor::{Node, SECURED};
+
+fn user(node: &Node, caller: &Caller, name: &str, rights: &str) -> Caller {
+    node.add_user(name, rights);
+    caller.logged_in(name, &format!("password of {name}"))
+}
+
+#[test]
+fn no_login_gets_401_and_no_right_403_whether_or_not_the_subject_exists() {
+    let (node, caller) = start(SECURED);
+    let admin = user(&node, &caller, "admin", "--admin");
+    let nobody = user(&node, &caller, "nobody", "");
+    admin.post("/subjects/t-value/versions", avro("R", &["a"])).ok();
+    node.run("topic create t", "");
+    assert!(caller.get("/subjects").head.contains("www-authenticate: Basic"));
+    caller.with("Authorization", "Bearer x").get("/subjects").fails(401, "no tokens");
+    let schema = avro("R", &[]).to_string();
+    for name in ["t", "missing"] {
+        let offsets = json!({ "offsets": [{ "topic": name, "partition": 0, "offset": 0 }] }).to_string();
+        let requests = [
+            (format!("GET /subjects/{name}-value/versions"), ""),
+            (format!("GET /subjects/{name}-value/versions/1"), ""),
+            (format!("POST /subjects/{name}-value"), &schema),
+            (format!("POST /subjects/{name}-value/versions"), &schema),
+            (format!("POST /compatibility/subjects/{name}-value/versions"), &schema),
+            (format!("DELETE /subjects/{name}-value"), ""),
+            (format!("GET /config/{name}-value"), ""),
+            (format!("PUT /config/{name}-value"), r#"{"compatibility": "NONE"}"#),
+            (format!("PUT /mode/{name}-value"), r#"{"mode": "READONLY"}"#),
+            (format!("POST /topics/{name}"), r#"{"records": [{}]}"#),
+            (format!("GET /topics/{name}/partitions/0/records"), ""),
+            (format!("GET /groups/{name}/offsets"), ""),
+            (format!("POST /groups/{name}/offsets"), &offsets),
+        ];
+        for (line, body) in requests {
+            caller.send(&line, body).fails(401, "Log in");
+            let refused = nobody.send(&line, body);
+            assert_eq!((refused.status, &refused.json()["error_code"]), (403, &json!(40301)), "{line}: {}", refused.text);
+        }
+    }
+    nobody.get("/schemas/ids/1").fails(40301, "");
+    for list in ["/subjects", "/schemas", "/topics"] {
+        assert_eq!(nobody.get(list).ok(), json!([]), "{list}");
+    }
+
+    let writer = user(&node, &caller, "writer", "--produce t");
+    let reader = user(&node, &caller, "reader", "--consume t --group g");
+    let id = writer.post("/subjects/t-value/versions", &schema).ok()["id"].clone();
+    let records = json!({ "value_schema_id": id, "records": [{ "value": {} }] });
+    writer.in_format("avro").post("/topics/t", &records).ok();
+    writer.get("/topics/t/partitions/0/records").fails(40301, "");
+    writer.delete("/subjects/t-value").fails(40301, "");
+    writer.put("/config", json!({ "compatibility": "NONE" })).fails(40301, "");
+    reader.in_format("avro").post("/topics/t", &records).fails(40301, "");
+    reader.post("/subjects/t-key/versions", &schema).fails(40301, "");
+    assert_eq!(reader.in_format("avro").get("/topics/t/partitions/0/records").ok()["records"][0]["value"], json!({}));
+    reader.post("/groups/g/offsets", json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 1 }] })).ok();
+}
+
+#[test]
+fn a_login_is_checked_once_ends_with_its_user_and_guessing_is_limited() {
+    let (node, caller) = start(SECURED);
+    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| user(&node, &caller, name, "--admin"));
+    let crowd: Vec<_> = (0..30).map(|_| ann.begin("GET /topics", "")).collect();
+    crowd.into_iter().for_each(|mut connection| drop(super::caller::Reply::read(&mut connection).ok()));
+    let logins = node.broker.metric("coreline_logins_total");
+    (0..5).for_each(|_| drop(ann.get("/topics").ok()));
+    assert_eq!(node.broker.metric("coreline_logins_total"), logins);
+
+    bob.get("/topics").ok();
+    node.run(&format!("user delete bob --local {}/coreline-data", node.home.path().display()), "");
+    // An old password that is sent again and again locks nobody out.
+    (0..15).for_each(|_| drop(bob.get("/topics").fails(401, "")));
+    node.run("acl add eve --deny read --topic t --host 192.0.2.1", "");
+    eve.get("/topics").fails(40301, "An ACL with a host");
+
+    (0..10).for_each(|n| drop(caller.logged_in("ann", &format!("guessed {n}")).get("/topics").fails(401, "Wrong user or password")));
+    caller.logged_in("ann", "guessed again").get("/topics").fails(429, "Wait a minute");
+    ann.get("/topics").ok();
+    assert!(node.broker.log.wait_for("listener=HTTP").is_some() && !node.broker.log.text().contains("guessed"));
+}
+
+#[test]
+fn a_token_logs_in_over_https() {
+    needs!("openssl", "curl");
+    let (authority, signer) = (Authority::new("ca"), Signer::ec("one"));
+    let (keystore, keys) = (authority.issue("node", "/CN=node").keystore, authority.path("keys"));
+    std::fs::write(&keys, signer.published()).unwrap();
+    let (_node, caller) = start(&[
+        "listeners=SASL_SSL://127.0.0.1:0",
+        &format!("ssl.keystore.location={keystore}"),
+        &format!("admin.ssl.keystore.location={keystore}"),
+        "sasl.enabled.mechanisms=OAUTHBEARER",
+        &format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", keys.display()),
+        EXPECTED[0],
+        EXPECTED[1],
+    ]);
+    caller.get("/subjects").fails(400, "https://");
+    let curl = |seconds| {
+        let mut command = Command::new("curl");
+        command.args(["-si", "--noproxy", "*", "--cacert", &authority.truststore(), "--oauth2-bearer", &signer.token("alice", seconds)]);
+        String::from_utf8(command.arg(format!("https://{}/subjects", caller.address)).output().unwrap().stdout).unwrap()
+    };
+    let (expired, valid) = (curl(-600), curl(600));
+    assert!(expired.starts_with("HTTP/1.1 401") && expired.contains("www-authenticate: Bearer"), "{expired}");
+    assert!(valid.starts_with("HTTP/1.1 200") && valid.ends_with("[]"), "{valid}");
+}
+
+#[test]
+fn the_port_is_closed_by_default_and_not_opened_to_other_hosts_by_mistake() {
+    let check = |more: &[&str]| cli::run(CORELINE, "", &[&["config", "--no-check"], more].concat(), "");
+    let (open, sasl) = ("--http-listen=0.0.0.0:8081", "--set=listeners=SASL_PLAINTEXT://127.0.0.1:9092");
+    check(&[open]).fails(2, "add HTTP to insecure.listeners");
+    check(&[open, sasl]).fails(2, "needs TLS");
+    check(&[open, sasl, "--set=admin.ssl.keystore.location=k"]).ok();
+    check(&[open, "--set=insecure.listeners=HTTP"]).ok();
+    check(&["--http-listen=127.0.0.1:9644"]).fails(2, "also the port of admin.listen");
+    check(&["--http-listen=127.0.0.1:8081", "--set=http.listener=INSIDE"]).fails(2, "only PLAINTEXT");
+    let node = Node::start(&[]);
+    assert!(!node.broker.log.text().contains("schemas and records on"));
+    assert!(!node.broker.http("GET /metrics HTTP/1.1").1.contains("coreline_http_"));
+}
