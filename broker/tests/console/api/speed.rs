@@ -1,4 +1,4 @@
-//! Measures lookups and produce requests over HTTP. `CORELINE_PROGRAM` chooses a release build.
+//! Measures lookups and produce requests over HTTP. `CORELINE_INTEROP_BINARY` chooses a release build.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
