@@ -48,6 +48,7 @@ async function write() {
     };
     for (const [name, serializer] of Object.entries(serializers)) {
       const topic = `${name}-${place}`;
+      /** @type {import('kafkajs').IHeaders} */
       const headers = {};
       const value = await serializer.serialize(topic, name === 'protobuf' ? fromJson(described, order) : order, headers);
       await producer.send({ topic, messages: [{ value, headers }] });
