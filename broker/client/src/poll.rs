@@ -61,7 +61,10 @@ impl Cluster {
         let mut from = poll.offset;
         for limit in UNPACKED_MAX {
             if self.settings.host.as_ref().is_some_and(|host| !host.room.admit(cost_of_response("Fetch", batches.len() + limit))) {
-                return Err(ClientError::Protocol { at: format!("topic '{}' partition {}", partition.0, partition.1), why: NO_ROOM.into() });
+                return Err(ClientError::Protocol {
+                    at: format!("topic '{}' partition {}", partition.0, partition.1),
+                    why: NO_ROOM.into(),
+                });
             }
             let take = |record: &Fetched<'_>| Ok::<_, Infallible>(each(record));
             match walk(batches.clone(), &partition.0, partition.1, from, aborted.clone(), (&mut Vec::new(), limit), take) {

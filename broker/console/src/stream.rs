@@ -22,7 +22,9 @@ pub(crate) async fn open(socket: TcpStream, process: &dyn Process, within: Durat
     let mut first = [0];
     timeout(within, socket.peek(&mut first)).await??;
     Ok(match process.tls() {
-        Some(tls) if first == [HANDSHAKE] => (Box::new(timeout(within, tokio_rustls::TlsAcceptor::from(tls).accept(socket)).await??), false),
+        Some(tls) if first == [HANDSHAKE] => {
+            (Box::new(timeout(within, tokio_rustls::TlsAcceptor::from(tls).accept(socket)).await??), false)
+        }
         tls => (Box::new(socket), tls.is_some()),
     })
 }

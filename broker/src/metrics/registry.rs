@@ -494,8 +494,11 @@ pub const HTTP_REQUEST_TIME: MetricSpec = MetricSpec {
 pub const HTTP_CONNECTIONS: MetricSpec =
     MetricSpec { name: "coreline_http_connections", kind: MetricKind::Gauge, help: "Open connections on http.listen, at most 1,024." };
 /// Its long polls.
-pub const HTTP_WAITING_READS: MetricSpec =
-    MetricSpec { name: "coreline_http_waiting_reads", kind: MetricKind::Gauge, help: "Reads on http.listen that may wait for records, at most 64." };
+pub const HTTP_WAITING_READS: MetricSpec = MetricSpec {
+    name: "coreline_http_waiting_reads",
+    kind: MetricKind::Gauge,
+    help: "Reads on http.listen that may wait for records, at most 64.",
+};
 /// Information about the build.
 pub const BUILD_INFO: MetricSpec =
     MetricSpec { name: "coreline_build_info", kind: MetricKind::Gauge, help: "Always 1; the labels describe the build." };
@@ -551,8 +554,15 @@ pub fn all() -> Vec<MetricSpec> {
 pub fn declared() -> Vec<MetricSpec> {
     let of_clients = [CLIENT_METRIC, CLIENT_METRIC_TOTAL, CLIENT_METRIC_CLIENTS, CLIENT_METRIC_PUSHES, CLIENT_METRIC_LEFT_OUT];
     let of_http = [HTTP_REQUESTS, HTTP_REQUEST_TIME, HTTP_CONNECTIONS, HTTP_WAITING_READS];
-    [&all()[..], &OF_TOPICS, &of_clients, &of_http, &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH], &super::seconds::declared()]
-        .concat()
+    [
+        &all()[..],
+        &OF_TOPICS,
+        &of_clients,
+        &of_http,
+        &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH],
+        &super::seconds::declared(),
+    ]
+    .concat()
 }
 
 #[cfg(test)]

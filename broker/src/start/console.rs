@@ -61,7 +61,8 @@ fn start_http(node: &Node<'_>) -> Result<(), Fatal> {
     let config = node.config;
     let Some(wanted) = config.http_address() else { return Ok(()) };
     let listener = config.listener_of_http().map_err(|why| Fatal::new(format!("http.listen: {why}")))?;
-    let broker = node.through(listener, "HTTP").ok_or_else(|| Fatal::new(format!("http.listener: listener {} has no address", listener.name)))?;
+    let broker =
+        node.through(listener, "HTTP").ok_or_else(|| Fatal::new(format!("http.listener: listener {} has no address", listener.name)))?;
     let advertised = node.endpoints.iter().map(|endpoint| &endpoint.host);
     let options = api::Options {
         mechanisms: mechanisms(config, listener),
@@ -100,7 +101,9 @@ fn start_console(node: &Node<'_>) -> Result<(), Fatal> {
     let config = node.config;
     let Some(wanted) = config.console_address() else { return Ok(()) };
     let Ok(listener) = config.listener_of_console().inspect_err(|why| tracing::info!("no console: {why}")) else { return Ok(()) };
-    let broker = node.through(listener, "CONSOLE").ok_or_else(|| Fatal::new(format!("console.listener: listener {} has no address", listener.name)))?;
+    let broker = node
+        .through(listener, "CONSOLE")
+        .ok_or_else(|| Fatal::new(format!("console.listener: listener {} has no address", listener.name)))?;
     let advertised = node.endpoints.iter().map(|endpoint| &endpoint.host);
     let options = Options {
         mechanisms: mechanisms(config, listener),
@@ -151,7 +154,11 @@ impl Node<'_> {
         let mut address = own.socket.local_addr().ok()?.as_socket()?;
         let endpoint = self.endpoints.iter().find(|endpoint| endpoint.name == listener.name)?.clone();
         if address.ip().is_unspecified() {
-            address.set_ip(if address.is_ipv4() || listener.has_no_host() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+            address.set_ip(if address.is_ipv4() || listener.has_no_host() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
         }
         Some(Broker { config: Arc::clone(self.config), certificates: Arc::clone(self.certificates), endpoint, address, port_name })
     }

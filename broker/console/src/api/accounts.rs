@@ -35,7 +35,11 @@ impl Credentials {
         let pair = from_base64(secret.trim().as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
         let (user, password) = pair.split_once(':').ok_or_else(|| Refusal::new(401, "Basic needs USER:PASSWORD in base64."))?;
         let logins = Login::by_password(user, password, &offers);
-        if logins.is_empty() { Err(refused("This port takes no passwords.")) } else { Ok(Credentials { user: Some(user.to_owned()), logins }) }
+        if logins.is_empty() {
+            Err(refused("This port takes no passwords."))
+        } else {
+            Ok(Credentials { user: Some(user.to_owned()), logins })
+        }
     }
 }
 

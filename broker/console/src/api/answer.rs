@@ -44,7 +44,8 @@ impl Refusal {
     }
 
     pub(super) fn no_memory() -> Refusal {
-        let why = format!("This needs more than is left of the port's {} MiB of memory. Try again, or ask for less.", MEMORY_BYTES_MAX >> 20);
+        let why =
+            format!("This needs more than is left of the port's {} MiB of memory. Try again, or ask for less.", MEMORY_BYTES_MAX >> 20);
         Refusal::new(503, why)
     }
 
@@ -101,7 +102,9 @@ fn of_kafka(code: ErrorCode) -> u32 {
     match code {
         E::TopicAuthorizationFailed | E::GroupAuthorizationFailed | E::ClusterAuthorizationFailed => 40301,
         E::MessageTooLarge | E::RecordListTooLarge | E::OffsetMetadataTooLarge | E::InvalidCommitOffsetSize => 413,
-        E::InvalidRecord | E::InvalidTimestamp | E::InvalidTopicException | E::InvalidGroupId | E::InvalidRequest | E::PolicyViolation => 422,
+        E::InvalidRecord | E::InvalidTimestamp | E::InvalidTopicException | E::InvalidGroupId | E::InvalidRequest | E::PolicyViolation => {
+            422
+        }
         E::GroupIdNotFound => 404,
         E::ThrottlingQuotaExceeded => 429,
         code if code.is_retriable() => 503,

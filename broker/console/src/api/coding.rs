@@ -56,7 +56,9 @@ pub(super) fn encode(call: &mut Call<'_>, topic: &str, side: Side, column: &Colu
     let has_schema = column.schema.is_some() || column.schema_id.is_some();
     let Some(schema_type) = schema_type(format) else {
         if has_schema {
-            let why = format!("The request has a {name} schema, so its Content-Type must be application/vnd.kafka.avro.v2+json, or the same with protobuf or jsonschema.");
+            let why = format!(
+                "The request has a {name} schema, so its Content-Type must be application/vnd.kafka.avro.v2+json, or the same with protobuf or jsonschema."
+            );
             return Err(Refusal::new(422, why));
         }
         let cells = column.cells.iter().enumerate().map(|(at, cell)| {
@@ -94,7 +96,13 @@ fn to_bytes(format: Format, json: Raw<'_>) -> Result<Vec<u8>, &'static str> {
 }
 
 /// The schema that a request names by its id, or by its text, which is registered if the subject lacks it.
-fn named_schema(call: &mut Call<'_>, subject: &str, side: Side, wanted: SchemaType, column: &Column<'_>) -> Result<SubjectVersion, Refusal> {
+fn named_schema(
+    call: &mut Call<'_>,
+    subject: &str,
+    side: Side,
+    wanted: SchemaType,
+    column: &Column<'_>,
+) -> Result<SubjectVersion, Refusal> {
     let name = side.name();
     let mut registry = call.cluster.schemas();
     let found = match (column.schema_id, &column.schema) {
@@ -108,8 +116,12 @@ fn named_schema(call: &mut Call<'_>, subject: &str, side: Side, wanted: SchemaTy
             }
         }
         (None, None) => {
-            let (code, hint) = if side == Side::Key { (42201, " For keys that are plain text, add ?key_format=string.") } else { (42202, "") };
-            return Err(Refusal::new(code, format!("Request includes {name}s but does not include {name}_schema or {name}_schema_id.{hint}")));
+            let (code, hint) =
+                if side == Side::Key { (42201, " For keys that are plain text, add ?key_format=string.") } else { (42202, "") };
+            return Err(Refusal::new(
+                code,
+                format!("Request includes {name}s but does not include {name}_schema or {name}_schema_id.{hint}"),
+            ));
         }
     };
     let version = found.map_err(|error| Refusal::from(error).at(&format!("The {name} schema")))?;
@@ -186,7 +198,12 @@ impl Decoder {
     }
 }
 
-fn decode_with(call: &Call<'_>, schema: &Schema, framed: &[(usize, Framed<'_>)], texts: &mut [Result<String, String>]) -> Result<(), Refusal> {
+fn decode_with(
+    call: &Call<'_>,
+    schema: &Schema,
+    framed: &[(usize, Framed<'_>)],
+    texts: &mut [Result<String, String>],
+) -> Result<(), Refusal> {
     let (mut places, mut payloads) = (Vec::new(), Vec::new());
     for (at, one) in framed {
         match one.payload(schema.format) {
@@ -208,7 +225,9 @@ fn decode_with(call: &Call<'_>, schema: &Schema, framed: &[(usize, Framed<'_>)],
 fn to_json(format: Format, bytes: &[u8]) -> Result<String, String> {
     match format {
         Format::Binary => Ok(format!("\"{}\"", base64(bytes))),
-        Format::String => str::from_utf8(bytes).map(|text| serde_json::Value::from(text).to_string()).map_err(|_| "it is not UTF-8".to_owned()),
+        Format::String => {
+            str::from_utf8(bytes).map(|text| serde_json::Value::from(text).to_string()).map_err(|_| "it is not UTF-8".to_owned())
+        }
         _ => Raw::parse(bytes).map(|json| json.text().to_owned()).map_err(|why| format!("it is not JSON: {why}")),
     }
 }

@@ -49,12 +49,15 @@ pub(super) fn answer(call: &mut Call<'_>, partition: &Partition) -> Result<Answe
     let offset = match query.get("offset").unwrap_or("earliest") {
         "earliest" => topics::offset_at(call.cluster, partition, EARLIEST)?,
         "latest" => topics::offset_at(call.cluster, partition, LATEST)?,
-        text => text.parse().map_err(|_| Refusal::new(400, format!("The offset must be a number, earliest or latest, not '{}'.", shown(text))))?,
+        text => text
+            .parse()
+            .map_err(|_| Refusal::new(400, format!("The offset must be a number, earliest or latest, not '{}'.", shown(text))))?,
     };
     let mut haul = fetch(call, partition, offset, bytes_max, wait)?;
     let mut written = Array::new();
     'steps: for step in haul.records.chunks(RECORDS_PER_STEP) {
-        let [key_cells, value_cells] = [Side::Key, Side::Value].map(|side| step.iter().map(|record| record.stored(side)).collect::<Vec<_>>());
+        let [key_cells, value_cells] =
+            [Side::Key, Side::Value].map(|side| step.iter().map(|record| record.stored(side)).collect::<Vec<_>>());
         let texts = keys.decode(call, &key_cells)?.into_iter().zip(values.decode(call, &value_cells)?);
         for (record, texts) in step.iter().zip(texts) {
             match texts {
@@ -80,7 +83,8 @@ fn fetch(call: &mut Call<'_>, partition: &Partition, offset: i64, bytes_max: usi
         let from = haul.next;
         let wait = deadline.saturating_duration_since(Instant::now()).min(READ_WAIT_STEP);
         let poll = Poll { offset: from, bytes: i32::try_from(bytes_max).unwrap_or(i32::MAX), wait };
-        let polled = if from < 0 { Polled::OutOfRange } else { call.cluster.poll(partition, poll, &mut |record| haul.take(record, bytes_max))? };
+        let polled =
+            if from < 0 { Polled::OutOfRange } else { call.cluster.poll(partition, poll, &mut |record| haul.take(record, bytes_max))? };
         call.hold(haul.bytes)?;
         (haul.next, haul.end) = match polled {
             Polled::Read { next, end } => (next, end),
@@ -91,7 +95,10 @@ fn fetch(call: &mut Call<'_>, partition: &Partition, offset: i64, bytes_max: usi
             Polled::OutOfRange => {
                 let beginning = topics::offset_at(call.cluster, partition, EARLIEST)?;
                 let end = topics::offset_at(call.cluster, partition, LATEST)?;
-                return Err(Refusal::new(416, format!("Offset {from} is out of range: the partition begins at {beginning} and ends at {end}.")));
+                return Err(Refusal::new(
+                    416,
+                    format!("Offset {from} is out of range: the partition begins at {beginning} and ends at {end}."),
+                ));
             }
         };
         // Markers and aborted records may fill a fetch, also when the client does not want to wait.

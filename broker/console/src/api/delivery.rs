@@ -40,7 +40,12 @@ pub(super) fn deliver(call: &mut Call<'_>, topic: &str, records: &[(i32, NewReco
     let unsent = Rc::new(Refusal::new(503, "It was not sent, because the time ran out or an earlier record of its partition failed."));
     let mut delivery = Delivery { topic, records, queues: BTreeMap::new(), outcomes: vec![Err(unsent); records.len()] };
     for (at, (partition, _)) in records.iter().enumerate() {
-        delivery.queues.entry(*partition).or_insert_with(|| Queue { waiting: VecDeque::new(), batch_bytes: BATCH_BYTES }).waiting.push_back(at);
+        delivery
+            .queues
+            .entry(*partition)
+            .or_insert_with(|| Queue { waiting: VecDeque::new(), batch_bytes: BATCH_BYTES })
+            .waiting
+            .push_back(at);
     }
     let deadline = Instant::now() + PRODUCE_MAX;
     while !delivery.queues.is_empty() && Instant::now() < deadline {
@@ -54,7 +59,8 @@ pub(super) fn deliver(call: &mut Call<'_>, topic: &str, records: &[(i32, NewReco
 
 impl Delivery<'_> {
     fn round(&mut self, cluster: &mut Cluster, producer: &mut Producer, deadline: Instant) {
-        let mut batches: BTreeMap<i32, usize> = self.queues.iter().map(|(partition, queue)| (*partition, queue.batch(self.records))).collect();
+        let mut batches: BTreeMap<i32, usize> =
+            self.queues.iter().map(|(partition, queue)| (*partition, queue.batch(self.records))).collect();
         cluster.set_timeout(OPERATION_MAX);
         let Err(error) = self.send(cluster, producer, &mut batches) else { return };
         if let (1, Some((partition, count))) = (batches.len(), batches.first_key_value()) {
@@ -150,5 +156,9 @@ fn size(record: &NewRecord) -> usize {
 /// An earlier try may have been stored without its acknowledgement.
 fn of_failure(error: ClientError) -> Refusal {
     let refusal = Refusal::from(error);
-    if refusal.status() >= 500 { Refusal { message: format!("{}. It may be stored all the same.", refusal.message), ..refusal } } else { refusal }
+    if refusal.status() >= 500 {
+        Refusal { message: format!("{}. It may be stored all the same.", refusal.message), ..refusal }
+    } else {
+        refusal
+    }
 }

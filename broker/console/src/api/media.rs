@@ -24,7 +24,8 @@ const FORMATS: [(&str, Format); 6] = [
 ];
 
 /// The first of each list is the default.
-pub(super) const OF_SCHEMAS: &[&str] = &["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
+pub(super) const OF_SCHEMAS: &[&str] =
+    &["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
 pub(super) const OF_TOPICS: &[&str] = &[
     "application/vnd.kafka.v2+json",
     "application/vnd.kafka+json",

@@ -33,9 +33,10 @@ pub(super) fn commit(call: &mut Call<'_>, group: &str) -> Result<Answer, Refusal
     }
     match call.cluster.commit(group, &OUTSIDE, &offsets) {
         Ok(()) => Ok(listed(&offsets)),
-        Err(ClientError::Kafka { code: ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration, .. }) => {
-            Err(Refusal::new(409, format!("Group '{}' has members, and only they may commit. Use a group of your own.", shown(group))))
-        }
+        Err(ClientError::Kafka {
+            code: ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration,
+            ..
+        }) => Err(Refusal::new(409, format!("Group '{}' has members, and only they may commit. Use a group of your own.", shown(group)))),
         Err(error) => Err(error.into()),
     }
 }

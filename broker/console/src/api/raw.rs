@@ -26,7 +26,8 @@ impl<'a> Raw<'a> {
             return Err(Refusal::new(422, "The request needs a JSON object as its body."));
         }
         let body = Raw::parse(bytes).map_err(|why| Refusal::new(400, format!("The body is not valid JSON: {why}.")))?;
-        let members = body.members().ok_or_else(|| Refusal::new(if body.is_null() { 422 } else { 400 }, "The body must be a JSON object."))?;
+        let members =
+            body.members().ok_or_else(|| Refusal::new(if body.is_null() { 422 } else { 400 }, "The body must be a JSON object."))?;
         Ok(members.filter(|(_, value)| !value.is_null()))
     }
 

@@ -105,7 +105,9 @@ fn of_parts(method: &str, parts: &[&str]) -> Option<Route> {
         ("GET", ["topics", topic, "partitions", number, "offsets"]) => Route::Bounds { partition: partition(topic, number)? },
         ("GET", ["topics", topic, "partitions", number, "records"]) => Route::Consume { partition: partition(topic, number)? },
         ("POST", ["topics", topic]) => Route::Produce { topic: (*topic).to_owned(), partition: None },
-        ("POST", ["topics", topic, "partitions", number]) => Route::Produce { topic: (*topic).to_owned(), partition: Some(number.parse().ok()?) },
+        ("POST", ["topics", topic, "partitions", number]) => {
+            Route::Produce { topic: (*topic).to_owned(), partition: Some(number.parse().ok()?) }
+        }
         ("GET", ["groups", group, "offsets"]) => Route::Offsets { group: (*group).to_owned() },
         ("POST", ["groups", group, "offsets"]) => Route::Commit { group: (*group).to_owned() },
         _ => return Read::find(method, parts).map(Route::SchemaRead).or_else(|| Change::find(method, parts).map(Route::SchemaChange)),

@@ -106,7 +106,10 @@ impl Service {
         let Some(outcome) = tries.find(|outcome| !matches!(outcome, Err(Refusal { code: 401, .. }))) else {
             self.forget(account);
             self.process.login_failed(user, peer, "wrong user, password or token");
-            return Err(Refusal::new(401, if user.is_some() { "Wrong user or password." } else { "The token is not accepted. It may have expired." }));
+            return Err(Refusal::new(
+                401,
+                if user.is_some() { "Wrong user or password." } else { "The token is not accepted. It may have expired." },
+            ));
         };
         if is_guess {
             locked(&self.failures).forgive(peer);
@@ -127,7 +130,8 @@ impl Service {
     pub(super) fn answer(&self, request: &Request, has_left: &dyn Fn() -> bool) -> Result<Answer, Refusal> {
         let result = self.link(&request.account, &request.login).and_then(|mut link| {
             link.client.cluster().set_timeout(OPERATION_MAX);
-            let mut result = run(&mut Call { request, cluster: link.client.cluster(), producer: &mut link.producer, parsers: &self.parsers, has_left });
+            let mut result =
+                run(&mut Call { request, cluster: link.client.cluster(), producer: &mut link.producer, parsers: &self.parsers, has_left });
             link.client.rest();
             if link.lease.is_large() || request.lease.is_large() {
                 self.process.give_back_memory();

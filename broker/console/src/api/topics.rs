@@ -24,7 +24,8 @@ pub(super) fn partitions(call: &mut Call<'_>, name: &str) -> Result<Answer, Refu
 
 fn shown_partitions(topic: &Topic) -> Vec<Value> {
     let all = topic.partitions.iter().map(|partition| {
-        let replica = |node: &i32| json!({ "broker": node, "leader": *node == partition.leader, "in_sync": partition.in_sync.contains(node) });
+        let replica =
+            |node: &i32| json!({ "broker": node, "leader": *node == partition.leader, "in_sync": partition.in_sync.contains(node) });
         let replicas: Vec<Value> = partition.replicas.iter().map(replica).collect();
         json!({ "partition": partition.index, "leader": partition.leader, "replicas": replicas })
     });

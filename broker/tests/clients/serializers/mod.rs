@@ -24,7 +24,8 @@ use crate::{CORELINE, coreline};
 const SCHEMAS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/serializers/schemas");
 const QUICK_GROUPS: [&str; 4] = ["--set", "offsets.topic.num.partitions=2", "--set", "group.initial.rebalance.delay.ms=0"];
 
-static PYTHON: Recipe = Recipe { folder: "serializers-python", needs: recipes::PYTHON.needs, build: recipes::PYTHON.build, run: recipes::PYTHON.run };
+static PYTHON: Recipe =
+    Recipe { folder: "serializers-python", needs: recipes::PYTHON.needs, build: recipes::PYTHON.build, run: recipes::PYTHON.run };
 
 /// The types are checked here, because that needs the installed packages.
 static NODE: Recipe = Recipe {
@@ -34,7 +35,8 @@ static NODE: Recipe = Recipe {
     run: recipes::NODE.run,
 };
 
-static JEST: Recipe = Recipe { run: &["node", "./node_modules/jest/bin/jest.js", "--config", "./jest.config.js", "--runInBand", "--forceExit"], ..NODE };
+static JEST: Recipe =
+    Recipe { run: &["node", "./node_modules/jest/bin/jest.js", "--config", "./jest.config.js", "--runInBand", "--forceExit"], ..NODE };
 
 static GO: Recipe = Recipe {
     folder: "serializers-go",
@@ -68,7 +70,8 @@ fn exchange(libraries: &[(&str, &'static Recipe)]) {
     let caller = Caller::of(&broker.log.text());
     let (bootstrap, registry) = (broker.addr.to_string(), format!("http://{}", caller.address));
     let formats = [("avro", "avro"), ("protobuf", "protobuf"), ("json", "jsonschema")];
-    let topics: Vec<(String, &str)> = formats.iter().flat_map(|(name, format)| ["prefix", "header"].map(|place| (format!("{name}-{place}"), *format))).collect();
+    let topics: Vec<(String, &str)> =
+        formats.iter().flat_map(|(name, format)| ["prefix", "header"].map(|place| (format!("{name}-{place}"), *format))).collect();
     for (topic, _) in &topics {
         coreline(&bootstrap, &["topic", "create", topic, "-c", "confluent.value.schema.validation=true"], "").unwrap();
     }
@@ -121,7 +124,10 @@ fn the_end_to_end_tests_of_confluents_javascript_package_pass() {
         }
         namespaces::run(Command::new("ip").args(["link", "set", "lo", "up"])).unwrap();
         let (data, mut command) = (testkit::dir(), testkit::command(CORELINE));
-        command.current_dir(&data).args(["serve", "--shards", "1", "--http-listen", "127.0.0.1:8081", "--set", "journal.memory.dir="]).args(QUICK_GROUPS);
+        command
+            .current_dir(&data)
+            .args(["serve", "--shards", "1", "--http-listen", "127.0.0.1:8081", "--set", "journal.memory.dir="])
+            .args(QUICK_GROUPS);
         let _broker = Broker::run(command);
         let (_, said) = run(&jest, &[]);
         let summary = said.lines().find(|line| line.starts_with("Tests:")).unwrap();

@@ -84,7 +84,8 @@ fn a_killed_parser_fails_one_request_with_42201() {
     let refused = (1..20).find_map(|number| {
         caller.post(&format!("/subjects/before{number}/versions"), of_size(number, 0)).ok();
         let threads = std::fs::read_dir(format!("/proc/{}/task", node.broker.pid())).unwrap();
-        let children: Vec<String> = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("children")).ok()).collect();
+        let children: Vec<String> =
+            threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("children")).ok()).collect();
         let parser = Pid::from_raw(children.concat().trim().parse().expect("the broker has one child"));
         kill(parser, Signal::SIGSTOP).unwrap();
         let mut waiting = caller.begin(&format!("POST /subjects/during{number}/versions"), &of_size(number, 1).to_string());

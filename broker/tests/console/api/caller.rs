@@ -115,7 +115,12 @@ impl Reply {
     pub(crate) fn fails(&self, code: u32, part: &str) -> Value {
         let body = self.json();
         let fits = code.to_string().starts_with(&self.status.to_string()) && body["error_code"] == code;
-        assert!(fits && body["message"].as_str().unwrap().contains(part), "expected {code} and {part:?}, got {}: {:.2000}", self.status, self.text);
+        assert!(
+            fits && body["message"].as_str().unwrap().contains(part),
+            "expected {code} and {part:?}, got {}: {:.2000}",
+            self.status,
+            self.text
+        );
         body
     }
 }

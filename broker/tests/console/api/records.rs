@@ -81,7 +81,8 @@ fn a_request_is_split_into_batches_and_each_record_has_its_result() {
     let sizes = (0..40).map(|at| if at == 20 { 20_000 } else { 1_000 });
     let records: Vec<Value> = sizes.enumerate().map(|(at, size)| json!({ "partition": at % 2, "value": "x".repeat(size) })).collect();
     let result = caller.post("/topics/t?format=string", json!({ "records": records })).fails(413, "1 of 40 records failed. records[20]");
-    let expected: Value = (0..40).map(|at| if at == 20 { Value::Null } else { json!(at / 2 - i32::from(at > 20 && at % 2 == 0)) }).collect();
+    let expected: Value =
+        (0..40).map(|at| if at == 20 { Value::Null } else { json!(at / 2 - i32::from(at > 20 && at % 2 == 0)) }).collect();
     assert_eq!(column(&result["offsets"], "offset"), expected);
     assert_eq!(result["offsets"][20]["error_code"], 50002);
 
@@ -114,7 +115,8 @@ fn three_formats_are_encoded_with_their_schemas_and_decoded_again() {
         assert_eq!(column(&read["records"], "key"), json!([value, null, null]), "{format}");
     }
     let avro_caller = caller.in_format("avro");
-    let one = |member: &str, schema: Value| avro_caller.post("/topics/avro", json!({ member: schema, "records": [{ "value": { "a": 1 } }] }));
+    let one =
+        |member: &str, schema: Value| avro_caller.post("/topics/avro", json!({ member: schema, "records": [{ "value": { "a": 1 } }] }));
     one("value_schema_id", json!(99)).fails(40403, "The value schema");
     one("value_schema_id", json!(2)).fails(42203, "PROTOBUF");
     one("value_schema", json!("{")).fails(42201, "The value schema");
@@ -123,7 +125,9 @@ fn three_formats_are_encoded_with_their_schemas_and_decoded_again() {
     node.run("topic create t -c confluent.value.schema.validation=true", "");
     caller.post("/topics/t", values([json!("AAAAAAEA")])).fails(422, "INVALID_RECORD");
     let id = caller.post("/subjects/t-value/versions", avro("R", &["a"])).ok()["id"].clone();
-    avro_caller.post("/topics/t?key_format=string", json!({ "value_schema_id": id, "records": [{ "key": "k", "value": { "a": 1 } }] })).ok();
+    avro_caller
+        .post("/topics/t?key_format=string", json!({ "value_schema_id": id, "records": [{ "key": "k", "value": { "a": 1 } }] }))
+        .ok();
     assert_eq!(caller.get(RECORDS).ok()["records"][0]["value"], base64(&[0, 0, 0, 0, id.as_u64().unwrap() as u8, 2]));
     avro_caller.get(RECORDS).fails(42203, "The key at offset 0");
     assert_eq!(avro_caller.get(&format!("{RECORDS}?key_format=string")).ok()["records"][0]["key"], "k");

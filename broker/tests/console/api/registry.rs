@@ -8,7 +8,8 @@ use super::{avro, column, record, start};
 fn a_subject_is_registered_read_and_deleted() {
     let (_node, caller) = start(&[]);
     let (first, second) = (record("R", &["a", "b"]), record("R", &["a"]));
-    let registered = caller.post("/subjects/a%2Fb/versions?normalize=False", json!({ "schema": first, "references": [], "metadata": null })).ok();
+    let registered =
+        caller.post("/subjects/a%2Fb/versions?normalize=False", json!({ "schema": first, "references": [], "metadata": null })).ok();
     let guid = registered["guid"].as_str().unwrap();
     assert_eq!(registered, json!({ "id": 1, "version": 1, "guid": guid, "schema": first }));
     assert_eq!(caller.post("/subjects/a%2Fb/versions", json!({ "schema": second })).ok()["id"], 2);
@@ -61,7 +62,8 @@ fn references_metadata_and_rules_are_kept() {
     let proto = |text: &str, references: Value| json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; {text}"), "references": references });
     caller.post("/subjects/inner/versions", proto("message Inner { int32 a = 1; }", json!([]))).ok();
     let references = json!([{ "name": "inner.proto", "subject": "inner", "version": 1 }]);
-    let outer = caller.post("/subjects/outer/versions", proto("import \"inner.proto\"; message Outer { Inner a = 1; }", references.clone())).ok();
+    let outer =
+        caller.post("/subjects/outer/versions", proto("import \"inner.proto\"; message Outer { Inner a = 1; }", references.clone())).ok();
     assert_eq!(caller.get("/schemas/ids/2").ok(), json!({ "schemaType": "PROTOBUF", "references": references, "schema": outer["schema"] }));
     assert_eq!(caller.get("/subjects/inner/versions/1/referencedby").ok(), json!([2]));
     caller.delete("/subjects/inner").fails(42206, "");
@@ -114,7 +116,10 @@ fn an_incompatible_schema_gets_409_with_path_and_reason() {
     caller.put("/config/s", json!({ "compatibilty": "NONE" })).fails(42203, "no setting");
     caller.put("/config", json!({ "defaultRuleSet": { "domainRules": [{ "name": "r" }] } })).fails(42210, "not supported");
     assert_eq!(caller.put("/config/s", json!({ "compatibility": "forward" })).ok(), json!({ "compatibility": "FORWARD" }));
-    assert_eq!(caller.post("/compatibility/subjects/s/versions/1?verbose=true", &added).ok(), json!({ "is_compatible": true, "messages": [] }));
+    assert_eq!(
+        caller.post("/compatibility/subjects/s/versions/1?verbose=true", &added).ok(),
+        json!({ "is_compatible": true, "messages": [] })
+    );
     caller.post("/subjects/s/versions", &added).ok();
     assert_eq!(caller.delete("/config/s").ok(), json!({ "compatibilityLevel": "FORWARD" }));
 }
@@ -141,7 +146,10 @@ fn a_taken_id_or_a_mode_that_forbids_the_change_gets_42205() {
 #[test]
 fn unknown_paths_methods_and_types_get_errors_in_confluents_shape() {
     let (_node, caller) = start(&[]);
-    assert_eq!(caller.get("/associations/resources/-/t?resourceType=topic").json(), json!({ "error_code": 404, "message": "HTTP 404 Not Found" }));
+    assert_eq!(
+        caller.get("/associations/resources/-/t?resourceType=topic").json(),
+        json!({ "error_code": 404, "message": "HTTP 404 Not Found" })
+    );
     let wrong = caller.put("/subjects", "{}");
     wrong.fails(405, "Method");
     assert!(wrong.head.contains("allow: GET\r") && wrong.head.contains("content-type: application/vnd.schemaregistry.v1+json"));

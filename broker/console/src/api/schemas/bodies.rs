@@ -14,14 +14,20 @@ pub(super) fn proposal(subject: &str, query: &Query, body: &[u8]) -> Result<Prop
     for (name, value) in Raw::body(body)? {
         let wrong = |what: &str| Refusal::from(Code::InvalidSchema.because(format!("Invalid schema: the field {name} must be {what}")));
         match &*name {
-            "schema" => schema.text = value.string().ok_or_else(|| wrong("a string, in which the quotes of the schema are escaped"))?.into(),
+            "schema" => {
+                schema.text = value.string().ok_or_else(|| wrong("a string, in which the quotes of the schema are escaped"))?.into()
+            }
             "schemaType" => schema.schema_type = value.string().ok_or_else(|| wrong("a string"))?.parse()?,
             "references" => schema.references = references(value)?,
             "metadata" => schema.metadata = Some(object(value).ok_or_else(|| wrong("an object"))?),
-            "ruleSet" => schema.rule_set = Some(object(value).ok_or_else(|| Code::InvalidRuleSet.because("The ruleSet must be an object"))?),
+            "ruleSet" => {
+                schema.rule_set = Some(object(value).ok_or_else(|| Code::InvalidRuleSet.because("The ruleSet must be an object"))?)
+            }
             "id" => proposal.id = Some(value.number().ok_or_else(|| wrong("a whole number of 32 bits"))?),
             "version" => proposal.version = Some(value.number().ok_or_else(|| wrong("a whole number of 32 bits"))?),
-            "schemaTagsToAdd" | "schemaTagsToRemove" if !is_empty(value) => return Err(wrong("left out: write tags into the schema or its metadata")),
+            "schemaTagsToAdd" | "schemaTagsToRemove" if !is_empty(value) => {
+                return Err(wrong("left out: write tags into the schema or its metadata"));
+            }
             _ => {}
         }
     }
@@ -39,7 +45,10 @@ fn references(list: Raw<'_>) -> Result<Vec<Reference>, Refusal> {
         let text = |wanted: &str| member(wanted)?.string().map(Cow::into_owned);
         Some(Reference { name: text("name")?, subject: super::unqualified(&text("subject")?)?, version: member("version")?.number()? })
     };
-    elements.enumerate().map(|(at, one)| read(one).ok_or_else(|| wrong(format!("references[{at}] needs a name, a subject and a version")))).collect()
+    elements
+        .enumerate()
+        .map(|(at, one)| read(one).ok_or_else(|| wrong(format!("references[{at}] needs a name, a subject and a version"))))
+        .collect()
 }
 
 pub(super) fn config(body: &[u8]) -> Result<Config, Refusal> {
@@ -55,7 +64,9 @@ pub(super) fn config(body: &[u8]) -> Result<Config, Refusal> {
             "defaultMetadata" => config.default_metadata = Some(object(value).ok_or_else(|| refused("must be an object"))?),
             "overrideMetadata" => config.override_metadata = Some(object(value).ok_or_else(|| refused("must be an object"))?),
             "defaultRuleSet" | "overrideRuleSet" if !is_empty(value) => {
-                return Err(Code::InvalidRuleSet.because(format!("The setting {name} is not supported: register the rules with each schema")).into());
+                return Err(Code::InvalidRuleSet
+                    .because(format!("The setting {name} is not supported: register the rules with each schema"))
+                    .into());
             }
             "validateFields" | "validateRules" if value.text() != "false" => return Err(refused("is not supported")),
             "validateNewSchemas" if value.text() != "true" => return Err(refused("is not supported: new schemas are always validated")),
@@ -65,7 +76,9 @@ pub(super) fn config(body: &[u8]) -> Result<Config, Refusal> {
         }
     }
     if config.is_empty() {
-        return Err(Code::InvalidCompatibility.because("The request changes no setting. Send, for example, {\"compatibility\": \"FULL\"}").into());
+        return Err(Code::InvalidCompatibility
+            .because("The request changes no setting. Send, for example, {\"compatibility\": \"FULL\"}")
+            .into());
     }
     Ok(config)
 }

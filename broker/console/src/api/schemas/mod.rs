@@ -50,7 +50,9 @@ pub(super) fn read(call: &mut Call<'_>, read: &Read) -> Result<Answer, Refusal> 
         }
         Read::VersionsOfId(id) => page.answer(registry.versions_of_id(*id, deleted)?),
         Read::ByGuid(guid) => shapes::version(&registry.by_guid(guid.parse()?, format)?).into(),
-        Read::IdsOfGuid(guid) => page.answer(registry.ids_of_guid(guid.parse()?)?.into_iter().map(|id| json!({ "context": DEFAULT_CONTEXT, "id": id }))),
+        Read::IdsOfGuid(guid) => {
+            page.answer(registry.ids_of_guid(guid.parse()?)?.into_iter().map(|id| json!({ "context": DEFAULT_CONTEXT, "id": id })))
+        }
         Read::Subjects => page.answer(registry.subjects(&prefix(query), deleted)?.into_iter().map(|subject| subject.name)),
         Read::Versions { subject } => page.answer(registry.versions(subject, deleted)?),
         Read::Version { subject, version, is_bare } => {
@@ -59,13 +61,17 @@ pub(super) fn read(call: &mut Call<'_>, read: &Read) -> Result<Answer, Refusal> 
         }
         Read::ReferencedBy { subject, version } => page.answer(registry.referenced_by(subject, version.parse()?)?),
         Read::WithMetadata { subject } => shapes::version(&registry.with_metadata(subject, properties(query)?, deleted, format)?).into(),
-        Read::Lookup { subject } => shapes::version(&registry.lookup(bodies::proposal(subject, query, &request.body)?, deleted, format)?).into(),
+        Read::Lookup { subject } => {
+            shapes::version(&registry.lookup(bodies::proposal(subject, query, &request.body)?, deleted, format)?).into()
+        }
         Read::Test { subject, version } => {
             let against: Option<Version> = version.as_deref().map(str::parse).transpose()?;
             let reasons = registry.test(bodies::proposal(subject, query, &request.body)?, against)?;
             Object::new().with("is_compatible", &reasons.is_empty()).with_some("messages", query.flag("verbose").then_some(reasons)).into()
         }
-        Read::Config { subject } => shapes::config("compatibilityLevel", &registry.config(subject.as_deref(), query.flag("defaultToGlobal"))?).into(),
+        Read::Config { subject } => {
+            shapes::config("compatibilityLevel", &registry.config(subject.as_deref(), query.flag("defaultToGlobal"))?).into()
+        }
         Read::Mode { subject } => shapes::mode(registry.mode(subject.as_deref(), query.flag("defaultToGlobal"))?).into(),
     })
 }
@@ -83,10 +89,16 @@ pub(super) fn change(call: &mut Call<'_>, change: &Change) -> Result<Answer, Ref
             shapes::registered(&stored).into()
         }
         Change::DeleteSubject { subject } => Answer::of(&registry.delete_subject(subject, query.flag("permanent"))?),
-        Change::DeleteVersion { subject, version } => Answer::of(&registry.delete_version(subject, version.parse()?, query.flag("permanent"))?),
-        Change::SetConfig { subject } => shapes::config("compatibility", &registry.set_config(subject.as_deref(), bodies::config(body)?)?).into(),
+        Change::DeleteVersion { subject, version } => {
+            Answer::of(&registry.delete_version(subject, version.parse()?, query.flag("permanent"))?)
+        }
+        Change::SetConfig { subject } => {
+            shapes::config("compatibility", &registry.set_config(subject.as_deref(), bodies::config(body)?)?).into()
+        }
         Change::DeleteConfig { subject } => shapes::config("compatibilityLevel", &registry.delete_config(subject.as_deref())?).into(),
-        Change::SetMode { subject } => shapes::mode(registry.set_mode(subject.as_deref(), bodies::mode(body)?, query.flag("force"))?).into(),
+        Change::SetMode { subject } => {
+            shapes::mode(registry.set_mode(subject.as_deref(), bodies::mode(body)?, query.flag("force"))?).into()
+        }
         Change::DeleteMode { subject } => shapes::mode(registry.delete_mode(subject.as_deref())?).into(),
     })
 }
