@@ -10,7 +10,7 @@ use super::answer::{Answer, Refusal, shown};
 use super::service::Call;
 
 pub(super) fn list(call: &mut Call<'_>) -> Result<Answer, Refusal> {
-    let all = call.cluster.metadata(Topics::All)?.topics;
+    let all = call.cluster.retry(|cluster| cluster.metadata(Topics::All))?.topics;
     Ok(Answer::of(&all.iter().filter(|topic| !topic.internal).map(|topic| &topic.name).collect::<Vec<_>>()))
 }
 
