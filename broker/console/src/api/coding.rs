@@ -9,6 +9,7 @@ use coreline_schema::frame::{self, Framed, SchemaId};
 use coreline_schema::{Message, Reference, Schema, Style};
 
 use super::answer::Refusal;
+use super::limits::PARSED_WITHIN;
 use super::media::Format;
 use super::raw::Raw;
 use super::records::Column;
@@ -104,6 +105,7 @@ fn named_schema(
     column: &Column<'_>,
 ) -> Result<SubjectVersion, Refusal> {
     let name = side.name();
+    call.cluster.set_timeout(PARSED_WITHIN);
     let mut registry = call.cluster.schemas();
     let found = match (column.schema_id, &column.schema) {
         (Some(id), _) => registry.by_id(id, Some(subject), TextFormat::Stored),

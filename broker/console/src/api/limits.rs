@@ -24,7 +24,7 @@ pub(super) const MEMORY_BYTES_MAX: usize = 256 << 20;
 
 // Each kind of work has threads of its own, so that a slow one cannot stop the lookups of serializers.
 pub(super) const LOOKUPS_MAX: usize = 16;
-pub(super) const SCHEMA_CHANGES_MAX: usize = 8;
+pub(super) const SCHEMA_CHANGES_MAX: usize = 16;
 pub(super) const TRANSFERS_MAX: usize = 32;
 /// Logins count as failed while they are checked, so this must stay well below the failures that an address may have.
 pub(super) const LOGINS_MAX: usize = 4;
@@ -36,6 +36,8 @@ pub(super) const THREADS_MAX: usize = LOOKUPS_MAX + SCHEMA_CHANGES_MAX + TRANSFE
 pub(super) const QUEUED_FOR_MAX: Duration = Duration::from_secs(15);
 /// For one operation of the Kafka client, with its retries.
 pub(super) const OPERATION_MAX: Duration = Duration::from_secs(10);
+/// The same for a request that may wait for the parser of schemas, which has a low priority and gives up after 60 s.
+pub(super) const PARSED_WITHIN: Duration = Duration::from_secs(65);
 /// From the headers of a request to its response, whatever happens. Then the connection is closed.
 pub(super) const REQUEST_MAX: Duration = Duration::from_secs(240);
 

@@ -26,7 +26,7 @@ pub(super) enum Route {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
     Lookup,
-    /// Waits for the controller, or for a parser that compares schemas.
+    /// Has a schema as its body, or changes something: it may wait for the parser or for the controller.
     SchemaChange,
     Transfer,
     WaitingRead,
@@ -46,7 +46,7 @@ impl Route {
 
     pub(super) fn lane(&self, query: &Query) -> Lane {
         match self {
-            Route::SchemaChange(_) | Route::SchemaRead(Read::Test { .. }) => Lane::SchemaChange,
+            Route::SchemaChange(_) | Route::SchemaRead(Read::Test { .. } | Read::Lookup { .. }) => Lane::SchemaChange,
             Route::SchemaRead(_) => Lane::Lookup,
             Route::Consume { .. } if matches!(query.number::<u64>("timeout"), Ok(Some(1..))) => Lane::WaitingRead,
             _ => Lane::Transfer,

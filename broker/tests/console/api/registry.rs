@@ -71,7 +71,8 @@ fn references_metadata_and_rules_are_kept() {
     assert_ne!(serialized["schema"], outer["schema"]);
     assert_eq!(caller.post("/subjects/outer", serialized).ok()["id"], 2);
 
-    let rules = json!({ "domainRules": [{ "name": "r", "kind": "CONDITION", "mode": "WRITE", "type": "CEL", "expr": "true" }] });
+    let rules =
+        json!({ "domainRules": [{ "name": "r", "kind": "CONDITION", "mode": "WRITE", "type": "CEL", "expr": "true", "disabled": false }] });
     let contract = json!({ "schema": record("R", &["a"]), "metadata": { "properties": { "owner": "a b" } }, "ruleSet": rules });
     let id = caller.post("/subjects/s/versions", &contract).ok()["id"].clone();
     assert_eq!(caller.get(&format!("/schemas/ids/{id}")).ok(), contract);

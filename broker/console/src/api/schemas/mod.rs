@@ -16,6 +16,7 @@ use serde_json::json;
 use self::paths::unqualified;
 pub(super) use self::paths::{Change, Read};
 use super::answer::{Answer, Refusal};
+use super::limits::PARSED_WITHIN;
 use super::query::Query;
 use super::raw::{Array, Object};
 use super::service::Call;
@@ -29,6 +30,7 @@ pub(super) fn read(call: &mut Call<'_>, read: &Read) -> Result<Answer, Refusal> 
     let deleted = Deleted::from_flags(query.flag("deleted"), query.flag("deletedOnly"));
     let format = TextFormat::from_parameter(query.get("format").unwrap_or_default());
     let page = Page::of(query)?;
+    call.cluster.set_timeout(PARSED_WITHIN);
     let mut registry = call.cluster.schemas();
     Ok(match read {
         Read::Root => Answer::of(&json!({})),
@@ -78,6 +80,7 @@ pub(super) fn read(call: &mut Call<'_>, read: &Read) -> Result<Answer, Refusal> 
 
 pub(super) fn change(call: &mut Call<'_>, change: &Change) -> Result<Answer, Refusal> {
     let (query, body) = (&call.request.query, &call.request.body);
+    call.cluster.set_timeout(PARSED_WITHIN);
     let mut registry = call.cluster.schemas();
     Ok(match change {
         Change::Register { subject } => {
