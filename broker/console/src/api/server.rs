@@ -1,4 +1,4 @@
-//! HTTP on one thread: accepts connections, checks headers, finds the user, reads the body, and hands the request to a thread that may block.
+//! HTTP on one thread: accepts connections, checks headers, finds the user, reads the body, and hands it to a thread that may block.
 
 use std::convert::Infallible;
 use std::io;

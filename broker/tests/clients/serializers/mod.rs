@@ -1,6 +1,6 @@
 //! The stock serializers of three libraries against the registry, on topics that validate their records.
 //!
-//! A program of `broker/tests/clients/serializers-*/` takes `write|read BOOTSTRAP REGISTRY SCHEMAS [COUNT]`. `write` produces one order with
+//! A program of `broker/tests/clients/serializers-*/` takes `write|read BOOTSTRAP REGISTRY SCHEMAS [COUNT]`. `write` produces an order with
 //! the library's name to each topic `FORMAT-PLACE`, where the place of the schema's name is `prefix` or `header`. An order references the
 //! schema of its customer; both are in the folder `SCHEMAS`. `read` prints `COUNT` records of those topics as `{"topic","value"}`.
 
@@ -24,8 +24,16 @@ use crate::{CORELINE, coreline};
 const SCHEMAS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/serializers/schemas");
 const QUICK_GROUPS: [&str; 4] = ["--set", "offsets.topic.num.partitions=2", "--set", "group.initial.rebalance.delay.ms=0"];
 
-static PYTHON: Recipe =
-    Recipe { folder: "serializers-python", needs: recipes::PYTHON.needs, build: recipes::PYTHON.build, run: recipes::PYTHON.run };
+/// Compiling all modules of these packages would take longer than the test.
+static PYTHON: Recipe = Recipe {
+    folder: "serializers-python",
+    needs: recipes::PYTHON.needs,
+    build: &[
+        recipes::PYTHON.build[0],
+        &["venv/bin/pip", "install", "-q", "--no-compile", "--only-binary=:all:", "--require-hashes", "-r", "requirements.txt"],
+    ],
+    run: recipes::PYTHON.run,
+};
 
 /// The types are checked here, because that needs the installed packages.
 static NODE: Recipe = Recipe {

@@ -66,8 +66,8 @@ fn a_schema_over_1_mib_or_a_body_over_8_mib_gets_413() {
 
 #[test]
 fn a_full_registry_names_its_setting_and_still_reads_and_deletes() {
-    let (_node, caller) = start(&["schema.registry.max.bytes=1048576"]);
-    let register = |number: usize| caller.post(&format!("/subjects/s{number}/versions"), of_size(number, 400_000));
+    let (_node, caller) = start(&["schema.registry.max.bytes=100000"]);
+    let register = |number: usize| caller.post(&format!("/subjects/s{number}/versions"), of_size(number, 40_000));
     register(1).ok();
     register(2).ok();
     register(3).fails(42205, "schema.registry.max.bytes");

@@ -191,6 +191,12 @@ fn any_node_serves_all_partitions_and_schemas_through_the_loss_of_another() {
         let records = [0, 1, 2].map(|partition| json!({ "partition": partition, "value": { "a": a } }));
         writer.post("/topics/t", json!({ "value_schema": record("R", &["a"]), "records": records }))
     };
+    for caller in [&writer, &reader] {
+        cluster.wait_for("the feature level of the registry", |_| {
+            let reply = caller.with("Accept", "*/*").get("/subjects");
+            if reply.status == 200 { Ok(()) } else { Err(reply.text) }
+        });
+    }
     write(0).ok();
     cluster.kill(&[2]);
     let mut tries = 0;

@@ -89,7 +89,7 @@ fn a_login_is_checked_once_ends_with_its_user_and_guessing_is_limited() {
     (0..10).for_each(|n| drop(caller.logged_in("ann", &format!("guessed {n}")).get("/topics").fails(401, "Wrong user or password")));
     caller.logged_in("ann", "guessed again").get("/topics").fails(429, "Wait a minute");
     ann.get("/topics").ok();
-    assert!(node.broker.log.wait_for("listener=HTTP").is_some() && !node.broker.log.text().contains("guessed"));
+    assert!(node.broker.log.wait_for("listener=\"HTTP\"").is_some() && !node.broker.log.text().contains("guessed"));
 }
 
 #[test]
