@@ -56,10 +56,13 @@ pub(super) fn count(class: Class, address: IpAddr, kind: impl Hash, line: impl F
 /// Ends the minute: the lines for all events that have none yet.
 pub(super) fn take() -> Vec<Line> {
     let mut lines = Vec::new();
-    for tallies in locked(&ALL).iter() {
+    locked(&ALL).retain(|tallies| {
+        // The threads of the console and of the HTTP API come and go. This is read first, so that no last event is lost.
+        let has_thread = Arc::strong_count(tallies) > 1;
         let [failures, refusals] = std::mem::take(&mut *locked(tallies));
         lines.extend(failures.sums("other-login-failures").chain(refusals.sums("other-refusals")));
-    }
+        has_thread
+    });
     lines
 }
 
