@@ -2,6 +2,7 @@
 // Its native part is not in the npm registry. It imitates KafkaJS, with the options of that library under the name `kafkaJS`.
 'use strict';
 
+const { randomUUID } = require('node:crypto');
 const kafkajs = require('kafkajs');
 
 class Kafka {
@@ -18,7 +19,8 @@ class Kafka {
   /** @param {{ kafkaJS: kafkajs.ConsumerConfig & { fromBeginning: boolean } }} options */
   consumer(options) {
     const { fromBeginning, ...rest } = options.kafkaJS;
-    const consumer = this.kafka.consumer({ ...rest, maxWaitTimeInMs: 100 });
+    // KafkaJS cannot assign the partitions of a group whose members read different topics, so each consumer gets its own group.
+    const consumer = this.kafka.consumer({ ...rest, groupId: randomUUID(), maxWaitTimeInMs: 100 });
     return { ...consumer, subscribe: (/** @type {kafkajs.ConsumerSubscribeTopics} */ to) => consumer.subscribe({ ...to, fromBeginning }) };
   }
 }
