@@ -12,7 +12,7 @@ fn a_subject_is_registered_read_and_deleted() {
         caller.post("/subjects/a%2Fb/versions?normalize=False", json!({ "schema": first, "references": [], "metadata": null })).ok();
     let guid = registered["guid"].as_str().unwrap();
     assert_eq!(registered, json!({ "id": 1, "version": 1, "guid": guid, "schema": first }));
-    assert_eq!(caller.post("/subjects/a%2Fb/versions", json!({ "schema": second })).ok()["id"], 2);
+    assert_eq!(caller.post("/subjects/a%2Fb/versions", json!({ "schema": second, "schemaType": "" })).ok()["id"], 2);
     assert_eq!(caller.post("/subjects/other/versions/", json!({ "schema": first, "schemaType": "AVRO" })).ok()["id"], 1);
     let version = json!({ "subject": "a/b", "version": 1, "id": 1, "guid": guid, "schema": first });
     let expected = [

@@ -17,6 +17,8 @@ pub(super) fn proposal(subject: &str, query: &Query, body: &[u8]) -> Result<Prop
             "schema" => {
                 schema.text = value.string().ok_or_else(|| wrong("a string, in which the quotes of the schema are escaped"))?.into()
             }
+            // Clients in Go send an empty string for a field that is not set.
+            "schemaType" if value.text() == "\"\"" => {}
             "schemaType" => schema.schema_type = value.string().ok_or_else(|| wrong("a string"))?.parse()?,
             "references" => schema.references = references(value)?,
             "metadata" => schema.metadata = Some(object(value).ok_or_else(|| wrong("an object"))?),
