@@ -16,6 +16,8 @@ pub mod seconds;
 pub mod shard;
 pub mod standstills;
 pub mod topics;
+pub mod trends;
+mod watches;
 
 pub use process::ProcessFacts;
 pub use registry::{Counter, Gauge, MetricKind, MetricSpec, Timing};

@@ -4,7 +4,7 @@
 //! - v2: fenced brokers on request (KIP-1073)
 //!
 //! Diverges: tagged fields of Coreline's own ask for the health of the cluster and for samples of latency, which needs the right to
-//! describe the cluster, and on the operator socket for the files of a debug bundle.
+//! describe the cluster, for rates and lags, and on the operator socket for the files of a debug bundle.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coreline_status::health::{ASK_CALLER, ASK_HEALTH, Answer, Caller, Health, TAG};
-use coreline_status::inspect;
 use coreline_status::latency::samples;
+use coreline_status::{activity, inspect};
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -47,6 +47,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if let Some(question) = request.unknown_tagged_fields.get(&samples::TAG) {
         response = match Box::pin(super::latency::answer(shard, &gate, question)).await {
             Ok(json) => response.with_unknown_tagged_field(samples::TAG, json),
+            Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
+        };
+    }
+    if let Some(question) = request.unknown_tagged_fields.get(&activity::TAG) {
+        response = match Box::pin(super::activity::answer(shard, &gate, question)).await {
+            Ok(json) => response.with_unknown_tagged_field(activity::TAG, json),
             Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
         };
     }
@@ -90,7 +96,7 @@ async fn caller(shard: &Shard, gate: &Gate<'_>) -> Bytes {
     serde_json::to_vec(&Caller { user: user.to_owned(), is_bound_to_hosts }).expect("it has only a text and a flag").into()
 }
 
-async fn hidden<'a>(gate: &Gate<'_>, topics: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
+pub(super) async fn hidden<'a>(gate: &Gate<'_>, topics: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     let (mut pace, mut hidden) = (Pace::new(), BTreeSet::new());
     for topic in topics.take_while(|_| gate.is_on()) {
         hidden.extend((!gate.sees(ResourceType::Topic, topic)).then(|| topic.to_owned()));

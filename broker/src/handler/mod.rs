@@ -3,6 +3,7 @@
 //! A handler receives the shard, the request's context and its body, and returns a [`Response`] with the body; `dispatch` adds the header.
 //! It never writes to the socket. Handlers are listed one per line in alphabetical order.
 
+mod activity;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod admin;

@@ -2,6 +2,7 @@
 //!
 //! The samples of all shards are merged, because each shard's requests may count on every other: apart, they would grow with the square of
 //! the shards. Merged they take 76 bytes for each band in use, so at most 1 MB per shard, and 2 MB for the node's slowest requests.
+//! Each scope that somebody watches takes at most as much again.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_status::latency::samples::{
-    self, Api, BANDS, Band, INTERVAL_MS, Interval, KEPT_MS, NodeSamples, ShardSamples, SlowRequest, StageTimes, Window,
+    self, Api, BANDS, Band, INTERVAL_MS, Interval, KEPT_MS, NodeSamples, Scope, Scoped, ShardSamples, SlowRequest, StageTimes, Window,
 };
 
 use crate::stage::{STAGE_COUNT, Stage, StageStamps};
@@ -50,6 +51,8 @@ pub struct Sample {
     pub(super) slowest: Vec<Arc<Slow>>,
     /// One for each shard.
     pub loads: Vec<Load>,
+    /// The requests of each watched scope, once more.
+    pub(super) scopes: Vec<(Arc<Scope>, Sample)>,
 }
 
 /// The requests of one shard, API and band.
@@ -104,7 +107,14 @@ impl History {
             return;
         }
         *added = part.number;
-        Arc::make_mut(self.samples.entry(at_ms).or_default()).add(&part.sample, SLOWEST_PER_INTERVAL);
+        let sample = Arc::make_mut(self.samples.entry(at_ms).or_default());
+        sample.add(&part.sample, SLOWEST_PER_INTERVAL);
+        for (scope, more) in &part.sample.scopes {
+            match sample.scopes.iter_mut().find(|(own, _)| own == scope) {
+                Some((_, own)) => own.add(more, SLOWEST_PER_INTERVAL),
+                None => sample.scopes.push((Arc::clone(scope), more.clone())),
+            }
+        }
         // In both directions, because the clock may be set back.
         self.samples.retain(|other_ms, _| (other_ms - at_ms).abs() <= KEPT_MS);
     }
@@ -120,6 +130,29 @@ impl History {
         }
         let (shards, slowest) = ((0..shards).map(|shard| all.of_shard(shard)).collect(), all.slowest.iter().map(|s| s.export()).collect());
         NodeSamples { from_ms, until_ms, intervals, shards, slowest, ..NodeSamples::default() }
+    }
+
+    /// The same for a scope that is counted since a time. The loads are those of the whole shards.
+    pub fn sum_of(&self, scope: &Scope, since_ms: i64, window: Window, shards: u16, now_ms: i64) -> NodeSamples {
+        let narrowed = |(at_ms, sample): (&i64, &Arc<Sample>)| {
+            let own = sample.scopes.iter().find(|(own, _)| **own == *scope).map(|(_, own)| own.clone());
+            (*at_ms, Arc::new(Sample { loads: sample.loads.clone(), ..own.unwrap_or_default() }))
+        };
+        let counted = History { samples: self.samples.range(interval_of(since_ms)..).map(narrowed).collect(), added: BTreeMap::new() };
+        let sum = counted.sum(window, shards, now_ms);
+        let is_earlier = |slow: &&Arc<Slow>| {
+            let has_topic = scope.topic.is_none() || scope.topic.as_deref() == slow.topic.as_deref();
+            slow.at_ms < since_ms && has_topic && scope.has_client(slow.client_id.as_deref())
+        };
+        let mut earlier = Sample::default();
+        for sample in self.samples.range(sum.from_ms..sum.until_ms).map(|(_, sample)| sample) {
+            earlier.add(
+                &Sample { slowest: sample.slowest.iter().filter(is_earlier).cloned().collect(), ..Sample::default() },
+                SLOWEST_PER_ANSWER,
+            );
+        }
+        let scoped = Scoped { is_new: false, earlier: earlier.slowest.iter().map(|slow| slow.export()).collect() };
+        NodeSamples { started_ms: since_ms, scoped: Some(scoped), ..sum }
     }
 }
 

@@ -8,16 +8,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use coreline_metadata::access::Principal;
-use coreline_status::latency::Api;
-use coreline_status::latency::samples::BANDS;
+use coreline_status::latency::samples::{BANDS, NAME_CHARS_MAX};
+use coreline_status::latency::{Api, Scope};
 use coreline_wire::TopicId;
 
 use super::history::{PAUSES_MAX, Pause, Row, SLOWEST_PER_INTERVAL, Sample, Slow};
+use super::watches::Watches;
 use crate::stage::{STAGE_COUNT, Stage, StageStamps};
 use crate::time;
-
-/// Client ids and user names are cut to this many characters.
-const NAME_CHARS_MAX: usize = 128;
 
 /// Who has sent a request. Making one allocates nothing.
 #[derive(Debug)]
@@ -38,6 +36,7 @@ pub struct Recorder {
     rows: Vec<Row<u64>>,
     slowest: [Slowest; 2],
     pauses: Vec<Pause>,
+    watches: Watches,
     is_in_use: bool,
     /// Waits for the first request.
     waker: Option<Waker>,
@@ -60,9 +59,12 @@ struct Slot {
 }
 
 impl Recorder {
-    /// Counts a request. `sender` is called only for one of the slowest.
-    pub(super) fn count(&mut self, (shard, api, band): (u16, Api, usize), stamps: &StageStamps, sender: impl FnOnce() -> Sender) {
+    /// Counts a request. `sender` is called only for one of the slowest, and while a client is watched.
+    pub(super) fn count(&mut self, (shard, api, band): (u16, Api, usize), stamps: &StageStamps, sender: impl Fn() -> Sender) {
         self.begin();
+        if !self.watches.is_empty() {
+            self.watches.count((shard, api, band), stamps, &sender);
+        }
         if self.places.len() <= usize::from(shard) {
             self.places.resize(usize::from(shard) + 1, [[0; BANDS]; 2]);
             self.rows.reserve(self.places.len() * 2 * BANDS - self.rows.len());
@@ -82,6 +84,11 @@ impl Recorder {
                 (Some(Slot { shard, stamps: *stamps, sender: sender(), topic: None }), stamps.active_us());
             *quickest = (0..SLOWEST_PER_INTERVAL).min_by_key(|slot| times_us[*slot]).unwrap_or(0);
         }
+    }
+
+    /// Counts the requests of a scope apart from now on, and returns since when it does. `topic` is the id of the scope's topic.
+    pub fn watch(&mut self, scope: &Arc<Scope>, topic: Option<TopicId>, now_ms: i64) -> i64 {
+        self.watches.ask(scope, topic, now_ms)
     }
 
     /// Begins an interval, unless one is open.
@@ -105,7 +112,8 @@ impl Recorder {
     }
 
     /// Looks up the topics of the slowest requests that have no name yet.
-    pub fn name_topics(&mut self, name: impl Fn(TopicId) -> Option<Arc<str>>) {
+    pub fn name_topics(&mut self, name: &dyn Fn(TopicId) -> Option<Arc<str>>) {
+        self.watches.name_topics(name);
         for slot in self.slowest.iter_mut().flat_map(|slowest| &mut slowest.slots).flatten().filter(|slot| slot.topic.is_none()) {
             slot.topic = slot.stamps.partition().and_then(|partition| name(partition.topic));
         }
@@ -129,11 +137,14 @@ impl Recorder {
         let mut rows: Vec<_> =
             self.rows.iter().map(|row| Row { key: row.key, requests: row.requests, stage_us: row.stage_us.map(|us| us as f32) }).collect();
         rows.sort_unstable_by_key(|row| row.key);
-        (Sample { at_ms, rows, slowest: slowest.map(Arc::new).collect(), loads: Vec::new() }, self.pauses.clone())
+        let sample =
+            Sample { at_ms, rows, slowest: slowest.map(Arc::new).collect(), loads: Vec::new(), scopes: self.watches.samples(at_ms) };
+        (sample, self.pauses.clone())
     }
 
     /// Ends the interval and keeps the memory.
-    pub fn clear(&mut self) {
+    pub fn clear(&mut self, now_ms: i64) {
+        self.watches.clear(now_ms);
         self.places.fill([[0; BANDS]; 2]);
         self.rows.clear();
         self.pauses.clear();
@@ -162,7 +173,7 @@ mod tests {
         let rows: Vec<_> = sample.rows.iter().map(|row| (row.key.0, row.requests, row.stage_us[Stage::Flush as usize])).collect();
         assert_eq!(rows, [(0, 50, 2_450.0), (1, 50, 2_500.0)]);
         assert!(recorder.poll_in_use(&cx).is_ready());
-        recorder.clear();
+        recorder.clear(0);
         assert!(recorder.poll_in_use(&cx).is_pending());
     }
 }

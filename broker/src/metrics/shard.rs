@@ -142,7 +142,7 @@ impl ShardMetrics {
     }
 
     /// Adds a Produce or Fetch request to the samples of latency.
-    pub fn sample(&self, api: ApiKey, stamps: &StageStamps, sender: impl FnOnce() -> Sender) {
+    pub fn sample(&self, api: ApiKey, stamps: &StageStamps, sender: impl Fn() -> Sender) {
         let api = match api {
             ApiKey::Produce => Api::Produce,
             ApiKey::Fetch => Api::Fetch,

@@ -28,7 +28,8 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    fn add(&mut self, other: &Traffic) {
+    /// Adds that of another shard.
+    pub fn add(&mut self, other: &Traffic) {
         self.bytes_in += other.bytes_in;
         self.records_in += other.records_in;
         self.produces += other.produces;

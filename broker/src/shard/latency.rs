@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coreline_status::latency::{INTERVAL_MS, NodeSamples, Window};
+use coreline_status::latency::{INTERVAL_MS, NodeSamples, Scope, Window};
 use futures_util::future::join_all;
 
 use super::{Shard, ShardReply, ShardRequest};
@@ -50,7 +50,7 @@ pub async fn take_samples(shard: Rc<Shard>) {
         sampling.open.set(Some(open));
         clock::sleep(Duration::from_millis((open.at_ms + INTERVAL_MS - now_ms).unsigned_abs())).await;
         let part = part(&shard, open);
-        shard.metrics.recorder().clear();
+        shard.metrics.recorder().clear(time::now_ms());
         sampling.open.set(None);
         sampling.sent.replace(Some(Arc::clone(&part)));
         if shard.mesh.call(ShardId::METADATA, ShardRequest::KeepSample(part)).await.is_err() {
@@ -65,9 +65,16 @@ pub(super) fn newest(shard: &Shard) -> Vec<Arc<Part>> {
     shard.sampling.sent.borrow().iter().cloned().chain(shard.sampling.open.get().map(|open| part(shard, open))).collect()
 }
 
+/// Counts a scope apart on this shard, and returns since when it does.
+pub(super) fn watch(shard: &Shard, scope: &Arc<Scope>) -> i64 {
+    // A topic that this shard does not know yet has no requests.
+    let topic = scope.topic.as_ref().map(|name| shard.image().topic_id(name).unwrap_or_default());
+    shard.metrics.recorder().watch(scope, topic, time::now_ms())
+}
+
 /// Also call it before the image is replaced, since the next one may lack a topic.
 pub(super) fn name_topics(shard: &Shard) {
-    shard.metrics.recorder().name_topics(|id| shard.image().topic(id).map(|topic| Arc::clone(&topic.name)));
+    shard.metrics.recorder().name_topics(&|id| shard.image().topic(id).map(|topic| Arc::clone(&topic.name)));
 }
 
 fn part(shard: &Shard, open: OpenInterval) -> Arc<Part> {
@@ -86,7 +93,21 @@ fn part(shard: &Shard, open: OpenInterval) -> Arc<Part> {
 
 /// The node's samples up to this moment; `None` if the metadata shard does not respond.
 pub async fn of_node(shard: &Shard, window: Window) -> Option<NodeSamples> {
+    of_scope(shard, window, Scope::default()).await
+}
+
+/// The same for some of the requests, which the shards count apart from the first call on.
+pub async fn of_scope(shard: &Shard, window: Window, scope: Scope) -> Option<NodeSamples> {
     let ask = async |id, request| clock::within(SHARD_WITHIN, shard.mesh.call(id, request)).await?.ok();
+    let scope = Arc::new(scope);
+    let asked_ms = time::now_ms();
+    let mut since_ms = None;
+    if !scope.is_everything() {
+        let replies = join_all(shard.mesh.shards().map(|id| ask(id, ShardRequest::Watch(Arc::clone(&scope))))).await;
+        let times = replies.into_iter().filter_map(|reply| if let ShardReply::Watching(ms) = reply? { Some(ms) } else { None });
+        since_ms = Some(times.max()?);
+    }
+    let started_ms = shard.sampling.started_ms.get();
     let newest = join_all(shard.mesh.shards().map(|id| ask(id, ShardRequest::NewestSamples))).await;
     let newest: Vec<_> =
         newest.into_iter().map(|reply| if let ShardReply::NewestSamples(parts) = reply? { Some(parts) } else { None }).collect();
@@ -96,10 +117,16 @@ pub async fn of_node(shard: &Shard, window: Window) -> Option<NodeSamples> {
     let standstills = Arc::clone(shard.pulse.standstills());
     let sum = blocking::compute_soon(move || {
         newest.iter().flatten().flatten().for_each(|part| history.add(part));
-        let mut sum = history.sum(window, count, now_ms);
+        let mut sum = match since_ms {
+            Some(since_ms) => history.sum_of(&scope, since_ms, window, count, now_ms),
+            None => NodeSamples { started_ms, ..history.sum(window, count, now_ms) },
+        };
+        if let Some(scoped) = &mut sum.scoped {
+            scoped.is_new = sum.started_ms >= asked_ms;
+        }
         sum.shards.iter_mut().zip(&newest).for_each(|(shard, parts)| shard.silent = parts.is_none());
-        sum.standstills = Some(standstills.between(sum.from_ms, sum.until_ms));
+        sum.standstills = Some(standstills.between(since_ms.unwrap_or(i64::MIN).clamp(sum.from_ms, sum.until_ms), sum.until_ms));
         sum
     });
-    Some(NodeSamples { node: shard.node_id().get(), started_ms: shard.sampling.started_ms.get(), ..sum.await })
+    Some(NodeSamples { node: shard.node_id().get(), ..sum.await })
 }

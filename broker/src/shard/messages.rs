@@ -7,7 +7,9 @@ use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coreline_status::activity::{NodeActivity, Subject};
 use coreline_status::health::{Condition, Facts};
+use coreline_status::latency::Scope;
 use coreline_wire::ids::BrokerId;
 use futures_util::FutureExt;
 
@@ -70,6 +72,10 @@ pub enum ShardRequest {
     NewestSamples,
     /// The history, from the metadata shard.
     History,
+    /// Has a shard count the latency of these requests apart.
+    Watch(Arc<Scope>),
+    /// Rates and lags, from the metadata shard.
+    Activity(Box<Subject>),
     /// Answered with `Pong` (health check, tests).
     Ping,
 }
@@ -107,6 +113,10 @@ pub enum ShardReply {
     NewestSamples(Vec<Arc<Part>>),
     /// To `History`.
     History(History),
+    /// To `Watch`: since when it does, in milliseconds since 1970.
+    Watching(i64),
+    /// To `Activity`; `None` if a shard does not respond.
+    Activity(Option<Box<NodeActivity>>),
     /// To `Ping`.
     Pong,
 }
@@ -126,6 +136,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Group(_) | ShardRequest::Partition(_) | ShardRequest::Condition => Kind::Ordinary,
             ShardRequest::Publish(_) | ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Kind::Ordinary,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
+            ShardRequest::Watch(_) | ShardRequest::Activity(_) => Kind::Ordinary,
         }
     }
 
@@ -139,6 +150,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
             ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
+            ShardRequest::Watch(_) | ShardRequest::Activity(_) => Queue::Background,
         }
     }
 }
@@ -201,6 +213,10 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             }
             ShardRequest::NewestSamples => ShardReply::NewestSamples(super::latency::newest(&shard)),
             ShardRequest::History => ShardReply::History(shard.sampling.history.borrow().clone()),
+            ShardRequest::Watch(scope) => ShardReply::Watching(super::latency::watch(&shard, &scope)),
+            ShardRequest::Activity(subject) => {
+                ShardReply::Activity(Box::pin(super::activity::answer(&shard, &subject)).await.map(Box::new))
+            }
             ShardRequest::Ping => ShardReply::Pong,
         }
     })

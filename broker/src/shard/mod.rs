@@ -2,6 +2,7 @@
 //!
 //! Always held as `Rc<Shard>` on the shard's own thread. Other shards are reached by messages, never by pointer.
 
+pub mod activity;
 pub mod ask;
 pub mod attendance;
 pub mod catch_up;
@@ -132,6 +133,8 @@ pub struct Shard {
     pub metrics: Rc<ShardMetrics>,
     /// Its samples of latency.
     pub sampling: latency::Sampling,
+    /// The node's recent rates and lags.
+    pub activity: activity::Activity,
     /// Collects the node's files for a debug bundle; only on the shard of the operator socket.
     pub inspector: OnceCell<fn(Rc<Shard>) -> LocalBoxFuture<'static, Files>>,
     /// The phase of the process.

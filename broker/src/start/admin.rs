@@ -7,6 +7,7 @@
 mod guard;
 mod share_lags;
 mod topics;
+mod trends;
 
 use std::cell::{Cell, OnceCell};
 use std::collections::VecDeque;
@@ -24,6 +25,7 @@ use coreline_status::inspect::Files;
 use socket2::{SockRef, Socket};
 
 pub use guard::Guard;
+pub use trends::record_trends;
 
 use crate::config::print;
 use crate::limits;

@@ -187,6 +187,7 @@ impl<D: Disk> Core<D> {
             share: ShareGroups::new(Rc::clone(&known)),
             telemetry_version: Cell::new(0),
             sampling: Default::default(),
+            activity: Default::default(),
             inspector: OnceCell::new(),
             mesh,
             pulse,

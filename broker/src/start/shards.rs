@@ -442,6 +442,9 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let mut accepting =
         accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
     accepting.push(task_queue::spawn(Queue::Background, "latency_samples", crate::shard::latency::take_samples(Rc::clone(&shard))));
+    if id == ShardId::METADATA {
+        accepting.push(task_queue::spawn(Queue::Background, "metrics_trends", admin::record_trends(Rc::clone(&shard))));
+    }
     if let Some(socket) = operator {
         shard.inspector.get_or_init(|| |shard| Box::pin(admin::inspect(shard)));
         accepting.push(operator::start(&shard, &net, socket).map_err(|error| failed("operator socket", &error))?);

@@ -5,10 +5,12 @@
 //! | `state` | nodes, partitions and reassignments at one moment |
 //! | `health/` | the facts that nodes report, and the verdict |
 //! | `latency/` | the samples of requests, and why they are slow |
+//! | `activity` | the rates of topics, and the history of rates and lags |
 //! | `lag` | the lag of a group |
 //! | `plan` | where replicas go |
 //! | `inspect` | what a running broker adds to a debug bundle |
 
+pub mod activity;
 pub mod health;
 pub mod inspect;
 pub mod lag;

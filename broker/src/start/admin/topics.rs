@@ -44,13 +44,7 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>) {
         append_number(text, &TOPICS_LEFT_OUT, left_out);
     }
     if lags_max > 0 {
-        let has_groups = shard.coordinator.iter().any(|groups| groups.inspect(|all| all.group_count() > 0));
-        if let Some(quorum) = shard.quorum.as_ref().filter(|_| has_groups) {
-            for share in quorum.ends().await {
-                topics.entry(share.topic).or_default().add(&share);
-                pace.steps(1 + share.logs.len() / 16).await;
-            }
-        }
+        add_other_nodes(shard, &mut topics).await;
         let shared = share_lags::collect(shard).await;
         let (by_topic, left_out) = lags(shard, &topics, &shared, lags_max, false).await;
         append_lags(text, &by_topic, left_out);
@@ -58,6 +52,21 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>) {
             let (by_partition, left_out) = lags(shard, &topics, &shared, partition_lags_max, true).await;
             append_partition_lags(text, &by_partition, left_out);
         }
+    }
+}
+
+/// Whether this node coordinates a group.
+pub(super) fn has_groups(shard: &Shard) -> bool {
+    shard.coordinator.iter().any(|groups| groups.inspect(|all| all.group_count() > 0))
+}
+
+/// Adds the logs that other nodes lead, if a group here may need them.
+pub(super) async fn add_other_nodes(shard: &Shard, topics: &mut Topics) {
+    let Some(quorum) = shard.quorum.as_ref().filter(|_| has_groups(shard)) else { return };
+    let mut pace = Pace::new();
+    for share in quorum.ends().await {
+        topics.entry(share.topic).or_default().add(&share);
+        pace.steps(1 + share.logs.len() / 16).await;
     }
 }
 
@@ -70,7 +79,7 @@ fn reporter(image: &MetadataImage, topic: &str) -> Option<BrokerId> {
 const OFFSETS_PER_TURN: usize = 256;
 
 /// The `most` largest lags, sorted, and how many were left out.
-async fn lags(shard: &Shard, topics: &Topics, shared: &[ShareLag], most: usize, by_partition: bool) -> (Vec<Lag>, usize) {
+pub(super) async fn lags(shard: &Shard, topics: &Topics, shared: &[ShareLag], most: usize, by_partition: bool) -> (Vec<Lag>, usize) {
     let mut behind = Behind { topics, most, by_partition, found: Vec::new(), left_out: 0 };
     let mut pace = Pace::new();
     let groups = shard.coordinator.as_ref();

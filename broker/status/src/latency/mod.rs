@@ -23,7 +23,7 @@ use serde::Serialize;
 pub use bands::{Percentiles, Stack, StageShare};
 pub use notes::{HeldBack, older_nodes};
 pub use report::{Column, HeatMap, Report, SLOWEST_MAX, ShardRow, SlowRow, analyze};
-pub use samples::{Api, BOUNDS_US, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, Window};
+pub use samples::{Api, BOUNDS_US, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, Scope, Window};
 pub use standstill::StandstillRow;
 pub use verdict::{Cause, Verdict};
 
@@ -34,6 +34,13 @@ pub struct Samples {
     pub nodes: Vec<NodeSamples>,
     /// The others. Their requests are in no figure.
     pub missing: Vec<Missing>,
+}
+
+impl Samples {
+    /// For samples of a [`Scope`] that do not cover their whole window: the time from which all nodes have counted.
+    pub fn counted_since_ms(&self) -> Option<i64> {
+        self.nodes.iter().filter(|node| node.scoped.is_some() && node.started_ms > node.from_ms).map(|node| node.started_ms).max()
+    }
 }
 
 /// A node without samples.

@@ -108,11 +108,14 @@ pub fn analyze(samples: &Samples, api: Api) -> Report {
     let counts = Counts::of(&bands);
     let requests = counts.requests();
     let stacks = [("all", 1), ("slowest 1 %", 100), ("slowest 0.1 %", 1_000)].into_iter().filter(|(_, one_in)| requests >= *one_in);
-    let mut slowest: Vec<SlowRow> = nodes.iter().flat_map(|node| slow_rows(node, api)).collect();
+    let mut slowest: Vec<SlowRow> = nodes.iter().flat_map(|node| slow_rows(node.node, &node.slowest, api)).collect();
     slowest.sort_by_key(|row| Reverse(row.request.total_us));
     let standstills = standstill::rows(nodes, api);
     let verdict = verdict::judge(nodes, api, &bands, &slowest, &standstills);
     let held_back = notes::held_back(nodes, api, counts.percentiles(), &standstills);
+    // After the verdict, which is about the requests that are counted.
+    slowest.extend(nodes.iter().filter_map(|node| Some(slow_rows(node.node, &node.scoped.as_ref()?.earlier, api))).flatten());
+    slowest.sort_by_key(|row| Reverse(row.request.total_us));
     slowest.truncate(SLOWEST_MAX);
     Report {
         api,
@@ -129,9 +132,9 @@ pub fn analyze(samples: &Samples, api: Api) -> Report {
     }
 }
 
-fn slow_rows(node: &NodeSamples, api: Api) -> impl Iterator<Item = SlowRow> {
-    node.slowest.iter().filter(move |request| request.api == api).map(|request| SlowRow {
-        node: node.node,
+fn slow_rows(node: i32, requests: &[SlowRequest], api: Api) -> impl Iterator<Item = SlowRow> {
+    requests.iter().filter(move |request| request.api == api).map(move |request| SlowRow {
+        node,
         request: request.clone(),
         stages: shares(request.stage_us.iter().map(|(stage, us)| (stage.as_str(), *us as f64)), 1),
     })

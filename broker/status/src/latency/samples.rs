@@ -64,6 +64,47 @@ pub struct Question {
     pub with_host_check: bool,
 }
 
+/// The requests of one topic, of one client id, or of both. Its fields stand beside those of a [`Question`]; an older node ignores them.
+///
+/// A node counts a scope from the first question about it until [`KEPT_MS`] after the last.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Scope {
+    /// A request for several topics counts for the one that it waited for longest or read most from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    /// Only its first [`NAME_CHARS_MAX`] characters count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
+}
+
+/// The scopes that a node counts at once. A further one ends the one that was asked for longest ago.
+pub const SCOPES_MAX: usize = 4;
+/// Client ids and user names are cut to this many characters.
+pub const NAME_CHARS_MAX: usize = 128;
+
+impl Scope {
+    /// Whether it has all requests.
+    pub fn is_everything(&self) -> bool {
+        self.topic.is_none() && self.client.is_none()
+    }
+
+    /// Whether it has requests with this client id.
+    pub fn has_client(&self, id: Option<&str>) -> bool {
+        let is_same = |own: &String| id.is_some_and(|id| id.chars().take(NAME_CHARS_MAX).eq(own.chars().take(NAME_CHARS_MAX)));
+        self.client.as_ref().is_none_or(is_same)
+    }
+}
+
+/// How much a node knows of a [`Scope`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Scoped {
+    /// The node has begun to count with this question. [`NodeSamples::started_ms`] says when it began.
+    pub is_new: bool,
+    /// From before that time: the requests of the scope that were among the slowest of the whole node.
+    pub earlier: Vec<SlowRequest>,
+}
+
 /// Microseconds by the name of a stage, without `park`.
 pub type StageTimes = BTreeMap<String, u64>;
 
@@ -90,6 +131,9 @@ pub struct NodeSamples {
     /// What is wrong with its host. `None` unless it was asked for, from an older release, or if the check took too long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_check: Option<Vec<HostFinding>>,
+    /// Set if the samples are only those of a [`Scope`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scoped: Option<Scoped>,
 }
 
 /// The times that a shard could not run, for one cause.
