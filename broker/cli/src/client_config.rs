@@ -47,6 +47,12 @@ pub(crate) enum Key {
     /// How long the other members wait for this one in a rebalance.
     RebalanceTimeout,
     FetchWait,
+    /// The address of another schema registry. The keys after it are for that registry too.
+    RegistryUrl,
+    RegistryLogin,
+    RegistryToken,
+    RegistryTruststore,
+    RegistryKeystore,
 }
 
 /// Settings that have an effect.
@@ -84,6 +90,13 @@ const USED: &[(&str, Key)] = &[
     ("max.poll.interval.ms", Key::RebalanceTimeout),
     ("fetch.max.wait.ms", Key::FetchWait),
     ("fetch.wait.max.ms", Key::FetchWait),
+    ("schema.registry.url", Key::RegistryUrl),
+    ("basic.auth.user.info", Key::RegistryLogin),
+    ("schema.registry.basic.auth.user.info", Key::RegistryLogin),
+    ("bearer.auth.token", Key::RegistryToken),
+    ("schema.registry.ssl.truststore.location", Key::RegistryTruststore),
+    ("schema.registry.ssl.ca.location", Key::RegistryTruststore),
+    ("schema.registry.ssl.keystore.location", Key::RegistryKeystore),
 ];
 
 /// Settings of Kafka's clients or librdkafka that have no effect here.
@@ -105,7 +118,8 @@ send.buffer.bytes share.acknowledgement.mode share.acquire.mode socket.blocking.
 socket.connection.setup.timeout.ms socket.keepalive.enable socket.max.fails socket.nagle.disable socket.receive.buffer.bytes socket.send.buffer.bytes \
 statistics.interval.ms sticky.partitioning.linger.ms topic.blacklist topic.metadata.propagation.max.ms topic.metadata.refresh.fast.cnt \
 topic.metadata.refresh.fast.interval.ms topic.metadata.refresh.interval.ms topic.metadata.refresh.sparse transaction.timeout.ms \
-transaction.two.phase.commit.enable transactional.id value.deserializer value.serializer";
+transaction.two.phase.commit.enable transactional.id value.deserializer value.serializer \
+basic.auth.credentials.source bearer.auth.credentials.source";
 
 /// A value and where it was set.
 #[derive(Clone, Debug, PartialEq, Eq)]

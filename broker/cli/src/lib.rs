@@ -13,6 +13,7 @@
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
 //! | `template/`, `record_json`, `record_input`, `console_property` | parsing and printing of records and their formats |
 //! | `pattern`, `kafka_words` | name patterns and options of Kafka's own tools |
+//! | `decode/` | records with a schema, integers and internal topics as JSON, and back |
 //! | `input` | the input of `produce` |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
@@ -39,6 +40,7 @@ pub mod completions;
 mod config;
 mod console_property;
 mod consume;
+pub mod decode;
 pub mod embed;
 pub mod examples;
 pub mod failure;
@@ -75,7 +77,7 @@ mod user;
 pub use client::metadata::LEDGER_PREFIX;
 pub use coreline_auth::{self as tls, scram};
 pub use coreline_http as https;
-pub use coreline_status::{health, lag};
+pub use coreline_status::{activity, health, lag};
 pub use coreline_text::{nearest, properties};
 
 use clap::Subcommand;

@@ -250,6 +250,12 @@ const RECORD_FIELDS: &[&[&str]] = &[
     &["offset"],
     &["timestamp_type", "tstype"],
     &["leader_epoch", "broker"],
+    &["key_decoded"],
+    &["key_schema"],
+    &["key_error"],
+    &["value_decoded"],
+    &["value_schema"],
+    &["value_error"],
 ];
 const HEADER_FIELDS: &[&[&str]] = &[&["name", "key"], &["value"], &["value_base64"]];
 

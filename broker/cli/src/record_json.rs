@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Serialize, Serializer};
 
 use crate::client::records::Fetched;
+use crate::decode::{Part, Reading, Readings, SchemaId};
 use crate::moment::show_time;
 
 #[derive(Serialize)]
@@ -93,6 +94,28 @@ fn row<'a>(record: &'a Fetched<'a>) -> RecordRow<'a> {
 pub fn write(record: &Fetched<'_>, out: &mut impl Write) -> Result<(), String> {
     let written = serde_json::to_writer(&mut *out, &row(record)).map_err(io::Error::from).and_then(|()| out.write_all(b"\n"));
     written.map_err(|e| format!("cannot write JSON: {e}"))
+}
+
+/// The same line with more fields for key and value: `*_decoded`, `*_schema` and `*_error`. The stored bytes stay, so it copies exactly.
+pub(crate) fn write_decoded(record: &Fetched<'_>, readings: &Readings, line: &mut Vec<u8>) -> Result<(), String> {
+    write(record, line)?;
+    line.truncate(line.len() - "}\n".len());
+    for (part, reading) in Part::ALL.into_iter().zip(readings) {
+        let schema = reading.schema().map(|id| match id {
+            SchemaId::Id(number) => number.to_string(),
+            SchemaId::Guid(guid) => format!("\"{}\"", coreline_registry::Guid(guid)),
+        });
+        let error = match reading {
+            Reading::Unknown => Some("it is binary and names no schema"),
+            reading => reading.doubt(),
+        };
+        let error = error.map(|why| serde_json::Value::from(why).to_string());
+        for (field, json) in [("decoded", reading.text()), ("schema", schema.as_deref()), ("error", error.as_deref())] {
+            line.extend(json.map(|json| format!(",\"{}_{field}\":{json}", part.name())).unwrap_or_default().as_bytes());
+        }
+    }
+    line.extend(b"}\n");
+    Ok(())
 }
 
 /// The array that is `headers` in that line.

@@ -1,5 +1,6 @@
-// The console's one script: live pages, records that open in place, and forms that show their command. The server makes all markup;
-// this only moves it, and never parses a record or an offset. Without it every page still works.
+// The console's one script: live pages, searches that run on, records that open in place, and forms that show their command.
+// The server makes all markup; this only moves it, and never parses a record or an offset.
+// Without it every page still works.
 
 /** Rows that a live tail keeps. */
 const TAIL_ROWS_MAX = 200;
@@ -10,15 +11,18 @@ const TYPING_PAUSE_MS = 200;
 const content = document.getElementById('content');
 const pause = document.getElementById('pause');
 const stale = document.getElementById('stale');
+/** Ends the search that is running. */
+let searching = new AbortController();
 
 /**
  * Loads a page of the console. Throws the message of an error page.
  * @param {string} address
  * @param {boolean} isRefresh The user did not ask for it.
+ * @param {AbortSignal} [signal]
  * @returns {Promise<Document>}
  */
-async function load(address, isRefresh) {
-  const response = await fetch(address, { headers: isRefresh ? { 'x-refresh': '1' } : {} }).catch(() => {
+async function load(address, isRefresh, signal) {
+  const response = await fetch(address, { headers: isRefresh ? { 'x-refresh': '1' } : {}, signal }).catch(() => {
     throw new Error('The console does not answer.');
   });
   if (response.redirected) {
@@ -78,6 +82,47 @@ async function reload(isRefresh) {
 async function keepLive() {
   if (!document.hidden && !pause?.classList.contains('paused') && !getSelection()?.toString()) await reload(true);
   if (content?.dataset.refresh) setTimeout(keepLive, Number(content.dataset.refresh));
+}
+
+/**
+ * Adds a step of a search to what the earlier ones have found. Its counts include theirs.
+ * @param {Element} results
+ * @param {Element} step
+ */
+function addStep(results, step) {
+  const [notes, doubts, found, pager] = results.children;
+  const [newNotes, newDoubts, newFound, newPager] = step.children;
+  notes.append(...[...newNotes.children].filter((note) => ![...notes.children].some((old) => old.textContent === note.textContent)));
+  update(doubts, newDoubts);
+  const rows = found.querySelector('tbody');
+  if (rows) rows.append(...newFound.querySelectorAll('tbody > tr'));
+  else update(found, newFound);
+  update(pager, newPager);
+}
+
+/** Follows Continue until the page is full, the search ends, or the user stops it. */
+async function searchOn() {
+  const results = document.querySelector('.results');
+  if (!results || !stale || results.classList.contains('running')) return;
+  searching = new AbortController();
+  const { signal } = searching;
+  results.classList.add('running');
+  stale.hidden = true;
+  try {
+    for (let next; (next = results.querySelector('.resume')) instanceof HTMLAnchorElement; ) {
+      const address = new URL(next.href);
+      address.searchParams.set('quick', '1');
+      const step = (await load(address.href, false, signal)).querySelector('.results');
+      if (!step) break;
+      addStep(results, step);
+    }
+  } catch (error) {
+    stale.textContent = `The search has stopped. ${messageOf(error)}`;
+    stale.hidden = signal.aborted;
+  }
+  results.classList.remove('running');
+  const resume = results.querySelector('.resume');
+  if (signal.aborted && resume instanceof HTMLElement) resume.focus();
 }
 
 /** @param {boolean} isPaused */
@@ -177,7 +222,10 @@ function guideSearch(form) {
     time: '-15m or 2026-11-22 10:00',
     regex: '^order-\\d+$',
     json: 'customer.id=42 and total>10',
+    key: 'the whole key',
   };
+  // Short steps, which only this script would follow.
+  form.append(Object.assign(document.createElement('input'), { type: 'hidden', name: 'quick', value: '1' }));
   const hint = () => {
     form.at.placeholder = examples[form.from.value] ?? '';
     form.q.placeholder = examples[form.match.value] ?? 'text, in any case';
@@ -191,7 +239,7 @@ function guideSearch(form) {
     hint();
     if (!isByPointer) return;
     if (target === form.from && form.at.placeholder) form.at.focus();
-    else if ([form.from, form.view, form.isolation].includes(target)) form.requestSubmit();
+    else if ([form.from, form.view, form.isolation, form.keys, form.values].includes(target)) form.requestSubmit();
   });
 }
 
@@ -201,6 +249,11 @@ document.addEventListener('click', async (event) => {
   const [row, cell] = [target.closest('.record'), target.closest('.opened > td')];
   if (target === pause) {
     setPaused(!target.classList.contains('paused'));
+  } else if (target.matches('.stop')) {
+    searching.abort();
+  } else if (target.matches('.resume')) {
+    event.preventDefault();
+    await searchOn();
   } else if (target.matches('.copy')) {
     await copyCommand(target);
   } else if (row && (target.matches('a') || !getSelection()?.toString())) {
@@ -229,6 +282,7 @@ document.addEventListener('keydown', (event) => {
 document.addEventListener('submit', (event) => {
   const form = event.target;
   if (!(form instanceof HTMLFormElement)) return;
+  searching.abort();
   if (form.ariaBusy && form.method === 'post') event.preventDefault();
   form.ariaBusy = 'true';
 });
@@ -236,6 +290,7 @@ addEventListener('pageshow', () => [...document.forms].forEach((form) => form.re
 
 const searchForm = document.forms.namedItem('search');
 if (searchForm) guideSearch(searchForm);
+if (document.querySelector('.resume')) searchOn();
 if (pause) {
   pause.hidden = false;
   setTimeout(keepLive, FIRST_REFRESH_MS);

@@ -1,4 +1,4 @@
-//! The web console: pages for topics, records, groups, latency and access, served from the broker's process.
+//! The web console: pages for topics, records, schemas, groups, latency and access, served from the broker's process.
 //!
 //! It is a Kafka client with its user's own login, so ACLs, quotas and the audit log apply as to any client. It reads through
 //! `coreline_cli::embed`, and makes each change by running the command that it shows. Of the broker it knows only [`Process`].
@@ -10,7 +10,7 @@
 //! | `site`, `login`, `sessions` | routes, and who the user is |
 //! | `pages/`, `changes/` | what is shown, and the forms |
 //! | `records/` | finding records and showing their bytes |
-//! | `layout`, `parts`, `params`, `reply` | the frame and parts of pages; fields of requests; responses |
+//! | `layout`, `parts`, `sorting`, `params`, `reply` | the frame and parts of pages; fields of requests; responses |
 //! | `outlet` | downloads that are sent while they are made |
 //! | `limits`, `memory`, `pace` | all bounds, and sharing the CPU |
 //! | [`api`] | a second port, for programs: schemas and records |
@@ -32,12 +32,15 @@ mod reply;
 mod server;
 mod sessions;
 mod site;
+mod sorting;
 mod stream;
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coreline_cli::embed::Route;
+
+pub use records::sieve::Schemas;
 
 /// The settings of a console.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +51,8 @@ pub struct Options {
     pub is_read_only: bool,
     /// Names by which browsers may reach it, beside `localhost` and those of the certificate.
     pub host_names: Vec<String>,
+    /// Where it finds schemas to decode records.
+    pub schemas: Schemas,
 }
 
 /// What a thread of the console does.

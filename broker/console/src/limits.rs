@@ -56,10 +56,18 @@ pub(crate) const REMEMBERED_MAX: usize = 400;
 pub(crate) const ROWS: usize = 50;
 /// The rest of a value is only in its download.
 pub(crate) const VALUE_BYTES_SHOWN: usize = 16 << 10;
+/// The same for a schema.
+pub(crate) const SCHEMA_BYTES_SHOWN: usize = 64 << 10;
+/// A longer key or value with a schema is shown as bytes.
+pub(crate) const DECODED_BYTES_MAX: usize = 1 << 20;
+/// Records, and their bytes, that wait to be decoded together.
+pub(crate) const DECODED_AT_ONCE: (usize, usize) = (256, 64 << 10);
 /// Of more partitions, the page asks the user to choose.
 pub(crate) const PARTITIONS_READ_MAX: usize = 1_000;
 /// After this time or so many bytes a search offers to continue.
 pub(crate) const SEARCH_MAX: (Duration, usize) = (Duration::from_secs(10), 256 << 20);
+/// The same while the script takes the steps and shows their progress.
+pub(crate) const SEARCH_STEP_MAX: (Duration, usize) = (Duration::from_secs(1), 8 << 20);
 /// The same for plain browsing, and for one step of a live tail.
 pub(crate) const BROWSE_MAX: (Duration, usize) = (Duration::from_secs(3), 64 << 20);
 /// One fetch holds a shard for some tens of microseconds.

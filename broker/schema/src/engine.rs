@@ -46,7 +46,9 @@ impl Engine {
                 Parsed::Avro(avro) => avro.inlined_text(),
                 _ => schema.text.clone(),
             }),
-            Job::Decode { schema, payloads, style } => Answer::Decoded(self.parsed(schema)?.decode_some(payloads, *style)),
+            Job::Decode { schema, payloads, style, is_frugal } => {
+                Answer::Decoded(self.parsed(schema)?.decode_some(payloads, *style, *is_frugal))
+            }
             Job::Encode { schema, message, texts } => {
                 let parsed = self.parsed(schema)?;
                 Answer::Encoded(texts.iter().map(|text| parsed.encode(message, text).map_err(brief)).collect())
@@ -145,7 +147,7 @@ impl Parsed {
     }
 
     /// Decodes payloads until the answer is full.
-    fn decode_some(&self, payloads: &[Payload], style: Style) -> Vec<Result<String, String>> {
+    fn decode_some(&self, payloads: &[Payload], style: Style, is_frugal: bool) -> Vec<Result<String, String>> {
         let mut texts = Vec::new();
         let mut bytes = 0;
         for payload in payloads {
@@ -156,6 +158,12 @@ impl Parsed {
             };
             // A record may have been refused for the size of its text, which takes time too.
             bytes += text.as_ref().map_or(ANSWER_BYTES / 512, String::len);
+            let text = match text {
+                Ok(text) if is_frugal && text.len() > frugal_bytes_max(payload.bytes.len()) => {
+                    Err(format!("its {} bytes take {} as JSON, which is too much to show here", payload.bytes.len(), text.len()))
+                }
+                text => text,
+            };
             texts.push(text.map_err(brief));
             if bytes >= ANSWER_BYTES {
                 break;
@@ -177,6 +185,11 @@ impl Parsed {
 /// The metadata keeps these, so neither the hash nor the layout of the texts may change without a feature level.
 fn fingerprint(format: Format, text: &str) -> Fingerprint {
     Sha256::new().chain_update(format.name()).chain_update([0]).chain_update(text).finalize().into()
+}
+
+/// Names of fields and their defaults make a text much longer than its payload, but seldom this much.
+fn frugal_bytes_max(payload_bytes: usize) -> usize {
+    ((16 << 10) + 32 * payload_bytes).min(4 << 20)
 }
 
 /// Libraries quote whole schemas and records in their errors.

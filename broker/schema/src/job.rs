@@ -181,7 +181,7 @@ pub(crate) enum Job<'a> {
     Compare { new: Cow<'a, Schema>, older: Cow<'a, [Schema]>, direction: Direction },
     Descriptor(Cow<'a, Schema>),
     Inline(Cow<'a, Schema>),
-    Decode { schema: Cow<'a, Schema>, payloads: Cow<'a, [Payload]>, style: Style },
+    Decode { schema: Cow<'a, Schema>, payloads: Cow<'a, [Payload]>, style: Style, is_frugal: bool },
     Encode { schema: Cow<'a, Schema>, message: Cow<'a, Message>, texts: Cow<'a, [String]> },
 }
 

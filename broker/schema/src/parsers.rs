@@ -72,11 +72,26 @@ impl Parsers {
     /// For each payload one line of JSON, or why it does not decode. The texts can be much larger than the payloads: those after the first
     /// 256 MiB of a call are refused.
     pub fn decode(&self, schema: &Schema, payloads: &[Payload], style: Style) -> Result<Vec<Result<String, String>>, Error> {
+        self.decode_all(schema, payloads, style, false)
+    }
+
+    /// The same for a caller with little memory: a text is refused if it exceeds 4 MiB, or 32 times its payload and 16 KiB.
+    pub fn decode_frugally(&self, schema: &Schema, payloads: &[Payload], style: Style) -> Result<Vec<Result<String, String>>, Error> {
+        self.decode_all(schema, payloads, style, true)
+    }
+
+    fn decode_all(
+        &self,
+        schema: &Schema,
+        payloads: &[Payload],
+        style: Style,
+        is_frugal: bool,
+    ) -> Result<Vec<Result<String, String>>, Error> {
         let mut decoded = Vec::with_capacity(payloads.len());
         let mut text_bytes = 0;
         while decoded.len() < payloads.len() && text_bytes < DECODED_BYTES_MAX {
             let part = first_job(&payloads[decoded.len()..], |payload| payload.bytes.len());
-            let job = Job::Decode { schema: Cow::Borrowed(schema), payloads: Cow::Borrowed(part), style };
+            let job = Job::Decode { schema: Cow::Borrowed(schema), payloads: Cow::Borrowed(part), style, is_frugal };
             let Answer::Decoded(texts) = self.run(&job)? else { return Err(wrong_answer()) };
             text_bytes += texts.iter().flatten().map(String::len).sum::<usize>();
             decoded.extend(texts);

@@ -7,7 +7,7 @@ use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
 use coreline_cli::embed::{OwnNode, Route};
-use coreline_console::{Options, Process, Work, api};
+use coreline_console::{Options, Process, Schemas, Work, api};
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 
@@ -105,7 +105,9 @@ fn start_console(node: &Node<'_>) -> Result<(), Fatal> {
         .through(listener, "CONSOLE")
         .ok_or_else(|| Fatal::new(format!("console.listener: listener {} has no address", listener.name)))?;
     let advertised = node.endpoints.iter().map(|endpoint| &endpoint.host);
+    let (url, settings) = (config.console_schema_registry_url.as_deref(), config.console_schema_registry_config.as_deref());
     let options = Options {
+        schemas: Schemas::new(url, settings, config.console_schema_dir.as_deref()).map_err(Fatal::new)?,
         mechanisms: mechanisms(config, listener),
         is_read_only: config.console_read_only,
         host_names: config.console_host_names.iter().flatten().chain(advertised).chain([&wanted.host]).cloned().collect(),

@@ -1,11 +1,13 @@
-//! Chromium logs in, creates, produces, searches, resets and deletes, by keyboard. The steps are in `clients/browser/main.js`.
+//! Chromium logs in, creates, produces, searches, decodes, resets and deletes, by keyboard. The steps are in `clients/browser/main.js`.
 
 use std::process::Command;
 
+use coreline_registry::SchemaType;
 use coreline_testkit::toolchain::{Recipe, prepare};
 use coreline_testkit::{PATIENCE, cli, needs, process};
 
 use crate::CORELINE;
+use crate::decoding::{ORDER, ORDER_HEX, register_order, send};
 use crate::visitor::{Node, SECURED};
 
 const CHROMIUM: &str = "chromium-headless-shell";
@@ -30,6 +32,13 @@ fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
     node.run(r"produce events -f %v\n", [records.as_bytes(), b"\xff\0<b>\n"].concat());
     let group = "<img src=x onerror=alert(1)>";
     cli::run(CORELINE, node.broker.addr, &["group", "reset", group, "--to=earliest", "--topic=events", "--execute"], "").ok();
+    let id = register_order(&node, "sales-value");
+    let note = format!(r#",{{"name":"note","type":"string","default":"","doc":"{group}"}}]}}"#);
+    node.register("sales-value", SchemaType::Avro, &ORDER.replace("]}", &note), &[("City", "city")]);
+    send(&node, "sales", &[format!("{:016x}:00{id:08x}{ORDER_HEX}", 42), format!("{:016x}:00000003e7e807", 43)]);
+    // A step of a search reads 8 MiB. Only the keys are searched, which is quick.
+    let padded = |n: usize| format!("{}:{}\n", if n.is_multiple_of(100) { "needle" } else { "hay" }, "x".repeat(100_000));
+    node.run("produce logs --create -z zstd --batch-bytes 4000000 -X linger.ms=5000 -K :", (0..=100).map(padded).collect::<String>());
 
     let chromium =
         std::env::split_paths(&std::env::var_os("PATH").unwrap()).map(|folder| folder.join(CHROMIUM)).find(|path| path.is_file());

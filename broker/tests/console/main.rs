@@ -8,10 +8,12 @@ mod browser;
 #[path = "../node/security/certificates.rs"]
 mod certificates;
 mod cluster;
+mod decoding;
 mod downloads;
 mod forms;
 mod groups;
 mod lag;
+mod lists;
 mod logins;
 #[allow(dead_code)]
 #[path = "../node/security/provider.rs"]

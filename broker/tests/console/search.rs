@@ -42,3 +42,42 @@ fn records_that_are_fetched_twice_count_once() {
     // On a slow host the first step ends early.
     assert!(read == 23 || read < 23 && page.0.contains("Continue"), "{read}");
 }
+
+#[test]
+fn the_steps_of_a_search_add_up_to_one_claim() {
+    let node = Node::start(&[]);
+    let visitor = node.visitor();
+    // Values make the steps end, and only the short keys are searched.
+    node.run(
+        "produce t --create -z zstd -K :",
+        "first:\n".to_owned() + &(0..100).map(|n| format!("{n}:{}\n", "x".repeat(100_000))).collect::<String>(),
+    );
+    let last_step = |query: &str| {
+        let mut page = visitor.get(&format!("/records?topic=t&from=oldest&in=key&quick=1&{query}")).is(200, "Continue").is(200, " %)");
+        while let Some(next) = page.all("rel=\"next\" href=\"", "\"").pop() {
+            page = visitor.get(&next);
+        }
+        page.is(200, "after reading 101 records")
+    };
+    last_step("match=regex&q=absent").is(200, NO_MATCH);
+    last_step("match=regex&q=first%7C99").is(200, "2 records found").is(200, "list=0.0_0.100");
+    // Only the first step meets a record that comes close.
+    last_step("match=regex&q=FIRST").is(200, "No exact match").is(200, "offset=0\">Open it");
+    visitor.get("/records?topic=t&q=x&cursor=0.1&sofar=1.2").is(400, "damaged");
+}
+
+#[test]
+fn a_search_by_key_reads_few_partitions_and_says_so() {
+    let node = Node::start(&[]);
+    let visitor = node.visitor();
+    node.run("topic create t -p 8", "");
+    node.run("produce t -K :", (0..160).map(|n| format!("key-{n}:{n}\n")).collect::<String>());
+    let search = |query: &str| visitor.get(&format!("/records?topic=t&match=key&{query}"));
+    let page = search("q=key-7").is(200, "Only partition ");
+    assert_eq!(page.values(), ["7"]);
+    assert!(page.all("after reading ", " ")[0].parse::<usize>().unwrap() < 60);
+    assert!(!search("q=absent").is(200, "No match in the key's partition").is(200, "home=all").0.contains(NO_MATCH));
+    search("q=absent&home=all").is(200, NO_MATCH).is(200, "after reading 160 records");
+    node.run("topic add-partitions t --to 9", "");
+    assert_eq!(search("q=key-7").is(200, "All partitions are read").values(), ["7"]);
+}

@@ -3,6 +3,8 @@
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 
+use coreline_client::{Cluster, Settings};
+use coreline_registry::{Proposal, Reference, Schema, SchemaType, SubjectVersion};
 use coreline_testkit::cli::{self, Ran};
 use coreline_testkit::{self as testkit, Broker};
 use tempfile::TempDir;
@@ -53,6 +55,24 @@ impl Node {
         if !rights.is_empty() {
             self.run(&format!("acl add {user} {rights}"), "");
         }
+    }
+
+    /// Each reference is a name and a subject, whose first version it means.
+    pub(crate) fn register(&self, subject: &str, format: SchemaType, text: &str, references: &[(&str, &str)]) -> SubjectVersion {
+        let settings = Settings {
+            brokers: vec![self.broker.addr.to_string()],
+            client_id: "test".into(),
+            timeout: testkit::PATIENCE,
+            answer: testkit::PATIENCE,
+            stop: Default::default(),
+            security: Default::default(),
+            host: None,
+            notify: |_| {},
+        };
+        let references =
+            references.iter().map(|(name, subject)| Reference { name: (*name).into(), subject: (*subject).into(), version: 1 });
+        let schema = Schema { references: references.collect(), ..Schema::new(format, text) };
+        Cluster::connect(settings).unwrap().schemas().register(Proposal::new(subject, schema)).unwrap()
     }
 
     pub(crate) fn visitor(&self) -> Visitor {

@@ -1,5 +1,6 @@
 //! `coreline consume`: its arguments. Reads partitions directly (`read`) or as a member of a group (`group`, `share`).
 
+mod decoded;
 mod group;
 mod read;
 mod share;
@@ -8,9 +9,11 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
+use self::decoded::{DecodeArgs, Decoding};
 use crate::client::metadata::Topics;
 use crate::client::records::Fetched;
 use crate::client_config::{ClientConfig, Key};
+use crate::decode::Part;
 use crate::failure::Failure;
 use crate::out::Out;
 use crate::pattern::Pattern;
@@ -28,6 +31,7 @@ const EXAMPLES: &str = "\
   coreline consume orders -o end                     what comes from now on
   coreline consume orders -e -f '%p %o %k=%v\\n'      all there is, with partition and offset
   coreline consume orders -o @-1h -n 10              ten records of the last hour
+  coreline consume orders --decode                   Avro, Protobuf and JSON Schema as JSON
   coreline consume orders -g shop                    as a member of the group shop
   coreline consume jobs -g workers --share           as a worker of a queue";
 
@@ -95,6 +99,8 @@ pub struct ConsumeArgs {
     /// Print control characters in keys and values unescaped, even to a terminal.
     #[arg(long)]
     raw: bool,
+    #[command(flatten)]
+    decode: DecodeArgs,
 }
 
 /// Isolation levels.
@@ -174,6 +180,14 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
         wait: config.millis(Key::FetchWait)?.unwrap_or(WAIT).min(Duration::from_secs(5)),
     };
     let (form, null) = form(args).map_err(Failure::Usage)?;
+    let is_printed = |part| match &form {
+        Form::Pieces(pieces) if !args.remote.out().json => {
+            let wanted = if part == Part::Key { Field::Key } else { Field::Value };
+            pieces.iter().any(|piece| matches!(piece, Piece::Field(field, _) if *field == wanted))
+        }
+        _ => true,
+    };
+    let rules = args.decode.rules(is_printed)?;
     let membership = group.map(|group| group::terms(group, args.instance.as_deref(), args.no_commit, &config)).transpose()?;
     let mut session = args.remote.open_with(&config)?;
     session.catch_interrupts()?;
@@ -182,13 +196,15 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
         Form::Pieces(pieces) if !session.out.json => Some(Writer { pieces, null, harmless: session.out.terminal && !args.raw }),
         _ => None,
     };
-    let mut printer = Printer { writer, count: 0, limit: plan.limit, line: Vec::new() };
+    let decoding = rules.map(|rules| args.decode.start(rules, &session.cluster, &config)).transpose()?;
+    let mut printer = Printer { writer, decoding, count: 0, limit: plan.limit, line: Vec::new() };
     let result = match group.zip(membership.as_ref()) {
         Some((group, _)) if args.share => share::run(&mut session, group, &plan, &mut printer),
         Some((_, terms)) => group::run(&mut session, terms, &plan, &mut printer),
         None => read::run(&mut session, &plan, &mut printer),
     };
     let flushed = session.out.flush();
+    printer.decoding.iter().for_each(Decoding::finish);
     let end = result?;
     flushed?;
     let bounded = plan.limit.is_some() || plan.to_end || plan.range.to.is_some() || plan.idle.is_some();
@@ -244,6 +260,7 @@ fn topics(session: &mut Session, given: &[Pattern]) -> Result<Vec<String>, Failu
 pub(crate) struct Printer {
     /// `None` for JSON.
     writer: Option<Writer>,
+    decoding: Option<Decoding>,
     pub(crate) count: u64,
     limit: Option<u64>,
     line: Vec<u8>,
@@ -254,9 +271,14 @@ impl Printer {
     pub(crate) fn print(&mut self, out: &mut Out, record: &Fetched<'_>) -> Result<bool, Failure> {
         self.count += 1;
         self.line.clear();
-        match &self.writer {
-            None => record_json::write(record, &mut self.line).map_err(Failure::Failed)?,
-            Some(writer) => writer.write(record, self.count, &mut self.line),
+        match (&self.writer, self.decoding.as_mut().map(|decoding| decoding.read(record))) {
+            (None, None) => record_json::write(record, &mut self.line).map_err(Failure::Failed)?,
+            (None, Some(readings)) => record_json::write_decoded(record, &readings, &mut self.line).map_err(Failure::Failed)?,
+            (Some(writer), None) => writer.write(record, self.count, &mut self.line),
+            (Some(writer), Some(readings)) => {
+                let [key, value] = Part::ALL.map(|part| readings[part as usize].text().map(str::as_bytes).or(part.of(record)));
+                writer.write(&Fetched { key, value, ..record.clone() }, self.count, &mut self.line);
+            }
         }
         out.bytes(&self.line)?;
         Ok(self.limit.is_none_or(|limit| self.count < limit))

@@ -1,6 +1,8 @@
 //! `Client`: the command line for the web console. It returns the data that commands print, and runs the commands that change something.
 
+mod activity;
 pub(crate) mod hosted;
+mod key_home;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,12 +15,14 @@ use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 
 pub use self::hosted::Ran;
+pub use self::key_home::KeyHome;
 pub use crate::client::Partition;
 pub use crate::client::groups::{Described, DescribedMember, Listed};
 pub use crate::client::host::{OwnNode, Room};
 pub use crate::client::metadata::{Topic, TopicPartition};
 pub use crate::client::peek::{Peek, Peeked};
 pub use crate::client::records::Fetched;
+pub use crate::client::schemas::{SchemaError, Schemas};
 pub use crate::client::transactions::Transaction;
 pub use crate::cluster::nodes::NodeRow;
 pub use crate::group::show::{GroupDetail, LagRow};
@@ -29,6 +33,7 @@ pub use crate::record_json::{write as write_json, write_headers};
 pub use crate::user::UserRow;
 
 use crate::acl::rights::{self, Rules};
+use crate::activity::{Activity, Subject};
 use crate::client::host::Host;
 use crate::client::metadata::Topics;
 use crate::client::offsets::{LATEST, by_topic};
@@ -36,6 +41,7 @@ use crate::client::produce::NewRecord;
 use crate::client::sasl::Sasl;
 use crate::client::{ClientError, Cluster, Security, Settings, Stop, To, topic_name};
 use crate::config::rows::{self, ConfigRow, Resource};
+use crate::decode::Catalog;
 use crate::failure::Failure;
 use crate::health::{ASK_CALLER, Caller, Health, State, TAG};
 use crate::{cluster, group, latency, quota, range, user};
@@ -172,7 +178,38 @@ impl Client {
 
     /// The samples of `cluster latency`.
     pub fn latency(&mut self, window: latency::Window) -> Result<latency::Samples, Failure> {
-        latency::fetch(&mut self.0, window)
+        self.latency_of(window, &latency::Scope::default())
+    }
+
+    /// The same with `--topic` or `--client`.
+    pub fn latency_of(&mut self, window: latency::Window, scope: &latency::Scope) -> Result<latency::Samples, Failure> {
+        latency::fetch(&mut self.0, window, scope)
+    }
+
+    /// Rates, and the history of rates or lags, from all nodes.
+    pub fn activity(&mut self, subject: &Subject) -> Result<Activity, Failure> {
+        Ok(activity::fetch(&mut self.0, subject)?)
+    }
+
+    /// As `config get broker`.
+    pub fn node_settings(&mut self, node: i32) -> Result<Vec<ConfigRow>, Failure> {
+        Ok(rows::describe(&mut self.0, &Resource::Broker(node), None)?)
+    }
+
+    /// The cluster's schema registry.
+    pub fn registry(&mut self) -> Schemas<'_> {
+        self.0.schemas()
+    }
+
+    /// Where a decoder gets its schemas: from `other`, or else from the cluster as this user.
+    pub fn catalog(&self, other: Option<Arc<coreline_http::Registry>>) -> Catalog {
+        Catalog::new(&self.0, other)
+    }
+
+    /// Where the records of a key are likely to be. It reads some of the topic's oldest and newest records.
+    pub fn key_home(&mut self, topic: &Topic, key: &str) -> KeyHome {
+        let count = topic.partitions.len() as u32;
+        key_home::decide(key, count, &self.0.sample_keys(&topic.name, count))
     }
 
     /// The open transactions, oldest first.

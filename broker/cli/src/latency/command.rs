@@ -7,7 +7,8 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{
-    Api, KEPT_MS, Missing, Report, SLOWEST_MAX, ShardRow, SlowRow, Stack, StageShare, Window, analyze, fetch, show_share, show_us,
+    Api, INTERVAL_MS, KEPT_MS, Missing, Report, SLOWEST_MAX, Scope, ShardRow, SlowRow, Stack, StageShare, Window, analyze, fetch,
+    scope_note, show_share, show_us,
 };
 use crate::failure::Failure;
 use crate::moment::{parse_duration, parse_time, say_zone, show_time};
@@ -29,6 +30,12 @@ pub(crate) struct LatencyArgs {
     /// Only the requests to this node.
     #[arg(long, value_name = "ID")]
     node: Option<i32>,
+    /// Only the requests for this topic. Nodes count them apart from the first such command on, which waits 5s for that.
+    #[arg(short = 't', long, value_name = "TOPIC")]
+    topic: Option<String>,
+    /// The same for the requests with this client id.
+    #[arg(long, value_name = "ID", alias = "client-id")]
+    client: Option<String>,
     /// How many of the slowest shards and requests the text lists.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(..=SLOWEST_MAX as i64))]
     top: u8,
@@ -41,13 +48,23 @@ pub(crate) struct LatencyArgs {
 struct Printed<'a> {
     reports: &'a [Report],
     missing: &'a [Missing],
+    /// With --topic or --client, if the nodes have not counted for the whole time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    counted_since_ms: Option<i64>,
 }
 
 pub(crate) fn latency(remote: &Remote, args: &LatencyArgs) -> Result<(), Failure> {
     let window = window(args, crate::now_ms()).map_err(Failure::Usage)?;
     args.until.as_deref().into_iter().for_each(say_zone);
     let mut session = remote.through(args.local.clone()).open()?;
-    let mut samples = fetch(&mut session.cluster, window)?;
+    let scope = Scope { topic: args.topic.clone(), client: args.client.clone() };
+    let mut samples = fetch(&mut session.cluster, window, &scope)?;
+    if window.until_ms.is_none() && samples.nodes.iter().filter_map(|node| node.scoped.as_ref()).any(|scoped| scoped.is_new) {
+        note!("the nodes have begun to count these requests apart; measuring for 5s");
+        #[allow(clippy::disallowed_methods, reason = "a command, not a shard")]
+        std::thread::sleep(std::time::Duration::from_millis(INTERVAL_MS.unsigned_abs()));
+        samples = fetch(&mut session.cluster, window, &scope)?;
+    }
     if let Some(id) = args.node {
         samples.nodes.retain(|node| node.node == id);
         samples.missing.retain(|node| node.node == id);
@@ -61,7 +78,7 @@ pub(crate) fn latency(remote: &Remote, args: &LatencyArgs) -> Result<(), Failure
     reports.sort_by_key(|report| Reverse(report.verdict.as_ref().map(|verdict| verdict.mean_us)));
     let out = &mut session.out;
     if out.json {
-        out.value(&Printed { reports: &reports, missing: &samples.missing })?;
+        out.value(&Printed { reports: &reports, missing: &samples.missing, counted_since_ms: samples.counted_since_ms() })?;
         return out.flush();
     }
     for Missing { node, why } in &samples.missing {
@@ -74,6 +91,14 @@ pub(crate) fn latency(remote: &Remote, args: &LatencyArgs) -> Result<(), Failure
     }
     let when =
         window.until_ms.map_or_else(|| format!("the last {}", args.last), |ms| format!("the {} before {}", args.last, show_time(ms)));
+    let since = samples.counted_since_ms().filter(|_| window.until_ms.is_none());
+    let mut when = since.map_or(when, |ms| format!("the time since {}", show_time(ms)));
+    for (noun, name) in [("for topic", &scope.topic), ("from client", &scope.client)] {
+        when.extend(name.as_ref().map(|name| format!(" {noun} '{name}'")));
+    }
+    if let Some(note) = scope_note(&samples) {
+        out.line(&format!("note: {note}"))?;
+    }
     for (place, report) in reports.into_iter().enumerate() {
         if place > 0 {
             out.line("")?;
@@ -99,7 +124,8 @@ fn print(out: &mut Out, mut report: Report, when: &str, top: usize) -> Result<()
     let figures = [("p50", all.p50_us), ("p99", all.p99_us), ("p99.9", all.p999_us)];
     let figures: String = figures.iter().filter_map(|(name, us)| Some(format!(", {name} <= {}", show_us((*us)?)))).collect();
     out.title(&format!("{}: {} in {when}{figures}", report.api.name(), count(report.requests as usize, "request")))?;
-    let Some(verdict) = &report.verdict else { return Ok(()) };
+    report.slowest.truncate(top);
+    let Some(verdict) = &report.verdict else { return section(out, &report.slowest) };
     out.line(&verdict.sentence)?;
     out.line(&format!("  next: {}", verdict.next))?;
     for note in &report.notes {
@@ -108,7 +134,6 @@ fn print(out: &mut Out, mut report: Report, when: &str, top: usize) -> Result<()
     report.shards.retain(|shard| shard.requests > 0);
     report.shards.sort_by_key(|shard| Reverse(shard.largest.as_ref().map(|stage| stage.mean_us)));
     report.shards.truncate(top);
-    report.slowest.truncate(top);
     section(out, &report.stacks)?;
     section(out, &report.shards)?;
     section(out, &report.slowest)

@@ -1,5 +1,6 @@
 //! `coreline produce`: its arguments, and reading records from standard input, a file or the command line. `produce::send` sends them.
 
+mod encoded;
 mod placement;
 mod send;
 
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use coreline_wire::record::Compression;
 
+use self::encoded::EncodeArgs;
 use self::send::{Base, Sender, Target};
 use crate::client::partitioner::Spread;
 use crate::client::produce::{NewRecord, Producing};
@@ -39,6 +41,7 @@ const NOT_FOR_TABLES: [&str; 5] = ["format", "values", "tombstone", "keyless", "
 
 const EXAMPLES: &str = "\
   coreline produce orders -k alice -v 'two lamps'
+  coreline produce orders --schema orders-value <o.jsonl    JSON, sent as Avro or Protobuf
   coreline produce orders -K : --file orders.txt            lines such as alice:two lamps
   coreline produce orders -K ';' --csv --file orders.csv    saved by a spreadsheet
   coreline produce orders --key-column id --file orders.csv with a title row
@@ -138,6 +141,8 @@ pub struct ProduceArgs {
     /// Print partition and offset of each batch.
     #[arg(long)]
     verbose: bool,
+    #[command(flatten)]
+    encode: EncodeArgs,
 }
 
 /// Compression codecs.
@@ -259,7 +264,9 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         }
     };
     let mut session = args.remote.open_with(&config)?;
+    let encoders = args.encode.encoders(&session.cluster, &config)?;
     let mut sender = Sender::new(&mut session, target, base, producing)?;
+    sender.encode_with(encoders);
     let result = match input {
         None => {
             let value = |v: &String| Described {
@@ -323,7 +330,10 @@ fn pump(
         // With nothing to send, wake up regularly to notice a signal.
         let wait =
             due.map_or(Duration::from_millis(100), |due| due.saturating_duration_since(Instant::now()).min(Duration::from_millis(100)));
-        match from.recv_timeout(wait) {
+        let received = from.recv_timeout(wait);
+        // Encoding a few records takes as long as they may linger. Batches would be tiny although more input waits.
+        let is_behind = sender.encodes() && received.is_ok();
+        match received {
             Ok(Event::Record(described)) => sender.add(session, *described)?,
             Ok(Event::Note(note)) => note!("{note}"),
             Ok(Event::End(result)) => {
@@ -334,7 +344,7 @@ fn pump(
             Err(RecvTimeoutError::Disconnected) => return sender.flush(session),
         }
         due = if sender.is_empty() { None } else { due.or_else(|| Some(Instant::now() + linger)) };
-        if due.is_some_and(|due| due <= Instant::now()) {
+        if !is_behind && due.is_some_and(|due| due <= Instant::now()) {
             sender.flush(session)?;
             due = None;
         }

@@ -7,6 +7,8 @@ use serde::Serialize;
 use super::placement::{Origin, Placement};
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::client::produce::{Placed, Producer, Producing};
+use crate::decode::Part;
+use crate::decode::encode::Encoder;
 use crate::failure::Failure;
 use crate::now_ms;
 use crate::remote::Session;
@@ -66,6 +68,8 @@ pub(crate) struct Sender {
     target: Target,
     base: Base,
     producer: Producer,
+    /// For keys and for values.
+    encoders: [Option<Encoder>; 2],
     partitioner: Partitioner,
     /// Number of partitions by topic, for topics seen so far.
     counts: BTreeMap<String, u32>,
@@ -97,6 +101,7 @@ impl Sender {
             target,
             base,
             producer,
+            encoders: [None, None],
             partitioner,
             counts,
             placements: BTreeMap::new(),
@@ -107,6 +112,16 @@ impl Sender {
             place: 0,
             sent: Sent::default(),
         })
+    }
+
+    /// Has keys and values encoded from JSON.
+    pub(crate) fn encode_with(&mut self, encoders: [Option<Encoder>; 2]) {
+        self.encoders = encoders;
+    }
+
+    /// Whether it encodes keys or values.
+    pub(crate) fn encodes(&self) -> bool {
+        self.encoders.iter().any(Option::is_some)
     }
 
     /// Sets what places in the input count.
@@ -128,6 +143,18 @@ impl Sender {
     pub(crate) fn add(&mut self, session: &mut Session, described: Described) -> Result<(), Failure> {
         let Described { mut record, topic, partition, timestamp, time_note, place } = described;
         record.key = record.key.or_else(|| self.base.key.clone());
+        for (part, bytes) in Part::ALL.into_iter().zip([&mut record.key, &mut record.value]) {
+            let Some((encoder, bytes)) = self.encoders[part as usize].as_ref().zip(bytes.as_mut()) else { continue };
+            match encoder.encode(bytes) {
+                Ok(encoded) => *bytes = encoded,
+                Err(why) => {
+                    // As after any mistake in the input, the records before it are sent.
+                    self.flush(session)?;
+                    let at = self.unit.map(|unit| format!("{unit} {place} of the input: ")).unwrap_or_default();
+                    return Err(Failure::Failed(format!("{at}the {} {why}", part.name())));
+                }
+            }
+        }
         record.headers.extend(self.base.headers.iter().cloned());
         let (target, own) = (&self.target, !self.target.whole);
         let time = if own { timestamp.or(self.base.timestamp) } else { self.base.timestamp.or(timestamp) };

@@ -131,6 +131,10 @@ impl Change {
         let (params, shown) = (visit.params, self.shown(visit.params));
         let is_preview = self.preview.is_some() && params.get("previewed") != shown;
         let line = self.command(params, is_preview)?;
+        // The record would get an id of this cluster's registry, which means something else to its readers.
+        if (params.has("schema") || params.has("key-schema")) && visit.site.options.schemas.has_other_registry() {
+            return Err(Trouble::input("This console decodes by another registry. Encode with `coreline produce --registry URL`."));
+        }
         if let Some(wanted) = self.confirm.filter(|_| !is_preview).map(|field| harmless(params.get(field)))
             && params.get("confirm").trim() != wanted.trim()
         {

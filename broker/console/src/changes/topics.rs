@@ -107,6 +107,8 @@ pub(super) const ALL: &[Change] = &[
             Field("value", "Value", Lines, ""),
             Field("tombstone", "Send a null value, which deletes the key in a compacted topic", Check, ""),
             Field("coding", "Key and value are", Menu(CODINGS), ""),
+            Field("schema", "Schema of the value", Optional, "A subject, such as `TOPIC-value`. The value is then JSON, and is encoded."),
+            Field("key-schema", "Schema of the key", Optional, ""),
             Field("headers", "Headers", Lines, "One `NAME=VALUE` on each line."),
             Field("partition", "Partition", Number(0), "Chosen by the key if empty."),
         ],
@@ -177,6 +179,7 @@ fn produce(params: &Params) -> Result<Line, Trouble> {
         return Err(Trouble::input("A record with a null value needs a key, and the field Value must be empty."));
     }
     let line = on_topic("produce", params)?.option("partition", params.get("partition").trim());
+    let line = line.option("schema", params.get("schema").trim()).option("key-schema", params.get("key-schema").trim());
     let line = pairs(params, "headers")?.iter().fold(line, |line, (name, value)| line.value("header", &format!("{name}={value}")));
     if params.choice("coding", CODINGS)? == "text" {
         let line = line.option("key", params.get("key")).flag("tombstone", is_null);

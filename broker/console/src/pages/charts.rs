@@ -52,7 +52,7 @@ pub(super) fn heat_map(map: &HeatMap, chosen: Option<i64>, link: &dyn Fn(i64) ->
             }
             .legend {
                 span { "1 " @for shade in 1..=SHADES { b class={ "heat" (shade) } {} } (count(most as usize, "request")) }
-                @if map.columns.iter().any(|column| column.gap) { span { b.gap {} "before a node's start" } }
+                @if map.columns.iter().any(|column| column.gap) { span { b.gap {} "not counted" } }
                 span { "Times are UTC. Choose a column to see only those 5 s." }
             }
         }

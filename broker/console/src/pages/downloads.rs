@@ -4,14 +4,15 @@ use std::io::Write;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use coreline_cli::decode::{Reading, Readings};
 use coreline_cli::embed::{Fetched, Partition, Peek, Topic};
 
 use super::{record, records, topics};
 use crate::Work;
 use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND, ROWS};
-use crate::memory::Memory;
 use crate::outlet::Download;
-use crate::records::filter::{Filter, Verdict};
+use crate::records::filter::{Doubt, Filter, Verdict};
+use crate::records::sieve::{self, Sieve};
 use crate::records::{csv, reader};
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
@@ -24,7 +25,7 @@ pub(super) fn download(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
     let topic = topics::named(visit)?;
     let format = visit.params.choice("format", FORMATS)?;
     let download = Download::new(visit.outlet, &format!("{}.{format}", topic.name));
-    let mut file = File { download, is_csv: format == "csv", memory: &visit.site.memory };
+    let mut file = File { download, is_csv: format == "csv" };
     if file.is_csv {
         file.download.write_all(csv::TITLES.as_bytes())?;
     }
@@ -38,7 +39,6 @@ pub(super) fn download(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
 struct File<'a> {
     download: Download<'a>,
     is_csv: bool,
-    memory: &'a Memory,
 }
 
 impl File<'_> {
@@ -70,18 +70,19 @@ fn selected(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result
     }
     let bounds = visit.kafka()?.bounds(&partitions, committed)?;
     let starts = visit.kafka()?.resolve(records::start(params)?.unwrap_or(coreline_cli::embed::Point::Earliest), &bounds)?;
-    let mut export = Export { filter, committed, file, records: 0, flushed: Instant::now(), is_lowered: false };
+    let decoder = sieve::decoder(visit, &topic.name, filter.is_some())?;
+    let mut sieve = Sieve { filter, decoder, memory: &visit.site.memory };
+    let mut export = Export { committed, file, records: 0, flushed: Instant::now(), is_lowered: false };
     for ((partition, bounds), first) in bounds.iter().zip(starts.values()) {
-        export.partition(visit, partition, bounds.start.max(*first)..bounds.end)?;
+        export.partition(visit, &mut sieve, partition, bounds.start.max(*first)..bounds.end)?;
     }
-    match export.filter.and_then(|filter| filter.refusal) {
+    match sieve.filter.and_then(|filter| filter.refusal) {
         Some(why) if export.records == 0 => Err(Trouble::input(why)),
         _ => Ok(()),
     }
 }
 
 struct Export<'a, 'b> {
-    filter: Option<Filter>,
     committed: bool,
     file: &'a mut File<'b>,
     /// Those that are written.
@@ -91,12 +92,18 @@ struct Export<'a, 'b> {
 }
 
 impl Export<'_, '_> {
-    fn partition(&mut self, visit: &mut Visit<'_>, partition: &Partition, mut offsets: Range<i64>) -> Result<(), Trouble> {
+    fn partition(
+        &mut self,
+        visit: &mut Visit<'_>,
+        sieve: &mut Sieve<'_>,
+        partition: &Partition,
+        mut offsets: Range<i64>,
+    ) -> Result<(), Trouble> {
         while !offsets.is_empty() {
             let peek = Peek { offsets: offsets.clone(), bytes: FETCH_BYTES, committed: self.committed };
             let mut added = Ok(());
-            let peeked = visit.kafka()?.peek(partition, &peek, &mut |record| {
-                added = self.add(record);
+            let peeked = sieve.peek(visit.kafka()?, partition, &peek, &mut |record, readings, judged| {
+                added = self.add(record, readings, judged.verdict);
                 added.is_ok()
             })?;
             added?;
@@ -112,9 +119,14 @@ impl Export<'_, '_> {
         Ok(())
     }
 
-    fn add(&mut self, record: &Fetched<'_>) -> Result<(), Trouble> {
-        crate::pace::step();
-        if reader::judge(self.filter.as_ref(), record, self.file.memory).verdict != Verdict::Match {
+    /// The search sees the decoded record, and the file gets the stored one.
+    fn add(&mut self, record: &Fetched<'_>, readings: &Readings, verdict: Verdict) -> Result<(), Trouble> {
+        let passing = readings.iter().find(|reading| matches!(reading, Reading::Failed { is_passing: true, .. })).and_then(Reading::doubt);
+        if let Some(why) = passing.filter(|_| verdict == Verdict::Doubt(Doubt::Undecoded)) {
+            let place = format!("Offset {} of partition {}", record.offset, record.partition);
+            return Err(Trouble::new(409, format!("{place} cannot be searched now, so the download would be incomplete: {why}")));
+        }
+        if verdict != Verdict::Match {
             return Ok(());
         }
         self.records += 1;

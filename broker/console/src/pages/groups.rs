@@ -3,10 +3,12 @@
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
+use coreline_cli::activity::Subject;
 use coreline_cli::embed::{DescribedMember, GroupDetail, LagRow, Listed, Peek};
 use coreline_cli::now_ms;
 use maud::{Markup, html};
 
+use super::trends;
 use crate::layout::{Page, Section};
 use crate::limits::{REMEMBERED_MAX, ROWS};
 use crate::locked;
@@ -16,7 +18,22 @@ use crate::parts::{
 };
 use crate::reply::Trouble;
 use crate::site::Visit;
+use crate::sorting::{self, Column, Rank, Sorting};
 
+/// The age of lag takes a fetch for each group, which is too much for all of them.
+const COLUMNS: &[Column] = &[
+    ("name", "Group"),
+    ("state", "State"),
+    ("lag", "#Lag"),
+    ("", "#Behind by"),
+    ("members", "#Members"),
+    ("", "Topics"),
+    ("type", "Type"),
+];
+/// Groups whose partitions are in memory at once while a list is sorted.
+const GROUPS_AT_ONCE: usize = 100;
+/// Sorting that takes longer is given up.
+const SORTED_WITHIN: Duration = Duration::from_secs(20);
 /// What one page may spend on reading the timestamps of records. The next refresh goes on from there.
 const AGES_MAX: (Duration, usize) = (Duration::from_millis(300), 4 << 20);
 /// The age of a group's lag is that of so many partitions with the most lag.
@@ -32,27 +49,25 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let body = html! {
         (figures(&totals.map(|(what, n)| (what, number(n as i64)))))
         .card {
-            (filter(visit, "Filter groups", html! {}))
+            (filter(visit, "Filter groups", sorting::kept(visit)))
             @if total == 0 {
                 (empty("No groups yet", "A group appears when a consumer joins it: `coreline consume TOPIC --group NAME`."))
             } @else if all.is_empty() {
                 (empty("No group has that in its name", "Try fewer letters. Groups that you may not describe are not listed."))
-            } @else { (listing(visit, &all, None)?) }
+            } @else { (listing(visit, all, None)?) }
         }
     };
-    Ok(Page::new(Section::Groups, "Groups", body).live(total))
+    // Such an order takes the offsets of all groups.
+    let items = if matches!(visit.params.get("sort"), "lag" | "members") { 4 * total } else { total };
+    Ok(Page::new(Section::Groups, "Groups", body).live(items))
 }
 
 /// A page of groups with their lag, in all topics or in one.
-pub(super) fn listing(visit: &mut Visit<'_>, all: &[Listed], topic: Option<&str>) -> Result<Markup, Trouble> {
-    let (shown, pager) = paged(visit, "page", all)?;
-    let client = visit.kafka()?;
-    let mut details = match client.lag(shown).map_err(Trouble::from) {
-        // Describe on the cluster lists all groups, also those that the user may not describe.
-        Err(Trouble { status: 403, .. }) => shown.chunks(1).filter_map(|one| client.lag(one).ok()?.pop()).collect(),
-        details => details?,
-    };
-    details.iter_mut().for_each(|group| group.partitions.retain(|row| topic.is_none_or(|topic| row.topic == topic)));
+pub(super) fn listing(visit: &mut Visit<'_>, all: Vec<Listed>, topic: Option<&str>) -> Result<Markup, Trouble> {
+    let sorting = Sorting::of(visit, COLUMNS)?;
+    let all = sorted(visit, &sorting, all, topic)?;
+    let (shown, pager) = paged(visit, "page", &all)?;
+    let details = details(visit, shown, topic)?;
     let mut ages = Ages::new();
     let rows = html! {
         @for group in shown { tr {
@@ -71,7 +86,45 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: &[Listed], topic: Option<&str>
             td { (group.kind) @if !["", "consumer", &group.kind].contains(&group.protocol.as_str()) { ", " (name(&group.protocol)) } }
         } }
     };
-    Ok(html! { (table(&["Group", "State", "#Lag", "#Behind by", "#Members", "Topics", "Type"], rows)) (pager) })
+    Ok(html! { (sorting.table(visit, rows)) (pager) })
+}
+
+/// Without the groups that are gone or may not be described, and with the partitions of all topics or of one.
+fn details(visit: &mut Visit<'_>, groups: &[Listed], topic: Option<&str>) -> Result<Vec<GroupDetail>, Trouble> {
+    let client = visit.kafka()?;
+    let mut details = match client.lag(groups).map_err(Trouble::from) {
+        // Describe on the cluster lists all groups, also those that the user may not describe.
+        Err(Trouble { status: 403, .. }) => groups.chunks(1).filter_map(|one| client.lag(one).ok()?.pop()).collect(),
+        details => details?,
+    };
+    details.iter_mut().for_each(|group| group.partitions.retain(|row| topic.is_none_or(|topic| row.topic == topic)));
+    Ok(details)
+}
+
+/// Over all groups, not only those of the page.
+fn sorted(visit: &mut Visit<'_>, sorting: &Sorting, groups: Vec<Listed>, topic: Option<&str>) -> Result<Vec<Listed>, Trouble> {
+    let began = Instant::now();
+    let mut numbers = Vec::with_capacity(groups.len());
+    for some in groups.chunks(GROUPS_AT_ONCE).filter(|_| matches!(sorting.by, "lag" | "members")) {
+        if began.elapsed() > SORTED_WITHIN || visit.outlet.has_left() {
+            return Err(Trouble::new(503, "Sorting so many groups takes too long. Filter them first, or use `coreline group lag`."));
+        }
+        let details = details(visit, some, topic)?;
+        let number = |detail: &GroupDetail| match sorting.by {
+            "lag" => detail.partitions.iter().filter_map(|row| row.lag).sum::<i64>() as f64,
+            _ => detail.members as f64,
+        };
+        numbers.extend(some.iter().map(|group| details.iter().find(|detail| detail.group == group.group).map(number)));
+    }
+    numbers.resize(groups.len(), None);
+    let mut ranked: Vec<_> = groups.into_iter().zip(numbers).collect();
+    sorting.apply(&mut ranked, |(group, number)| match sorting.by {
+        "name" => Rank::Text(&group.group),
+        "state" => Rank::Text(&group.state),
+        "type" => Rank::Text(&group.kind),
+        _ => Rank::of(*number),
+    });
+    Ok(ranked.into_iter().map(|(group, _)| group).collect())
 }
 
 /// The sum over the partitions that are shown. It is a lower bound if the lag of one is not known.
@@ -98,6 +151,7 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         Listed { group: id.into(), state: group.state, kind: group.kind.into(), protocol: String::new(), coordinator: group.coordinator };
     let (detail, mut ages) = (visit.kafka()?.lag(&[listed])?.pop().ok_or_else(missing)?, Ages::new());
     let lag = total_lag(&detail);
+    let history = visit.kafka()?.activity(&Subject::Group(id.to_owned())).unwrap_or_default();
     let body = html! {
         (figures(&[
             ("State", detail.state),
@@ -107,6 +161,7 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             ("Assignor", known(Some(detail.assignor).filter(|name| !name.is_empty()))),
             ("Coordinator", format!("node {}", detail.coordinator)),
         ]))
+        div { (trends::lag(&history, &detail.partitions)) }
         (card("Partitions", partitions(visit, &detail.partitions, offset, &mut ages)?))
         (card("Members", members(visit, &group.members)?))
     };

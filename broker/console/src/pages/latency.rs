@@ -1,7 +1,9 @@
 //! Why requests are slow: the report of `coreline cluster latency` with its heat map, stages, shards and slowest requests.
 
 use coreline_cli::embed::show_time;
-use coreline_cli::latency::{Api, INTERVAL_MS, KEPT_MS, Report, ShardRow, SlowRow, Window, analyze, show_share, show_us};
+use coreline_cli::latency::{
+    Api, INTERVAL_MS, KEPT_MS, Report, Scope, ShardRow, SlowRow, Window, analyze, scope_note, show_share, show_us,
+};
 use coreline_cli::now_ms;
 use maud::{Markup, html};
 
@@ -33,17 +35,19 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let shown = moment.as_ref().map_or(&whole, |moment| &moment.0);
     let line = Line::new("cluster latency").option("api", api).option("last", if at.is_some() { "5s" } else { span });
     let line = line.option("until", &until_ms.map(show_time).unwrap_or_default()).option("node", params.get("node"));
+    let line = line.option("topic", params.get("topic").trim()).option("client", params.get("client"));
     let body = html! {
+        (narrowing(visit))
         div { @for why in &left_out { (notice("warn", why)) } }
-        (summary(shown))
+        (summary(shown, !scope(visit).is_everything()))
         @if whole.requests > 0 {
             (card("Requests by time and latency", charts::heat_map(&whole.heat_map, at, &|at| visit.here(&[("at", &at.to_string())]))))
         }
         @if shown.requests > 0 {
             (card("Where the time went", charts::stacks(&shown.stacks)))
             (card("Nodes and shards", grid(visit, shown)))
-            (card("Slowest requests", slowest(visit, &shown.slowest)))
         }
+        @if !shown.slowest.is_empty() { (card("Slowest requests", slowest(visit, &shown.slowest))) }
         (command(&line.shown()))
     };
     let actions = html! {
@@ -60,15 +64,39 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     Ok(Page { actions, refresh_ms: at.is_none().then_some(INTERVAL_MS as usize), ..Page::new(Section::Latency, "Latency", body) })
 }
 
-/// The report, and a sentence for each node that is not in it.
+fn scope(visit: &Visit<'_>) -> Scope {
+    let given = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+    Scope { topic: given(visit.params.get("topic").trim()), client: given(visit.params.get("client")) }
+}
+
+/// It is not sent while the user types, because each question makes the nodes count another scope.
+fn narrowing(visit: &Visit<'_>) -> Markup {
+    let params = visit.params;
+    html! {
+        form.card.toolbar role="search" action="/latency" {
+            @for field in ["api", "last", "node"].into_iter().filter(|field| params.has(field)) {
+                input type="hidden" name=(field) value=(params.get(field));
+            }
+            input name="topic" value=(params.get("topic")) placeholder="All topics" aria-label="Topic" spellcheck="false";
+            input name="client" value=(params.get("client")) placeholder="All client ids" aria-label="Client id" spellcheck="false";
+            button { "Filter" }
+            @if !scope(visit).is_everything() { a.button href=(visit.here(&[("topic", ""), ("client", "")])) { "Show all" } }
+        }
+    }
+}
+
+/// The report, and a sentence for each node or time that is not in it.
 fn report(visit: &mut Visit<'_>, window: Window, only: Option<i64>) -> Result<(Report, Vec<String>), Trouble> {
-    let (mut samples, is_wanted) = (visit.kafka()?.latency(window)?, |node: i32| only.is_none_or(|only| only == i64::from(node)));
+    let scope = scope(visit);
+    let (mut samples, is_wanted) =
+        (visit.kafka()?.latency_of(window, &scope)?, |node: i32| only.is_none_or(|only| only == i64::from(node)));
     samples.nodes.retain(|one| is_wanted(one.node));
     samples.missing.retain(|one| is_wanted(one.node));
     if samples.nodes.is_empty() && samples.missing.is_empty() {
         return Err(Trouble::new(404, format!("There is no node {} in this cluster.", known(only))));
     }
-    let left_out = samples.missing.iter().map(|one| format!("Node {} is left out: {}.", one.node, one.why)).collect();
+    let left_out =
+        samples.missing.iter().map(|one| format!("Node {} is left out: {}.", one.node, one.why)).chain(scope_note(&samples)).collect();
     Ok((analyze(&samples, if visit.params.get("api") == "fetch" { Api::Fetch } else { Api::Produce }), left_out))
 }
 
@@ -76,10 +104,14 @@ fn at_most(us: Option<u64>) -> String {
     us.map_or_else(|| NONE.to_owned(), |us| format!("≤ {}", show_us(us)))
 }
 
-fn summary(report: &Report) -> Markup {
+fn summary(report: &Report, is_narrowed: bool) -> Markup {
     let Some(verdict) = &report.verdict else {
-        let next = "Start a client or `coreline-bench`, or choose a longer time. Nodes keep 15 minutes.";
-        return html! { .card { (empty(&format!("No {} requests in this time", report.api.name()), next)) } };
+        let next = match is_narrowed {
+            true => "The nodes count them from now on. Check the spelling if none appear.",
+            false => "Start a client or `coreline-bench`, or choose a longer time. Nodes keep 15 minutes.",
+        };
+        let when = if is_narrowed { "counted yet" } else { "in this time" };
+        return html! { .card { (empty(&format!("No {} requests {when}", report.api.name()), next)) } };
     };
     let all = report.percentiles;
     html! {
@@ -136,7 +168,9 @@ fn slowest(visit: &Visit<'_>, all: &[SlowRow]) -> Markup {
             td.tight { "node " (node) ", shard " (request.shard) @if let Some(id) = request.follower { small { "follower " (id) } } }
             td.name { @if let Some(topic) = &request.topic { (topic_link(topic)) ":" (known(request.partition)) } @else { (NONE) } }
             td.name {
-                (name(request.client.as_deref().unwrap_or(NONE)))
+                @if let Some(client) = &request.client {
+                    a href=(visit.here(&[("client", client), ("at", "")])) title="Show only this client" { (name(client)) }
+                } @else { (NONE) }
                 small { @for part in [&request.user, &request.address].into_iter().flatten() { (name(part)) " " } }
             }
             td.stages { (charts::bar(stages)) (charts::legend(&stages[..stages.len().min(2)])) }

@@ -1,14 +1,19 @@
-//! The addresses of all pages that change nothing. Lists fetch details only for their visible rows.
+//! The addresses of all pages that change nothing. Lists fetch details only for their visible rows, unless they are sorted by one.
 
 mod access;
 mod charts;
+mod diff;
 mod downloads;
 mod groups;
 mod latency;
+mod node;
 mod overview;
 pub(crate) mod record;
 mod records;
+mod schemas;
+mod search;
 mod topics;
+mod trends;
 mod verdict;
 
 use crate::reply::{Reply, Trouble};
@@ -17,14 +22,22 @@ use crate::site::Visit;
 pub(crate) fn answer(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
     let page = match visit.request.path.trim_end_matches('/') {
         "" => overview::page,
+        "/node" => node::status,
+        "/node/partitions" => node::partitions,
+        "/node/settings" => node::settings,
         "/topics" => topics::list,
         "/topic/partitions" => topics::partitions,
+        "/topic/traffic" => topics::traffic,
+        "/topic/schemas" => schemas::of_topic,
         "/topic/readers" => topics::readers,
         "/topic/settings" => topics::settings,
         "/records" => records::page,
         "/records/download" | "/records/export" => return downloads::download(visit),
         "/record" => record::page,
         "/record/download" => return record::download(visit),
+        "/schemas" => schemas::list,
+        "/schema" => schemas::one,
+        "/schema/download" => return schemas::download(visit),
         "/groups" => groups::list,
         "/group" => groups::one,
         "/latency" => latency::page,

@@ -1,12 +1,15 @@
 //! The first page: the cluster's health with next steps, its nodes and disks, moves, and open transactions.
 
+use coreline_cli::activity::Subject;
 use coreline_cli::embed::{NodeRow, show_bytes};
 use coreline_cli::health::{Health, State};
 use coreline_cli::now_ms;
 use coreline_cli::out::list;
 use maud::{Markup, html};
 
+use super::trends;
 use crate::layout::{Page, Section};
+use crate::params::link;
 use crate::parts::{
     NONE, action, badge, card, count, duration, empty, figures, known, name, number, or_notice, paged, sentence, table, topic_link,
 };
@@ -25,15 +28,18 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         return Ok(Page::new(Section::Overview, "Overview", body));
     }
     let cluster = visit.kafka()?.nodes().map_err(Trouble::from);
+    let activity = visit.kafka()?.activity(&Subject::Node).map_err(Trouble::from);
+    let actions = html! { @if let Ok(activity) = &activity { span.muted { "Cluster id " code { (name(&activity.cluster_id)) } } } };
     let body = html! {
         (verdict(&health))
         (or_notice(cluster.and_then(|(rows, state)| Ok(html! {
             (totals(visit, &rows, &state)) (nodes(visit, &rows)?) (moves(visit, &state)?)
         }))))
         @if !health.unwell.is_empty() { (unwell(visit, &health)?) }
+        (or_notice(activity.map(|activity| trends::traffic(&activity))))
         (card("Open transactions", or_notice(transactions(visit))))
     };
-    Ok(Page::new(Section::Overview, "Overview", body).live(health.partitions))
+    Ok(Page { actions, ..Page::new(Section::Overview, "Overview", body).live(health.partitions) })
 }
 
 fn verdict(health: &Health) -> Markup {
@@ -80,25 +86,14 @@ fn nodes(visit: &Visit<'_>, all: &[NodeRow]) -> Result<Markup, Trouble> {
     let (shown, pager) = paged(visit, "nodes", all)?;
     let rows = html! {
         @for node in shown { tr {
-            td { strong { (node.id) } }
+            td.tight { a href=(link("/node", &[("node", &node.id.to_string())])) { "Node " (node.id) } }
             td.tight { (name(&node.address)) @if let Some(rack) = &node.rack { small { "rack " (name(rack)) } } }
-            td {
-                (badge(if node.state == "live" { "good" } else { "bad" }, node.state))
-                @if node.drained { (badge("warn", "drained")) }
-                @if node.leaving { (badge("warn", "leaving")) }
-                @if node.disk_full { (badge("bad", "disk full")) }
-                @if node.out_of_sync > 0 { (badge("warn", &format!("{} out of sync", node.out_of_sync))) }
-            }
+            td { (badges(node)) }
             td { (known(node.quorum)) }
             td.n { (number(node.leaders as i64)) }
             td.n { (number(node.replicas as i64)) }
             td.n { (known(node.bytes.map(show_bytes))) }
-            td.tight {
-                @if let Some((free, total)) = node.volume {
-                    progress.bad[free < total / 10] value=(total - free) max=(total) aria-label="Used space" {}
-                    small { (show_bytes(free)) " free of " (show_bytes(total)) }
-                } @else { (NONE) }
-            }
+            td.tight { (disk(node)) }
             @let (label, change) = if node.drained { ("Resume", "resume-node") } else { ("Drain", "drain-node") };
             td.n { @if all.len() > 1 || node.drained { (action(visit, "small", label, change, &[("node", &node.id.to_string())])) } }
         } }
@@ -107,6 +102,25 @@ fn nodes(visit: &Visit<'_>, all: &[NodeRow]) -> Result<Markup, Trouble> {
         "Nodes",
         html! { (table(&["Node", "Address", "State", "Quorum", "#Leaders", "#Replicas", "#Size", "Disk", ""], rows)) (pager) },
     ))
+}
+
+pub(super) fn badges(node: &NodeRow) -> Markup {
+    html! {
+        (badge(if node.state == "live" { "good" } else { "bad" }, node.state))
+        @if node.drained { (badge("warn", "drained")) }
+        @if node.leaving { (badge("warn", "leaving")) }
+        @if node.disk_full { (badge("bad", "disk full")) }
+        @if node.out_of_sync > 0 { (badge("warn", &format!("{} out of sync", node.out_of_sync))) }
+    }
+}
+
+pub(super) fn disk(node: &NodeRow) -> Markup {
+    html! {
+        @if let Some((free, total)) = node.volume {
+            progress.bad[free < total / 10] value=(total - free) max=(total) aria-label="Used space" {}
+            small { (show_bytes(free)) " free of " (show_bytes(total)) }
+        } @else { (NONE) }
+    }
 }
 
 fn moves(visit: &Visit<'_>, state: &State) -> Result<Markup, Trouble> {

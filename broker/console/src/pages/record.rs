@@ -2,16 +2,17 @@
 
 use std::io::Write;
 
+use coreline_cli::decode::{Reading, Readings, show_schema};
 use coreline_cli::embed::{Fetched, Partition, Topic, show_bytes, write_json};
 use maud::{Markup, html};
 
-use super::topics;
+use super::{schemas, topics};
 use crate::layout::{Page, Section};
 use crate::limits::{ROWS, VALUE_BYTES_SHOWN};
 use crate::outlet::Download;
-use crate::params::link;
+use crate::params::{Params, link};
 use crate::parts::{action, count, name, notice, table, time, topic_link};
-use crate::records::{bytes, json, reader};
+use crate::records::{bytes, json, reader, sieve};
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
 
@@ -26,6 +27,13 @@ pub(super) fn partition(topic: &Topic, index: i64) -> Result<Partition, Trouble>
     }
 }
 
+/// The page of a record of a list, read as the list reads it.
+pub(super) fn address(params: &Params, partition: i32, offset: i64) -> String {
+    let place = [("topic", params.get("topic")), ("partition", &partition.to_string()), ("offset", &offset.to_string())];
+    let forms = sieve::FORM_FIELDS.map(|field| (field, Some(params.get(field)).filter(|form| *form != "auto").unwrap_or_default()));
+    link("/record", &[&place[..], &forms].concat())
+}
+
 /// The partition and offset that the request names.
 pub(crate) fn named(visit: &mut Visit<'_>) -> Result<(Partition, i64), Trouble> {
     Ok((partition(&topics::named(visit)?, visit.params.number("partition")?)?, visit.params.number("offset")?))
@@ -33,8 +41,10 @@ pub(crate) fn named(visit: &mut Visit<'_>) -> Result<(Partition, i64), Trouble> 
 
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let (at, view, mut content) = (named(visit)?, visit.params.choice("view", VIEWS)?, html! {});
+    let mut decoder = sieve::decoder(visit, &at.0.0, matches!(view, "auto" | "json"))?;
+    let has_links = !visit.site.options.schemas.has_other_registry();
     reader::one(visit.kafka()?, &at, &mut |record| {
-        content = show(record, view);
+        content = show(record, &decoder.one(record), view, has_links);
         Ok(())
     })?;
     let own = ["topic", "partition", "offset"].map(|field| (field, visit.params.get(field)));
@@ -46,7 +56,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
                         a href=(visit.here(&[("view", value)])) aria-current=[(*value == view).then_some("true")] { (title) }
                     }
                 }
-                a.button.small href=(link("/record", &own)) { "Link" }
+                a.button.small href=(visit.here(&[("view", "")])) { "Link" }
                 @for (part, title) in PARTS { a.button.small href=(link(&link("/record/download", &own), &[("part", part)])) { (title) } }
                 (action(visit, "small", "Resend", "resend", &[own[0], own[1], own[2], ("target", own[0].1)]))
             }
@@ -56,7 +66,8 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     Ok(Page::new(Section::Topics, &format!("Record {} of {}:{}", at.1, at.0.0, at.0.1), body))
 }
 
-fn show(record: &Fetched<'_>, view: &str) -> Markup {
+/// With `has_links`, schemas are those of the cluster's registry, which have pages.
+fn show(record: &Fetched<'_>, [key, value]: &Readings, view: &str, has_links: bool) -> Markup {
     let share = VALUE_BYTES_SHOWN / record.headers.len().clamp(1, ROWS);
     let headers = html! {
         @for (header, value) in record.headers.iter().take(ROWS) { tr {
@@ -65,8 +76,8 @@ fn show(record: &Fetched<'_>, view: &str) -> Markup {
         } }
     };
     html! {
-        (block("Key", record.key, view))
-        (block("Value", record.value, view))
+        (block("Key", record.key, key, view, has_links))
+        (block("Value", record.value, value, view, has_links))
         @if !record.headers.is_empty() { (table(&["Header", "Value"], headers)) }
         @if record.headers.len() > ROWS { (notice("info", &format!("The download has all {}.", count(record.headers.len(), "header")))) }
         p.muted {
@@ -77,21 +88,39 @@ fn show(record: &Fetched<'_>, view: &str) -> Markup {
     }
 }
 
-fn block(title: &str, whole: Option<&[u8]>, view: &str) -> Markup {
-    let Some(whole) = whole else { return html! { h3 { (title) " " em { "null" } } } };
+fn block(title: &str, stored: Option<&[u8]>, reading: &Reading, view: &str, has_links: bool) -> Markup {
+    let Some(stored) = stored else { return html! { h3 { (title) " " em { "null" } } } };
+    let whole = reading.text().map_or(stored, str::as_bytes);
     let shown = bytes::cut(whole, VALUE_BYTES_SHOWN);
     let (kind, content) = match view {
+        _ if reading.text().is_some() => ("JSON", json::indented(shown)),
         "auto" | "json" if json::is_valid(whole) => ("JSON", json::indented(shown)),
         "json" => ("not JSON", bytes::text(shown)),
         "auto" if str::from_utf8(shown).is_err() => ("not UTF-8", html! { (bytes::dump(shown)) }),
+        "auto" if reading.doubt().is_some() && bytes::is_binary(shown) => ("hex", html! { (bytes::dump(shown)) }),
         "hex" => ("hex", html! { (bytes::dump(shown)) }),
         _ => ("text", bytes::text(shown)),
     };
     html! {
-        h3 { (title) " " span.muted { (show_bytes(whole.len() as i64)) ", " (kind) } }
+        h3 {
+            (title) " " span.muted {
+                (show_bytes(stored.len() as i64)) ", " @if let Reading::Decoded { source, .. } = reading { (source) } @else { (kind) }
+                @if let Some(id) = reading.schema() {
+                    ", " @if has_links { a href=(schemas::address(id)) { (show_schema(id)) } } @else { (show_schema(id)) }
+                }
+            }
+        }
+        @if let Some(why) = reading.doubt() {
+            p.notice.warn { @if reading.text().is_some() { "It may also have a schema: " } @else { "Not decoded: " } (bytes::line(why.as_bytes(), 1_000)) }
+        } @else if *reading == Reading::Unknown {
+            p.muted { "Not decoded: it is binary and names no schema. A file in " code { "console.schema.dir" } " can supply one." }
+        }
         // A line end directly after <pre> would be dropped.
         pre.dump[matches!(kind, "hex" | "not UTF-8")] data-part=(title) { samp { (content) } }
-        @if shown.len() < whole.len() { (notice("info", "Only the first 16 KiB are shown. The download has everything.")) }
+        @if shown.len() < whole.len() {
+            @let all = if reading.text().is_some() { "`coreline consume --decode` prints" } else { "The download has" };
+            (notice("info", &format!("Only the first 16 KiB are shown. {all} everything.")))
+        }
     }
 }
 

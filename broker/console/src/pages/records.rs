@@ -4,20 +4,24 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use coreline_cli::coding::hex;
-use coreline_cli::embed::{Partition, Point, Topic, parse_point, show_bytes};
+use coreline_cli::decode::{SchemaId, show_schema};
+use coreline_cli::embed::{KeyHome, Partition, Point, Topic, parse_point, show_bytes};
 use coreline_cli::{now_ms, partition_list};
 use maud::{Markup, html};
 
-use super::{record, topics, verdict};
+use super::search::{self, NO_PROGRESS, Progress};
+use super::verdict::{self, Reach};
+use super::{record, topics};
 use crate::Work;
 use crate::layout::Page;
-use crate::limits::{BROWSE_MAX, PARTITIONS_READ_MAX, ROWS, SEARCH_MAX};
+use crate::limits::{BROWSE_MAX, PARTITIONS_READ_MAX, ROWS, SEARCH_MAX, SEARCH_STEP_MAX};
 use crate::params::{Params, link};
 use crate::parts::{count, empty, notice, select, table, time};
 use crate::records::bytes;
 use crate::records::filter::{Filter, KINDS, PLACES};
-use crate::records::reader::{Effort, PREVIEW_BYTES, Reader, Row};
+use crate::records::reader::{Effort, PREVIEW_BYTES, Preview, Reader, Row};
 use crate::records::scan::{Log, Ranges, scan};
+use crate::records::sieve::{self, FORM_FIELDS, FORMS, Sieve};
 use crate::records::tally::Claim;
 use crate::reply::Trouble;
 use crate::site::Visit;
@@ -27,6 +31,8 @@ const STARTS: &[(&str, &str)] =
 const VIEWS: &[(&str, &str)] = &[("text", "Text"), ("hex", "Hex")];
 const ISOLATIONS: &[(&str, &str)] = &[("committed", "Committed"), ("all", "All")];
 const EXPORT_HINT: &str = "The records of all pages, partition by partition";
+/// Different reasons that a list gives for its records that are not decoded.
+const REASONS_SHOWN: usize = 3;
 
 struct Found {
     rows: Vec<Row>,
@@ -39,8 +45,10 @@ struct Found {
     warnings: Vec<String>,
     /// What a search has shown, should it have no rows.
     claim: Option<Claim>,
-    /// The form excludes no partition and no offset.
-    is_whole_topic: bool,
+    reach: Reach,
+    /// With this step.
+    progress: Progress,
+    home: Option<KeyHome>,
 }
 
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
@@ -63,7 +71,7 @@ pub(super) fn places(text: &str) -> Result<Vec<(i32, i64)>, Trouble> {
     all.ok_or_else(|| Trouble::input("The position in this address is damaged. Search again."))
 }
 
-fn show_places(all: &mut dyn Iterator<Item = (i32, i64)>) -> String {
+pub(super) fn show_places(all: &mut dyn Iterator<Item = (i32, i64)>) -> String {
     all.map(|(partition, offset)| format!("{partition}.{offset}")).collect::<Vec<_>>().join("_")
 }
 
@@ -117,12 +125,15 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     let outlet = visit.outlet;
     let memory = &visit.site.memory;
     let mut warnings = Vec::new();
-    let (filter, start, partitions) = (Filter::of(params)?, start(params)?, chosen(params, topic, &mut warnings)?);
+    let (filter, start, mut partitions) = (Filter::of(params)?, start(params)?, chosen(params, topic, &mut warnings)?);
+    let is_every_partition = partitions.len() == topic.partitions.len();
+    let home = search::narrow(visit, topic, &mut partitions)?;
     let (cursor, after) = (BTreeMap::from_iter(places(params.get("cursor"))?), BTreeMap::from_iter(places(params.get("after"))?));
     let committed = is_committed(params)?;
     let is_live = params.get("from") == "live";
     let is_backward = start.is_none();
-    params.choice("view", VIEWS)?;
+    let shows_stored = params.choice("view", VIEWS)? == "hex";
+    let decoder = sieve::decoder(visit, &topic.name, filter.is_some() || !shows_stored)?;
     let to_lower = (visit.request.work() == Work::Search).then_some(&*visit.site.process);
     let client = visit.kafka()?;
     // First, so that new records cannot pass for an open transaction.
@@ -141,22 +152,29 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         };
         (!offsets.is_empty()).then_some((*index, offsets))
     });
-    let bound = if filter.is_some() && !is_live { SEARCH_MAX } else { BROWSE_MAX };
+    let ranges: Ranges = ranges.collect();
+    let (mut progress, tally) = Progress::of(params, &ranges)?;
+    let bound = match filter.is_some() && !is_live {
+        true if params.has("quick") => SEARCH_STEP_MAX,
+        true => SEARCH_MAX,
+        false => BROWSE_MAX,
+    };
     let mut reader = Reader {
         client,
         topic: &topic.name,
         is_paced: filter.is_some() || is_live,
-        filter,
-        memory,
+        sieve: Sieve { filter, decoder, memory },
+        shows_stored,
+        rows_max: ROWS - progress.listed.len(),
         committed,
         has_left: &|| outlet.has_left(),
         to_lower,
         began: Instant::now(),
         bound,
-        effort: Effort::default(),
+        effort: Effort { tally, ..Effort::default() },
     };
-    let (rows, rest) = scan(&mut reader, ranges.collect(), is_backward)?;
-    if reader.is_spent() && rows.len() == ROWS && rest.len() > 1 {
+    let (rows, rest) = scan(&mut reader, ranges, is_backward)?;
+    if reader.is_spent() && rows.len() == reader.rows_max && rest.len() > 1 {
         warnings
             .push("Not all partitions were read far enough to sort them. The next page has the rest; or choose fewer partitions.".into());
     }
@@ -167,19 +185,30 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     if let Some(partition) = reader.effort.short {
         warnings.push(format!("The leader of partition {partition} has fewer records than a moment ago. Load the page again."));
     }
+    if progress.has_gaps && warnings.is_empty() {
+        warnings.push("An earlier step of this search has left out records.".into());
+    }
     // Without rows, every warning is about records that were not read.
-    let claim = reader.filter.as_ref().map(|filter| reader.effort.tally.claim(filter, !warnings.is_empty()));
+    progress.has_gaps = !warnings.is_empty();
+    progress.bytes = progress.bytes.saturating_add(reader.effort.bytes as u64);
+    progress.listed.extend(rows.iter().map(|row| (row.partition, row.offset)));
+    let claim = reader.sieve.filter.as_ref().map(|filter| reader.effort.tally.claim(filter, progress.has_gaps));
     let is_over = rows.is_empty() && rest.is_empty() && !params.has("cursor") && !is_live;
+    let begins_at_start = bounds.values().zip(starts.values()).all(|(bounds, first)| *first <= bounds.start);
+    let reach = match &home {
+        _ if !progress.is_first_page || !progress.listed.is_empty() => Reach::Rest,
+        Some(KeyHome::Likely(_)) => Reach::KeyHome,
+        _ if begins_at_start && after.is_empty() && is_every_partition => Reach::WholeTopic,
+        _ => Reach::Part,
+    };
     match &claim {
         Some(Claim::Refused(why)) if is_over => return Err(Trouble::input(why)),
-        Some(Claim::Refused(why)) if rows.is_empty() => warnings.push(why.clone()),
+        Some(Claim::Refused(why)) if progress.listed.is_empty() => warnings.push(why.clone()),
         _ => {}
     }
-    let begins_at_start = bounds.values().zip(starts.values()).all(|(bounds, first)| *first <= bounds.start);
-    let is_whole_topic = begins_at_start && after.is_empty() && partitions.len() == topic.partitions.len();
     // A partition that has no leader for a moment keeps its place in a live tail.
     let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).collect();
-    Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings, claim, is_whole_topic })
+    Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings, claim, reach, progress, home })
 }
 
 fn toolbar(params: &Params) -> Markup {
@@ -194,6 +223,8 @@ fn toolbar(params: &Params) -> Markup {
             }
             (menu("isolation", "Transactions", ISOLATIONS))
             (menu("view", "Show as", VIEWS))
+            (menu(FORM_FIELDS[0], "Keys", FORMS))
+            (menu(FORM_FIELDS[1], "Values", FORMS))
             (menu("in", "Look in", PLACES))
             (menu("match", "Match", KINDS))
             label.wide { "Search for" input type="search" name="q" value=(params.get("q")); }
@@ -204,8 +235,8 @@ fn toolbar(params: &Params) -> Markup {
 
 fn results(visit: &Visit<'_>, found: &Found) -> Markup {
     let params = visit.params;
-    let (topic, is_live, is_cut_short) =
-        (params.get("topic"), params.get("from") == "live", found.rows.len() < ROWS && !found.rest.is_empty());
+    let topic = params.get("topic");
+    let is_live = params.get("from") == "live";
     let rows = html! {
         @for one in &found.rows { (row(params, one)) }
         @if params.has("after") && !found.rest.is_empty() {
@@ -213,71 +244,117 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
         }
     };
     let tail = is_live.then(|| visit.here(&[("cursor", ""), ("after", &show_places(&mut found.ends.clone().into_iter()))]));
-    let cursor = show_places(&mut found.rest.iter().map(|(index, rest)| (*index, if found.is_backward { rest.end } else { rest.start })));
-    let listed = show_places(&mut found.rows.iter().map(|row| (row.partition, row.offset)));
-    let is_clear = verdict::is_clear_so_far(params) && found.rows.is_empty() && found.claim == Some(Claim::NoMatch);
-    let next = visit.here(&[("cursor", &cursor), ("clear", if is_clear { "1" } else { "" })]);
-    let has_more = !cursor.is_empty() || params.has("cursor");
     html! {
-        div {
-            @for warning in &found.warnings { (notice("warn", warning)) }
-            (verdict::doubts(topic, &found.effort.tally, !found.rows.is_empty()))
+        .results {
+            // The script keeps these from step to step, and replaces the doubts.
+            .notes {
+                @if let Some(home) = &found.home { (search::home_notice(visit, home)) }
+                @for warning in &found.warnings { (notice("warn", warning)) }
+                (undecoded(&found.rows))
+            }
+            .doubts { (verdict::doubts(params, &found.effort.tally, found.effort.undecoded.as_deref(), !found.progress.listed.is_empty())) }
+            .found data-tail=[tail] {
+                @if is_live || !found.rows.is_empty() {
+                    (table(&["Time (UTC)", "#Partition", "#Offset", "Key", "Value", "#Size"], rows))
+                } @else if found.is_cut_short() {
+                    (empty("Nothing so far", "If you know when the record was written, a start near that time finds it sooner."))
+                } @else if let Some(claim) = &found.claim {
+                    (verdict::nothing_found(params, claim, found.reach))
+                } @else {
+                    (empty("No records here", &format!("Choose another start, or send one: `coreline produce {topic} -v hello`.")))
+                }
+            }
+            .pager { @if is_live { span { "Waiting for new records. They appear at the top." } } @else { (pager(visit, found)) } }
         }
-        div data-tail=[tail] {
-            @if is_live || !found.rows.is_empty() {
-                (table(&["Time (UTC)", "#Partition", "#Offset", "Key", "Value", "#Size"], rows))
-            } @else if is_cut_short {
-                (empty("Nothing so far", "One step reads for 10 s or 256 MiB at most. Continue, or start at a time near the record."))
-            } @else if let Some(claim) = &found.claim {
-                (verdict::nothing_found(params, claim, found.is_whole_topic))
-            } @else {
-                (empty("No records here", &format!("Choose another start, or send one: `coreline produce {topic} -v hello`.")))
+    }
+}
+
+impl Found {
+    /// Whether the step has ended by its time or its bytes, before the page was full.
+    fn is_cut_short(&self) -> bool {
+        self.progress.listed.len() < ROWS && !self.rest.is_empty()
+    }
+}
+
+/// Why records of the list are shown as bytes.
+fn undecoded(rows: &[Row]) -> Markup {
+    let mut reasons: Vec<(&str, &str)> = Vec::new();
+    for (part, preview) in rows.iter().flat_map(|row| [("Values", &row.value), ("Keys", &row.key)]) {
+        let reason = preview.as_ref().and_then(|preview| preview.failure.as_ref()).map(|(why, _)| (part, why.as_str()));
+        reasons.extend(reason.filter(|reason| reasons.len() < REASONS_SHOWN && !reasons.contains(reason)));
+    }
+    html! { @for (part, why) in reasons { p.notice.warn { (part) " shown as bytes: " (bytes::line(why.as_bytes(), why.len())) } } }
+}
+
+fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
+    let Found { progress, rest, effort, .. } = found;
+    let params = visit.params;
+    let topic = params.get("topic");
+    let is_cut_short = found.is_cut_short();
+    let runs_on = is_cut_short && params.has("q");
+    let cursor = show_places(&mut rest.iter().map(|(index, rest)| (*index, if found.is_backward { rest.end } else { rest.start })));
+    let listed = show_places(&mut progress.listed.iter().copied());
+    let saved = if runs_on { progress.save(&effort.tally, rest) } else { Default::default() };
+    let home = search::home_field(found.home.as_ref());
+    let carried = NO_PROGRESS.iter().zip(&saved).map(|((field, _), value)| (*field, value.as_str()));
+    let next: Vec<(&str, &str)> = carried.chain([("cursor", cursor.as_str()), ("home", home.as_str())]).collect();
+    let has_more = !cursor.is_empty() || !progress.is_first_page;
+    html! {
+        span role=[runs_on.then_some("status")] {
+            (count(progress.listed.len(), "record"))
+            @if params.has("q") { " found after reading " (count(effort.tally.records, "record")) }
+            @if is_cut_short {
+                @let bytes = show_bytes(i64::try_from(progress.bytes).unwrap_or(i64::MAX));
+                b.when-stopped { ", stopped after " (bytes) }
+                b.when-running { ", " (bytes) " so far" }
+                @if runs_on { " (" (progress.percent(rest)) " %)" }
             }
         }
-        .pager {
-            @if is_live { span { "Waiting for new records. They appear at the top." } } @else {
-                span {
-                    (count(found.rows.len(), "record"))
-                    @if params.has("q") { " found after reading " (count(found.effort.tally.records, "record")) }
-                    @if is_cut_short { ", stopped after " (show_bytes(found.effort.bytes as i64)) }
-                }
-                @if !listed.is_empty() {
-                    a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) { "Download" }
-                    a.button.small href=(link("/records/export", &[("topic", topic), ("list", &listed), ("format", "csv")])) { "CSV" }
-                }
-                @if has_more && !listed.is_empty() {
-                    a.button.small href=(export(params, "jsonl")) title=(EXPORT_HINT) { "Download all" }
-                    a.button.small href=(export(params, "csv")) title=(EXPORT_HINT) { "All as CSV" }
-                }
-                @if !cursor.is_empty() {
-                    a.button.small.primary[is_cut_short] rel="next" href=(next) {
-                        @if is_cut_short { "Continue" } @else if found.is_backward { "Older" } @else { "Newer" }
-                    }
-                }
+        // One place for all links, so that Stop stays the same element while they appear.
+        .actions {
+            @if !listed.is_empty() {
+                a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) { "Download" }
+                a.button.small href=(link("/records/export", &[("topic", topic), ("list", &listed), ("format", "csv")])) { "CSV" }
+            }
+            @if has_more && !listed.is_empty() {
+                a.button.small href=(export(params, "jsonl")) title=(EXPORT_HINT) { "Download all" }
+                a.button.small href=(export(params, "csv")) title=(EXPORT_HINT) { "All as CSV" }
+            }
+        }
+        @if runs_on {
+            progress value=(progress.percent(rest)) max="100" aria-label="Share of the offsets that is searched" {}
+            button.small.stop.when-running type="button" { "Stop" }
+        }
+        @if !cursor.is_empty() {
+            a.button.small.primary[is_cut_short].resume[runs_on].when-stopped[runs_on] rel="next" href=(visit.here(&next)) {
+                @if is_cut_short { "Continue" } @else if found.is_backward { "Older" } @else { "Newer" }
             }
         }
     }
 }
 
-/// The address of a download of everything that the form selects, on all its pages.
+/// The address of a download of everything that the form selects, on all its pages and in all its partitions.
 fn export(params: &Params, format: &str) -> String {
-    params.link("/records/export", &[("format", format), ("cursor", ""), ("clear", ""), ("list", "")])
+    params.link("/records/export", &[&NO_PROGRESS[..], &[("format", format), ("cursor", ""), ("home", ""), ("list", "")]].concat())
 }
 
 fn row(params: &Params, row: &Row) -> Markup {
-    let preview = |bytes: &Option<Vec<u8>>| match bytes.as_deref() {
+    let preview = |preview: &Option<Preview>| match preview {
         None => html! { em { "null" } },
-        Some([]) => html! { em { "empty" } },
-        Some(bytes) if params.get("view") == "hex" => bytes::line(hex(bytes).as_bytes(), PREVIEW_BYTES),
-        Some(bytes) => bytes::line(bytes, PREVIEW_BYTES),
+        Some(Preview { bytes, failure: None }) if bytes.is_empty() => html! { em { "empty" } },
+        Some(Preview { bytes, .. }) if params.get("view") == "hex" => bytes::line(hex(bytes).as_bytes(), PREVIEW_BYTES),
+        Some(Preview { bytes, failure }) => html! {
+            @if let Some((_, schema)) = failure {
+                span.badge.warn { @if let Some(id @ SchemaId::Id(_)) = schema { (show_schema(*id)) "?" } @else { "not decoded" } } " "
+            }
+            (bytes::line(bytes, PREVIEW_BYTES))
+        },
     };
-    let (partition, offset) = (row.partition.to_string(), row.offset.to_string());
-    let address = link("/record", &[("topic", params.get("topic")), ("partition", &partition), ("offset", &offset)]);
     html! {
         tr.record {
-            td.tight { a.open href=(address) aria-expanded="false" { (time(row.timestamp)) } }
-            td.n { (partition) }
-            td.n { (offset) }
+            td.tight { a.open href=(record::address(params, row.partition, row.offset)) aria-expanded="false" { (time(row.timestamp)) } }
+            td.n { (row.partition) }
+            td.n { (row.offset) }
             td.mono.key { (preview(&row.key)) }
             td.mono.value { (preview(&row.value)) }
             td.n.muted { (show_bytes(row.bytes as i64)) }

@@ -1,12 +1,14 @@
-//! The list of topics, and of one topic its head, partitions, readers and settings.
+//! The list of topics, and of one topic its head, partitions, traffic, readers and settings.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use coreline_cli::activity::{Activity, Rates, Subject};
 use coreline_cli::config_rows::ConfigRow;
 use coreline_cli::embed::{Partition, Topic, TopicPartition, show_bytes};
 use maud::{Markup, html};
 
+use super::trends::{self, bytes_rate, records_rate};
 use crate::layout::{Page, Section};
 use crate::limits::REMEMBERED_MAX;
 use crate::locked;
@@ -16,9 +18,28 @@ use crate::parts::{
 };
 use crate::reply::Trouble;
 use crate::site::Visit;
+use crate::sorting::{self, Column, Rank, Sorting};
 
-const TABS: &[(&str, &str)] =
-    &[("/records", "Records"), ("/topic/partitions", "Partitions"), ("/topic/readers", "Readers"), ("/topic/settings", "Settings")];
+const TABS: &[(&str, &str)] = &[
+    ("/records", "Records"),
+    ("/topic/partitions", "Partitions"),
+    ("/topic/traffic", "Traffic"),
+    ("/topic/readers", "Readers"),
+    ("/topic/schemas", "Schemas"),
+    ("/topic/settings", "Settings"),
+];
+const COLUMNS: &[Column] = &[
+    ("name", "Topic"),
+    ("state", "State"),
+    ("partitions", "#Partitions"),
+    ("replicas", "#Replicas"),
+    ("records", "#Records/s"),
+    ("written", "#Written"),
+    ("read", "#Read"),
+    ("size", "#Size"),
+];
+/// Partitions whose sizes are in memory at once.
+const SIZES_AT_ONCE: usize = 2_000;
 /// Stands for a rate until the second look; the script takes that look soon.
 const MEASURING: &str = "…";
 
@@ -31,24 +52,34 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         &[("Topics", all.len()), ("Partitions", partitions), ("Under-replicated", unwell)].map(|(what, n)| (what, number(n as i64))),
     );
     all.retain(|topic| passes_filter(visit, &topic.name));
+    let sorting = Sorting::of(visit, COLUMNS)?;
+    let activity = activity(visit, &Subject::Topics)?;
+    sort(visit, &sorting, &activity, &mut all)?;
     let (shown, pager) = paged(visit, "page", &all)?;
+    let rates: Vec<Rates> = shown.iter().map(|topic| activity.rate_of(&topic.name)).collect();
+    let records = records_rates(visit, shown, &rates, &activity)?;
     let rows = html! {
-        @for (topic, (size, rate)) in shown.iter().zip(sizes_and_rates(visit, shown)?) { tr {
+        @for (((topic, size), rates), records) in shown.iter().zip(topic_sizes(visit, shown)?).zip(rates).zip(records) { tr {
             td.name { (topic_link(&topic.name)) @if topic.internal { " " (badge("plain", "internal")) } }
             td { (state(&topic.partitions)) }
             td.n { (number(topic.partitions.len() as i64)) }
             td.n { (replicas(topic)) }
-            td.n { (rate) }
-            td.n { (size) }
+            td.n { (records) }
+            @for bytes in bytes_rates(topic, rates, &activity) { td.n { (bytes) } }
+            td.n { (known(size.map(show_bytes))) }
         } }
     };
-    let internal = html! { label.check { input type="checkbox" name="internal" checked[visit.params.has("internal")]; "Internal topics" } };
+    let internal = html! {
+        (sorting::kept(visit))
+        label.check { input type="checkbox" name="internal" checked[visit.params.has("internal")]; "Internal topics" }
+    };
     let body = html! {
         (totals)
+        div { (trends::left_out(&activity)) }
         .card {
             (filter(visit, "Filter topics", internal))
             @if !shown.is_empty() {
-                (table(&["Topic", "State", "#Partitions", "#Replicas", "#Records/s", "#Size"], rows)) (pager)
+                (sorting.table(visit, rows)) (pager)
             } @else if visit.params.has("q") {
                 (empty("No topic has that in its name", "Try fewer letters. Topics that you may not describe are not listed."))
             } @else {
@@ -58,6 +89,32 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     };
     let actions = action(visit, "primary", "Create topic", "create-topic", &[]);
     Ok(Page { actions, ..Page::new(Section::Topics, "Topics", body).live(partitions) })
+}
+
+/// Over all topics, not only those of the page.
+fn sort(visit: &mut Visit<'_>, sorting: &Sorting, activity: &Activity, topics: &mut Vec<Topic>) -> Result<(), Trouble> {
+    let sizes = if sorting.by == "size" { topic_sizes(visit, topics)? } else { vec![None; topics.len()] };
+    let number = |topic: &Topic, size: Option<i64>| match sorting.by {
+        // The worst first.
+        "state" => {
+            Some(-f64::from(u8::from(topic.partitions.iter().any(is_short)) + u8::from(topic.partitions.iter().any(|p| p.leader < 0))))
+        }
+        "partitions" => Some(topic.partitions.len() as f64),
+        "replicas" => Some(replicas(topic) as f64),
+        "records" => Some(activity.rate_of(&topic.name).records_in.into()),
+        "written" => Some(activity.rate_of(&topic.name).bytes_in.into()),
+        "read" => Some(activity.rate_of(&topic.name).bytes_out.into()),
+        _ => size.map(|size| size as f64),
+    };
+    let mut ranked: Vec<_> = topics.drain(..).zip(sizes).map(|(topic, size)| (number(&topic, size), topic)).collect();
+    sorting.apply(&mut ranked, |(number, topic)| if sorting.by == "name" { Rank::Text(&topic.name) } else { Rank::of(*number) });
+    topics.extend(ranked.into_iter().map(|(_, topic)| topic));
+    Ok(())
+}
+
+/// A page does without rates if no node gives them.
+fn activity(visit: &mut Visit<'_>, subject: &Subject) -> Result<Activity, Trouble> {
+    Ok(visit.kafka()?.activity(subject).unwrap_or_default())
 }
 
 fn is_short(partition: &TopicPartition) -> bool {
@@ -91,18 +148,54 @@ fn sizes(visit: &mut Visit<'_>, partitions: &[Partition]) -> Result<BTreeMap<Par
     Ok(sizes.unwrap_or_default())
 }
 
-/// A rate is the growth of the end offsets since the session's last look.
-fn sizes_and_rates(visit: &mut Visit<'_>, topics: &[Topic]) -> Result<Vec<(String, String)>, Trouble> {
-    let partitions: Vec<Partition> = topics.iter().flat_map(|topic| led(&topic.name, &topic.partitions)).collect();
-    let (sizes, ends) = (sizes(visit, &partitions)?, visit.kafka()?.ends(&partitions).unwrap_or_default());
+/// `None` if that of a partition is not known.
+fn topic_sizes(visit: &mut Visit<'_>, topics: &[Topic]) -> Result<Vec<Option<i64>>, Trouble> {
+    let mut all = Vec::with_capacity(topics.len());
+    while all.len() < topics.len() {
+        let mut count = 0;
+        let fits = |topic: &&Topic| {
+            count += topic.partitions.len();
+            count - topic.partitions.len() < SIZES_AT_ONCE
+        };
+        let some: Vec<&Topic> = topics[all.len()..].iter().take_while(fits).collect();
+        let sizes = sizes(visit, &sorted_partitions(some.iter().copied()))?;
+        all.extend(some.iter().map(|topic| sum(topic, &sizes)));
+        if locked(&visit.session.seen).are_sizes_refused {
+            all.resize(topics.len(), None);
+        }
+    }
+    Ok(all)
+}
+
+fn sorted_partitions<'a>(topics: impl Iterator<Item = &'a Topic>) -> Vec<Partition> {
+    let mut partitions: Vec<Partition> = topics.flat_map(|topic| led(&topic.name, &topic.partitions)).collect();
+    partitions.sort_unstable();
+    partitions
+}
+
+fn sum(topic: &Topic, all: &BTreeMap<Partition, i64>) -> Option<i64> {
+    topic.partitions.iter().try_fold(0i64, |sum, p| sum.checked_add(*all.get(&(topic.name.clone(), p.index))?))
+}
+
+/// Bytes written and read. Nodes do not count what their coordinators write.
+fn bytes_rates(topic: &Topic, rates: Rates, activity: &Activity) -> [String; 2] {
+    let is_known = !activity.nodes.is_empty();
+    [known((is_known && !topic.internal).then(|| bytes_rate(rates.bytes_in))), known(is_known.then(|| bytes_rate(rates.bytes_out)))]
+}
+
+/// Where the nodes' counts are incomplete, a rate is the growth of the end offsets since the session's last look.
+fn records_rates(visit: &mut Visit<'_>, topics: &[Topic], counted: &[Rates], activity: &Activity) -> Result<Vec<String>, Trouble> {
+    let is_counted = |topic: &Topic| !topic.internal && !activity.nodes.is_empty() && activity.missing.is_empty();
+    let partitions = sorted_partitions(topics.iter().filter(|topic| !is_counted(topic)));
+    let ends = if partitions.is_empty() { BTreeMap::new() } else { visit.kafka()?.ends(&partitions).unwrap_or_default() };
     let (now, mut seen) = (Instant::now(), locked(&visit.session.seen));
     let is_full = seen.ends.len() + topics.len() > REMEMBERED_MAX;
     seen.ends.retain(|_, (at, ..)| !is_full && now.duration_since(*at).as_secs() < 300);
-    let of_topic = |topic: &Topic| {
-        let sum = |all: &BTreeMap<Partition, i64>| {
-            topic.partitions.iter().try_fold(0i64, |sum, p| sum.checked_add(*all.get(&(topic.name.clone(), p.index))?))
-        };
-        let shown = sum(&ends).map(|end| {
+    let of_topic = |(topic, counted): (&Topic, &Rates)| {
+        if is_counted(topic) {
+            return records_rate(counted.records_in);
+        }
+        let shown = sum(topic, &ends).map(|end| {
             let last = seen.ends.entry(topic.name.clone()).or_insert((now, end, None));
             let seconds = now.duration_since(last.0).as_secs_f64();
             if seconds >= 1.0 {
@@ -110,9 +203,9 @@ fn sizes_and_rates(visit: &mut Visit<'_>, topics: &[Topic]) -> Result<Vec<(Strin
             }
             last.2.map_or_else(|| MEASURING.to_owned(), rate)
         });
-        (known(sum(&sizes).map(show_bytes)), known(shown))
+        known(shown)
     };
-    Ok(topics.iter().map(of_topic).collect())
+    Ok(topics.iter().zip(counted).map(of_topic).collect())
 }
 
 /// The topic that the request names.
@@ -123,8 +216,13 @@ pub(super) fn named(visit: &mut Visit<'_>) -> Result<Topic, Trouble> {
 
 /// A page of one topic. Only a live one can show a rate.
 pub(super) fn frame(visit: &mut Visit<'_>, topic: &Topic, is_live: bool, body: Markup) -> Result<Page, Trouble> {
+    let activity = is_live.then(|| activity(visit, &Subject::Topic(topic.name.clone()))).transpose()?;
+    frame_with(visit, topic, activity.as_ref(), body)
+}
+
+fn frame_with(visit: &mut Visit<'_>, topic: &Topic, activity: Option<&Activity>, body: Markup) -> Result<Page, Trouble> {
     let own = [("topic", topic.name.as_str())];
-    let (size, rate) = sizes_and_rates(visit, std::slice::from_ref(topic))?.pop().unwrap_or_default();
+    let size = known(topic_sizes(visit, std::slice::from_ref(topic))?[0].map(show_bytes));
     let settings = visit.kafka()?.settings(&topic.name).unwrap_or_default();
     let setting = |name: &str| settings.iter().find(|row| row.name == name);
     let kept = match setting("cleanup.policy").and_then(|row| row.value.as_deref()) {
@@ -137,7 +235,11 @@ pub(super) fn frame(visit: &mut Visit<'_>, topic: &Topic, is_live: bool, body: M
         ("Replicas", replicas(topic).to_string()),
         ("Retention", kept),
     ];
-    all.extend(is_live.then_some(("Records/s", rate)));
+    if let Some(activity) = activity {
+        let records = records_rates(visit, std::slice::from_ref(topic), &[activity.rate()], activity)?.concat();
+        let [written, read] = bytes_rates(topic, activity.rate(), activity);
+        all.extend([("Records/s", records), ("Written", written), ("Read", read)]);
+    }
     let actions = html! {
         (action(visit, "primary", "Produce", "produce", &own))
         (action(visit, "", "Add partitions", "add-partitions", &own))
@@ -145,7 +247,7 @@ pub(super) fn frame(visit: &mut Visit<'_>, topic: &Topic, is_live: bool, body: M
         (action(visit, "danger", "Delete", "delete-topic", &own))
     };
     let page = Page { actions, ..Page::new(Section::Topics, &topic.name, html! { (figures(&all)) (tabs(visit, TABS, &own)) (body) }) };
-    Ok(if is_live { page.live(topic.partitions.len()) } else { page })
+    Ok(if activity.is_some() { page.live(topic.partitions.len()) } else { page })
 }
 
 pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
@@ -173,12 +275,23 @@ pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     frame(visit, &topic, true, html! { .card { (table(&titles, rows)) (pager) } })
 }
 
+pub(super) fn traffic(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let topic = named(visit)?;
+    let activity = visit.kafka()?.activity(&Subject::Topic(topic.name.clone()))?;
+    let body = html! {
+        @if topic.internal { (crate::parts::notice("info", "What coordinators write to an internal topic is not counted here.")) }
+        (trends::traffic(&activity))
+        p { a.button href=(link("/latency", &[("topic", &topic.name)])) { "Latency of this topic" } }
+    };
+    frame_with(visit, &topic, Some(&activity), body)
+}
+
 pub(super) fn readers(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let groups = visit.kafka()?.readers(&topic.name)?;
     let body = match groups.is_empty() {
         true => empty("No group reads this topic", &format!("Start one with `coreline consume {} --group NAME`.", topic.name)),
-        false => super::groups::listing(visit, &groups, Some(&topic.name))?,
+        false => super::groups::listing(visit, groups, Some(&topic.name))?,
     };
     frame(visit, &topic, false, html! { .card { (body) } })
 }
@@ -204,7 +317,7 @@ pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 }
 
 /// A time or a size in words.
-fn readable(row: &ConfigRow) -> Option<String> {
+pub(super) fn readable(row: &ConfigRow) -> Option<String> {
     match (row.name.rsplit('.').next()?, row.value.as_ref()?.parse().ok()?) {
         ("ms" | "bytes", -1 | i64::MAX) => Some("no limit".to_owned()),
         ("ms", ms @ 1_000..) => Some(duration(ms)),

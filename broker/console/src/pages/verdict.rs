@@ -2,33 +2,45 @@
 
 use maud::{Markup, html};
 
-use crate::params::{Params, link};
+use super::record;
+use crate::params::Params;
 use crate::parts::{count, empty, notice, sentence};
+use crate::records::bytes;
+use crate::records::filter::Doubt;
 use crate::records::tally::{Claim, Tally};
 
-/// Near misses matter only while nothing matches.
-pub(super) fn doubts(topic: &str, tally: &Tally, has_rows: bool) -> Markup {
+/// Near misses matter only while nothing matches. `undecoded` is the reason of one record with that doubt.
+pub(super) fn doubts(params: &Params, tally: &Tally, undecoded: Option<&str>, has_rows: bool) -> Markup {
     html! {
         @for (doubt, doubted) in tally.doubts.iter().filter(|(doubt, _)| !(has_rows && doubt.is_near_miss())) {
-            @let place = [("topic", topic), ("partition", &doubted.partition.to_string()), ("offset", &doubted.offset.to_string())];
             p.notice.warn {
                 (count(doubted.records, "record")) " " (sentence(doubt.explanation())) " "
-                a href=(link("/record", &place)) { @if doubted.records == 1 { "Open it" } @else { "Open one" } }
+                @if let Some(why) = undecoded.filter(|_| *doubt == Doubt::Undecoded) { "(" (bytes::line(why.as_bytes(), 400)) ") " }
+                a href=(record::address(params, doubted.partition, doubted.offset)) {
+                    @if doubted.records == 1 { "Open it" } @else { "Open one" }
+                }
             }
         }
     }
 }
 
-/// Whether all earlier steps of this search have read everything and found nothing.
-pub(super) fn is_clear_so_far(params: &Params) -> bool {
-    !params.has("cursor") || params.has("clear")
+/// What a search has covered when it ends.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Reach {
+    WholeTopic,
+    /// The form excludes partitions or offsets.
+    Part,
+    /// The partitions that the hash of a key leads to.
+    KeyHome,
+    /// What was left after pages with their own matches.
+    Rest,
 }
 
 /// Stands in place of the rows of a search that has reached its end.
-pub(super) fn nothing_found(params: &Params, claim: &Claim, is_whole_topic: bool) -> Markup {
+pub(super) fn nothing_found(params: &Params, claim: &Claim, reach: Reach) -> Markup {
     let scope = scope(params);
     match claim {
-        _ if !is_clear_so_far(params) => {
+        _ if reach == Reach::Rest => {
             empty("No further match", "The search has reached the end. Its earlier pages have their own matches and warnings.")
         }
         Claim::Refused(why) => notice("bad", why),
@@ -40,7 +52,10 @@ pub(super) fn nothing_found(params: &Params, claim: &Claim, is_whole_topic: bool
             "A field was not found",
             &format!("None of the records that were read has `{field}`. Open a record to check its name and its place.{scope}"),
         ),
-        Claim::NoMatch if !is_whole_topic => {
+        Claim::NoMatch if reach == Reach::KeyHome => {
+            empty("No match in the key's partition", &format!("The other partitions were not read. See above.{scope}"))
+        }
+        Claim::NoMatch if reach == Reach::Part => {
             empty("No match in this part of the topic", &format!("To search all of it, start at Newest and leave Partitions empty.{scope}"))
         }
         Claim::NoMatch => empty("No record matches", &format!("The search has reached the end.{scope}")),
@@ -50,6 +65,7 @@ pub(super) fn nothing_found(params: &Params, claim: &Claim, is_whole_topic: bool
 /// The sentences about what the form has excluded.
 fn scope(params: &Params) -> String {
     let place = match params.get("in") {
+        _ if params.get("match") == "key" => "",
         "key" => " It looked only in keys.",
         "value" => " It looked only in values.",
         "headers" => " It looked only in headers.",

@@ -1,6 +1,7 @@
 //! Shows bytes from clients exactly: as text in which everything invisible or invalid is a marked escape, or as a hex dump. Pure.
 
 use coreline_cli::coding::hex;
+pub(crate) use coreline_cli::decode::is_binary;
 use coreline_cli::out::steers;
 use maud::{Markup, html};
 
@@ -18,12 +19,6 @@ pub(crate) fn line(bytes: &[u8], bytes_max: usize) -> Markup {
 pub(crate) fn cut(bytes: &[u8], bytes_max: usize) -> &[u8] {
     let begins_character = |at: &usize| bytes.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
     &bytes[..(bytes_max.saturating_sub(3)..=bytes_max).rfind(begins_character).unwrap_or(bytes_max).min(bytes.len())]
-}
-
-/// Whether the bytes are no text: invalid UTF-8, or with control characters that text does not have, as a serialized integer does.
-pub(crate) fn is_binary(bytes: &[u8]) -> bool {
-    const ESCAPE: u8 = 0x1b;
-    str::from_utf8(bytes).is_err() || bytes.iter().any(|byte| *byte < b' ' && !matches!(*byte, b'\t' | b'\n' | b'\r' | ESCAPE))
 }
 
 fn marked(bytes: &[u8], kept: &[char]) -> Markup {

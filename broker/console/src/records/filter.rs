@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use coreline_cli::decode::{Part, Readings};
 use coreline_cli::embed::Fetched;
 
 use super::bytes::is_binary;
@@ -15,7 +16,7 @@ use super::text::{Pattern, Words, folded};
 use crate::params::Params;
 use crate::reply::Trouble;
 
-pub(crate) const KINDS: &[(&str, &str)] = &[("text", "Contains"), ("regex", "Regex"), ("json", "JSON field")];
+pub(crate) const KINDS: &[(&str, &str)] = &[("text", "Contains"), ("regex", "Regex"), ("json", "JSON field"), ("key", "Key is")];
 pub(crate) const PLACES: &[(&str, &str)] = &[("all", "Anywhere"), ("key", "Key"), ("value", "Value"), ("headers", "Headers")];
 /// A search holds so many copies of a record at most: without escapes, without the escapes of JSON inside JSON, and in lower case.
 pub(crate) const COPIES_MAX: usize = 3;
@@ -34,6 +35,7 @@ pub(crate) struct Filter {
 enum Test {
     Pattern(Pattern),
     Words(Words),
+    Key(String),
     Fields(Query, Strictness),
 }
 
@@ -59,6 +61,29 @@ pub(crate) enum Doubt {
     Binary,
     TooDeep,
     TooLarge,
+    Undecoded,
+}
+
+impl Doubt {
+    /// In the order of their numbers.
+    pub(super) const ALL: [Doubt; 13] = {
+        use Doubt::*;
+        [
+            AsFields,
+            AsRegex,
+            AsText,
+            AsWords,
+            AsLooseRegex,
+            AsLooseFields,
+            OtherType,
+            BeyondAscii,
+            NotJson,
+            Binary,
+            TooDeep,
+            TooLarge,
+            Undecoded,
+        ]
+    };
 }
 
 pub(crate) struct Judged {
@@ -94,6 +119,11 @@ impl Filter {
                 }
                 filter.asked.extend(verbatim.map(|query| Test::Fields(query, Strictness::Exact)));
                 filter.may_mean(Doubt::AsLooseFields, as_fields(Strictness::Loose));
+            }
+            "key" => {
+                filter.place = "key";
+                filter.asked.push(Test::Key(text.to_owned()));
+                filter.may_mean(Doubt::AsText, Pattern::text(text.trim()).map(Test::Pattern));
             }
             "regex" => {
                 filter.asked.push(Test::Pattern(Pattern::regex(text)?));
@@ -137,10 +167,18 @@ impl Filter {
         }
     }
 
-    /// Without `has_room` for [`COPIES_MAX`] copies of the record, it is searched only as it is stored.
+    /// The verdict on a record of which nothing is decoded.
+    #[cfg(test)]
     pub(crate) fn judge(&self, record: &Fetched<'_>, has_room: bool) -> Judged {
+        self.judge_decoded(record, &Readings::default(), has_room)
+    }
+
+    /// Without `has_room` for [`COPIES_MAX`] copies of the record, its escapes are not resolved.
+    pub(crate) fn judge_decoded(&self, record: &Fetched<'_>, readings: &Readings, has_room: bool) -> Judged {
+        let parts = || Part::ALL.into_iter().zip(readings).filter(|(part, _)| self.place == "all" || self.place == part.name());
+        let encoded = parts().filter(|(_, reading)| reading.text().is_some()).filter_map(|(part, _)| part.of(record)).collect();
         let numbers = [("partition", record.partition.into()), ("offset", record.offset), ("timestamp", record.timestamp)];
-        let mut subject = Subject { roots: self.roots(record), numbers, place: self.place, has_room, is_opaque: None };
+        let mut subject = Subject { roots: self.roots(record, readings), encoded, numbers, place: self.place, has_room, is_opaque: None };
         let mut fields_seen = None;
         let mut doubt = None;
         for test in &self.asked {
@@ -152,7 +190,9 @@ impl Filter {
             doubt = doubt.or(outcome.is_too_deep.then_some(Doubt::TooDeep)).or(outcome.has_other_type.then_some(Doubt::OtherType));
         }
         let is_for_fields = matches!(self.asked[0], Test::Fields(..));
-        let doubt = if has_room { self.near_miss(&mut subject).or(doubt) } else { Some(Doubt::TooLarge) };
+        // Before all other doubts, because a page does not mention near misses once it has a match.
+        let undecoded = parts().any(|(_, reading)| reading.doubt().is_some()).then_some(Doubt::Undecoded);
+        let doubt = undecoded.or_else(|| if has_room { self.near_miss(&mut subject).or(doubt) } else { Some(Doubt::TooLarge) });
         let doubt = doubt.or_else(|| (is_for_fields && subject.is_opaque()).then_some(Doubt::NotJson));
         let doubt = doubt.or_else(|| subject.has_binary_data().then_some(Doubt::Binary));
         Judged { verdict: doubt.map_or(Verdict::Miss, Verdict::Doubt), fields_seen: fields_seen.unwrap_or(0) }
@@ -168,9 +208,9 @@ impl Filter {
         None
     }
 
-    fn roots<'a>(&self, record: &'a Fetched<'_>) -> Vec<Root<'a>> {
-        let key = Root { part: "key", header: None, bytes: record.key };
-        let value = Root { part: "value", header: None, bytes: record.value };
+    fn roots<'a>(&self, record: &'a Fetched<'_>, readings: &'a Readings) -> Vec<Root<'a>> {
+        let shown = |part: Part| readings[part as usize].text().map(str::as_bytes).or(part.of(record));
+        let [key, value] = Part::ALL.map(|part| Root { part: part.name(), header: None, bytes: shown(part) });
         let headers = record.headers.iter().map(|(name, value)| Root { part: "headers", header: Some(name), bytes: *value });
         [key, value].into_iter().chain(headers).filter(|root| self.place == "all" || self.place == root.part).collect()
     }
@@ -179,6 +219,8 @@ impl Filter {
 /// The parts of one record that the search looks in.
 struct Subject<'a> {
     roots: Vec<Root<'a>>,
+    /// The stored bytes of those that are decoded, which can still be found by their hex.
+    encoded: Vec<&'a [u8]>,
     /// Fields that every record has beside its content.
     numbers: [(&'static str, i64); 3],
     place: &'static str,
@@ -190,7 +232,10 @@ struct Subject<'a> {
 impl Subject<'_> {
     fn undergo(&mut self, test: &Test) -> fields::Outcome {
         let holds = match test {
-            Test::Pattern(pattern) => self.any_text(|text| pattern.is_in(text)),
+            Test::Pattern(pattern) => {
+                self.any_text(|text| pattern.is_in(text)) || self.encoded.iter().any(|bytes| pattern.is_spelled_in(bytes))
+            }
+            Test::Key(wanted) => self.roots.iter().filter_map(|root| root.bytes).any(|key| is_key(key, wanted.as_bytes())),
             Test::Words(words) => words.are_in(&self.folded()),
             Test::Fields(query, strictness) => return self.evaluate(query, *strictness),
         };
@@ -251,8 +296,15 @@ impl Subject<'_> {
         *self.is_opaque.insert(result)
     }
 
-    /// Whether a part is binary, and not just JSON in a frame.
+    /// Whether a part is binary, and not just JSON in a frame. The header that names a schema hides nothing.
     fn has_binary_data(&self) -> bool {
-        self.roots.iter().filter_map(|root| root.bytes).any(|bytes| is_binary(json::unframed(bytes)))
+        let contents = self.roots.iter().filter(|root| !root.header.is_some_and(|name| Part::ALL.iter().any(|part| part.header() == name)));
+        contents.filter_map(|root| root.bytes).any(|bytes| is_binary(json::unframed(bytes)))
     }
+}
+
+/// A key that is JSON may be typed with other spaces, and a string without its quotes.
+fn is_key(key: &[u8], wanted: &[u8]) -> bool {
+    let is_json = || matches!(key.first(), Some(b'{' | b'[' | b'"')) && json::is_valid(key);
+    key == wanted || is_json() && (json::unquoted(key) == wanted || json::tokens(key).eq(json::tokens(wanted)))
 }

@@ -1,7 +1,8 @@
 //! Finding records and showing them: `scan` decides what to read, `reader` fetches it, `bytes` and `json` display, `csv` exports.
 //!
-//! `filter` judges a record. It reads the search as text or a regular expression (`text`), or as conditions on JSON fields (`query`,
-//! `fields`, `number`). `tally` adds up the verdicts, and decides what a search without a match may claim.
+//! `sieve` decodes what is fetched. `filter` judges a record. It reads the search as text or a regular expression (`text`), or as
+//! conditions on JSON fields (`query`, `fields`, `number`).
+//! `tally` adds up the verdicts, and decides what a search without a match may claim.
 
 pub(crate) mod bytes;
 pub(crate) mod csv;
@@ -12,6 +13,7 @@ mod number;
 mod query;
 pub(crate) mod reader;
 pub(crate) mod scan;
+pub(crate) mod sieve;
 pub(crate) mod tally;
 mod text;
 

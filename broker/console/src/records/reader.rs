@@ -3,13 +3,14 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use coreline_cli::decode::{Part, Reading, SchemaId};
 use coreline_cli::embed::{Client, Fetched, Partition, Peek};
 
-use super::filter::{COPIES_MAX, Filter, Judged, Verdict};
+use super::filter::{Doubt, Verdict};
 use super::scan::{Log, Seen};
+use super::sieve::Sieve;
 use super::tally::Tally;
-use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND};
-use crate::memory::Memory;
+use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND, SEARCH_MAX};
 use crate::reply::Trouble;
 use crate::{Process, Work};
 
@@ -27,9 +28,17 @@ pub(crate) struct Row {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
-    pub(crate) key: Option<Vec<u8>>,
-    pub(crate) value: Option<Vec<u8>>,
+    /// `None` is null.
+    pub(crate) key: Option<Preview>,
+    pub(crate) value: Option<Preview>,
     pub(crate) bytes: usize,
+}
+
+/// The beginning of a key or a value: decoded, or else as it is stored.
+pub(crate) struct Preview {
+    pub(crate) bytes: Vec<u8>,
+    /// The reason why it could not be decoded, and the schema that it names.
+    pub(crate) failure: Option<(String, Option<SchemaId>)>,
 }
 
 /// How much was read.
@@ -41,13 +50,17 @@ pub(crate) struct Effort {
     pub(crate) skipped: Option<(i32, Range<i64>)>,
     /// The first partition whose leader had fewer records than when the page began.
     pub(crate) short: Option<i32>,
+    /// Why the first record that a search could not decode was not decoded.
+    pub(crate) undecoded: Option<String>,
 }
 
 pub(crate) struct Reader<'a> {
     pub(crate) client: &'a mut Client,
     pub(crate) topic: &'a str,
-    pub(crate) filter: Option<Filter>,
-    pub(crate) memory: &'a Memory,
+    pub(crate) sieve: Sieve<'a>,
+    /// Rows have the stored bytes, also of what is decoded.
+    pub(crate) shows_stored: bool,
+    pub(crate) rows_max: usize,
     pub(crate) committed: bool,
     /// Pauses from the first fetch on: a search or a live tail.
     pub(crate) is_paced: bool,
@@ -63,19 +76,20 @@ pub(crate) struct Reader<'a> {
 impl Log<Row> for Reader<'_> {
     fn read(&mut self, partition: i32, offsets: Range<i64>, each: &mut dyn FnMut(Seen<Row>) -> bool) -> Result<i64, Trouble> {
         // A scan stops between windows, and one window takes long only with a very slow expression or disk.
-        if self.is_spent() && self.began.elapsed() > 3 * self.bound.0 {
+        if self.is_spent() && self.began.elapsed() > 3 * self.bound.0.max(if self.is_search() { SEARCH_MAX.0 } else { Duration::ZERO }) {
             return Err(Trouble::new(503, "Reading takes too long. Try a simpler search, or `coreline consume`."));
         }
-        let peek = Peek { offsets, bytes: if self.filter.is_some() { FETCH_BYTES } else { FETCH_BYTES / 2 }, committed: self.committed };
+        let peek = Peek { offsets, bytes: if self.is_search() { FETCH_BYTES } else { FETCH_BYTES / 2 }, committed: self.committed };
         let mut unpacked = 0;
-        let peeked = self.client.peek(&(self.topic.to_owned(), partition), &peek, &mut |record| {
-            let (&Fetched { offset, timestamp, key, value, .. }, bytes) = (record, size(record));
-            let preview = |bytes: &[u8]| bytes[..bytes.len().min(PREVIEW_BYTES + 1)].to_vec();
-            let judged = judge(self.filter.as_ref(), record, self.memory);
+        let peeked = self.sieve.peek(self.client, &(self.topic.to_owned(), partition), &peek, &mut |record, readings, judged| {
+            let (&Fetched { offset, timestamp, .. }, bytes) = (record, size(record));
+            let preview = |part: Part| Some(Preview::of(part.of(record)?, &readings[part as usize], self.shows_stored));
             let is_wanted = judged.verdict == Verdict::Match;
-            let row = is_wanted.then(|| Row { partition, offset, timestamp, key: key.map(preview), value: value.map(preview), bytes });
-            crate::pace::step();
-            self.effort.tally.add(partition, offset, &judged);
+            let row = is_wanted.then(|| Row { partition, offset, timestamp, key: preview(Part::Key), value: preview(Part::Value), bytes });
+            if judged.verdict == Verdict::Doubt(Doubt::Undecoded) && self.effort.undecoded.is_none() {
+                self.effort.undecoded = readings.iter().rev().find_map(Reading::doubt).map(str::to_owned);
+            }
+            self.effort.tally.add(partition, offset, judged);
             unpacked += bytes;
             // A fetch of well compressed batches may hold gigabytes. Empty records take time too.
             each(Seen { offset, timestamp, bytes: bytes + 16, row }) && unpacked < 4 * FREE_BYTES
@@ -96,7 +110,11 @@ impl Log<Row> for Reader<'_> {
     }
 
     fn is_search(&self) -> bool {
-        self.filter.is_some()
+        self.sieve.filter.is_some()
+    }
+
+    fn rows_max(&self) -> usize {
+        self.rows_max
     }
 
     fn is_spent(&self) -> bool {
@@ -104,13 +122,17 @@ impl Log<Row> for Reader<'_> {
     }
 }
 
-/// Without a filter every record matches.
-pub(crate) fn judge(filter: Option<&Filter>, record: &Fetched<'_>, memory: &Memory) -> Judged {
-    /// What a search holds for each header, beside its bytes.
-    const HEADER_BYTES: usize = 128;
-    let Some(filter) = filter else { return Judged { verdict: Verdict::Match, fields_seen: 0 } };
-    let copies = memory.lease(COPIES_MAX * size(record) + HEADER_BYTES * record.headers.len());
-    filter.judge(record, copies.is_ok())
+impl Preview {
+    fn of(stored: &[u8], reading: &Reading, shows_stored: bool) -> Preview {
+        /// A reason may quote a schema or a record.
+        const REASON_BYTES: usize = 400;
+        let shown = reading.text().filter(|_| !shows_stored).map_or(stored, str::as_bytes);
+        let failure = match reading {
+            Reading::Failed { why, schema, .. } => Some((why[..why.floor_char_boundary(REASON_BYTES)].to_owned(), *schema)),
+            _ => None,
+        };
+        Preview { bytes: shown[..shown.len().min(PREVIEW_BYTES + 1)].to_vec(), failure }
+    }
 }
 
 /// The bytes of key, value and headers.

@@ -34,6 +34,10 @@ pub(crate) trait Log<T> {
     fn is_spent(&self) -> bool;
     /// Whether most records are expected to be unwanted.
     fn is_search(&self) -> bool;
+    /// The rows that the page has room for.
+    fn rows_max(&self) -> usize {
+        ROWS
+    }
 }
 
 /// Offsets by partition.
@@ -56,7 +60,7 @@ pub(crate) fn scan<T>(log: &mut dyn Log<T>, ranges: Ranges, is_backward: bool) -
     let waiting_max = (WAITING_MAX / count).clamp(1, ROWS);
     let lane = |(partition, unread)| Lane { partition, unread, waiting: VecDeque::new(), reached: None, window };
     let (mut lanes, mut rows): (Vec<Lane<T>>, _) = (ranges.into_iter().map(lane).collect(), Vec::new());
-    while rows.len() < ROWS {
+    while rows.len() < log.rows_max() {
         let may_read = !log.is_spent();
         let open = lanes.iter_mut().filter(|lane| !lane.waiting.is_empty() || may_read && !lane.unread.is_empty());
         let Some(lane) = open.min_by_key(|lane| lane.turn(is_backward)) else { break };

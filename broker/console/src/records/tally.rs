@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::filter::{Doubt, Filter, Judged, Verdict};
+use super::scan::Ranges;
+
+/// Ranges that one step passes on to the next. The records of further ones count twice.
+const OVERLAPS_MAX: usize = 100;
 
 #[derive(Default)]
 pub(crate) struct Tally {
@@ -41,7 +45,7 @@ impl Tally {
         if self.counted.get(&partition).is_some_and(|ranges| ranges.iter().any(|range| range.contains(&offset))) {
             return;
         }
-        self.records += 1;
+        self.records = self.records.saturating_add(1);
         self.fields_seen |= judged.fields_seen;
         if let Verdict::Doubt(doubt) = judged.verdict {
             self.doubts.entry(doubt).or_insert(Doubted { records: 0, partition, offset }).records += 1;
@@ -59,6 +63,37 @@ impl Tally {
             is_apart
         });
         ranges.push(offsets);
+    }
+
+    /// As text for the address of the next step, which reads `rest`: `RECORDS.FIELDS-DOUBTS-COUNTED`, the last two as lists.
+    pub(crate) fn save(&self, rest: &Ranges) -> String {
+        let doubts = self.doubts.iter().map(|(doubt, one)| format!("{}.{}.{}.{}", *doubt as u8, one.records, one.partition, one.offset));
+        let overlaps = rest.iter().flat_map(|(partition, rest)| {
+            let counted =
+                self.counted.get(partition).into_iter().flatten().filter(|known| known.start < rest.end && rest.start < known.end);
+            counted.map(move |known| format!("{partition}.{}.{}", known.start, known.end))
+        });
+        let (doubts, overlaps): (Vec<_>, Vec<_>) = (doubts.collect(), overlaps.take(OVERLAPS_MAX).collect());
+        format!("{}.{}-{}-{}", self.records, self.fields_seen, doubts.join("_"), overlaps.join("_"))
+    }
+
+    /// The reverse of [`Tally::save`]; `None` if the text is damaged.
+    pub(crate) fn load(text: &str) -> Option<Tally> {
+        let numbers = |part: &str| part.split('.').map(|number| number.parse().ok()).collect::<Option<Vec<u64>>>();
+        let [head, doubts, overlaps] = text.split('-').collect::<Vec<_>>()[..] else { return None };
+        let [records, fields_seen] = numbers(head)?[..] else { return None };
+        let mut tally = Tally { records: records as usize, fields_seen, ..Tally::default() };
+        for one in doubts.split_terminator('_') {
+            let [doubt, records, partition, offset] = numbers(one)?[..] else { return None };
+            let records = u32::try_from(records).unwrap_or(u32::MAX) as usize;
+            let doubted = Doubted { records, partition: partition.try_into().ok()?, offset: offset.try_into().ok()? };
+            tally.doubts.insert(*Doubt::ALL.get(doubt as usize)?, doubted);
+        }
+        for one in overlaps.split_terminator('_').take(OVERLAPS_MAX) {
+            let [partition, start, end] = numbers(one)?[..] else { return None };
+            tally.cover(partition.try_into().ok()?, start.try_into().ok()?..end.try_into().ok()?);
+        }
+        Some(tally)
     }
 
     /// `has_gaps` says that records which the search should have read were not read.
@@ -101,9 +136,8 @@ impl Doubt {
             Doubt::OtherType => "could not be compared, because the field has another type than the value, such as a number and text.",
             Doubt::BeyondAscii => "could not be judged, because `\\b` and very large expressions know only the letters of ASCII.",
             Doubt::NotJson => "could not be searched for fields, because the content is not valid JSON. Try Contains.",
-            Doubt::Binary => {
-                "could be searched only in part, because a key, value or header is binary. Avro, Protobuf and compressed data are not decoded."
-            }
+            Doubt::Binary => "could be searched only in part, because a key, value or header is binary and names no schema.",
+            Doubt::Undecoded => "could not be searched except as bytes, because a key or value did not decode.",
             Doubt::TooDeep => "could be searched only in part, because the JSON has too many levels.",
             Doubt::TooLarge => "could be searched only as stored, because the console has too little memory to decode that much.",
         }
@@ -127,5 +161,11 @@ mod tests {
         assert_eq!(tally.records, 33);
         assert_eq!(tally.doubts[&Doubt::Binary].records, 3);
         assert_eq!(tally.counted[&0].len(), 1);
+
+        let mut next = Tally::load(&tally.save(&vec![(0, 25..40)])).unwrap();
+        (25..40).for_each(|offset| next.add(0, offset, &Judged { verdict: Verdict::Miss, fields_seen: 0 }));
+        assert_eq!((next.records, next.doubts[&Doubt::Binary].records, next.doubts[&Doubt::Binary].offset), (42, 3, 3));
+        assert!(Doubt::ALL.iter().enumerate().all(|(number, doubt)| *doubt as usize == number));
+        assert!(["", "1.0--x", "1.0-99.1.0.0-", "1--"].iter().all(|text| Tally::load(text).is_none()));
     }
 }

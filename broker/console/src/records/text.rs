@@ -15,6 +15,8 @@ pub(super) struct Pattern {
     by_byte: Option<Regex>,
     /// The bytes are asked for, so they are also looked for in text.
     names_bytes: bool,
+    /// `by_byte` is hex, escapes or an integer, and not just the same expression again.
+    spells_bytes: bool,
 }
 
 impl Pattern {
@@ -28,7 +30,7 @@ impl Pattern {
         };
         let binary = binary_spellings(text);
         let by_byte = if binary.is_empty() { None } else { build(&binary.join("|"), false).ok() };
-        Ok(Pattern { by_character: Some(by_character), by_byte, names_bytes: text.contains('\\') })
+        Ok(Pattern { by_character: Some(by_character), by_byte, names_bytes: text.contains('\\'), spells_bytes: true })
     }
 
     pub(super) fn regex(text: &str) -> Result<Pattern, String> {
@@ -38,7 +40,7 @@ impl Pattern {
             return Err(format!("'{text}' is not a valid regular expression: {why}"));
         }
         let names_bytes = text.contains("\\x") || by_character.is_err();
-        Ok(Pattern { by_character: by_character.ok(), by_byte: by_byte.ok(), names_bytes })
+        Ok(Pattern { by_character: by_character.ok(), by_byte: by_byte.ok(), names_bytes, spells_bytes: names_bytes })
     }
 
     /// What else could match in text beyond ASCII, if the expression of [`Pattern::regex`] cannot tell there.
@@ -48,12 +50,17 @@ impl Pattern {
             Ok(_) => by_character(text, Boundaries::Anywhere).or_else(|_| build("", true)),
             Err(_) => build("", true),
         };
-        Some(Pattern { by_character: expression.ok(), by_byte: None, names_bytes: false })
+        Some(Pattern { by_character: expression.ok(), by_byte: None, names_bytes: false, spells_bytes: false })
     }
 
     pub(super) fn is_in(&self, bytes: &[u8]) -> bool {
         let finds = |expression: &Option<Regex>| expression.as_ref().is_some_and(|expression| expression.is_match(bytes));
         finds(&self.by_character) || finds(&self.by_byte) && (self.names_bytes || is_binary(bytes))
+    }
+
+    /// Whether it names bytes that an encoded record has. Its letters are sought in the decoded text, not among lengths and tags.
+    pub(super) fn is_spelled_in(&self, bytes: &[u8]) -> bool {
+        self.spells_bytes && self.by_byte.as_ref().is_some_and(|expression| expression.is_match(bytes))
     }
 }
 

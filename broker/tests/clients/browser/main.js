@@ -127,6 +127,67 @@ async function search() {
   assert.deepEqual(await page.locator('.value').allTextContents(), ['{"n":7}']);
 }
 
+async function searchOnAndStop() {
+  await page.goto('/records?topic=logs&from=offset&at=999');
+  await field('Start').selectOption('oldest');
+  // The second step never ends, so that Stop cannot come too late.
+  await page.route(/sofar=/, () => {}, { times: 1 });
+  await field('Look in').selectOption('key');
+  await field('Search for').fill('needle');
+  await follow('button', 'Search');
+  await page.getByRole('button', { name: 'Stop' }).waitFor();
+  await look('searching');
+  await page.getByRole('button', { name: 'Stop' }).click();
+  await sees('stopped after');
+  assert.equal(await page.locator('.record').count(), 1);
+  await page.getByRole('link', { name: 'Continue' }).press('Enter');
+  await sees('2 records found after reading 101 records');
+  assert.deepEqual(await page.locator('.record td:nth-child(3)').allTextContents(), ['0', '100']);
+  assert.match((await page.getByRole('link', { name: 'CSV', exact: true }).getAttribute('href')) ?? '', /list=0.0_0.100/);
+}
+
+async function readSchemas() {
+  await page.goto('/records?topic=sales');
+  assert.deepEqual(await page.locator('.record .key').allTextContents(), ['43', '42']);
+  assert.equal(await page.locator('.value').last().textContent(), '{"id":500,"city":{"name":"<b>ü"}}');
+  await page.locator('.open').first().click();
+  await sees('Not decoded: schema id 999');
+  await page.locator('.open').last().click();
+  await sees('Avro, schema id 2');
+  await look('decoded');
+  await follow('link', 'schema id 2');
+  await look('schema');
+  await follow('link', 'Version 2');
+  await follow('link', 'Changes');
+  assert.ok((await page.locator('ins').allTextContents()).join('').includes(MARKUP));
+  await look('changes');
+  await follow('link', 'city');
+  await sees('Referenced by');
+  await follow('link', 'Schemas');
+  await follow('link', 'Versions');
+  assert.deepEqual(await page.locator('td.name').allTextContents(), ['sales-value', 'city']);
+  await look('schemas');
+}
+
+async function sortAndVisitNode() {
+  await follow('link', 'Topics');
+  await follow('link', 'Topic');
+  await page.keyboard.type('/s');
+  await page.waitForURL(/q=s&sort=name&order=down/);
+  assert.deepEqual(await page.locator('td.name').allTextContents(), ['sales', 'orders', 'logs', 'events']);
+  await page.goto('/topic/traffic?topic=logs');
+  await look('traffic');
+  await follow('link', 'Overview');
+  await follow('link', 'Node 1');
+  await sees('Cluster id');
+  await look('node');
+  await follow('link', 'Settings');
+  await field('Filter settings').fill('super.users');
+  await page.getByText('authorization.mode').waitFor({ state: 'detached' });
+  await sees('User:ANONYMOUS');
+  await look('node-settings');
+}
+
 async function resetAndDelete() {
   await follow('link', 'Groups');
   await follow('link', MARKUP);
@@ -155,10 +216,17 @@ async function explainLatency() {
   await look('latency');
   await page.locator('.cells [tabindex="0"]').press('Enter');
   await sees('--last 5s');
+  await field('Topic').fill('events');
+  await follow('button', 'Filter');
+  await sees('--topic events');
+  assert.ok((await page.locator('td.name:nth-child(4)').allTextContents()).every((place) => place === 'events:0'));
+  await look('latency-of-topic');
 }
 
 try {
-  for (const step of [logIn, createAndProduce, search, resetAndDelete, explainLatency]) await step();
+  for (const step of [logIn, createAndProduce, search, searchOnAndStop, readSchemas, sortAndVisitNode, resetAndDelete, explainLatency]) {
+    await step();
+  }
   await page.goto('/access/acls');
   await look('access');
   await follow('link', 'Overview');

@@ -38,6 +38,12 @@ subject! {
     console_read_only: bool = "console.read.only" => Spec::new("false");
     /// Further host names by which browsers reach the console, such as that of a proxy. Coreline's own.
     console_host_names: Option<Vec<String>> = "console.host.names" => Spec::unset();
+    /// Address of another schema registry, by whose schemas the console decodes records instead of this cluster's. Coreline's own.
+    console_schema_registry_url: Option<String> = "console.schema.registry.url" => Spec::unset();
+    /// File with a client's settings for that registry, such as `basic.auth.user.info` or `bearer.auth.token`. Coreline's own.
+    console_schema_registry_config: Option<String> = "console.schema.registry.config" => Spec::unset();
+    /// Directory with schema files, such as `TOPIC-value.avsc`, by which the console decodes those topics. Coreline's own.
+    console_schema_dir: Option<String> = "console.schema.dir" => Spec::unset();
     /// Address of the schema registry and of records over HTTP, `HOST:PORT`, or `off`. Port 0 takes a free port. Coreline's own.
     http_listen: String = "http.listen" => Spec::new("off").check(console::check_listen);
     /// Listener whose logins and rights apply on `http.listen`. If not set, the first with SASL, else the first. Coreline's own.
