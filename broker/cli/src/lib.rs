@@ -19,6 +19,7 @@
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
 //! | `backup/` | backups |
+//! | `schema/` | the schema registry, and copies of registries |
 //! | `shrink/` | fewer partitions, also for the simulation |
 //! | `latency/` | the latency samples of all nodes, also for the console |
 //! | `inspect` | what a running broker adds to a debug bundle |
@@ -66,6 +67,7 @@ mod range;
 mod record_input;
 mod record_json;
 mod remote;
+mod schema;
 pub mod shrink;
 mod template;
 mod token;
@@ -113,6 +115,9 @@ pub enum ToolCommand {
     #[command(aliases = ["transactions", "txn"])]
     /// Inspect and end transactions: list, describe, abort.
     Transaction(transaction::TransactionArgs),
+    #[command(alias = "schemas")]
+    /// Manage the schema registry: list, get, register, test, delete, config, mode, import, export.
+    Schema(Box<schema::SchemaArgs>),
     /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
     Migrate(Box<migrate::MigrateArgs>),
     /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
@@ -146,6 +151,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Group(args) => group::run(args),
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Transaction(args) => transaction::run(args),
+        ToolCommand::Schema(args) => schema::run(args),
         ToolCommand::Migrate(args) => migrate::run(args),
         ToolCommand::Backup(args) => backup::run(args),
         ToolCommand::Quota(args) => quota::run(args),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use coreline_http::Registry;
 
 use crate::client::security::{PROTOCOL, SecurityProperties};
 use crate::client::{Cluster, Security, Settings, Stop, address, sasl};
@@ -79,6 +80,19 @@ pub(crate) struct Source {
 }
 
 impl Source {
+    /// For a command whose own options name the source.
+    pub(crate) fn with(from: Option<String>, from_config: Option<PathBuf>, from_property: Vec<String>) -> Source {
+        Source { from, from_config, from_property, from_profile: None, from_tls: false, from_user: None }
+    }
+
+    /// The source's schema registry, with the login and the certificates of the source's settings only.
+    pub(crate) fn registry(&self, url: &str, timeout: Duration) -> Result<Arc<Registry>, Failure> {
+        sasl::refuse_passwords(&self.from_property).map_err(Failure::Usage)?;
+        let (config, _) = ClientConfig::read(self.from_config.as_deref(), &self.from_property)?;
+        let registry = crate::decode::registry_of(Some(url), &config, timeout).map_err(Failure::Usage)?;
+        registry.ok_or_else(|| Failure::Usage("the address of the schema registry is missing".into()))
+    }
+
     /// The settings for a connection. The two clusters share only `--timeout`, so that no password goes to the wrong one.
     pub(crate) fn settings(&self, target: &Remote) -> Result<Settings, Failure> {
         let Source { from, from_config, from_property, from_profile, from_tls, from_user } = self.clone();

@@ -38,6 +38,8 @@ mod prometheus;
 mod reassignment;
 mod reborn;
 mod restore_in_use;
+mod schema_commands;
+mod schema_moves;
 mod schemas;
 mod several_disks;
 mod signs;

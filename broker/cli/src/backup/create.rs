@@ -25,7 +25,7 @@ use super::pack::{Packer, headers};
 use super::place::{Place, PlaceArgs};
 use super::proof::{self, Obstacle, Proof};
 use super::protection::Protection;
-use super::{Choice, Summary, closed, sleep, some_of, verify};
+use super::{Choice, Summary, closed, schemas, sleep, some_of, verify};
 use crate::client::batches::{Chunk, Position};
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition};
@@ -115,7 +115,8 @@ pub(super) fn run(args: &Create, remote: &Remote) -> Result<(), Failure> {
     }
     writer.save()?;
     session.catch_interrupts()?;
-    let copied = writer.copy_and_prove(&mut session, &is_wanted);
+    let copied = writer.copy_and_prove(&mut session, &is_wanted).and_then(|()| schemas::read(&mut session.cluster));
+    let copied = copied.map(|schemas| writer.manifest.schemas = schemas);
     writer.meter.end();
     if let Err(failure) = copied {
         // The last saved progress stays if this fails too.
@@ -162,7 +163,7 @@ fn basis(catalog: &Catalog<'_>, cluster_id: String, is_full: bool) -> Result<Man
         let is_latest = ending == PARTIAL || Some(of) == catalog.newest();
         if is_latest && (is_own || !is_full) {
             match catalog.check_lasting(&found.packs) {
-                Ok(()) => return Ok(Manifest { number, ..found }),
+                Ok(()) => return Ok(Manifest { number, schemas: None, ..found }),
                 Err(flaw) => note!("warning: {}; this backup does not build on it", harmless(&flaw.to_string())),
             }
         }

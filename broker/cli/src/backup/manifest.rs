@@ -29,6 +29,9 @@ pub(super) struct Manifest {
     /// `None` if an earlier release wrote the backup.
     #[serde(default)]
     pub(super) protection: Option<Protection>,
+    /// The schema registry as `coreline schema export` writes it. `None` if it was never used, or if an earlier release wrote the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) schemas: Option<serde_json::Value>,
     /// Only their names.
     pub(super) users: Vec<String>,
     /// All producer ids of the batches are lower, except retired ones.

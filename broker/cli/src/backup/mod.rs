@@ -14,6 +14,7 @@
 //! | `protection` | whether a restored topic would be open to more users than the original |
 //! | `restore_rules`, `restore_groups` | which rules and which groups a restore writes |
 //! | `restore_checks` | the checks and the report that a restore and its dry run share |
+//! | `schemas` | the schema registry in a backup |
 //! | `create`, `verify`, `restore` | the commands |
 
 mod catalog;
@@ -35,6 +36,7 @@ mod restore_checks;
 mod restore_groups;
 mod restore_rules;
 mod retired;
+mod schemas;
 mod verify;
 
 use clap::{Args, Subcommand};
@@ -61,7 +63,7 @@ pub struct BackupArgs {
 
 #[derive(Subcommand, Debug)]
 enum BackupCommand {
-    /// Back up records, topic settings, group offsets, ACLs and quotas, but no passwords. Copies only what the place lacks.
+    /// Back up records, topic settings, group offsets, schemas, ACLs and quotas, but no passwords. Copies only what the place lacks.
     Create(create::Create),
     /// List the backups in a place.
     List(PlaceArgs),

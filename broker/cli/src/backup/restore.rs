@@ -19,7 +19,7 @@ use super::pack::headers;
 use super::place::{Place, PlaceArgs};
 use super::restore_checks::{Chosen, Plan, Progress, Survey};
 use super::verify::{self, Findings};
-use super::{Choice, Summary, restore_groups, retired, some_of};
+use super::{Choice, Summary, restore_groups, retired, schemas, some_of};
 use crate::acl::rights;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
@@ -66,6 +66,9 @@ pub(super) struct Restore {
     /// Restore no topics, and only add the missing ACLs, quotas and group settings.
     #[arg(long, conflicts_with_all = ["with_rules", "name", "cancel"])]
     pub(super) only_rules: bool,
+    /// Leave out the schemas, even if the records carry ids that mean something else in this cluster.
+    #[arg(long, alias = "without-schemas")]
+    no_schemas: bool,
     /// Leave out the offsets of these groups, by name or pattern; repeatable.
     #[arg(long, value_name = "GROUP")]
     exclude_group: Vec<String>,
@@ -107,9 +110,14 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
     check_complete(manifest, &findings)?;
     super::warn_of_unproven(manifest);
     let total = check_size_and_age(cluster, manifest, &begin, &findings)?;
+    let is_own_cluster = survey.metadata.cluster_id.as_ref() == Some(&manifest.cluster_id);
+    let mut schemas = if args.no_schemas { None } else { schemas::Restore::check(cluster, manifest, is_own_cluster)? };
+    plan.schemas_added = schemas.as_ref().map_or(0, schemas::Restore::count);
     if args.dry_run {
         return plan.print(&mut session.out, &summary(manifest, &plan, total), true);
     }
+    // First, so that no schema that is registered during the copy takes one of their ids.
+    schemas.iter_mut().try_for_each(|schemas| schemas.write(cluster))?;
     session.catch_interrupts()?;
     let filled = fill(&mut session, (&place, manifest), Begin { validate_only: false, ..begin }, total, plan.progress);
     let late = match filled.and_then(|held| open(args, &mut session.cluster, &chosen, &survey, &mut plan, &held)) {

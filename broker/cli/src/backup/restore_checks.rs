@@ -46,6 +46,8 @@ pub(super) struct Plan {
     #[serde(flatten)]
     pub(super) rules: RulePlan,
     pub(super) groups_left_out: LeftOut,
+    /// Versions of subjects.
+    pub(super) schemas_added: usize,
     #[serde(skip)]
     pub(super) progress: Progress,
 }
@@ -92,7 +94,7 @@ impl Plan {
         progress.is_in_use |= past.is_in_use();
         let wanted = Rules { acls: manifest.rules.acls.clone().filter(|_| !args.no_acls), ..manifest.rules.clone() };
         let rules = restore_rules::plan(&present, &wanted, &scope(args, chosen, survey, progress));
-        let mut plan = Plan { rules, groups_left_out: LeftOut::new(), progress };
+        let mut plan = Plan { rules, groups_left_out: LeftOut::new(), schemas_added: 0, progress };
         if let Some(why) = plan.obstacle(args, cluster, chosen, survey, &present)? {
             return Err(refusal(why));
         }
@@ -151,6 +153,9 @@ impl Plan {
         let would = if dry_run { "would " } else { "" };
         let left_out = if dry_run { "would leave out" } else { "left out" };
         self.rules.added.iter().try_for_each(|change| out.line(&format!("{would}{change}")))?;
+        if self.schemas_added > 0 {
+            out.line(&format!("{} {} versions of schemas", if dry_run { "would add" } else { "added" }, self.schemas_added))?;
+        }
         self.rules.left_out.iter().try_for_each(|sentence| out.line(&format!("{left_out} {sentence}")))?;
         for (group, why) in &self.groups_left_out {
             out.line(&format!("{left_out} the offsets of group '{group}', because {why}"))?;

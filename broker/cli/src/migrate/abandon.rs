@@ -10,6 +10,7 @@ use super::ledger::Ledger;
 use super::marks::Marks;
 use super::memo::{self, Memo};
 use super::protection::{self, Guarded};
+use super::registry::Follower;
 use super::rule_plan;
 use super::survey::{self, LABEL, Selection, address};
 use super::trouble::{Outcome, Place, Trouble};
@@ -23,7 +24,14 @@ use crate::transfer::import::Importer;
 use crate::transfer::rule_changes::{self, RuleChange};
 use crate::transfer::{checks, rules};
 
-pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, target: &mut Cluster, out: &mut Out) -> Outcome<()> {
+pub(super) fn run(
+    args: &MigrateArgs,
+    selection: &Selection,
+    from: &Settings,
+    target: &mut Cluster,
+    mut registry: Option<Follower>,
+    out: &mut Out,
+) -> Outcome<()> {
     let source = Cluster::connect(from.clone()).and_then(|mut source| Ok((source.briefly(|s| s.metadata(Topics::All))?, source)));
     let source = match source.on_source() {
         Ok(source) => Some(source),
@@ -74,6 +82,9 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
         if is_last && ledger.exists() {
             take_back(target, &mut ledger, &removed)?;
         }
+        if registry.is_some() {
+            note!("the schemas that were copied stay, and so does the registry's mode; see `coreline schema mode`");
+        }
         return conclude(out, "deleted", &names, &format!("deleted the copy of {topics}"));
     }
     if source.is_none() && chosen.iter().all(|topic| Memo::of(topic).protection != memo::protection(from)) {
@@ -86,6 +97,9 @@ pub(super) fn run(args: &MigrateArgs, selection: &Selection, from: &Settings, ta
     let whole = answering.filter(|metadata| survey::out_of_sync(metadata, |name| names.iter().any(|one| one == name)).is_none());
     if whole.is_some_and(|metadata| chosen.iter().any(|copy| metadata.topic(&copy.name).map(survey::id_of) == Some(copy.id))) {
         return Err(Trouble::failed("nothing was changed, because the source is running and in sync; cut over without --source-lost"));
+    }
+    if let Some(registry) = registry.as_mut().filter(|_| !args.dry_run) {
+        registry.finish_alone(target, true)?;
     }
     open(args, target, &chosen)?;
     if args.dry_run {

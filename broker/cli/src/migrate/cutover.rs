@@ -53,7 +53,9 @@ pub(super) fn run(migration: Migration<'_>, out: &mut Out) -> Outcome<()> {
     let mut cutover = Cutover { migration, verifier, fenced: Vec::new(), standing, since: Instant::now(), awaited: String::new() };
     cutover.approach()?;
     let began = Instant::now();
-    let finished = cutover.finish();
+    let end_import =
+        |migration: &mut Migration<'_>| migration.registry.iter().try_for_each(|registry| registry.end(&mut migration.clusters.target));
+    let finished = cutover.finish().and_then(|()| cutover.migration.persist(end_import));
     let Cutover { mut migration, standing, .. } = cutover;
     migration.meter.end();
     if let Err(trouble) = finished {
@@ -165,6 +167,9 @@ impl Cutover<'_> {
         migration.announce(&migration.survey.copied.clone())?;
         migration.write_groups(self.standing.groups.clone(), true)?;
         migration.sync_settings()?;
+        // The source is at rest, so this has every id that its records carry.
+        migration.sync_schemas(true)?;
+        migration.check_whole()?;
         if let Some(why) = migration.sync_rules(true)?.exposure(migration.args) {
             return Err(Trouble::failed(why));
         }

@@ -8,6 +8,7 @@ use coreline_wire::message::import::{Begin, Producers, Run};
 use super::copier::Copier;
 use super::memo::Memo;
 use super::mirror::Mirror;
+use super::registry::Follower;
 use super::survey::{Clusters, Survey, address, offsets, partitions, start_over};
 use super::track::Track;
 use super::trouble::{Outcome, Place, Trouble};
@@ -29,12 +30,13 @@ const TIMEOUTS_MAX: u32 = 10;
 const SAID_MAX: usize = 10_000;
 
 /// What the main thread does again and again, with the seconds in between.
-const CHORES: [(u64, fn(&mut Migration<'_>) -> Outcome<()>); 6] = [
+const CHORES: [(u64, fn(&mut Migration<'_>) -> Outcome<()>); 7] = [
     (1, |migration| migration.sync_topics()),
     (30, |migration| migration.measure()),
     (5, |migration| migration.sync_settings()),
     (5, |migration| migration.sync_rules(false).map(drop)),
     (2, |migration| migration.sync_groups()),
+    (5, |migration| if migration.registry.as_ref().is_some_and(Follower::is_due) { migration.sync_schemas(false) } else { Ok(()) }),
     (1, |migration| migration.settle_doubts()),
 ];
 
@@ -47,6 +49,7 @@ pub(super) struct Migration<'a> {
     pub(super) producers: Producers,
     pub(super) copier: Copier,
     pub(super) mirror: Mirror,
+    pub(super) registry: Option<Follower>,
     pub(super) meter: Meter,
     /// The source's leader epochs as the target knows them, for each topic of this run.
     pub(super) epochs: BTreeMap<String, Vec<i32>>,
@@ -78,6 +81,7 @@ impl<'a> Migration<'a> {
             survey,
             run: 0,
             copier: Copier::default(),
+            registry: None,
             meter: Meter::new("copied"),
             epochs: BTreeMap::new(),
             extents: BTreeMap::new(),
@@ -182,7 +186,8 @@ impl<'a> Migration<'a> {
         let stopped = board.tracks.iter().filter_map(|(partition, track)| {
             track.stopped.as_ref().map(|why| format!("{} is stopped: {why}; {}", named(partition), start_over(&partition.0)))
         });
-        stopped.chain(self.survey.refused.values().cloned()).chain(self.mirror.refused.iter().cloned()).collect()
+        let schemas = self.registry.iter().filter(|registry| !registry.is_whole).map(|_| "not all schemas can be copied".to_owned());
+        stopped.chain(self.survey.refused.values().cloned()).chain(self.mirror.refused.iter().cloned()).chain(schemas).collect()
     }
 
     /// Fails if there is any such thing.
@@ -200,6 +205,14 @@ impl<'a> Migration<'a> {
         let going = board.tracks.iter().filter(|(partition, track)| track.stopped.is_none() && self.survey.copies(&partition.0));
         let is_begun = self.survey.copied.iter().all(|topic| self.epochs.contains_key(&topic.name));
         going.map(|(_, track)| if track.doubts > 0 { 0 } else { track.caught_up_ms }).fold(if is_begun { now_ms() } else { 0 }, i64::min)
+    }
+
+    /// Follows the source's schema registry, if there is one.
+    pub(super) fn sync_schemas(&mut self, afresh: bool) -> Outcome<()> {
+        let Some(registry) = &mut self.registry else { return Ok(()) };
+        let remarks = registry.sync(&mut self.clusters.target, afresh)?;
+        remarks.into_iter().for_each(|remark| self.say_once(remark));
+        Ok(())
     }
 
     /// Follows new topics, partitions and leaders.

@@ -43,6 +43,7 @@ impl Migration<'_> {
     pub(super) fn sync_all(&mut self) -> Outcome<()> {
         self.sync_groups()?;
         self.sync_settings()?;
+        self.sync_schemas(false)?;
         self.sync_rules(false)?;
         self.save_memos()
     }

@@ -11,6 +11,7 @@
 //! | `mirror` | the same for settings and group offsets |
 //! | `doubts` | what follows when the copy has passed a gap |
 //! | `rule_plan`, `rule_sync` | which ACLs, quotas and group settings change; reading and changing them |
+//! | `registry` | following the source's schema registry |
 //! | `memo` | the note of each copy |
 //! | `marks`, `ledger` | what is remembered from wave to wave; the topic that keeps it |
 //! | `cutover`, `fence` | the steps of the cutover; shutting out the source's clients |
@@ -34,6 +35,7 @@ mod mirror;
 mod obstacles;
 mod plan;
 mod protection;
+mod registry;
 mod rule_plan;
 mod rule_sync;
 mod survey;
@@ -47,6 +49,7 @@ use clap::{Args, ValueEnum};
 use coreline_wire::message::import::CLIENT_ID;
 
 use self::follow::Migration;
+use self::registry::Follower;
 use self::survey::{Clusters, Selection};
 use self::trouble::{Outcome, Place, Trouble};
 use crate::client::{Cluster, Partition, Settings};
@@ -89,6 +92,12 @@ pub struct MigrateArgs {
     without_acls: bool,
     #[command(flatten)]
     source: Source,
+    /// Also copy and follow this schema registry, with its ids. Its login is basic.auth.user.info of --from-config.
+    #[arg(long, value_name = "URL", help_heading = "Source")]
+    from_registry: Option<String>,
+    /// Go on without something of that registry that cannot be copied, by the name that the command printed; repeatable.
+    #[arg(long, value_name = "NAME", requires = "from_registry", help_heading = "Source")]
+    skip_schema: Vec<String>,
     /// When the source has come to rest, open the topics here. There is no way back.
     #[arg(long, help_heading = CUTOVER)]
     cutover: bool,
@@ -152,8 +161,9 @@ pub(crate) fn run(args: &MigrateArgs) -> Result<(), Failure> {
 }
 
 fn carry_out(args: &MigrateArgs, selection: Selection, from: Settings, mut target: Cluster, out: &mut Out) -> Outcome<()> {
+    let mut registry = Follower::new(args, &mut target, &from.stop)?;
     if args.cancel || args.source_lost {
-        return abandon::run(args, &selection, &from, &mut target, out);
+        return abandon::run(args, &selection, &from, &mut target, registry, out);
     }
     let source = Cluster::connect(from.clone()).on_source()?;
     let mut clusters = Clusters { source, target, selection, from };
@@ -165,17 +175,23 @@ fn carry_out(args: &MigrateArgs, selection: Selection, from: Settings, mut targe
         note!("topic '{}' is left alone: it was cut over, and the target has shrunk it or made it anew since", harmless(name));
     }
     if is_reading {
+        registry.iter_mut().try_for_each(|registry| registry.verify(&mut clusters.target))?;
         return verify::run(&mut clusters, &survey, out);
     }
     if survey.copied.is_empty() && survey.refused.is_empty() {
+        if let Some(registry) = registry.as_mut().filter(|_| !args.dry_run) {
+            registry.finish_alone(&mut clusters.target, false)?;
+        }
         return cutover::after_the_fact(args, &mut clusters, &survey, out);
     }
     let had_imports = survey.ledger.probe(&mut clusters.target)?;
+    registry.iter_mut().try_for_each(|registry| registry.check(args, &mut clusters.target))?;
     plan::check_and_show(args, &mut clusters, &survey, had_imports, out)?;
     if args.dry_run {
         return Ok(());
     }
     let mut migration = Migration::begin(args, clusters, survey, had_imports)?;
+    migration.registry = registry;
     if args.cutover {
         return cutover::run(migration, out);
     }
@@ -185,6 +201,7 @@ fn carry_out(args: &MigrateArgs, selection: Selection, from: Settings, mut targe
     }
     followed?;
     if args.verify {
+        migration.registry.iter_mut().try_for_each(|registry| registry.verify(&mut migration.clusters.target))?;
         verify::run(&mut migration.clusters, &migration.survey, out)?;
     }
     migration.persist(Migration::rest)?;

@@ -23,7 +23,7 @@ impl Trouble {
         Trouble::Final(Failure::Failed(why.into()))
     }
 
-    fn of(error: ClientError, word: impl Fn(&str) -> String) -> Trouble {
+    pub(super) fn of(error: ClientError, word: impl Fn(&str) -> String) -> Trouble {
         match error {
             ClientError::Kafka { code: ErrorCode::ProducerFenced, .. } => Trouble::Replaced,
             ClientError::NoTopic { .. } | ClientError::Kafka { code: ErrorCode::BrokerNotAvailable, .. } => {

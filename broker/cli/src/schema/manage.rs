@@ -1,0 +1,269 @@
+//! `coreline schema list|get|register|test|delete|config|mode`: single subjects and settings.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use coreline_registry::{
+    Config, Deleted, Guid, Listing, Mode, Proposal, Reference, SCHEMA_BYTES_MAX, Schema, SchemaId, SchemaType, SubjectVersion, TextFormat,
+    Version,
+};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{failure, open};
+use crate::failure::Failure;
+use crate::out::{Out, Row, harmless, quoted};
+use crate::pattern::Pattern;
+use crate::remote::Remote;
+
+#[derive(Args, Debug)]
+pub(super) struct Get {
+    /// The subject.
+    #[arg(required_unless_present_any = ["id", "guid"], conflicts_with_all = ["id", "guid"])]
+    subject: Option<String>,
+    /// A number, or `latest`.
+    #[arg(long, value_name = "VERSION", default_value = "latest", conflicts_with_all = ["id", "guid"], value_parser = |text: &str| text.parse::<Version>())]
+    version: Version,
+    /// The id that records carry.
+    #[arg(long, value_name = "ID", conflicts_with = "guid")]
+    id: Option<SchemaId>,
+    /// The GUID that their headers carry.
+    #[arg(long, value_name = "GUID", value_parser = |text: &str| text.parse::<Guid>())]
+    guid: Option<Guid>,
+    /// Include soft-deleted versions.
+    #[arg(long)]
+    deleted: bool,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Candidate {
+    /// The subject: TOPIC-value or TOPIC-key, unless the serializers are set otherwise.
+    subject: String,
+    /// The file with the schema, or - for standard input.
+    file: PathBuf,
+    /// AVRO, PROTOBUF or JSON [default: PROTOBUF for *.proto, JSON for *.json, else AVRO].
+    #[arg(long = "type", value_name = "TYPE", value_parser = |text: &str| text.parse::<SchemaType>())]
+    schema_type: Option<SchemaType>,
+    /// A type, import or $ref that another subject defines; repeatable [default VERSION: the latest].
+    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = parse_reference)]
+    references: Vec<Reference>,
+    /// Normalize the schema first.
+    #[arg(long)]
+    normalize: bool,
+}
+
+#[derive(Serialize)]
+struct SubjectRow {
+    subject: String,
+    #[serde(rename = "type")]
+    schema_type: &'static str,
+    versions: u32,
+    latest: i32,
+    id: SchemaId,
+    compatibility: &'static str,
+    deleted: bool,
+}
+
+impl Row for SubjectRow {
+    const HEAD: &'static [&'static str] = &["SUBJECT", "TYPE", "VERSIONS", "LATEST", "ID", "COMPATIBILITY", "STATE"];
+
+    fn cells(&self) -> Vec<String> {
+        let numbers = [self.versions.to_string(), self.latest.to_string(), self.id.to_string()];
+        [&[self.subject.clone(), self.schema_type.into()][..], &numbers, &[self.compatibility.into(), state(self.deleted)]].concat()
+    }
+}
+
+#[derive(Serialize)]
+struct VersionRow {
+    subject: String,
+    version: i32,
+    id: SchemaId,
+    guid: Option<String>,
+    #[serde(rename = "type")]
+    schema_type: &'static str,
+    deleted: bool,
+}
+
+impl VersionRow {
+    fn of(version: &SubjectVersion) -> VersionRow {
+        VersionRow {
+            subject: version.subject.clone(),
+            version: version.version,
+            id: version.id,
+            guid: version.guid.map(|guid| guid.to_string()),
+            schema_type: version.schema.schema_type.name(),
+            deleted: version.is_deleted,
+        }
+    }
+}
+
+impl Row for VersionRow {
+    const HEAD: &'static [&'static str] = &["SUBJECT", "VERSION", "ID", "TYPE", "STATE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.subject.clone(), self.version.to_string(), self.id.to_string(), self.schema_type.into(), state(self.deleted)]
+    }
+}
+
+pub(super) fn list(remote: &Remote, names: &[String], with_versions: bool, with_deleted: bool) -> Result<(), Failure> {
+    let patterns = Pattern::parse_all(names, false)?;
+    let is_wanted = |subject: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(subject));
+    let deleted = Deleted::from_flags(with_deleted, false);
+    let mut session = open(remote)?;
+    let mut subjects = session.cluster.schemas().subjects("", deleted).map_err(failure)?;
+    subjects.retain(|subject| is_wanted(&subject.name));
+    if let Some(name) = patterns.iter().find(|pattern| !pattern.is_open() && !subjects.iter().any(|subject| pattern.fits(&subject.name))) {
+        return Err(Failure::Failed(format!("there is no subject '{}'; list them with `coreline schema list --deleted`", name.text())));
+    }
+    if with_versions {
+        let prefix = if let [only] = &subjects[..] { only.name.clone() } else { String::new() };
+        let versions =
+            session.cluster.schemas().list(&Listing { prefix, deleted, ..Listing::default() }, 0, usize::MAX).map_err(failure)?;
+        session.out.rows(&Vec::from_iter(versions.iter().filter(|version| is_wanted(&version.subject)).map(VersionRow::of)))?;
+    } else {
+        session.out.rows(&Vec::from_iter(subjects.into_iter().map(|subject| SubjectRow {
+            subject: subject.name,
+            schema_type: subject.schema_type.name(),
+            versions: subject.version_count,
+            latest: subject.latest_version,
+            id: subject.latest_id,
+            compatibility: subject.compatibility.name(),
+            deleted: subject.is_deleted,
+        })))?;
+    }
+    session.out.flush()
+}
+
+pub(super) fn get(remote: &Remote, args: &Get) -> Result<(), Failure> {
+    let mut session = open(remote)?;
+    let mut schemas = session.cluster.schemas();
+    let found = match (args.id, args.guid) {
+        (Some(id), _) => schemas.by_id(id, None, TextFormat::Stored),
+        (_, Some(guid)) => schemas.by_guid(guid, TextFormat::Stored),
+        _ => {
+            let deleted = Deleted::from_flags(args.deleted, false);
+            schemas.version(args.subject.as_deref().unwrap_or_default(), args.version, deleted, TextFormat::Stored)
+        }
+    };
+    let found = found.map_err(failure)?;
+    if session.out.json {
+        let mut whole = json!(VersionRow::of(&found));
+        let written = super::contents::version_json(&found);
+        whole["schema"] = written["schema"].clone();
+        whole["references"] = written.get("references").cloned().unwrap_or(json!([]));
+        whole["metadata"] = written["metadata"].clone();
+        whole["rule_set"] = written["ruleSet"].clone();
+        session.out.value(&whole)?;
+    } else {
+        found.schema.text.lines().try_for_each(|line| session.out.line(&line.replace('\t', "  ")))?;
+    }
+    session.out.flush()
+}
+
+pub(super) fn register(remote: &Remote, candidate: &Candidate) -> Result<(), Failure> {
+    let proposal = candidate.proposal()?;
+    let mut session = open(remote)?;
+    let version = session.cluster.schemas().register(proposal).map_err(failure)?;
+    let line = format!("subject {} has the schema as version {}, with id {}", quoted(&version.subject), version.version, version.id);
+    conclude(&mut session.out, &json!(VersionRow::of(&version)), &line)
+}
+
+pub(super) fn test(remote: &Remote, candidate: &Candidate) -> Result<(), Failure> {
+    let proposal = candidate.proposal()?;
+    let mut session = open(remote)?;
+    let reasons = session.cluster.schemas().test(proposal, None).map_err(failure)?;
+    let verdict = if reasons.is_empty() { "compatible" } else { "incompatible" };
+    conclude(&mut session.out, &json!({ "compatible": reasons.is_empty(), "reasons": reasons }), verdict)?;
+    reasons.iter().for_each(|reason| note!("{}", harmless(reason)));
+    if reasons.is_empty() { Ok(()) } else { Err(Failure::Reported) }
+}
+
+pub(super) fn delete(remote: &Remote, subject: &str, version: Option<Version>, permanent: bool) -> Result<(), Failure> {
+    let mut session = open(remote)?;
+    let mut schemas = session.cluster.schemas();
+    let deleted = match version {
+        Some(version) => schemas.delete_version(subject, version, permanent).map(|number| vec![number]),
+        None => schemas.delete_subject(subject, permanent),
+    };
+    let versions = deleted.map_err(failure)?;
+    let numbers = Vec::from_iter(versions.iter().map(i32::to_string)).join(", ");
+    let line = format!("{} version {numbers} of subject {}", if permanent { "removed" } else { "soft-deleted" }, quoted(subject));
+    conclude(&mut session.out, &json!({ "subject": subject, "versions": versions, "permanent": permanent }), &line)
+}
+
+pub(super) fn config(remote: &Remote, subject: Option<&str>, change: Config, unset: bool) -> Result<(), Failure> {
+    let mut session = open(remote)?;
+    let mut schemas = session.cluster.schemas();
+    if unset {
+        schemas.delete_config(subject).map_err(failure)?;
+    } else if !change.is_empty() {
+        schemas.set_config(subject, change).map_err(failure)?;
+    }
+    let config = schemas.config(subject, true).map_err(failure)?;
+    let level = config.compatibility.unwrap_or_default().name();
+    let normalize = config.normalize.unwrap_or(false);
+    let line = format!("{level}{}", if normalize { ", normalized" } else { "" });
+    conclude(&mut session.out, &json!({ "subject": subject, "compatibility": level, "normalize": normalize }), &line)
+}
+
+pub(super) fn mode(remote: &Remote, subject: Option<&str>, set: Option<Mode>, force: bool, unset: bool) -> Result<(), Failure> {
+    // Otherwise `mode READONLY` would print the mode of a subject of that name, and look like a success.
+    if let Some(mode) = subject.and_then(|word| word.parse::<Mode>().ok()).filter(|_| set.is_none() && !unset) {
+        return Err(Failure::Usage(format!("to set the mode, use `coreline schema mode --set {mode}`")));
+    }
+    let mut session = open(remote)?;
+    let mut schemas = session.cluster.schemas();
+    if unset {
+        schemas.delete_mode(subject).map_err(failure)?;
+    } else if let Some(mode) = set {
+        schemas.set_mode(subject, mode, force).map_err(failure)?;
+    }
+    let mode = schemas.mode(subject, true).map_err(failure)?.name();
+    conclude(&mut session.out, &json!({ "subject": subject, "mode": mode }), mode)
+}
+
+impl Candidate {
+    fn proposal(&self) -> Result<Proposal, Failure> {
+        let by_name = match self.file.extension().and_then(|ending| ending.to_str()) {
+            Some("proto") => SchemaType::Protobuf,
+            Some("json") => SchemaType::Json,
+            _ => SchemaType::Avro,
+        };
+        let text = read_text(&self.file, SCHEMA_BYTES_MAX as u64)?;
+        let schema = Schema { references: self.references.clone(), ..Schema::new(self.schema_type.unwrap_or(by_name), text) };
+        Ok(Proposal { normalize: self.normalize, ..Proposal::new(&self.subject, schema) })
+    }
+}
+
+/// A file, or standard input for `-`. Editors on Windows write a byte order mark, and PowerShell writes UTF-16.
+pub(super) fn read_text(file: &Path, bytes_max: u64) -> Result<String, Failure> {
+    let unreadable = |why: &dyn std::fmt::Display| Failure::Usage(format!("cannot read {}: {why}", file.display()));
+    let source: Box<dyn Read> = match file.to_str() {
+        Some("-") => Box::new(std::io::stdin()),
+        _ => Box::new(std::fs::File::open(file).map_err(|error| unreadable(&error))?),
+    };
+    let mut input = crate::input::Input::new(source, true);
+    if input.fill(bytes_max as usize + 1).map_err(|why| unreadable(&why))? {
+        return Err(unreadable(&format!("it has more than {} MiB", bytes_max >> 20)));
+    }
+    String::from_utf8(input.unread().to_vec()).map_err(|_| unreadable(&"it is not UTF-8"))
+}
+
+fn parse_reference(text: &str) -> Result<Reference, String> {
+    let (name, target) =
+        text.rsplit_once('=').filter(|(name, target)| !name.is_empty() && !target.is_empty()).ok_or("use NAME=SUBJECT[:VERSION]")?;
+    let numbered = target.rsplit_once(':').and_then(|(subject, version)| Some((subject, version.parse::<Version>().ok()?)));
+    let (subject, version) = numbered.unwrap_or((target, Version::Latest));
+    let version = if let Version::Number(number) = version { number } else { -1 };
+    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
+}
+
+pub(super) fn conclude(out: &mut Out, json: &Value, line: &str) -> Result<(), Failure> {
+    if out.json { out.value(json) } else { out.line(line) }?;
+    out.flush()
+}
+
+fn state(is_deleted: bool) -> String {
+    if is_deleted { "deleted" } else { "live" }.to_owned()
+}
