@@ -55,7 +55,7 @@ impl<'a> Printer<'a> {
         let is_elsewhere = named.reference.is_some() && matches!(self.layout, Layout::Stored | Layout::Normalized);
         if is_elsewhere || !self.printed.insert(&named.full_name) {
             return match bare_namespace {
-                Some(namespace) => Json::String(format!("{namespace}.{name}")),
+                Some(namespace) => Json::String(format!("{namespace}.{}", self.name(name))),
                 None if namespace == enclosing => name.into(),
                 None => named.full_name.as_str().into(),
             };
@@ -66,7 +66,7 @@ impl<'a> Printer<'a> {
             Body::Enum { .. } => "enum",
             Body::Fixed { .. } => "fixed",
         };
-        let mut members = vec![member("type", kind), member("name", name)];
+        let mut members = vec![member("type", kind), member("name", Json::String(self.name(name)))];
         members.extend(bare_namespace.as_deref().or((namespace != enclosing).then_some(namespace)).map(|text| member("namespace", text)));
         members.extend(named.doc.as_deref().map(|doc| member("doc", doc)));
         match &named.body {
@@ -74,8 +74,8 @@ impl<'a> Printer<'a> {
                 members.push(member("fields", Json::Array(fields.iter().map(|field| self.field(field, namespace)).collect())));
             }
             Body::Enum { symbols, default } => {
-                members.push(member("symbols", Json::Array(symbols.iter().map(|symbol| symbol.as_str().into()).collect())));
-                members.extend(default.as_deref().map(|default| member("default", default)));
+                members.push(member("symbols", Json::Array(symbols.iter().map(|symbol| Json::String(self.name(symbol))).collect())));
+                members.extend(default.as_deref().map(|default| member("default", Json::String(self.name(default)))));
             }
             Body::Fixed { size } => members.push(member("size", Json::Number(size.to_string()))),
         }
@@ -90,7 +90,7 @@ impl<'a> Printer<'a> {
     }
 
     fn field(&mut self, field: &'a Field, namespace: &str) -> Json {
-        let mut members = vec![member("name", field.name.as_str()), member("type", self.of(&field.of, namespace))];
+        let mut members = vec![member("name", Json::String(self.name(&field.name))), member("type", self.of(&field.of, namespace))];
         members.extend(field.doc.as_deref().map(|doc| member("doc", doc)));
         if let Some(mut default) = field.default.clone().filter(|_| self.layout != Layout::Bare) {
             if self.layout == Layout::Normalized {
@@ -102,6 +102,12 @@ impl<'a> Printer<'a> {
         members.extend(self.aliases(field.aliases.clone()));
         members.extend(self.properties(&field.properties));
         Json::Object(members)
+    }
+
+    /// Java allows the letters of all alphabets.
+    fn name(&self, name: &str) -> String {
+        let is_foreign = |c: char| self.layout == Layout::Bare && !c.is_ascii() && c.is_alphanumeric();
+        name.chars().map(|c| if is_foreign(c) { format!("_{:x}", u32::from(c)) } else { c.to_string() }).collect()
     }
 
     fn aliases(&self, mut aliases: Vec<String>) -> Option<(String, Json)> {

@@ -31,6 +31,7 @@ fn what_java_accepts_is_accepted() {
     let checked = Parsers::new().check(&avro(&record("db-1.shop.Row", r#"{"name":"s","type":"string","default":null}"#))).unwrap();
     assert_eq!(checked.invalid_default.unwrap(), "Invalid default for field s of db-1.shop.Row: expected string, found null");
     assert!(Parsers::new().check(&avro(r#"{"type":"error","name":"Oops","fields":[]}"#)).is_ok());
+    assert!(Parsers::new().check(&avro(&record("Maß", r#"{"name":"größe","type":["null","Maß"]}"#))).is_ok());
 }
 
 #[test]

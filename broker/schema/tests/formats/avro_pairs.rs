@@ -21,7 +21,8 @@ static JAVA_AVRO: Recipe = Recipe {
 #[ignore = "downloads and builds Java Avro"]
 fn verdicts_and_texts_equal_those_of_java_avro() {
     let Some(run) = prepare(&JAVA_AVRO) else { return };
-    let pairs: Vec<[String; 2]> = (0..10_000).map(|seed| Choices::pair(seed, 12).map(|choices| schema(&choices))).collect();
+    let pairs = (0..).map(|seed| Choices::pair(seed, 12).map(|choices| schema(&choices)));
+    let pairs: Vec<[String; 2]> = pairs.filter(|[reader, writer]| reader != writer).take(10_000).collect();
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), pairs.concat().join("\n")).unwrap();
     let output = coreline_testkit::process::run(Command::new(&run[0]).args(&run[1..]).arg(file.path()), Duration::from_secs(600)).unwrap();
@@ -33,11 +34,10 @@ fn verdicts_and_texts_equal_those_of_java_avro() {
         let found = kinds(&Schema::new(Format::Avro, reader), &Schema::new(Format::Avro, writer));
         assert_eq!(found.is_empty(), verdict == "COMPATIBLE", "{found:?}\nreader {reader}\nwriter {writer}");
         assert_eq!(Parsers::new().check(&Schema::new(Format::Avro, reader)).unwrap().text, text);
-        compatible += usize::from(found.is_empty() && reader != writer);
+        compatible += usize::from(found.is_empty());
     }
-    let same = pairs.iter().filter(|[reader, writer]| reader == writer).count();
-    let incompatible = pairs.len() - same - compatible;
-    println!("{} pairs: {same} equal, {compatible} different and compatible, {incompatible} incompatible", pairs.len());
+    let incompatible = pairs.len() - compatible;
+    println!("{} pairs: {compatible} compatible, {incompatible} incompatible", pairs.len());
     assert!(compatible > 2000 && incompatible > 2000);
 }
 

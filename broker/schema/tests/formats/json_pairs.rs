@@ -59,7 +59,7 @@ fn record(random: &mut Random, depth: usize) -> Value {
 }
 
 fn document(choices: &Choices, seed: u64) -> Value {
-    let is_modern = seed % 2 == 0;
+    let is_modern = seed.is_multiple_of(2);
     let mut root = keywords(choices, "r", 0, is_modern);
     let draft = if is_modern { "https://json-schema.org/draft/2020-12/schema" } else { "http://json-schema.org/draft-07/schema#" };
     root["$schema"] = draft.into();

@@ -1,6 +1,6 @@
 //! The three formats through the crate's public interface: examples, and seeded pairs of schemas.
 //!
-//! `CORELINE_SEEDS` sets the number of pairs. The limits of the child process are tested with a real node, in `broker/tests/node`.
+//! `CORELINE_SEEDS` sets the number of pairs. The limits of the child process are tested with a real node, in `broker/tests/cluster`.
 
 #![allow(clippy::unwrap_used)]
 
