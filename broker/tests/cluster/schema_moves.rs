@@ -84,7 +84,8 @@ fn an_import_keeps_everything_and_ends_only_when_problems_are_skipped() {
     deleted["guid"] = "00112233-4455-6677-8899-aabbccddeeff".into();
     let mut referring = version("a", 1, 40, r#"["null","Order"]"#);
     referring["references"] = json!([{"name": "Order", "subject": "a/b", "version": 3}]);
-    referring["ruleSet"] = json!({"domainRules": [{"name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"}]});
+    referring["ruleSet"] =
+        json!({"domainRules": [{"name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT", "disabled": false}]});
     let odd = [
         version("old", 1, 8, "not Avro"),
         version("x", 1, 9, "\"int\""),
