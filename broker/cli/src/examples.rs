@@ -157,7 +157,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
         &[
             r#"echo '{"type":"record","name":"Order","fields":[]}' > order.avsc"#,
             "coreline schema register orders-value order.avsc",
-            r#"echo '["null","Order"]' | coreline schema register returns-value - --reference Order=orders-value:1"#,
+            r#"echo '["null","Order"]' | coreline schema register log-value - --reference Order=orders-value:1"#,
         ],
     ),
     ("schema test", &["coreline schema test orders-value order.avsc"]),
@@ -165,7 +165,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("schema get", &["coreline schema get orders-value", "coreline schema get --id 1 --json"]),
     ("schema config", &["coreline schema config", "coreline schema config orders-value --compatibility FULL"]),
     ("schema mode", &["coreline schema mode", "coreline schema mode orders-value --set READONLY"]),
-    ("schema delete", &["coreline schema delete returns-value", "coreline schema delete returns-value --permanent"]),
+    ("schema delete", &["coreline schema delete log-value", "coreline schema delete log-value --permanent"]),
     ("schema export", &["coreline schema export schemas.json"]),
     ("schema import", &["coreline schema import --from schemas.json --dry-run", "coreline schema import --from schemas.json --verify"]),
     ("backup create", &["coreline backup create backups --dry-run", "coreline backup create backups --keep 7"]),
