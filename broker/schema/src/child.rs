@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage, setrlimit};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{SigSet, Signal};
 use nix::sys::time::TimeValLike;
 use nix::unistd::Pid;
 use serde::Serialize;
@@ -53,6 +53,8 @@ pub(crate) fn can_start() -> bool {
 }
 
 fn limit_process() -> io::Result<()> {
+    // The broker's threads block signals, and this process has inherited that. The limits on time and stack need these two.
+    SigSet::from_iter([Signal::SIGXCPU, Signal::SIGSEGV]).thread_unblock()?;
     set_soft_limit(Resource::RLIMIT_CORE, 0)?;
     set_soft_limit(Resource::RLIMIT_DATA, MEMORY_BYTES_MAX)?;
     // The thread that started this process may be pinned to the CPU of a shard. If this fails, the child only stays there.

@@ -124,7 +124,7 @@ impl Compiler<'_> {
         let mut bytes = STANDARD.decode(text.trim()).map_err(|error| invalid(error.to_string()))?;
         let proto = FileDescriptorProto::decode(bytes.as_slice()).map_err(|error| invalid(error.to_string()))?;
         if proto.syntax() == "editions" {
-            return Err("Protobuf editions are not supported: use proto2 or proto3".into());
+            return Err(NO_EDITIONS.into());
         }
         self.import_all(&proto)?;
         // Of two values of a field the last counts. Encoding `proto` again with this name would lose its custom options.
@@ -185,10 +185,13 @@ fn explain(error: &DescriptorError) -> String {
 /// Replaces the made-up name of the file before a line number.
 fn placed(name: &str, error: &str) -> String {
     match error.strip_prefix(name).and_then(|rest| rest.strip_prefix(':')) {
+        _ if error.ends_with("but found 'edition'") => NO_EDITIONS.to_string(),
         Some(rest) if rest.starts_with(|c: char| c.is_ascii_digit()) => format!("line {rest}"),
         _ => error.to_string(),
     }
 }
+
+const NO_EDITIONS: &str = "Protobuf editions are not supported: use proto2 or proto3";
 
 /// The name that Confluent's registry gives to the descriptors that it serves. Clients replace it.
 const FILE_NAME: &str = "default";

@@ -95,7 +95,7 @@ fn invalid_schemas_are_refused_with_the_reason() {
         (proto3(r#"import "../other.proto";"#), "line 1:27"),
         (proto3(r#"import "other.proto";"#), "neither built in nor the name of a reference"),
         (with(proto3(r#"import "a.proto";"#), &[("a.proto", r#"import "a.proto";"#)]), "imports itself"),
-        (Schema::new(Format::Protobuf, "edition = \"2023\";"), "edition"),
+        (Schema::new(Format::Protobuf, "edition = \"2023\";"), "editions are not supported"),
         (Schema::new(Format::Protobuf, "invalid"), "base64"),
         (Schema::new(Format::Protobuf, " "), "empty"),
     ] {
