@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use super::model::{Fate, Topic};
 use super::queue::{QUEUE, repeats_announced};
 use super::rights::Rules;
+use super::schemas::Versions;
 use super::site::Site;
 use super::world::{World, nodes_of};
 
@@ -16,6 +17,8 @@ pub(super) struct Backup {
     number: u64,
     topics: BTreeMap<String, Topic>,
     rules: Rules,
+    /// Only the first site has any.
+    schemas: Versions,
     /// It is of the migration's target.
     is_of_target: bool,
 }
@@ -30,12 +33,13 @@ impl World {
     /// Backs up the site that serves this topic.
     pub(super) fn back_up(&mut self, name: &str) {
         let is_of_target = !self.first.topics.contains_key(name);
+        let schemas = if is_of_target { Versions::new() } else { self.registry.versions.clone() };
         let site = self.site(name);
         let made = site.json(&format!("backup create {}", site.place.display()));
         let number = made.get(0).unwrap_or(&made)["backup"].as_u64().unwrap();
         let mut topics = site.topics.clone();
         topics.values_mut().for_each(|topic| topic.end_transaction(Fate::Aborted));
-        let backup = Backup { place: site.place.clone(), number, topics, rules: site.rules.clone(), is_of_target };
+        let backup = Backup { place: site.place.clone(), number, topics, rules: site.rules.clone(), schemas, is_of_target };
         self.tell(&format!("backup {number}"));
         self.backups.push(backup);
     }
@@ -66,7 +70,8 @@ impl World {
         } else {
             format!("--topic {name}")
         };
-        let line = format!("{} {choice}", backup.restore_line());
+        let has_other_schemas = self.registry.contradicts(&backup.schemas);
+        let line = format!("{} {choice} {}", backup.restore_line(), if has_other_schemas { "--no-schemas" } else { "" });
         self.tell(&format!("restore backup {} of {:?} {choice}", backup.number, backup.place.file_name().unwrap()));
         self.delete(name);
 
@@ -97,6 +102,9 @@ impl World {
             site.rewind_queue(name);
         }
         site.check_rules();
+        if !has_other_schemas {
+            self.follow_restored_schemas(&backup.schemas);
+        }
         self.count("restored");
     }
 
@@ -120,6 +128,7 @@ impl World {
         }
         self.first.rules = backup.rules;
         self.first.check_rules();
+        self.follow_replaced_schemas(backup.schemas);
         self.count("replaced");
     }
 }

@@ -1,7 +1,7 @@
 //! Operations in any order on real clusters, against a model of what clients must see.
 //!
 //! A seed draws operations from `operation.rs`, and after each one compares every topic's records and offsets with `model.rs`.
-//! Workers check finished jobs, and `rights.rs` judges ACLs, quotas and group settings.
+//! Workers check finished jobs, and `rights.rs` judges ACLs, quotas and group settings. `schemas.rs` changes the registry in between.
 //!
 //! A seed fixes the operations, but not the timing of the processes. `CORELINE_SEEDS` takes a number or a range, such as `100..200`.
 
@@ -15,6 +15,7 @@ mod planted;
 mod queue;
 mod records;
 mod rights;
+mod schemas;
 mod shrink;
 mod site;
 mod transactions;

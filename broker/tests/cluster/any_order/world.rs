@@ -13,6 +13,7 @@ use super::migration::Migration;
 use super::model::{Fate, Job, Partition, Record, Stored, Topic};
 use super::operation::{Operation, mix};
 use super::rights::Rule;
+use super::schemas::Registry;
 use super::site::{GROUP_SETTING, QUOTA, Site};
 
 /// Few names and keys, so that operations meet.
@@ -32,6 +33,7 @@ pub(super) struct World {
     pub(super) first: Site,
     pub(super) migration: Option<Migration>,
     pub(super) backups: Vec<Backup>,
+    pub(super) registry: Registry,
     pub(super) counts: Counts,
     pub(super) home: TempDir,
     random: Random,
@@ -49,7 +51,20 @@ impl World {
         let first = Site::start(seed, nodes_of(seed), home.path().join("backups"), planted);
         let names = &NAMES[..2 + random.below(2) as usize];
         let story = vec![format!("{} node(s)", first.nodes)];
-        World { seed, planted, first, migration: None, backups: Vec::new(), counts: Counts::new(), home, random, names, serial: 0, story }
+        World {
+            seed,
+            planted,
+            first,
+            migration: None,
+            backups: Vec::new(),
+            registry: Registry::new(seed),
+            counts: Counts::new(),
+            home,
+            random,
+            names,
+            serial: 0,
+            story,
+        }
     }
 
     /// Runs this many operations, and compares all topics with the model after each.
@@ -71,6 +86,8 @@ impl World {
             self.count(&format!("{operation:?}"));
             self.apply(operation, name);
             self.sites().for_each(Site::check_topics);
+            self.check_schemas();
+            self.change_schemas(name);
         }
         self.story.push("the end".to_owned());
         self.finish();
@@ -91,6 +108,7 @@ impl World {
                 self.work(name, false);
             }
         }
+        self.check_schemas();
         for site in self.sites() {
             site.check_topics();
             site.check_rules();
