@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use super::import_control::respond;
 use super::schema_parser;
 use crate::controller::schemas::read::{self, Pager};
+use crate::controller::schemas::references::referenced_subjects;
 use crate::controller::schemas::{Outcome, check, check_feature, subject};
 use crate::error::HandlerError;
 use crate::metadata::schemas::SchemaImage;
@@ -121,6 +122,13 @@ async fn answer(shard: &Shard, gate: &Gate<'_>, query: Query) -> Outcome<Answer>
         Query::Settings => return Ok(Answer::Settings(read::settings(image, &sees))),
         Query::Status => return Ok(Answer::Status(read::status(image, &metadata.cluster_id))),
     };
+    // The resolved text has the types of other subjects.
+    if format == TextFormat::Resolved
+        && format.changes(version.schema.schema_type)
+        && !referenced_subjects(image, &version.schema).into_iter().all(|name| subject::may_describe(gate, name))
+    {
+        return Err(Code::Forbidden.because("A resolved schema needs the right Describe on every subject that it references"));
+    }
     printed(image, version, format).await.map(|version| Answer::Version(Box::new(version)))
 }
 

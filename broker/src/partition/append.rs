@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_storage::io::Disk;
@@ -175,7 +175,7 @@ enum Validation {
     /// The validation runs on a thread of the pool.
     Running(Task<Result<ValidBatch, Produced>>),
     /// The batch may name a schema that this node has not heard of yet. Its records are kept for a second validation.
-    Unsure(Box<(Result<Validation, Produced>, Bytes)>),
+    Unsure(Box<(Result<Validation, Produced>, Bytes, Instant)>),
 }
 
 /// Checks a part before its turn. A validation that takes long continues on another thread.
@@ -195,7 +195,7 @@ fn check_part<D: Disk>(
     match validate(&partition, part.records.clone(), &config, appender, schemas) {
         Ok(Validation::Done(batch)) => Ok(Validation::Done(batch)),
         Err(refused) if refused.error != UNSURE => Err(refused),
-        first => Ok(Validation::Unsure(Box::new((first, part.records)))),
+        first => Ok(Validation::Unsure(Box::new((first, part.records, time::now())))),
     }
 }
 
@@ -207,7 +207,7 @@ fn schema_check<D: Disk>(partitions: &PartitionManager<D>, config: &PartitionCon
 async fn settle<D: Disk>(
     partitions: &PartitionManager<D>,
     id: TopicPartition,
-    (first, records): (Result<Validation, Produced>, Bytes),
+    (first, records, arrived): (Result<Validation, Produced>, Bytes, Instant),
     appender: Appender,
 ) -> Result<ValidBatch, Produced> {
     let finish = async |validation: Result<Validation, Produced>| match validation? {
@@ -227,7 +227,7 @@ async fn settle<D: Disk>(
         outcome = again(false).await;
     }
     match partitions.catch_up.get() {
-        Some(catch_up) if is_unsure(&outcome) && catch_up().await => again(true).await,
+        Some(catch_up) if is_unsure(&outcome) && catch_up(arrived).await => again(true).await,
         _ => outcome,
     }
 }

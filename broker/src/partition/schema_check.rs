@@ -4,6 +4,7 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::time::Instant;
 
 use coreline_registry::Guid;
 use coreline_schema::frame::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
@@ -18,8 +19,8 @@ use crate::config::TopicSettings;
 use crate::metadata::schemas::SchemaImage;
 use crate::partition::messages::Produced;
 
-/// Waits briefly, and is true if the shard then has all schemas that were registered before the call.
-pub type CatchUpForAppend = Box<dyn Fn() -> LocalBoxFuture<'static, bool>>;
+/// Waits briefly, and is true if the shard then has all schemas that were registered before that moment.
+pub type CatchUpForAppend = Box<dyn Fn(Instant) -> LocalBoxFuture<'static, bool>>;
 
 /// The error for an id that this node may not have heard of yet. No other check of records gives it.
 pub(super) const UNSURE: ErrorCode = TRY_AGAIN;

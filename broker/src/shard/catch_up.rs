@@ -24,6 +24,10 @@ pub struct CatchUp {
     succeeded: Cell<i64>,
     /// When the first round began that has not succeeded.
     behind_since: Cell<Option<Instant>>,
+    /// When the last round ended.
+    ended_at: Cell<Option<Instant>>,
+    /// When the last round began that has succeeded.
+    current_at: Cell<Option<Instant>>,
 }
 
 impl Default for CatchUp {
@@ -34,6 +38,8 @@ impl Default for CatchUp {
             finished: Watermark::new(0),
             succeeded: Cell::new(0),
             behind_since: Cell::new(None),
+            ended_at: Cell::new(None),
+            current_at: Cell::new(None),
         }
     }
 }
@@ -46,10 +52,12 @@ pub async fn for_request(shard: &Rc<Shard>) -> bool {
 /// The same for a batch in the append queue, which holds up the shard's other appends: once the controller is overdue, it does not wait.
 pub fn for_appends(shard: &Rc<Shard>) -> CatchUpForAppend {
     let shard = Rc::downgrade(shard);
-    Box::new(move || {
+    Box::new(move |arrived| {
         let shard = shard.upgrade();
         Box::pin(async move {
             match shard {
+                // It shares the round of a batch before it in the queue.
+                Some(shard) if shard.catch_up.current_at.get() > Some(arrived) => true,
                 Some(shard) => wait(&shard, Duration::from_millis(500), Duration::ZERO).await,
                 None => false,
             }
@@ -71,6 +79,10 @@ async fn wait(shard: &Rc<Shard>, patience: Duration, least: Duration) -> bool {
     let rounds = &shard.catch_up;
     let round = rounds.started.get() + 1;
     if rounds.wanted.replace(round) == rounds.finished.get() {
+        // A failure long ago says nothing about the controller now.
+        if rounds.ended_at.get().is_some_and(|ended| time::now() > ended + ROUND_WITHIN) {
+            rounds.behind_since.set(None);
+        }
         task_queue::spawn(Queue::Net, "catch-up", run(Rc::clone(shard))).detach();
     }
     let silent = rounds.behind_since.get().map_or(Duration::ZERO, |since| time::now().saturating_duration_since(since));
@@ -83,11 +95,14 @@ async fn run(shard: Rc<Shard>) {
     while rounds.started.get() < rounds.wanted.get() {
         let round = rounds.wanted.get();
         rounds.started.set(round);
-        rounds.behind_since.update(|since| since.or(Some(time::now())));
+        let began = time::now();
+        rounds.behind_since.update(|since| since.or(Some(began)));
         if clock::within(ROUND_WITHIN, ask(&shard)).await == Some(true) {
             rounds.succeeded.set(round);
+            rounds.current_at.set(Some(began));
             rounds.behind_since.set(None);
         }
+        rounds.ended_at.set(Some(time::now()));
         rounds.finished.advance(round);
     }
 }

@@ -219,6 +219,16 @@ fn decode_with(
     match call.parsers.decode(schema, &payloads, Style::Standard) {
         Ok(decoded) => places.into_iter().zip(decoded).for_each(|(at, text)| texts[at] = text),
         Err(error @ coreline_schema::Error::Unavailable(_)) => return Err(of_parser(&error)),
+        // One record has ended the parser, and the others must not be blamed for it. The reader stops at that one.
+        Err(coreline_schema::Error::Killed(_)) if payloads.len() > 1 => {
+            places.into_iter().for_each(|at| texts[at] = Err("a record before it does not decode".to_owned()));
+            for one in framed {
+                decode_with(call, schema, std::slice::from_ref(one), texts)?;
+                if texts[one.0].is_err() {
+                    break;
+                }
+            }
+        }
         Err(error) => places.into_iter().for_each(|at| texts[at] = Err(error.to_string())),
     }
     Ok(())

@@ -85,6 +85,13 @@ pub(super) fn property(metadata: Option<&str>, key: &str) -> Option<String> {
     Some(parse(metadata?).ok()?.get("properties")?.get(key)?.as_str()?.to_owned())
 }
 
+/// Whether stored metadata has all these properties.
+pub(super) fn has_properties(metadata: &str, wanted: &[(String, String)]) -> bool {
+    let Ok(metadata) = parse(metadata) else { return false };
+    let value_of = |key: &str| metadata.get("properties")?.get(key)?.as_str();
+    wanted.iter().all(|(key, value)| value_of(key) == Some(value))
+}
+
 /// Stored metadata with [`VERSION_PROPERTY`] set or removed.
 pub(super) fn with_version(metadata: Option<&str>, version: Option<i32>) -> Option<String> {
     let mut metadata = parse(metadata?).ok()?;

@@ -16,7 +16,7 @@ mod delete;
 #[cfg(test)]
 mod model_tests;
 pub mod read;
-mod references;
+pub mod references;
 mod register;
 mod settings;
 pub mod subject;

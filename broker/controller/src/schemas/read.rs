@@ -123,7 +123,7 @@ pub fn with_metadata(image: &SchemaImage, subject: &str, properties: &[(String, 
     check_exists(image, subject, deleted)?;
     let has_all = |entry: &VersionEntry| {
         let metadata = image.schema(entry.id).and_then(|stored| stored.schema.metadata.as_deref());
-        metadata.is_some() && properties.iter().all(|(key, value)| contract::property(metadata, key).as_ref() == Some(value))
+        metadata.is_some_and(|metadata| contract::has_properties(metadata, properties))
     };
     let found = admitted(image, subject, deleted).rfind(|(_, entry)| has_all(entry));
     found.and_then(|(number, _)| image.describe(subject, number)).ok_or_else(|| Code::SchemaNotFound.because("Schema not found"))

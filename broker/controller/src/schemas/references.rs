@@ -35,15 +35,23 @@ pub(super) fn pin(image: &SchemaImage, references: &mut [Reference], deleted: De
 pub(super) fn closure<'a>(image: &'a SchemaImage, references: &'a [Reference]) -> Vec<(&'a Reference, Option<VersionEntry>)> {
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
+    // One version can be referenced under many names, and must not fill the queue for each.
+    let mut expanded = BTreeSet::new();
     let mut waiting: VecDeque<&Reference> = references.iter().collect();
     while let Some(reference) = waiting.pop_front().filter(|_| found.len() <= REFERENCES_MAX) {
         if seen.insert(reference) {
             let entry = image.version(&reference.subject, reference.version);
-            waiting.extend(entry.and_then(|entry| image.schema(entry.id)).into_iter().flat_map(|stored| &stored.schema.references));
+            let stored = entry.filter(|entry| expanded.insert(entry.id)).and_then(|entry| image.schema(entry.id));
+            waiting.extend(stored.into_iter().flat_map(|stored| &stored.schema.references));
             found.push((reference, entry));
         }
     }
     found
+}
+
+/// The subjects of all that a schema references, directly or not.
+pub fn referenced_subjects<'a>(image: &'a SchemaImage, schema: &'a Schema) -> BTreeSet<&'a str> {
+    closure(image, &schema.references).into_iter().map(|(reference, _)| reference.subject.as_str()).collect()
 }
 
 /// The schema with the texts of all that it references.

@@ -70,6 +70,8 @@ impl SchemaRecord {
 impl SchemaImage {
     /// Applies a record. An invalid one is logged and ignored.
     pub fn replay(&mut self, record: &SchemaRecord) {
+        // The log keeps this record, so the registry counts as used also when a later one undoes it. No id is below 1.
+        self.id_floor = self.id_floor.max(1);
         match record {
             SchemaRecord::Schema { id, schema } => self.add_schema(*id, schema),
             SchemaRecord::Version { subject, number, entry } => self.set_version(subject, *number, *entry),
