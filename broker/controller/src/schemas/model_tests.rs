@@ -26,7 +26,7 @@ struct Model {
     lost: Vec<SchemaId>,
     /// The states since the last loss. Nodes lag behind by a few, and a loss goes back to one.
     past: Vec<(MetadataImage, Versions)>,
-    checked: Vec<Box<Registration>>,
+    checked: Vec<Registration>,
     /// How often a registration was committed, and how often found stale.
     seen: [usize; 2],
 }
@@ -95,7 +95,7 @@ impl Model {
         let lag = self.below(self.past.len().min(4));
         let (image, _) = &self.past[self.past.len() - 1 - lag];
         if let Ok(Plan::New(registration)) = check::registration(&image.schemas, &Fields, &proposal, 0) {
-            self.checked.push(registration);
+            self.checked.push(*registration);
         }
     }
 
@@ -104,7 +104,7 @@ impl Model {
             return Ok(());
         }
         let index = self.below(self.checked.len());
-        let registration = self.checked.swap_remove(index);
+        let registration = Box::new(self.checked.swap_remove(index));
         let level = self.registry.image().config(Some(&registration.subject)).compatibility.unwrap_or_default();
         let new = match self.registry.send(SchemaRequest::Register(registration)) {
             SchemaResponse::Decided(Ok(Changed::Version(new))) => new,
