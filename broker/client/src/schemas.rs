@@ -74,6 +74,13 @@ impl Cluster {
         Ok(about.supported_features.iter().any(|feature| feature.name.as_str() == FEATURE))
     }
 
+    /// Whether its registry is on. During an upgrade it is not yet, and then it has never been used.
+    pub fn serves_schemas(&mut self) -> Result<bool, ClientError> {
+        let levels = self.retry(|cluster| cluster.about(&To::Any))?.finalized_features;
+        let is_on = |name: &str| levels.iter().any(|feature| feature.name.as_str() == name && feature.max_version_level > 0);
+        Ok(is_on(FEATURE) && is_on("coreline.version"))
+    }
+
     /// Its schema registry.
     pub fn schemas(&mut self) -> Schemas<'_> {
         Schemas { cluster: self }

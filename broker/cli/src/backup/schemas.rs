@@ -15,7 +15,7 @@ use crate::schema::{NO_REGISTRY, failure};
 
 /// `None` if the cluster has no registry, or has never used it.
 pub(super) fn read(cluster: &mut Cluster) -> Result<Option<Value>, Failure> {
-    if !cluster.has_schemas()? {
+    if !cluster.serves_schemas()? {
         return Ok(None);
     }
     let mut schemas = cluster.schemas();
@@ -24,7 +24,8 @@ pub(super) fn read(cluster: &mut Cluster) -> Result<Option<Value>, Failure> {
         Err(error) if error.code() == Some(Code::Forbidden) => {
             note!("warning: the backup has only the schemas of the subjects that this user may describe, and no settings of the registry");
             let versions = schemas.list(&Listing { deleted: Deleted::Included, ..Listing::default() }, 0, usize::MAX).map_err(failure)?;
-            Dump { versions: references_first(versions), ..Dump::default() }
+            // The records may carry the ids of hidden schemas, which a restored registry must not give out.
+            Dump { versions: references_first(versions), status: schemas.status().map_err(failure)?, ..Dump::default() }
         }
         dump => dump.map_err(|error| Failure::Failed(format!("cannot read the schemas: {error}")))?,
     };

@@ -37,7 +37,7 @@ pub(super) struct Follower {
 impl Follower {
     /// Neither reads the source nor changes anything. `None` without `--from-registry`.
     pub(super) fn new(args: &MigrateArgs, target: &mut Cluster, stop: &Stop) -> Outcome<Option<Follower>> {
-        let has_schemas = target.has_schemas().on_target()?;
+        let has_schemas = target.serves_schemas().on_target()?;
         let Some(url) = &args.from_registry else {
             let mut is_importing = || target.schemas().mode(None, true).is_ok_and(|mode| mode == Mode::Import);
             if args.cutover && has_schemas && is_importing() {

@@ -63,6 +63,10 @@ impl Reader<'_> {
             }
             let name = Registry::escape(subject);
             let config = self.optional(&format!("/config/{name}?defaultToGlobal=false"))?;
+            if config["alias"].as_str().is_some_and(|alias| !alias.is_empty() && alias != subject) {
+                let why = "it answers with the versions of another subject, so its own cannot be read; use --from-topic".to_owned();
+                contents.problems.push(Problem { name: format!("alias:{subject}"), why });
+            }
             contents.add_settings(Some(subject), &config, &self.optional(&format!("/mode/{name}?defaultToGlobal=false"))?);
         }
         Ok(contents)

@@ -39,9 +39,11 @@ impl Plan {
         for version in plan.usable_versions(source, is_skipped) {
             let mut wanted = version.clone();
             let known = present.get(&version.key());
-            if known.is_some_and(|known| !plan.is_takeover && known.id == version.id && known.is_deleted && !version.is_deleted) {
-                plan.kept.push(format!("{} is soft-deleted here", version_name(&version.subject, version.version)));
-                wanted.is_deleted = true;
+            if let Some(known) = known.filter(|known| !plan.is_takeover && known.id == version.id && known.is_deleted != version.is_deleted)
+            {
+                let state = if known.is_deleted { "is soft-deleted here" } else { "is soft-deleted only in the source" };
+                plan.kept.push(format!("{} {state}", version_name(&version.subject, version.version)));
+                wanted.is_deleted = known.is_deleted;
             }
             if !known.is_some_and(|known| is_copy(known, &wanted)) {
                 due.push(wanted);
