@@ -219,7 +219,7 @@ impl Filter {
 /// The parts of one record that the search looks in.
 struct Subject<'a> {
     roots: Vec<Root<'a>>,
-    /// The stored bytes of those that are decoded, which can still be found by their hex.
+    /// The stored bytes of those that are decoded, which can still be found by their text and their hex.
     encoded: Vec<&'a [u8]>,
     /// Fields that every record has beside its content.
     numbers: [(&'static str, i64); 3],
@@ -233,7 +233,8 @@ impl Subject<'_> {
     fn undergo(&mut self, test: &Test) -> fields::Outcome {
         let holds = match test {
             Test::Pattern(pattern) => {
-                self.any_text(|text| pattern.is_in(text)) || self.encoded.iter().any(|bytes| pattern.is_spelled_in(bytes))
+                self.any_text(|text| pattern.is_in(text))
+                    || self.encoded.iter().any(|bytes| pattern.is_in(bytes) || pattern.is_spelled_in(bytes))
             }
             Test::Key(wanted) => self.roots.iter().filter_map(|root| root.bytes).any(|key| is_key(key, wanted.as_bytes())),
             Test::Words(words) => words.are_in(&self.folded()),
