@@ -14,6 +14,9 @@ use crate::runtime::yield_budget::Pace;
 use crate::shard::{Shard, activity, topics};
 use crate::time;
 
+/// A point costs the shards work for each partition. A cluster with more takes none while nobody looks.
+const UNWATCHED_PARTITIONS_MAX: usize = 1_000;
+
 /// Runs on the metadata shard until it is cancelled.
 pub async fn record_trends(shard: Rc<Shard>) {
     shard.activity.start();
@@ -23,7 +26,8 @@ pub async fn record_trends(shard: Rc<Shard>) {
         let at_ms = (now_ms + STEP_MS / 10).div_euclid(STEP_MS) * STEP_MS + STEP_MS;
         clock::sleep(Duration::from_millis((at_ms - now_ms).unsigned_abs())).await;
         // A node without a console takes points only for that of another node.
-        if shard.config.console_address().is_none() && !shard.activity.is_watched() {
+        let is_cheap = shard.config.console_address().is_some() && shard.image().partition_count() <= UNWATCHED_PARTITIONS_MAX;
+        if !is_cheap && !shard.activity.is_watched() {
             continue;
         }
         let Some(shares) = topics::of_node(&shard).await else { continue };
