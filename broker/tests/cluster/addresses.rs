@@ -6,6 +6,7 @@ use coreline_testkit::client::Client;
 use coreline_testkit::nodes::Cluster;
 use futures_lite::future::block_on;
 use nix::sys::signal::Signal;
+use serde_json::Value;
 
 use crate::CORELINE;
 
@@ -19,9 +20,12 @@ fn fill(cluster: &mut Cluster, topic: &str, nodes: &[usize]) {
     cluster.coreline(&["cluster", "move", &format!("{topic}:0"), "--to", &ids.join(","), "--wait"]);
     cluster.wait_until_whole();
     // A follower that stops at once may not have learned that the records are committed, and cannot commit them alone.
-    while cluster.leader(topic, 0) != nodes[0] {
-        cluster.wait_for("the preferred leader", |cluster| cluster.try_coreline(0, &["cluster", "elect"], ""));
-    }
+    let preferred = cluster.id(nodes[0]);
+    cluster.wait_for("the preferred leader", |cluster| {
+        cluster.try_coreline(0, &["cluster", "elect"], "")?;
+        let topics: Value = serde_json::from_str(&cluster.try_coreline(0, &["topic", "describe", topic, "--json"], "")?).unwrap();
+        if topics[0]["partitions"][0]["leader"] == preferred { Ok(()) } else { Err(topics.to_string()) }
+    });
     cluster.try_coreline(0, &["produce", topic], RECORDS).unwrap();
 }
 

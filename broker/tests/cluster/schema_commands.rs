@@ -53,9 +53,10 @@ fn a_stack_overflow_fails_one_request_and_a_dead_parser_is_replaced() {
     node.feed("schema register a -", "\"int\"").ok();
 
     let [idle] = parsers(&node)[..] else { panic!("not one parser: {:?}", parsers(&node)) };
-    let status = fs::read_to_string(format!("/proc/{idle}/status")).unwrap();
-    let blocked = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigBlk:\t")?, 16).ok()).unwrap();
-    assert_eq!(blocked & (1 << (Signal::SIGXCPU as u32 - 1)), 0, "the limit on CPU time would have no effect");
+    let blocked = |status: &str| status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigBlk:\t")?, 16).ok()).unwrap();
+    // Otherwise the limit on CPU time has no effect. A thread that starts another blocks all signals for a moment.
+    let takes_limit = |status: &str| blocked(status) & (1 << (Signal::SIGXCPU as u32 - 1)) == 0;
+    until(|| fs::read_to_string(format!("/proc/{idle}/status")).unwrap(), takes_limit);
     kill(Pid::from_raw(idle), Signal::SIGKILL).unwrap();
     let is_dead = |status: &str| status.contains("(zombie)") && status.contains("Threads:\t1\n");
     until(|| fs::read_to_string(format!("/proc/{idle}/status")).unwrap(), is_dead);

@@ -206,7 +206,8 @@ fn every_record_decodes_as_before_after_a_migration_a_backup_and_a_restore() {
     assert!(new_id(&restored) > after_backup + 90_000, "no id that the original gave out after the backup");
 
     // What its own cluster has deleted since resolves again, but is not listed.
-    target.ok("schema delete gone");
+    // The migration may have copied it as soft-deleted, if it read the source just while that deleted it.
+    drop(target.feed("schema delete gone", ""));
     target.ok("schema delete gone --permanent");
     target.ok(&format!("backup restore {place} --topic t --as old"));
     assert_eq!(target.ok("consume old -e --decode"), expected);

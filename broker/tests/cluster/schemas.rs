@@ -270,7 +270,7 @@ fn a_topic_takes_only_records_with_a_schema_of_its_subject() {
 fn without_a_quorum_a_miss_is_no_answer_and_a_recovery_leaves_out_ids() {
     let _turn = turn::shared();
     let mut cluster = Cluster::start(CORELINE, 3);
-    cluster.coreline(&["topic", "create", "t", "-p", "1", "-c", "confluent.value.schema.validation=true"]);
+    cluster.coreline(&["topic", "create", "t", "-p", "1", "-r", "1", "-c", "confluent.value.schema.validation=true"]);
     let leader = cluster.leader("t", 0);
     let others = Vec::from_iter((0..3).filter(|node| *node != leader));
     let address = cluster.address(leader);

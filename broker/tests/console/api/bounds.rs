@@ -88,6 +88,13 @@ fn a_killed_parser_fails_one_request_with_42201() {
             threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("children")).ok()).collect();
         let parser = Pid::from_raw(children.concat().trim().parse().expect("the broker has one child"));
         kill(parser, Signal::SIGSTOP).unwrap();
+        // A thread that has not stopped yet could still answer.
+        let is_stopped = |task: std::fs::DirEntry| std::fs::read_to_string(task.path().join("status")).unwrap().contains("(stopped)");
+        let began = Instant::now();
+        while !std::fs::read_dir(format!("/proc/{parser}/task")).unwrap().flatten().all(is_stopped) {
+            assert!(began.elapsed() < coreline_testkit::PATIENCE, "the parser does not stop");
+            sleep(Duration::from_millis(10));
+        }
         let mut waiting = caller.begin(&format!("POST /subjects/during{number}/versions"), &of_size(number, 1).to_string());
         caller.get("/schemas/ids/1").ok();
         // A parser that dies before it gets the job is replaced unnoticed. Then the next round waits longer.
