@@ -36,10 +36,12 @@ pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
         for (term, outcome) in objective.terms.iter().zip(&terms).filter(|(_, outcome)| !outcome.met) {
             match outcome.measured {
                 None => doubts.push(too_few(result, term).unwrap_or_else(|| format!("{} was {}", term.figure, outcome.shown))),
-                Some(_) if was_not_offered(result, term) => doubts.push(format!(
-                    "the server took all that the run offered, and that is only {}. Use a higher --rate, or --rate max",
-                    outcome.shown
-                )),
+                Some(measured) if was_not_offered(result, term) => {
+                    let why = format!("the server took all that the run offered, which is only {}. Use a higher --rate", outcome.shown);
+                    // A run at just the rate that is asked for falls short by the records that are on their way at its end.
+                    let is_at_limit = measured >= term.value * (DELIVERED_MIN - asked::undue_share(result));
+                    if is_at_limit { &mut doubts } else { &mut faults }.push(why);
+                }
                 Some(_) => match excusing_lateness(result, term) {
                     Some(late_ns) => doubts.push(format!(
                         "the load generator was late by {}, which can account for {} of {}. {ON_TIME}",
