@@ -155,7 +155,7 @@ fn what_is_damaged_is_named_and_refused_and_the_rest_goes_on() {
     assert!(output.stdout.is_empty(), "nothing of a damaged block is served");
     assert_eq!(String::from_utf8_lossy(&consume(&broker, "two").stdout), lines("two"));
     assert!(broker.metric("coreline_damaged_blocks_total") >= 1.0);
-    assert!(broker.log.text().contains(file.to_str().unwrap()), "{}", broker.log.text());
+    assert!(broker.log.wait_for(file.to_str().unwrap()).is_some(), "{}", broker.log.text());
     broker.stop();
     let (code, text) = log_tool(&["verify", "--topic", "one"], &path);
     assert!(code == Some(1) && text.contains(file.to_str().unwrap()), "{text}");

@@ -158,6 +158,14 @@ where
     }
 }
 
+/// Counts this shard's arrival, and serves requests until there have been so many arrivals in all.
+async fn meet(arrivals: &AtomicUsize, all: usize) {
+    arrivals.fetch_add(1, Ordering::SeqCst);
+    while arrivals.load(Ordering::SeqCst) < all {
+        coreline_reactor::sleep(Duration::from_millis(1)).await;
+    }
+}
+
 const OTHER: [ShardId; 2] = [ShardId(1), ShardId(0)];
 
 #[test]
@@ -230,8 +238,9 @@ fn requests_that_wait_for_another_node_stop_no_others() {
 
 #[test]
 fn more_than_a_lane_holds_may_be_open_and_no_more_than_the_credits() {
+    static ARRIVALS: AtomicUsize = AtomicUsize::new(0);
     on_mesh(2, |id, mesh, seen| async move {
-        for parks in [false, true] {
+        for (parks, earlier_arrivals) in [(false, 0), (true, 4)] {
             let credits = if parks { limits::MESH_PARKED_CREDITS } else { limits::MESH_CREDITS };
             let together = credits.min(3000);
             // Half as many again as are needed to meet: those above the credits wait for a place.
@@ -239,12 +248,14 @@ fn more_than_a_lane_holds_may_be_open_and_no_more_than_the_credits() {
             for answer in futures_util::future::join_all(calls).await {
                 assert_eq!(answer, Ok(together as u64));
             }
+            // What this shard has seen are the calls of the other.
+            meet(&ARRIVALS, earlier_arrivals + 2).await;
             assert!(seen.open_max.get() >= together && seen.open_max.get() <= credits, "{} open at once", seen.open_max.get());
             // Both shards are through before the next kind starts.
             while mesh.open_requests() != (0, 0) {
                 task_queue::reactor_turn().await;
             }
-            coreline_reactor::sleep(Duration::from_millis(20)).await;
+            meet(&ARRIVALS, earlier_arrivals + 4).await;
         }
     });
 }
@@ -302,14 +313,17 @@ fn a_panic_reaches_its_caller_and_nobody_else() {
 
 #[test]
 fn calls_to_a_shard_that_goes_away_end() {
+    static ARRIVALS: AtomicUsize = AtomicUsize::new(0);
     on_mesh(3, |id, mesh, _| async move {
         if id == ShardId(2) {
+            meet(&ARRIVALS, 3).await;
             coreline_reactor::sleep(Duration::from_millis(20)).await;
             mesh.close().await;
             drop(mesh);
             return;
         }
         let hanging = mesh.send(ShardId(2), Ask::Hang).await.unwrap();
+        meet(&ARRIVALS, 3).await;
         assert_eq!(hanging.await, Err(MeshError::Gone));
         assert_eq!(mesh.call(ShardId(2), Ask::Note(1)).await, Err(MeshError::Gone));
         assert_eq!(mesh.call(OTHER[id.index()], Ask::Note(1)).await, Ok(1), "the other one is still there");

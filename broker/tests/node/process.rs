@@ -516,6 +516,7 @@ fn too_many_connections_are_refused_and_places_come_back() {
 fn half_a_request_that_stalls_is_closed_and_silence_is_not() {
     let data = dir();
     let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
+    let before = Instant::now();
     let mut stalled = broker.connect();
     stalled.write_all(&frame(API_VERSIONS, 99, 5, &[0])[..10]).unwrap();
     let mut silent = broker.connect();
@@ -527,7 +528,6 @@ fn half_a_request_that_stalls_is_closed_and_silence_is_not() {
     let mut large = broker.connect();
     large.write_all(&[&poll[..], &frame(API_VERSIONS, 99, 2, &vec![0; 2 << 20])].concat()).unwrap();
     broker.connect().write_all(&[&poll[..], &frame(API_VERSIONS, 99, 2, &[0])].concat()).unwrap();
-    let before = Instant::now();
     assert_eq!(read_frame(&mut stalled), None);
     let after = before.elapsed();
     assert!(after > Duration::from_secs(28) && after < PATIENCE, "closed after {after:?}");

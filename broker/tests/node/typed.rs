@@ -6,10 +6,13 @@ use std::process::{Command, Stdio};
 
 use coreline_cli::examples::EXAMPLES;
 use coreline_testkit as testkit;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::CORELINE;
+use crate::security::asking::until;
 
 /// Somebody at a shell, with a broker whose files are in `coreline-data`.
 struct Typist {
@@ -197,8 +200,18 @@ fn offsets_come_from_files_as_they_are() {
 #[test]
 fn work_that_ends_in_the_middle_says_how_far_it_came() {
     let typist = Typist::new();
-    let line = "timeout --foreground --preserve-status -s INT 1 coreline topic delete --if-exists $(seq -f x%g 60000)";
-    let said = typist.types(line);
+    let broker = typist.broker.as_ref().expect("a broker");
+    let words = ["topic", "delete", "--if-exists"];
+    let child = testkit::cli::command(CORELINE, broker.addr, &words).args((1..=60_000).map(|n| format!("x{n}"))).spawn().expect("starts");
+    let answered = || {
+        let (_, metrics) = broker.http("GET /metrics HTTP/1.1");
+        let lines = metrics.lines().filter(|line| line.starts_with("coreline_requests_total") && line.contains("\"DeleteTopics\""));
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum::<f64>()
+    };
+    // The command asks for one topic after the other, so it has read the earlier answers.
+    until("the first deletions", || (answered() >= 10.0).then_some(()));
+    kill(Pid::from_raw(child.id() as i32), Signal::SIGINT).unwrap();
+    let said = testkit::cli::ended(child, &words);
     let of = |status: &str| said.out.lines().filter(|line| line.ends_with(status)).count();
     let (done, unknown, rest) = (of("does not exist"), of("unknown"), of("not done"));
     assert!(done > 0 && rest > 0 && done + unknown + rest == 60_000, "{done} {unknown} {rest}\n{}", said.err);

@@ -176,6 +176,18 @@ fn limits(session: &mut Session) {
     }
 }
 
+/// When the last answer came, for a fetch with this wait. Only the wait itself tells the two apart, since any answer may be seconds late.
+fn timing(session: &Session, wait_ms: i32) -> &'static str {
+    let beyond_wait_ms = session.took.as_millis() as i64 - i64::from(wait_ms.max(0));
+    if beyond_wait_ms >= 5000 {
+        "much later"
+    } else if wait_ms > 0 && beyond_wait_ms >= -100 {
+        "after its wait"
+    } else {
+        "at once"
+    }
+}
+
 fn waits(session: &mut Session) {
     for (case, name, offset, wait, min) in [
         ("at the end, wait 400", "read", 6, 400, 1),
@@ -189,12 +201,7 @@ fn waits(session: &mut Session) {
     ] {
         let request = one(session, name, 0, offset).with_max_wait_ms(wait).with_min_bytes(min);
         session.call(12, &request);
-        let took = session.took.as_millis();
-        let told = match took {
-            0..300 => "at once",
-            300..3000 => "after its wait",
-            _ => "much later",
-        };
+        let told = timing(session, wait);
         session.record(&format!("Fetch timing {case}"), told);
     }
     // What is not known beside what is does not end the wait.
@@ -206,12 +213,12 @@ fn waits(session: &mut Session) {
     ] {
         let wait = if case.ends_with("400") { 400 } else { 5000 };
         session.call(12, &request(vec![quiet.clone(), other]).with_max_wait_ms(wait));
-        let told = if session.took.as_millis() < 300 { "at once" } else { "after its wait" };
+        let told = timing(session, wait);
         session.record(&format!("Fetch timing {case}"), told);
     }
-    let nothing = request(vec![]).with_max_wait_ms(400);
+    let nothing = request(vec![]).with_max_wait_ms(5000);
     session.call(12, &nothing);
-    let told = if session.took.as_millis() < 300 { "at once" } else { "after its wait" };
+    let told = timing(session, 5000);
     session.record("Fetch timing nothing asked", told);
 }
 

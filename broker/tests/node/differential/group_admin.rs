@@ -242,7 +242,7 @@ fn life(session: &mut Session) {
     let topics = [session.name("kept"), session.name("other")];
     request.protocols.iter_mut().for_each(|p| p.metadata = subscription(&topics));
     session.send(9, &request);
-    super::two_clients::let_arrive();
+    super::two_clients::await_rebalance(session, name);
     session.switch();
     described(session, "rebalance", &[name]);
     listed(session, "rebalance");
@@ -467,7 +467,7 @@ fn choices(session: &mut Session) {
     let second = session.call(9, &request).unwrap().member_id.to_string();
     session.mask(&second, "<other chooser>");
     session.send(9, &request.clone().with_member_id(s(&second)));
-    super::two_clients::let_arrive();
+    super::two_clients::await_rebalance(session, name);
     session.switch();
     let request = protocols(join(session, name, &first), &["a", "b", "c"]);
     let joined = session.call(9, &request).unwrap();
@@ -492,7 +492,7 @@ fn choices(session: &mut Session) {
     let mut changed = protocols(join(session, name, &second), &["c", "b"]);
     changed.protocols.iter_mut().for_each(|p| p.metadata = subscription(&topics));
     session.send(9, &changed);
-    super::two_clients::let_arrive();
+    super::two_clients::await_rebalance(session, name);
     session.switch();
     let request = heartbeat(session, name, 2, &first);
     session.ask("after the other's change", 4, &request);

@@ -13,6 +13,9 @@ use super::{consumer_groups, groups, produce};
 
 const MEMBERS: [&str; 2] = ["AAAAAAAAAAAAAAAAAAAAEQ", "AAAAAAAAAAAAAAAAAAAAIg"];
 
+/// The wait of a fetch that must get records. It ends with them, so only a slow machine uses much of it.
+const FOR_RECORDS_MS: i32 = 9_000;
+
 /// First offset, last offset, types.
 type Batch<'a> = (i64, i64, &'a [i8]);
 
@@ -67,7 +70,7 @@ impl Queue<'_> {
         let request = ShareFetchRequest::default().with_group_id(Some(groups::group(self.session, &self.name))).with_topics(vec![topic]);
         let mut request = request.with_member_id(Some(s(MEMBERS[member]))).with_share_session_epoch(self.epochs[member]);
         // The first fetch also loads the state.
-        request.max_wait_ms = if member == 0 && self.epochs == [0; 2] { 2_000 } else { 20 };
+        request.max_wait_ms = if member == 0 && self.epochs == [0; 2] { FOR_RECORDS_MS } else { 20 };
         (request.min_bytes, request.max_bytes, request.max_records, request.batch_size) = (1, 1 << 20, 500, 500);
         change(&mut request);
         let answer = self.lines[member].call(1, &request).unwrap();
@@ -171,7 +174,7 @@ fn sessions(mut queue: Queue<'_>) {
     queue.fetch("all is held", 1, |_| ());
     queue.acknowledge("closes", 0, &[(0, 4, &[1])], |request| request.share_session_epoch = -1);
     queue.session.settle();
-    queue.fetch("what the closed one held", 1, |request| request.max_wait_ms = 2_000);
+    queue.fetch("what the closed one held", 1, |request| request.max_wait_ms = FOR_RECORDS_MS);
     queue.fetch("an unknown partition", 1, |request| request.topics[0].partitions[0].partition_index = 1);
     queue.epochs[0] = 0;
     queue.fetch("an unknown topic", 0, |request| request.topics[0].topic_id = Uuid::from_u128(77));
@@ -204,7 +207,7 @@ fn acknowledgements(mut queue: Queue<'_>) {
     for (case, offset) in [("below the start", 0), ("released", 2), ("accepted", 4)] {
         queue.acknowledge(case, 0, &[(offset, offset, &[1])], |_| ());
     }
-    queue.fetch("the released ones", 1, |request| request.max_wait_ms = 2_000);
+    queue.fetch("the released ones", 1, |request| request.max_wait_ms = FOR_RECORDS_MS);
 }
 
 /// A record is released at most once: how many are delivered together near the limit is each broker's choice.
@@ -223,7 +226,7 @@ fn history(mut queue: Queue<'_>, mut seed: u64) {
                 has_news = true;
             }
             1 | 2 => {
-                let wait = if std::mem::take(&mut has_news) { 2_000 } else { 10 };
+                let wait = if std::mem::take(&mut has_news) { FOR_RECORDS_MS } else { 10 };
                 held[member].extend(queue.fetch(&case, member, |request| request.max_wait_ms = wait));
             }
             _ if held[member].is_empty() => {}

@@ -1,7 +1,7 @@
 //! Telemetry of clients (KIP-714): GetTelemetrySubscriptions and PushTelemetry. Kafka serves them once it has a receiver of metrics, which
 //! `differential/Receiver.java` is: recorded with it on the class path and `metric.reporters=Receiver`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::session::{Session, s};
+use crate::security::asking::until;
 
 /// All of this file.
 pub fn cases(session: &mut Session) {
@@ -98,8 +99,17 @@ fn subscribed(session: &mut Session) {
     let request = push(told.client_instance_id, told.subscription_id, b"");
     // Which came first, the question or the push, is told apart by the millisecond.
     std::thread::sleep(Duration::from_millis(5));
-    session.ask("second client", 0, &request);
-    session.ask("second client, at once again", 0, &request);
+    let [first, again] = until("two pushes within one interval", || {
+        let began = Instant::now();
+        let answers = [(); 2].map(|()| session.call(0, &request).unwrap());
+        if began.elapsed() < Duration::from_millis(95) {
+            return Some(answers);
+        }
+        wait();
+        None
+    });
+    session.record("PushTelemetry v0 second client", &format!("{first:?}"));
+    session.record("PushTelemetry v0 second client, at once again", &format!("{again:?}"));
     let big = push(told.client_instance_id, told.subscription_id, &[0; 2 << 20]);
     wait();
     session.ask("second client, too much", 0, &big);

@@ -5,9 +5,11 @@ use std::time::Duration;
 use kafka_protocol::messages::{DeleteTopicsRequest, FetchRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest};
 
 use super::fetch::one;
-use super::groups::{commit, heartbeat, join, leave, named_sync, sync};
+use super::group_admin::{describe, join};
+use super::groups::{commit, heartbeat, leave, named_sync, sync};
 use super::produce::{batch, put};
 use super::session::Session;
+use crate::security::asking::until;
 
 /// All of this file.
 pub fn cases(session: &mut Session) {
@@ -23,8 +25,14 @@ pub fn tell(session: &mut Session, case: &str, response: &Option<JoinGroupRespon
 }
 
 /// Gives what was sent on the other connection time to arrive first.
-pub fn let_arrive() {
+fn let_arrive() {
     std::thread::sleep(Duration::from_millis(150));
+}
+
+/// Waits until a join that was sent has begun a rebalance. It asks beside the session, whose requests must be the same in every run.
+pub fn await_rebalance(session: &Session, name: &str) {
+    let (mut beside, request) = (session.beside(), describe(session, &[name]));
+    until("a rebalance", || (beside.call(5, &request).unwrap().groups[0].group_state.as_str() == "PreparingRebalance").then_some(()));
 }
 
 /// Joins a group as the first of two members, on this connection.
@@ -48,7 +56,7 @@ fn rebalance(session: &mut Session) {
     let second = enter(session, "<second>");
     let request = join(session, name, &second);
     session.send(9, &request);
-    let_arrive();
+    await_rebalance(session, name);
     session.switch();
     let request = heartbeat(session, name, 1, &first);
     session.ask("pair: rebalance", 4, &request);
@@ -96,7 +104,7 @@ fn rebalance(session: &mut Session) {
 fn told(session: &mut Session, case: &str, version: i16) {
     let started = std::time::Instant::now();
     let answer = session.receive::<FetchRequest>(version).unwrap();
-    let at_once = started.elapsed() < Duration::from_secs(3);
+    let at_once = started.elapsed() < Duration::from_secs(6);
     let partition = &answer.responses[0].partitions[0];
     let bytes = partition.records.as_ref().map_or(0, |r| r.len());
     let text = format!("at once {at_once}, error {}, high watermark {}, bytes {bytes}", partition.error_code, partition.high_watermark);
@@ -124,7 +132,8 @@ fn polls(session: &mut Session) {
     session.switch();
     told(session, "three batches come", 12);
 
-    let request = wait(one(session, "parked", 0, 4)).with_max_wait_ms(700).with_min_bytes(10_000);
+    // The batch has to be stored within the wait, also on a slow machine.
+    let request = wait(one(session, "parked", 0, 4)).with_max_wait_ms(3500).with_min_bytes(10_000);
     session.send(12, &request);
     let_arrive();
     session.switch();

@@ -81,6 +81,6 @@ fn the_last_byte_of_a_big_request_wakes_the_broker() {
 #[test]
 fn a_slow_client_is_not_idle_although_it_wakes_nobody() {
     needs!("openssl");
-    let stops: Vec<usize> = (1..=40).rev().map(|step| 100_000 + 100 * step).collect();
-    both(&["connections.max.idle.ms=2000"], &stops, Duration::from_millis(100), |produce| produce(200_000));
+    let stops: Vec<usize> = (1..=60).rev().map(|step| 100_000 + 100 * step).collect();
+    both(&["connections.max.idle.ms=4000"], &stops, Duration::from_millis(100), |produce| produce(200_000));
 }

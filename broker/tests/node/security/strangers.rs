@@ -61,6 +61,7 @@ fn strangers_have_few_places_little_time_and_small_frames() {
     assert!(is_closed(&halfway) && silent.iter().all(is_closed) && is_answered(&mut known));
     broker.log.wait_for("the TLS handshake took too long").unwrap();
     broker.log.wait_for("the client did not log in within 10 s").unwrap();
+    broker.log.wait_for("127.0.0.3:").unwrap();
     assert_eq!(broker.log.text().matches("127.0.0.3:").count(), 1, "one line for an address");
     broker.stop();
 }
