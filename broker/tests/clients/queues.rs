@@ -113,7 +113,9 @@ fn work(kills: usize) {
         return;
     }
     let (mut cluster, jobs) = (Cluster::empty(CORELINE), Jobs::default());
-    let times = ["min.heartbeat.interval.ms=500", "heartbeat.interval.ms=500", "min.session.timeout.ms=6000", "session.timeout.ms=6000"];
+    // Only a killed consumer has to be missed soon.
+    let session = if kills > 0 { "session.timeout.ms=6000" } else { "session.timeout.ms=45000" };
+    let times = ["min.heartbeat.interval.ms=500", "heartbeat.interval.ms=500", "min.session.timeout.ms=6000", session];
     let settings =
         times.iter().map(|time| format!("group.share.{time}")).chain(["share.coordinator.state.topic.num.partitions=3".to_owned()]);
     cluster.arguments.extend(settings.flat_map(|setting| ["--set".to_owned(), setting]));

@@ -45,8 +45,12 @@ func (a *args) member() error {
 	} else {
 		balancers := map[string]kgo.GroupBalancer{"range": kgo.RangeBalancer(), "roundrobin": kgo.RoundRobinBalancer(),
 			"sticky": kgo.StickyBalancer(), "cooperative-sticky": kgo.CooperativeStickyBalancer()}
+		session, err := time.ParseDuration(a.option("session", "6000") + "ms")
+		if err != nil {
+			return err
+		}
 		options = append(options, kgo.Balancers(balancers[a.option("assignor", "range")]),
-			kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond))
+			kgo.SessionTimeout(session), kgo.HeartbeatInterval(500*time.Millisecond))
 	}
 	if instance := a.option("instance", ""); instance != "" {
 		options = append(options, kgo.InstanceID(instance))

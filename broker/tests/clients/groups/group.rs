@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 /// Partitions of the topic that a group reads.
 pub(crate) const PARTITIONS: i32 = 6;
+/// The session of a classic member whose end no test waits for. It outlasts a stall, and the new start of a static member's program.
+const LONG_SESSION_MS: &str = "25000";
 
 /// A client in a role: its program, and what it says to the group.
 #[derive(Clone, Copy)]
@@ -128,7 +130,12 @@ impl Group {
 
     /// Starts a member; its number.
     pub(crate) fn join(&mut self, programs: &Programs, broker: &Broker, kind: Kind, feed: &Feed) -> Result<usize, String> {
-        self.start(programs, broker, kind, feed, None, None)
+        self.start(programs, broker, kind, feed, &["--session", LONG_SESSION_MS], None)
+    }
+
+    /// A member that will be killed, with a session that ends soon after.
+    pub(crate) fn join_to_be_killed(&mut self, programs: &Programs, broker: &Broker, kind: Kind, feed: &Feed) -> Result<usize, String> {
+        self.start(programs, broker, kind, feed, &[], None)
     }
 
     /// A static member; `again` is the number of the program whose place it takes.
@@ -141,7 +148,7 @@ impl Group {
         instance: &str,
         again: Option<usize>,
     ) -> Result<usize, String> {
-        self.start(programs, broker, kind, feed, Some(instance), again)
+        self.start(programs, broker, kind, feed, &["--session", LONG_SESSION_MS, "--instance", instance], again)
     }
 
     fn start(
@@ -150,7 +157,7 @@ impl Group {
         broker: &Broker,
         kind: Kind,
         feed: &Feed,
-        instance: Option<&str>,
+        options: &[&str],
         again: Option<usize>,
     ) -> Result<usize, String> {
         let bootstrap = broker.bootstrap();
@@ -159,11 +166,7 @@ impl Group {
         let mut args = vec!["--bootstrap", &bootstrap, "member", topic, "--group", &self.name, "--protocol", kind.protocol];
         self.pattern.iter().filter(|_| kind.client != HELPER).for_each(|pattern| args.extend(["--regex", pattern]));
         kind.assignor.iter().for_each(|assignor| args.extend(["--assignor", assignor]));
-        instance.iter().for_each(|instance| args.extend(["--instance", instance]));
-        // One that is killed has to be back before its session is over, also on a machine that has much else to do.
-        if instance.is_some() && kind.protocol == "classic" && ["java", "librdkafka"].contains(&kind.client) {
-            args.extend(["--session", "20000"]);
-        }
+        args.extend_from_slice(options);
         let number = self.history.join(&format!("{} {}", kind.client, self.history.members.len()), again);
         self.kinds.push(kind);
         let program = Program::start(&programs[kind.client], &args, number, self.sender.clone())?;
@@ -297,7 +300,7 @@ impl Group {
         let now = now_ms();
         // An observation that was asked for before the reset has been heard once a later one comes.
         let offsets: Vec<(Place, i64)> = feed.places().into_iter().map(|place| (place, to)).collect();
-        self.pause(Duration::from_millis(500));
+        self.until("an observation after the reset", |history| history.last_asked > now)?;
         self.history.reset_is_done(now, &offsets);
         self.until("the reset is seen", |history| offsets.iter().all(|(place, to)| history.observed.get(place) == Some(to)))
     }

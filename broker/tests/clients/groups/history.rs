@@ -139,6 +139,8 @@ pub(crate) struct History {
     /// Every offset that anybody read.
     pub(crate) read: BTreeMap<Place, BTreeSet<i64>>,
     pub(crate) observed: BTreeMap<Place, i64>,
+    /// When the observer asked the last question that was answered.
+    pub(crate) last_asked: i64,
     /// Rebalances seen: the members' assignments, all together.
     pub(crate) assignments: usize,
     owners: BTreeMap<(i32, Place), usize>,
@@ -178,7 +180,10 @@ impl History {
                 }
             }
             Event::Left => self.members[member].left = true,
-            Event::Observed { asked, offsets } => offsets.iter().for_each(|(place, offset)| self.observe(asked, place, *offset)),
+            Event::Observed { asked, offsets } => {
+                self.last_asked = self.last_asked.max(asked);
+                offsets.iter().for_each(|(place, offset)| self.observe(asked, place, *offset));
+            }
             // Of a killed program the driver has told already when that was.
             Event::Ended { .. } if !self.members[member].alive => {}
             Event::Ended { at, why } => {

@@ -48,7 +48,7 @@ pub(crate) fn life(programs: &Programs, kind: Kind) -> Result<String, String> {
 /// A static member has to be back before its session is over, also on a machine where its program takes many seconds to start.
 fn lengthen_session(broker: &Broker, group: &str) -> Result<(), String> {
     let mut command = Command::new(CORELINE);
-    command.args(["config", "set", "group", group, "consumer.session.timeout.ms=30000", "--brokers", &broker.bootstrap()]);
+    command.args(["config", "set", "group", group, "consumer.session.timeout.ms=60000", "--brokers", &broker.bootstrap()]);
     let output = command.output().map_err(|error| format!("coreline config set: {error}"))?;
     if output.status.success() { Ok(()) } else { Err(format!("coreline config set: {}", String::from_utf8_lossy(&output.stderr))) }
 }
@@ -62,7 +62,7 @@ fn live(programs: &Programs, kind: Kind, broker: &mut Broker, feed: &mut Feed, g
     group.commit(&[first], feed)?;
     steps.done("join");
 
-    let second = group.join(programs, broker, kind, feed)?;
+    let second = group.join_to_be_killed(programs, broker, kind, feed)?;
     group.settle(&[first, second])?;
     feed.produce(programs, &bootstrap, 10)?;
     group.read_all(feed)?;
@@ -72,6 +72,11 @@ fn live(programs: &Programs, kind: Kind, broker: &mut Broker, feed: &mut Feed, g
     let held = [group.holdings(first), group.holdings(second)];
     let third = group.join(programs, broker, kind, feed)?;
     group.settle(&[first, second, third])?;
+    // In the consumer protocol each member gives up its part in its own time, so one of them may not have begun yet.
+    if kind.protocol == "consumer" {
+        let share = super::group::PARTITIONS as usize / 3;
+        group.until("equal shares", |history| [first, second, third].iter().all(|member| history.members[*member].owned.len() == share))?;
+    }
     if kind.cooperative {
         kept(group, &[(first, &held[0]), (second, &held[1])])?;
     }
@@ -147,6 +152,10 @@ fn static_member(
     steps: &mut Steps,
 ) -> Result<(), String> {
     let stays = group.join_static(programs, broker, kind, feed, "one", None)?;
+    // One after the other, for the reason given in `storm`.
+    if kind.protocol == "consumer" {
+        group.settle(&[stays])?;
+    }
     let goes = group.join_static(programs, broker, kind, feed, "two", None)?;
     group.settle(&[stays, goes])?;
     group.read_all(feed)?;

@@ -21,7 +21,8 @@ class Member(ConsumerRebalanceListener):
         static = {"group_instance_id": args.options["instance"]} if "instance" in args.options else {}
         self.consumer = KafkaConsumer(
             **args.client, **static, group_id=args.options["group"], enable_auto_commit=False, auto_offset_reset="earliest",
-            session_timeout_ms=6000, heartbeat_interval_ms=500, max_poll_interval_ms=60_000, fetch_max_wait_ms=200,
+            session_timeout_ms=int(args.options.get("session", 6000)),
+            heartbeat_interval_ms=500, max_poll_interval_ms=60_000, fetch_max_wait_ms=200,
             partition_assignment_strategy=[ASSIGNORS[args.options.get("assignor", "range")]])
         # A poll whose time is up in the middle of a rejoin leaves kafka-python 3.0.12 a member without an assignment, so a rejoin has all
         # the time it wants.
