@@ -39,6 +39,8 @@ pub(crate) static JAVA: Recipe = Recipe {
         "-Xmx256m",
         "-XX:TieredStopAtLevel=1",
         "-XX:+UseSerialGC",
+        "-XX:+UnlockDiagnosticVMOptions",
+        "-XX:-BytecodeVerificationRemote",
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
         "-cp",
         "./target/clients/kafka-clients-4.4.0.jar:./target/libs/*",

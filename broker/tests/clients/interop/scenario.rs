@@ -61,9 +61,10 @@ impl<'a> Scenario<'a> {
         let codecs = client.family.able.codecs;
         let topics: Vec<String> = codecs.iter().map(|codec| format!("{}-{codec}", client.family.name)).collect();
         let bulk = vec![format!("{}-bulk", client.family.name)];
+        let other_acks = client.family.able.other_acks.then(|| format!("{}-acks", bulk[0]));
 
         self.step("create", |scenario| {
-            client.create(&scenario.broker.bootstrap(), &[topics.clone(), bulk.clone()].concat())?;
+            client.create(&scenario.broker.bootstrap(), &[topics.as_slice(), bulk.as_slice(), other_acks.as_slice()].concat())?;
             expect_partitions(client.describe(&scenario.broker, &topics[0])?)
         })?;
         for (codec, topic) in codecs.iter().zip(&topics) {
@@ -72,11 +73,13 @@ impl<'a> Scenario<'a> {
                 scenario.produce(topic, codec, &records)
             })?;
         }
-        if client.family.able.other_acks {
-            self.step("produce acks=1 and acks=0", |scenario| scenario.produce_other_acks(&bulk[0]))?;
+        if let Some(topic) = &other_acks {
+            self.step("produce acks=1 and acks=0", |scenario| scenario.produce_other_acks(topic))?;
         }
-        self.step("list offsets", |scenario| scenario.list_offsets(&topics[0]))?;
-        self.step("consume", |scenario| scenario.consume_all(&topics))?;
+        self.step("consume and list offsets", |scenario| {
+            let got = scenario.read_and_compare(&topics)?;
+            scenario.list_offsets(&topics[0], &got)
+        })?;
         let half = records::count(&self.contents) / 2;
         let mut committed = Vec::new();
         self.step("group consume", |scenario| {
@@ -147,9 +150,8 @@ impl<'a> Scenario<'a> {
 
     /// acks=1, then acks=0: the broker sends no answer, and a client that got one would take it for the answer to its next request.
     fn produce_other_acks(&mut self, topic: &str) -> Result<(), String> {
-        let topic = format!("{topic}-acks");
+        let topic = topic.to_owned();
         let bootstrap = self.broker.bootstrap();
-        self.client.create(&bootstrap, std::slice::from_ref(&topic))?;
         for acks in ["1", "0"] {
             let records = records::bulk(self.seed, acks, 60, PARTITIONS);
             let before = records::now_ms();
@@ -174,30 +176,27 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
-    fn consume_all(&mut self, topics: &[String]) -> Result<(), String> {
+    fn consume_all(&self, topics: &[String]) -> Result<(), String> {
+        self.read_and_compare(topics).map(drop)
+    }
+
+    fn read_and_compare(&self, topics: &[String]) -> Result<Vec<Got>, String> {
         let contents: Contents =
             self.contents.iter().filter(|(place, _)| topics.contains(&place.0)).map(|(place, all)| (place.clone(), all.clone())).collect();
         let got = self.client.consume(&self.broker.bootstrap(), topics, records::count(&contents))?;
-        records::compare_all(&contents, &got)
+        records::compare_all(&contents, &got)?;
+        Ok(got)
     }
 
     /// Earliest, latest, and by a timestamp in the middle of the records' times.
-    fn list_offsets(&mut self, topic: &str) -> Result<(), String> {
-        let mut got = Vec::new();
-        if self.client.family.able.timestamps {
-            got = self.client.consume(
-                &self.broker.bootstrap(),
-                &[topic.to_owned()],
-                self.contents.iter().filter(|(place, _)| place.0 == topic).map(|(_, all)| all.len()).sum(),
-            )?;
-        }
+    fn list_offsets(&self, topic: &str, got: &[Got]) -> Result<(), String> {
         let timestamp = self.seed.base_ms - 24 * 3600 * 1000 - 500;
         let bounds = self.client.list_offsets(&self.broker.bootstrap(), topic, timestamp)?;
         expect_partitions(bounds.iter().map(|bounds| bounds.partition).collect())?;
         for bounds in bounds {
             let latest = self.contents.get(&(topic.to_owned(), bounds.partition)).map_or(0, Vec::len) as i64;
-            let younger =
-                got.iter().filter(|one| one.partition == bounds.partition && one.timestamp >= timestamp).map(|one| one.offset).min();
+            let here = got.iter().filter(|one| one.topic == topic && one.partition == bounds.partition);
+            let younger = here.filter(|one| one.timestamp >= timestamp).map(|one| one.offset).min();
             // Without timestamps of their own, all records are younger than yesterday.
             let at = if self.client.family.able.timestamps { younger } else { (latest > 0).then_some(0) };
             let at = at.unwrap_or(-1);

@@ -36,6 +36,8 @@ static JAVA: Recipe = Recipe {
         "-Xmx256m",
         "-XX:TieredStopAtLevel=1",
         "-XX:+UseSerialGC",
+        "-XX:+UnlockDiagnosticVMOptions",
+        "-XX:-BytecodeVerificationRemote",
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
         "-cp",
         "./target/start-java-1.jar:./target/clients/kafka-clients-RELEASE.jar:./target/libs/*",
