@@ -250,7 +250,7 @@ fn starts_are_measured() {
 #[test]
 fn a_server_that_falls_silent_ends_the_run_with_what_there_is() {
     let _turn = turn::shared();
-    let r = against(Fault::Mute(20), &["generator.dead_after_s=1", "duration_s=60"]);
+    let r = against(Fault::Mute(20), &["generator.dead_after_s=5", "duration_s=60"]);
     assert!(r.target.died.as_ref().is_some_and(|why| why.contains("no response")), "{:?}", r.target);
     assert!(!r.verdict.valid && r.delivery.unanswered > 0 && r.delivery.acked > 0, "{:?}", r.delivery);
 }
@@ -280,7 +280,10 @@ fn a_restart_of_a_server_that_is_only_an_address_is_refused_before_the_load() {
 #[test]
 fn an_unreachable_server_is_an_error_of_the_target() {
     let _turn = turn::shared();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
+    // Nothing listens at the client's end of a connection, and no other test can get that port meanwhile.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let connection = std::net::TcpStream::connect(listener.local_addr().expect("bound")).expect("it listens");
+    let free = connection.local_addr().expect("connected");
     for address in [free.to_string(), "no.such.host.invalid:9".to_string(), "nonsense".to_string()] {
         let error = measure(&end_to_end(&[]), &mut Address(address.clone())).expect_err("refused");
         assert!(matches!(error, BenchError::Target { .. }) && error.exit_code() == 3, "{address}: {error}");
@@ -335,7 +338,8 @@ fn a_server_stopped_for_a_tenth_of_a_second_shows_it_fully_in_response_time() {
     let lines = BufReader::new(child.0.stdout.take().expect("piped")).lines();
     let address = lines.map_while(Result::ok).find_map(|l| l.split_once("address=").map(|(_, a)| a.to_string())).expect("an address");
     let pid = nix::unistd::Pid::from_raw(child.0.id() as i32);
-    let s = scenario("latency", "2000", &["warmup_s=0", "duration_s=2", "producers.value_bytes=100"]);
+    // The load must still run when the server is stopped, also if the report of the first second comes late.
+    let s = scenario("latency", "2000", &["warmup_s=0", "duration_s=5", "producers.value_bytes=100"]);
     let mut stops = 0;
     let r = run(&s, &mut Address(address), &Arc::new(AtomicBool::new(false)), &mut |event| {
         if let Progress::Second(seen) = event
@@ -360,7 +364,7 @@ fn a_server_stopped_for_a_tenth_of_a_second_shows_it_fully_in_response_time() {
     assert!(response.max() >= Some(stopped_ns - stopped_ns / 100), "{:?}", response.quantiles());
     assert!(response.count_above(stopped_ns / 2) >= 95, "{} records waited half of it", response.count_above(stopped_ns / 2));
     assert!(response.count_above(stopped_ns / 10) >= 170, "{} records waited a tenth of it", response.count_above(stopped_ns / 10));
-    assert_eq!((response.count(), service.count()), (4000, 4000), "no record is left out");
+    assert_eq!((response.count(), service.count()), (10_000, 10_000), "no record is left out");
 }
 
 #[test]

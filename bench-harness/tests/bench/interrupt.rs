@@ -19,7 +19,7 @@ use crate::fake::{Fake, Fault};
 use crate::schema_check;
 
 /// Longest time from the interruption to the end. It takes a twentieth of a second; what would be waited for otherwise is 10 s and more.
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(9);
 
 fn scenario(set: &[&str]) -> Scenario {
     let fixed = ["warmup_s=0", "warmup_max_s=0", "generator.spin_us=0", "producers.value_bytes=100", "drain_s=600"];

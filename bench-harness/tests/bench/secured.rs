@@ -11,12 +11,12 @@ const JAVA: &str = "security.protocol=SASL_SSL\r\nssl.truststore.location=ca.pem
 const LIBRDKAFKA: &str =
     "security.protocol=sasl_ssl\nssl.ca.location=ca.pem\nsasl.mechanisms=PLAIN\nsasl.username=load\nsasl.password=long enough\n";
 
-/// A broker whose sessions end after two seconds. Its certificate has the name `localhost` and no address.
+/// A broker whose sessions end after four seconds. Its certificate has the name `localhost` and no address.
 fn start() -> Option<Site> {
     let made = rcgen::generate_simple_self_signed(["localhost".into()]).expect("a key");
     let key = made.signing_key.serialize_pem() + &made.cert.pem();
     let options = "--set listeners=SASL_SSL://localhost:0 --set ssl.keystore.location=key.pem \
-                   --set sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN --set connections.max.reauth.ms=2000";
+                   --set sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN --set connections.max.reauth.ms=4000";
     Site::start(&[("ca.pem", &made.cert.pem()), ("key.pem", &key)], options)
 }
 

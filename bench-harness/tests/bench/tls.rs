@@ -16,7 +16,8 @@ fn every_record_arrives_with_each_cipher_and_no_other_one_is_offered() {
     let json = dir.path().join("result.json");
     let run = |offered: &str, accepted: &str| {
         let mut command = Command::new(bench);
-        command.args(["run", "throughput", "--duration", "1", "--warmup", "0", "--no-probe", "--quiet", "--json"]).arg(&json);
+        // A run is invalid without an acknowledgement in its measured phase, and one flush can take a second.
+        command.args(["run", "throughput", "--duration", "3", "--warmup", "0", "--no-probe", "--quiet", "--json"]).arg(&json);
         command.args(["--target", &format!("coreline,tls={offered},ssl.cipher.suites={accepted}")]);
         // Requests that fill the socket, and the connections of idle clients and of a group.
         for key in ["warmup_max_s=0", "producers.batch_bytes=1000000", "background.connections=5", "consumers.tail.assignment=group"] {
