@@ -9,6 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 const RECORDS: &str = "1\n2\n3\n";
 const RESTARTS_MAX: usize = 20;
@@ -17,6 +18,7 @@ const RESTARTS_MAX: usize = 20;
 fn fill(cluster: &mut Cluster, topic: &str, nodes: &[usize]) {
     let ids: Vec<String> = nodes.iter().map(|node| cluster.id(*node).to_string()).collect();
     cluster.coreline(&["topic", "create", topic, "-p", "1", "-r", &nodes.len().to_string(), "-c", "min.insync.replicas=2"]);
+    catch_up(cluster);
     cluster.coreline(&["cluster", "move", &format!("{topic}:0"), "--to", &ids.join(","), "--wait"]);
     cluster.wait_until_whole();
     // A follower that stops at once may not have learned that the records are committed, and cannot commit them alone.

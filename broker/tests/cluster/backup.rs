@@ -13,6 +13,7 @@ use coreline_testkit::{cli, needs};
 use serde_json::Value;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 pub(crate) fn single() -> Cluster {
     let mut cluster = Cluster::empty(CORELINE);
@@ -110,6 +111,7 @@ fn transactions_are_whole_with_their_offsets_while_they_run() {
     for (number, before) in (1..).zip(acknowledged) {
         let topic = format!("copy{number}");
         run(&cluster, &format!("backup restore {place} --backup {number} --topic t --as {topic}"));
+        catch_up(&cluster);
         let all = records(&cluster, &topic);
         assert!(all.iter().all(|record| record["value"] != "never"));
         for (id, before) in before.into_iter().enumerate() {

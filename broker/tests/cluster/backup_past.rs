@@ -134,7 +134,7 @@ fn the_backup_of_an_earlier_release_is_read_once_before_it_is_built_on() {
 
 #[test]
 fn a_shrink_that_has_not_moved_the_offsets_is_named() {
-    let cluster = single();
+    let mut cluster = single();
     let place = place(&cluster);
     let create = format!("backup create {place} --timeout 2s");
     run(&cluster, "topic create jobs other -p 4");
@@ -144,8 +144,11 @@ fn a_shrink_that_has_not_moved_the_offsets_is_named() {
 
     control(&cluster, &Control::Exchange { run: begun.run, successor: begun.topics[1].id });
     for line in [format!("{create} --dry-run"), create] {
-        let said = attempt(&cluster, &line).unwrap_err();
-        assert!(said.contains("`coreline topic shrink jobs --to 2 --execute`"), "{said}");
+        // On a busy machine, the short time may be over before the command has come so far.
+        cluster.wait_for("the refusal", |cluster| {
+            let said = attempt(cluster, &line).unwrap_err();
+            if said.contains("`coreline topic shrink jobs --to 2 --execute`") { Ok(()) } else { Err(said) }
+        });
     }
     assert!(run(&cluster, &format!("backup create {place} --exclude jobs")).contains("backup 2 "));
 }

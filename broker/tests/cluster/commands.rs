@@ -4,6 +4,7 @@ use coreline_testkit::nodes::Cluster;
 use serde_json::Value;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -23,6 +24,7 @@ fn topics_records_and_groups_work_through_every_node() {
     };
     let lines = |numbers: std::ops::Range<u32>| numbers.map(|n| format!("{n}:{n}\n")).collect::<String>();
     run(&cluster, 1, "topic create orders -p 6", "");
+    catch_up(&cluster);
     run(&cluster, 2, "produce orders -K :", &lines(0..300));
     assert_eq!(sorted(&run(&cluster, 0, "consume orders -e", "")), (0..300).collect::<Vec<_>>());
     let described = json(&run(&cluster, 0, "topic describe orders --json", ""));
@@ -37,6 +39,7 @@ fn topics_records_and_groups_work_through_every_node() {
     }
     for node in 0..3 {
         run(&cluster, node, &format!("produce made-{node} --create"), "1\n");
+        catch_up(&cluster);
         assert_eq!(run(&cluster, node, &format!("consume made-{node} -e"), ""), "1\n");
     }
 

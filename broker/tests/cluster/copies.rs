@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::CORELINE;
 use crate::backup::{attempt, files, produce, records, run, single, start};
+use crate::catch_up::catch_up;
 
 fn copy(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
@@ -42,6 +43,7 @@ fn repair(cluster: &Cluster, node: usize) -> Vec<i64> {
 fn copies_run_beside_their_cluster_after_a_failed_try() {
     let (mut real, mut drill) = (Cluster::start(CORELINE, 3), Cluster::empty(CORELINE));
     run(&real, "topic create t -p 3");
+    catch_up(&real);
     produce(&real, "t", 0..100);
     let all = records(&real, "t");
     real.kill(&[0, 1, 2]);
@@ -144,6 +146,7 @@ fn lost_markers_change_no_outcome() {
 fn a_repaired_replica_gets_its_lost_records_back() {
     let mut cluster = Cluster::start(CORELINE, 3);
     run(&cluster, "topic create t");
+    catch_up(&cluster);
     produce(&cluster, "t", 0..500);
     cluster.wait_until_whole();
     let (all, node) = (records(&cluster, "t"), cluster.leader("t", 0));

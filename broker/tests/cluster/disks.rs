@@ -15,6 +15,7 @@ use futures_lite::future::block_on;
 use nix::sched::{CloneFlags, unshare};
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 use crate::failover::plain_leader;
 use crate::signs::{fails_with, get, wait_for_problem};
 use crate::times::{judge, rounds};
@@ -182,6 +183,7 @@ fn records_that_a_leader_cannot_read_come_from_another_replica() {
     let mut cluster = Cluster::start(CORELINE, 3);
     cluster.expect_errors(&["damaged data", "read failed"]);
     cluster.coreline(&["topic", "create", "old"]);
+    catch_up(&cluster);
     let records: String = (0..2_000).map(|number| format!("{number:01000}\n")).collect();
     cluster.try_coreline(0, &["produce", "old"], &records).unwrap();
     let node = cluster.leader("old", 0);

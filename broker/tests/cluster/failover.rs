@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coreline_testkit::client::Network;
-use coreline_testkit::nodes::Cluster;
+use coreline_testkit::nodes::{Cluster, number};
 use coreline_testkit::turn;
 use nix::sys::signal::Signal;
 
@@ -27,7 +27,8 @@ fn kill_and_restart(cluster: &mut Cluster, traffic: &mut Traffic, nodes: &[usize
 
 /// A node that leads a partition of the topic and is not the controller.
 pub(crate) fn plain_leader(cluster: &mut Cluster) -> usize {
-    cluster.coreline(&["cluster", "elect"]);
+    // It fails while a preferred replica is out of sync, as it is after its node has stood still.
+    cluster.wait_for("the preferred leaders", |cluster| cluster.try_coreline(cluster.running()[0], &["cluster", "elect"], ""));
     let controller = cluster.controller();
     let first = cluster.rng.below(PARTITIONS as u64) as i32;
     let mut leaders = (0..PARTITIONS).map(|partition| cluster.leader(TOPIC, (first + partition) % PARTITIONS));
@@ -36,7 +37,8 @@ pub(crate) fn plain_leader(cluster: &mut Cluster) -> usize {
 
 #[test]
 fn killed_leaders_and_controllers_lose_nothing() {
-    let _turn = turn::alone();
+    // With the default factor, the limits are wide enough beside other trials.
+    let _turn = number("CORELINE_TIME_FACTOR").map(|_| turn::alone());
     let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);
     let mut times = |rounds, choose: fn(&mut Cluster) -> Vec<usize>| -> Vec<Duration> {

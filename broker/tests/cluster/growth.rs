@@ -10,15 +10,16 @@ use crate::CORELINE;
 use crate::traffic::{PARTITIONS, TOPIC, Traffic};
 
 /// The replicas of each partition of a topic.
-fn replicas(cluster: &Cluster, topic: &str) -> Vec<Vec<i32>> {
-    let metadata = block_on(Client::new(&cluster.sockets).metadata(&cluster.address(cluster.running()[0]))).unwrap();
+fn replicas(cluster: &Cluster, topic: &str) -> Result<Vec<Vec<i32>>, String> {
+    let asked = block_on(Client::new(&cluster.sockets).metadata(&cluster.address(cluster.running()[0])));
+    let metadata = asked.map_err(|failed| format!("{failed:?}"))?;
     let topics = metadata.topics.iter().filter(|found| found.name.as_ref().is_some_and(|name| name.as_str() == topic));
-    topics.flat_map(|topic| &topic.partitions).map(|partition| partition.replica_nodes.iter().map(|id| **id).collect()).collect()
+    Ok(topics.flat_map(|topic| &topic.partitions).map(|partition| partition.replica_nodes.iter().map(|id| **id).collect()).collect())
 }
 
 fn wait_for_three_replicas(cluster: &mut Cluster, topic: &str) {
     cluster.wait_for("three replicas", |cluster| {
-        let replicas = replicas(cluster, topic);
+        let replicas = replicas(cluster, topic)?;
         if !replicas.is_empty() && replicas.iter().all(|ids| ids.len() == 3) { Ok(()) } else { Err(format!("{topic}: {replicas:?}")) }
     });
 }
@@ -53,7 +54,7 @@ fn three_nodes_found_a_cluster_a_fourth_joins_and_a_wiped_one_is_refilled() {
     cluster.try_coreline(fourth, &["topic", "create", "wide", "-p", "8"], "").unwrap();
     let ids: BTreeSet<i32> = (0..4).map(|node| cluster.id(node)).collect();
     cluster.wait_for("replicas on all four nodes", |cluster| {
-        let used: BTreeSet<i32> = replicas(cluster, "wide").into_iter().flatten().collect();
+        let used: BTreeSet<i32> = replicas(cluster, "wide")?.into_iter().flatten().collect();
         if used.len() == 4 && used == ids { Ok(()) } else { Err(format!("{used:?} of {ids:?}")) }
     });
 

@@ -7,6 +7,7 @@ use coreline_testkit::nodes::Cluster;
 use nix::sys::signal::Signal;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 fn wait_for_line(cluster: &mut Cluster, node: usize, part: &str) {
     cluster.wait_for(part, |cluster| if cluster.log(node).contains(part) { Ok(()) } else { Err("it is not in the log".into()) });
@@ -31,6 +32,7 @@ fn wait_for_records(cluster: &mut Cluster, count: u32) {
 fn with_records() -> Cluster {
     let mut cluster = Cluster::start(CORELINE, 3);
     cluster.coreline(&["topic", "create", "t"]);
+    catch_up(&cluster);
     produce(&cluster, 0..10);
     cluster.wait_until_whole();
     cluster
@@ -40,7 +42,7 @@ fn with_records() -> Cluster {
 fn no_directory_begins_a_second_history() {
     let mut cluster = with_records();
     (0..3).for_each(|node| cluster.signal(node, Signal::SIGTERM));
-    (0..3).for_each(|node| _ = cluster.stop(node));
+    (0..3).for_each(|node| cluster.wait_for_exit(node));
     cluster.set_join(1, &[]);
     cluster.spawn(1);
     cluster.wait_for_failure(1, "belongs to a cluster: start this node with --join");
@@ -72,7 +74,8 @@ fn restored_damaged_and_replaced_directories_do_not_vote_as_they_did() {
     cluster.wipe(2);
     copy_tree(&copy, &dir);
     cluster.spawn(2);
-    wait_for_line(&mut cluster, 2, "the data directory is an older copy");
+    // It says "an older copy" only if another node answers within a quarter of a second, and else "a copy".
+    wait_for_line(&mut cluster, 2, "copy; this node will copy the metadata from the others");
     cluster.wait_until_whole();
 
     cluster.stop(1);

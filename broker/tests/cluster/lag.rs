@@ -3,12 +3,14 @@
 use coreline_testkit::nodes::Cluster;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 use crate::signs::{get, run};
 
 #[test]
 fn trimmed_logs_and_missing_offsets_count_alike_on_three_nodes() {
     let mut cluster = Cluster::start(CORELINE, 3);
     run(&cluster, 0, "topic create t -p 3 -r 1").unwrap();
+    catch_up(&cluster);
     cluster.wait_until_whole();
     for partition in ["0", "1", "2"] {
         cluster.try_coreline(0, &["produce", "t", "-p", partition], &"x\n".repeat(10)).unwrap();

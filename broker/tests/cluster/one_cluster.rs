@@ -5,6 +5,7 @@ use std::fs;
 use coreline_testkit::nodes::Cluster;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 use crate::signs::{run, wait_for_problem};
 
 /// Three nodes that have each run alone; the first `used` have a record. They are stopped, and have the same `--join`.
@@ -73,5 +74,6 @@ fn the_files_of_a_kafka_cluster_give_one_cluster_also_when_printed() {
     }
     cluster.wait_until_whole();
     run(&cluster, 0, "topic create t").unwrap();
+    catch_up(&cluster);
     assert_eq!(run(&cluster, 0, "config get topic t min.insync.replicas").unwrap(), "2\n");
 }

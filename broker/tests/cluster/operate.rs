@@ -5,6 +5,7 @@ use coreline_testkit::nodes::Cluster;
 use serde_json::Value;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 use crate::traffic::Traffic;
 
 /// Runs a line through the first running node. Waits get a limit, so that a trial fails instead of hanging.
@@ -58,6 +59,7 @@ fn every_example_of_the_help_works_under_load() {
     let mut cluster = numbered(4);
     let mut traffic = Traffic::start(&mut cluster);
     ok(&cluster, "topic create orders -p 8 -r 1");
+    catch_up(&cluster);
     let records: String = (0..200).map(|number| format!("{number}\n")).collect();
     cluster.try_coreline(0, &["produce", "orders"], &records).unwrap();
     for (command, lines) in CLUSTER_EXAMPLES {
@@ -86,6 +88,7 @@ fn commands_name_the_next_step_and_give_up_no_records_unasked() {
     let mut cluster = numbered(3);
     ok(&cluster, "topic create safe -p 3");
     ok(&cluster, "topic create single -r 1");
+    catch_up(&cluster);
     cluster.try_coreline(0, &["produce", "single"], "only here\n").unwrap();
     ok(&cluster, "cluster move single --to 3 --wait");
     ok(&cluster, "cluster health --wait");
@@ -96,15 +99,18 @@ fn commands_name_the_next_step_and_give_up_no_records_unasked() {
     fails(&cluster, "cluster decommission 7", "there is no node 7");
     fails(&cluster, "cluster drain 3", "do not stop node 3 yet: 1 partition (single:0) cannot do without it");
     ok(&cluster, "cluster resume 3");
+    catch_up(&cluster);
 
     cluster.kill(&[2]);
     wait_for_problem(&mut cluster, "no leader for 1 partition (single:0): nobody can read or write there\n  next: start node 3;");
     assert_eq!(rows(&cluster, "cluster nodes")[2]["state"], "fenced");
     ok(&cluster, "config set broker 3 log.retention.bytes=123456789");
+    catch_up(&cluster);
     assert_eq!(ok(&cluster, "config get broker 3 log.retention.bytes"), "123456789\n");
     fails(&cluster, "cluster quorum voters 5", "5 voters need 5 live nodes, and there are 2");
     fails(&cluster, "cluster drain 2 --timeout 5s", "would have too few replicas in sync");
     ok(&cluster, "cluster resume 2");
+    catch_up(&cluster);
     fails(&cluster, "cluster balance", "node 3 is down");
     assert_eq!(rows(&cluster, "cluster elect --unclean")[0]["waits_for"][0], 3);
 

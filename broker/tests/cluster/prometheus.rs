@@ -13,6 +13,7 @@ use coreline_testkit::{cli, dir, http, kafka, needs};
 use serde_json::Value;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/package/monitoring");
 const DASHBOARD: &str = include_str!("../../package/monitoring/dashboard.json");
@@ -89,6 +90,7 @@ fn the_dashboard_has_data_and_a_dead_node_fires_alerts() {
         "offsets commit shop orders:0=1 orders:1=3 orders:2=0",
     ] {
         run(&cluster, line, "a\nb\nc\n").unwrap();
+        catch_up(&cluster);
     }
     run(&cluster, "produce lone", &"x".repeat(2_000)).unwrap_err();
     for query in JOBS.into_iter().flat_map(queries) {
@@ -121,7 +123,8 @@ fn the_dashboard_has_data_and_a_dead_node_fires_alerts() {
     ] {
         cluster.wait_for("an alert for each job", |_| prometheus.has(&format!("count(ALERTS{{{labels}}}) == {}", JOBS.len())));
     }
-    prometheus.has(r#"count(ALERTS{alertname="CorelineNodeDown"}) == 2"#).unwrap();
+    // A live node that has missed one scrape has a pending alert until the next.
+    cluster.wait_for("no alert for a live node", |_| prometheus.has(r#"count(ALERTS{alertname="CorelineNodeDown"}) == 2"#));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use coreline_testkit::nodes::Cluster;
 use serde_json::{Value, json};
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 #[test]
 fn a_file_moves_all_of_its_partitions_or_none() {
@@ -21,6 +22,7 @@ fn a_file_moves_all_of_its_partitions_or_none() {
         Value::from_iter(serde_json::from_str::<Vec<Value>>(&rows).unwrap().into_iter().map(|row| row[name].clone()))
     };
     run("topic create t -p 2 -r 1").unwrap();
+    catch_up(&cluster);
     let spread = [vec![c, a], vec![b, c, a]];
     assert_eq!(column(move_to(&spread, "--wait=90s").unwrap(), "status"), json!(["moved", "moved"]));
     for (replicas, words) in [

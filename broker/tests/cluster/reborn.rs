@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use crate::CORELINE;
 use crate::backup::{attempt, produce, records, run, single, start};
+use crate::catch_up::catch_up;
 
 /// A cluster that has a backup of the topic `t` with two partitions, and the place of that.
 fn backed_up() -> (Cluster, String) {
@@ -118,16 +119,22 @@ fn a_node_without_a_replica_of_the_new_topic_is_waited_for_too() {
     let (source, place) = backed_up();
     let mut cluster = Cluster::start(CORELINE, 3);
     cluster.wait_for("the first restore", |cluster| attempt(cluster, &format!("backup restore {place} --replicas 3")));
+    catch_up(&cluster);
     produce(&cluster, "t", 100..200);
     let id = cluster.id(2);
     cluster.stop(2);
     run(&cluster, "topic delete t");
+    catch_up(&cluster);
     let restore = format!("backup restore {place} --replicas 1");
-    let refusal = attempt(&cluster, &format!("{restore} --timeout 1s")).unwrap_err();
-    assert!(refusal.contains(&format!("Node {id} has to run")), "{refusal}");
+    // On a busy machine, the short time may be over before the command has come so far.
+    cluster.wait_for("the refusal", |cluster| {
+        let refusal = attempt(cluster, &format!("{restore} --timeout 1s")).unwrap_err();
+        if refusal.contains(&format!("Node {id} has to run")) { Ok(()) } else { Err(refusal) }
+    });
 
     cluster.spawn(2);
     run(&cluster, &restore);
+    catch_up(&cluster);
     run(&cluster, &format!("cluster move t --to {id} --wait=60s"));
     assert_eq!(records(&cluster, "t"), records(&source, "t"));
 }
@@ -161,6 +168,7 @@ fn return_in_place_of_a_stand_in(meanwhile: impl Fn(&mut Cluster)) {
     let restore = format!("backup restore {place} --replicas 3");
     let mut cluster = Cluster::start(CORELINE, 3);
     cluster.wait_for("the first restore", |cluster| attempt(cluster, &restore));
+    catch_up(&cluster);
     produce(&cluster, "t", 100..120);
     let id = cluster.id(2);
     let volume = cluster.data_dir(2).with_extension("volume");
@@ -169,7 +177,9 @@ fn return_in_place_of_a_stand_in(meanwhile: impl Fn(&mut Cluster)) {
     cluster.spawn(2);
     cluster.wait_until_whole();
     run(&cluster, "topic delete t");
+    catch_up(&cluster);
     run(&cluster, &restore);
+    catch_up(&cluster);
     produce(&cluster, "t", 200..300);
     let expected = records(&cluster, "t");
     assert_eq!(expected.len(), records(&source, "t").len() + 100);

@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 pub(crate) fn run(cluster: &Cluster, node: usize, line: &str) -> Result<String, String> {
     cluster.try_coreline(node, &line.split(' ').collect::<Vec<_>>(), "")
@@ -55,7 +56,9 @@ fn machines_that_are_replaced_in_turn_by_the_probe_lose_nothing() {
         cluster.wipe(node);
         cluster.spawn(node);
         cluster.wait_for("the probe", |cluster| get(cluster, node, "/ready"));
-        let metadata = block_on(Client::new(&cluster.sockets).metadata(&cluster.address(node))).unwrap();
+        let metadata = cluster.wait_for("its metadata", |cluster| {
+            block_on(Client::new(&cluster.sockets).metadata(&cluster.address(node))).map_err(|failed| format!("{failed:?}"))
+        });
         assert!(metadata.topics[0].partitions[0].isr_nodes.contains(&cluster.id(node).into()), "{metadata:?}");
     }
     cluster.kill(&[0, 1, 2]);
@@ -114,6 +117,7 @@ fn a_coordinator_knows_the_whole_lag_and_tells_offsets_only_while_it_is_sure() {
     cluster.arguments = ["--set", "offsets.topic.replication.factor=2"].map(String::from).into();
     cluster.found(4);
     run(&cluster, 0, "topic create t -p 4 -r 1").unwrap();
+    catch_up(&cluster);
     cluster.wait_until_whole();
     for partition in 0..4 {
         cluster.try_coreline(0, &["produce", "t", "-p", &partition.to_string()], "a\nb\nc\n").unwrap();

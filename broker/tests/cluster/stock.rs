@@ -17,6 +17,7 @@ use coreline_testkit::sockets::sleep;
 use futures_lite::future::block_on;
 
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 const TOPIC: &str = "stock";
 
@@ -35,6 +36,7 @@ fn kcat_loses_and_repeats_nothing_in_restarts_and_kills() {
     needs!("kcat");
     let mut cluster = Cluster::start(CORELINE, 3);
     cluster.coreline(&["topic", "create", TOPIC]);
+    catch_up(&cluster);
     let errors = tempfile::NamedTempFile::new().unwrap();
     let brokers = cluster.sockets.addresses().join(",");
     let kcat = |arguments: &str| {

@@ -88,7 +88,9 @@ impl Site {
     fn wait_until_whole(&mut self) {
         self.cluster.wait_until_whole();
         if self.nodes > 1 {
-            self.ok("cluster elect");
+            // It fails while a preferred replica is out of sync, as it is after its node has stood still.
+            self.cluster.wait_for("the preferred leaders", |cluster| cluster.try_coreline(0, &["cluster", "elect"], ""));
+            self.catch_up();
         }
         self.reconnect();
     }

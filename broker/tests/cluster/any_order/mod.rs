@@ -21,6 +21,7 @@ mod site;
 mod transactions;
 mod world;
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
@@ -29,7 +30,7 @@ use std::time::Instant;
 use coreline_testkit::nodes::{number, report};
 use coreline_testkit::turn;
 
-use self::world::{Counts, World};
+use self::world::{Counts, World, nodes_of};
 
 const STEPS: usize = 30;
 const SEEDS: u64 = 8;
@@ -42,7 +43,10 @@ const MANY_SEEDS: u64 = 64;
 #[test]
 fn clients_see_what_the_model_says() {
     let seeds = seeds();
-    let left = Mutex::new(seeds.clone());
+    // The seeds with three nodes take longest. They go first, so that none of them runs alone at the end.
+    let mut order = Vec::from_iter(seeds.clone());
+    order.sort_by_key(|seed| Reverse(nodes_of(*seed)));
+    let left = Mutex::new(order.into_iter());
     let outcomes = Mutex::new(Vec::new());
     let next = || left.lock().unwrap().next();
     std::thread::scope(|scope| {

@@ -125,7 +125,9 @@ impl Site {
     fn acquire(&mut self, name: &str, partition: TopicPartition, waiting: &BTreeSet<i64>) -> Held {
         self.retry("ShareFetch", async |client| {
             let (leader, _) = client.leader(name, partition.partition)?;
-            let session = ShareSession::connect(&client.network, &leader, (QUEUE, WORKER), &[partition]).await?;
+            let mut session = ShareSession::connect(&client.network, &leader, (QUEUE, WORKER), &[partition]).await?;
+            // A fetch that is given up may have locked records, and an acknowledgement is not repeated.
+            session.timeout = SETTLING;
             let mut held = Held { session, offsets: BTreeSet::new() };
             let deadline = Instant::now() + SETTLING;
             let mut empty_fetches = 0;

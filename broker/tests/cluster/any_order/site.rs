@@ -18,6 +18,7 @@ use super::model::{Topic, Verdict};
 use super::rights::{Rule, Rules};
 use super::transactions::Transaction;
 use crate::CORELINE;
+use crate::catch_up::catch_up;
 
 pub(super) const QUOTA: &str = "producer_byte_rate";
 pub(super) const GROUP_SETTING: &str = "share.record.lock.duration.ms";
@@ -83,6 +84,7 @@ impl Site {
         site.cluster.wait_until_whole();
         for line in ["acl mode report", "acl add ANONYMOUS --admin", "acl mode on"] {
             site.ok(line);
+            site.catch_up();
         }
         site
     }
@@ -143,6 +145,13 @@ impl Site {
         }
     }
 
+    /// Waits until all nodes have the changes so far, because the next command may read from any of them.
+    pub(super) fn catch_up(&self) {
+        if self.nodes > 1 {
+            catch_up(&self.cluster);
+        }
+    }
+
     /// Forgets all leaders. A topic that comes back under its id has its old leader epochs again, with other leaders.
     pub(super) fn reconnect(&mut self) {
         self.client = Client::new(&self.cluster.sockets);
@@ -169,6 +178,8 @@ impl Site {
                 if led == count && topic.is_some() == (count > 0) { Ok(()) } else { Err(format!("{topic:?}")) }
             });
         }
+        // A topic is listed before a restore or a cutover has opened it, and before a shrink has ended.
+        self.catch_up();
         self.reconnect();
     }
 

@@ -85,6 +85,7 @@ impl World {
             self.story.push(format!("{operation:?} {name}"));
             self.count(&format!("{operation:?}"));
             self.apply(operation, name);
+            self.sites().for_each(|site| site.catch_up());
             self.sites().for_each(Site::check_topics);
             self.check_schemas();
             self.change_schemas(name);
