@@ -89,7 +89,10 @@ mod tests {
         });
         let why = thread.join().expect("ran");
         assert!(why.contains("this process may not use CPU "), "{why}");
-        let (ran, _) = times(thread_id()).expect("counted");
-        assert!(ran > 0);
+        // The kernel adds to the time only at a tick or a switch, and this thread may have had neither yet.
+        let began = std::time::Instant::now();
+        while times(thread_id()).expect("counted").0 == 0 {
+            assert!(began.elapsed().as_secs() < 60, "the time on the CPU stays 0");
+        }
     }
 }

@@ -83,9 +83,9 @@ fn who_is_above_a_rate_is_answered_at_once_and_then_not_read() {
     let before = Instant::now();
     let throttle = produce(&mut client, 60_000).throttle_time_ms;
     assert!((500..=2_100).contains(&throttle), "{throttle} ms");
-    let answered = Instant::now();
     assert!(metadata(&mut client).is_some());
-    let muted = answered.elapsed();
+    // From the request on, because this thread may see the answer long after the mute has begun.
+    let muted = before.elapsed();
     assert!(muted + Duration::from_millis(20) >= Duration::from_millis(throttle as u64), "read again after {muted:?} of {throttle} ms");
     assert!(broker.metric("coreline_produce_throttled_total") >= 1.0 && broker.metric("coreline_quota_entities") == 1.0);
     set_quota(&mut admin, "client-id", "test", "producer_byte_rate", None);
@@ -110,6 +110,7 @@ fn a_stop_does_not_wait_for_who_is_muted() {
     let (mut admin, mut client) = (broker.connect(), broker.connect());
     assert_eq!(create(&mut admin, &[("t", 1)]).topics[0].error_code, 0);
     set_quota(&mut admin, "client-id", "test", "producer_byte_rate", Some(100.0));
+    // An answer that waited for its throttle time would come too late for the socket.
     let throttle = produce(&mut client, 60_000).throttle_time_ms;
     assert!(throttle > 500_000, "{throttle} ms");
     let before = Instant::now();
@@ -237,16 +238,17 @@ fn who_is_muted_is_not_idle() {
     let _turn = turn::alone();
     let data = dir();
     let broker = Broker::start(CORELINE, data.path(), &["--shards", "2", "--set", "connections.max.idle.ms=1000"]);
-    let mut client = broker.connect();
-    assert_eq!(create(&mut client, &[("t", 1)]).topics[0].error_code, 0);
     let mut admin = broker.connect();
+    assert_eq!(create(&mut admin, &[("t", 1)]).topics[0].error_code, 0);
     set_quota(&mut admin, "client-id", "test", "producer_byte_rate", Some(10_000.0));
+    // Only now, because it would become idle while a slow disk stores the quota.
+    let mut client = broker.connect();
+    let before = Instant::now();
     let throttle = produce(&mut client, 140_000).throttle_time_ms;
     assert!((2_000..=5_000).contains(&throttle), "{throttle} ms: longer than the time of idle ones");
-    let muted = Instant::now();
     assert_eq!(read_frame(&mut admin), None, "this one is idle");
     assert!(metadata(&mut client).is_some(), "closed while it was muted");
-    let waited = muted.elapsed() + Duration::from_millis(20);
+    let waited = before.elapsed() + Duration::from_millis(20);
     assert!(waited >= Duration::from_millis(throttle as u64), "read again after {waited:?} of {throttle} ms");
     assert_eq!(read_frame(&mut client), None, "now it is idle too");
     broker.stop();
@@ -257,10 +259,11 @@ fn who_was_muted_and_says_nothing_more_is_idle() {
     let _turn = turn::alone();
     let data = dir();
     let broker = Broker::start(CORELINE, data.path(), &["--shards", "1", "--set", "connections.max.idle.ms=1000"]);
-    let mut client = broker.connect();
-    assert_eq!(create(&mut client, &[("t", 1)]).topics[0].error_code, 0);
     let mut admin = broker.connect();
+    assert_eq!(create(&mut admin, &[("t", 1)]).topics[0].error_code, 0);
     set_quota(&mut admin, "client-id", "test", "producer_byte_rate", Some(10_000.0));
+    // Only now, because it would become idle while a slow disk stores the quota.
+    let mut client = broker.connect();
     let throttle = produce(&mut client, 120_000).throttle_time_ms;
     assert!(throttle > 0, "not muted at all");
     assert_eq!(read_frame(&mut client), None, "closed once the mute and the time of idle ones are over");
