@@ -223,7 +223,11 @@ mod tests {
     /// Counts, not times: they hold on a machine that others use too.
     #[test]
     fn a_deadline_costs_one_sleep_at_most_and_spinning_none_more() {
-        let of = |spin_us| std::thread::spawn(move || (spin_us, measure(&attempt(spin_us)).expect("paced")));
+        // A thread that stands still for the whole second finds all deadlines past, and shows nothing about waiting.
+        fn with_waits(spin_us: u64) -> Pacing {
+            (0..5).map(|_| measure(&attempt(spin_us)).expect("paced")).find(|p| p.turns > 0).expect("it waits for a deadline")
+        }
+        let of = |spin_us| std::thread::spawn(move || (spin_us, with_waits(spin_us)));
         for (spin_us, p) in [0, 200, 1_000_000].map(of).map(|thread| thread.join().expect("paced")) {
             assert_eq!(p.deadlines, 1_000);
             assert!(p.sleeps <= p.deadlines, "{p:?}");
