@@ -9,7 +9,7 @@ use crate::CORELINE;
 use crate::visitor::{Node, Page, SECURED};
 
 #[track_caller]
-fn wait_for(what: &str, mut attempt: impl FnMut() -> Option<()>) {
+pub(crate) fn wait_for(what: &str, mut attempt: impl FnMut() -> Option<()>) {
     let began = Instant::now();
     while attempt().is_none() {
         assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");

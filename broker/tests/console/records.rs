@@ -3,6 +3,7 @@
 use coreline_testkit::sockets::Sockets;
 use coreline_testkit::transactor::Transactor;
 
+use crate::lists::wait_for;
 use crate::visitor::{Node, Visitor};
 
 /// The values of all pages.
@@ -84,7 +85,8 @@ fn a_wrong_input_is_explained_and_changes_nothing() {
     for group in ["a*", "ab"] {
         node.run(&format!("group reset {group} --to 0 --topic t --execute"), "");
     }
-    visitor.get("/topic/readers?topic=t").is(200, ">3 h<");
+    // A page that is slow leaves out ages, and the next one goes on with them.
+    wait_for("the age of the lag", || visitor.get("/topic/readers?topic=t").is(200, "").0.contains(">3 h<").then_some(()));
     for (path, status, part) in [
         ("/records?topic=absent", 404, "does not exist"),
         ("/records?topic=t&match=regex&q=(", 400, "unclosed group"),

@@ -357,7 +357,10 @@ fn groups_and_offsets() {
     let mut child = user.command(&["consume", topic, "-g", group]).spawn().expect("starts");
     let mut out = BufReader::new(child.stdout.take().expect("piped"));
     let mut line = String::new();
-    out.read_line(&mut line).expect("a line");
+    // Its whole lag, so that Ctrl-C commits the end of both partitions.
+    for _ in 0..4 {
+        out.read_line(&mut line).expect("a line");
+    }
     let members = user.json(&["group", "members", group]);
     assert_eq!(members[0]["partitions"].as_array().map(Vec::len), Some(2), "{members}");
     assert_eq!(user.json(&["group", "describe", group])[0]["state"], "Stable");

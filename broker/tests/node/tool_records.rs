@@ -157,7 +157,7 @@ fn a_signal_says_how_far_it_got() {
     assert_eq!(run(at, &["consume", "few", "--timeout-ms", "300"], b"").ok(), "x\n");
 }
 
-/// A broker at a given address; port 0 for a free one.
+/// A broker at a given address.
 fn serve(at: &str, data: &Path) -> (SocketAddr, Child, Arc<testkit::Log>) {
     let mut command = testkit::command(CORELINE);
     command.args([
@@ -179,7 +179,8 @@ fn serve(at: &str, data: &Path) -> (SocketAddr, Child, Arc<testkit::Log>) {
 #[test]
 fn a_broker_that_comes_back_is_waited_for() {
     let data = testkit::dir();
-    let (at, mut broker, log) = serve("127.0.0.1:0", data.path());
+    // Another process could take an ephemeral port while the broker is away.
+    let (at, mut broker, log) = serve(&format!("127.0.0.1:{}", testkit::probe::free_port()), data.path());
     run(at, &["topic", "create", "live", "-p", "1"], b"").ok();
     let mut readers: Vec<Child> = [&["consume", "live"][..], &["consume", "live", "-g", "readers"]]
         .into_iter()

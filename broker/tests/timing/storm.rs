@@ -289,7 +289,8 @@ fn storm(addr: SocketAddr, pid: Option<i32>, (groups, members): (usize, usize), 
 fn a_small_storm_settles() {
     let _turn = turn::alone();
     let dir = testkit::dir();
-    let broker = testkit::Broker::start(CORELINE, dir.path(), &["--shards", "2", "--set", "group.initial.rebalance.delay.ms=1000"]);
+    // A member that a stall holds up for longer than this delay misses the first generation.
+    let broker = testkit::Broker::start(CORELINE, dir.path(), &["--shards", "2", "--set", "group.initial.rebalance.delay.ms=3000"]);
     storm(broker.addr, Some(broker.pid()), (20, 5), false, Duration::ZERO);
     broker.stop();
 }

@@ -40,6 +40,8 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
         coreline(data.path(), &format!("{line} -b SSL://{} -X ssl.ca.location={}", server::address(broker, "TLS"), clients.truststore()))
     };
     eventually("a topic on three nodes", || run(&first, "topic create t -p 6 -r 3 --if-not-exists").is_ok());
+    // The other nodes learn of the topic, and with it of all its brokers, a moment later.
+    eventually("the topic on each node", || [&second, &third].into_iter().all(|node| run(node, "topic describe t").is_ok()));
     let listed = run(&third, "cluster brokers --json").unwrap();
     assert!([&first, &second, &third].iter().all(|node| listed.contains(&server::address(node, "TLS").port().to_string())), "{listed}");
     let lines: String = (0..3000).map(|i| format!("{i:01000}\n")).collect();

@@ -81,7 +81,8 @@ fn a_session_ends_with_its_token_and_a_broken_file_leaves_the_old_keys() {
     let broker = server::start(&home.path().join("d"), OAUTH, &[&[ENABLED], &EXPECTED[..], &own].concat());
     let address = server::address(&broker, "OAUTH");
     let [mut ending, mut renewed] = [(); 2].map(|()| Talker::to(address));
-    assert!([&mut renewed, &mut ending].into_iter().all(|talker| talker.bearer(&signer.token("alice", 2)).is_ok_and(|ms| ms > 0)));
+    // A token ends at a whole second, and must outlast a stall before the login.
+    assert!([&mut renewed, &mut ending].into_iter().all(|talker| talker.bearer(&signer.token("alice", 6)).is_ok_and(|ms| ms > 0)));
     assert!(renewed.bearer(&signer.token("alice", 600)).is_ok_and(|ms| (500_000..=600_000).contains(&ms)));
     assert_eq!(Talker::to(address).bearer(&signer.token("alice", -31)), Err(58));
     let borrowed = format!("n,a=root,\u{1}auth=Bearer {}\u{1}\u{1}", signer.token("alice", 600));
