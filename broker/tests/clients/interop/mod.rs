@@ -72,7 +72,7 @@ static KCAT: Family = Family {
 static FAMILIES: [&Family; 7] = [&JAVA, &FRANZ, &PYTHON, &NODE, &PLATFORMATIC, &LIBRDKAFKA, &KCAT];
 
 #[test]
-#[ignore = "long: the run on two shards also restarts on one"]
+#[ignore = "long: the run on three nodes also restarts on one shard"]
 fn java_on_one_shard() {
     check("java_on_one_shard", &JAVA, ONE_SHARD);
 }
@@ -83,12 +83,13 @@ fn java_on_three_nodes() {
 }
 
 #[test]
+#[ignore = "long: the run on three nodes has the same steps"]
 fn java_on_two_shards() {
     check("java_on_two_shards", &JAVA, TWO_SHARDS);
 }
 
 #[test]
-#[ignore = "long: the run on two shards also restarts on one"]
+#[ignore = "long: the run on three nodes also restarts on one shard"]
 fn franz_go_on_one_shard() {
     check("franz_go_on_one_shard", &FRANZ, ONE_SHARD);
 }
@@ -99,12 +100,13 @@ fn franz_go_on_three_nodes() {
 }
 
 #[test]
+#[ignore = "long: the run on three nodes has the same steps"]
 fn franz_go_on_two_shards() {
     check("franz_go_on_two_shards", &FRANZ, TWO_SHARDS);
 }
 
 #[test]
-#[ignore = "long: the run on two shards also restarts on one"]
+#[ignore = "long: the run on three nodes also restarts on one shard"]
 fn kafka_python_on_one_shard() {
     check("kafka_python_on_one_shard", &PYTHON, ONE_SHARD);
 }
@@ -115,12 +117,13 @@ fn kafka_python_on_three_nodes() {
 }
 
 #[test]
+#[ignore = "long: the run on three nodes has the same steps"]
 fn kafka_python_on_two_shards() {
     check("kafka_python_on_two_shards", &PYTHON, TWO_SHARDS);
 }
 
 #[test]
-#[ignore = "long: the run on two shards also restarts on one"]
+#[ignore = "long: the run on three nodes also restarts on one shard"]
 fn kafkajs_on_one_shard() {
     check("kafkajs_on_one_shard", &NODE, ONE_SHARD);
 }
@@ -131,12 +134,13 @@ fn kafkajs_on_three_nodes() {
 }
 
 #[test]
+#[ignore = "long: the run on three nodes has the same steps"]
 fn kafkajs_on_two_shards() {
     check("kafkajs_on_two_shards", &NODE, TWO_SHARDS);
 }
 
 #[test]
-#[ignore = "long: the run on two shards also restarts on one"]
+#[ignore = "long: the run on three nodes also restarts on one shard"]
 fn platformatic_on_one_shard() {
     check("platformatic_on_one_shard", &PLATFORMATIC, ONE_SHARD);
 }
@@ -147,6 +151,7 @@ fn platformatic_on_three_nodes() {
 }
 
 #[test]
+#[ignore = "long: the run on three nodes has the same steps"]
 fn platformatic_on_two_shards() {
     check("platformatic_on_two_shards", &PLATFORMATIC, TWO_SHARDS);
 }
@@ -168,7 +173,7 @@ fn librdkafka_on_two_shards() {
 }
 
 #[test]
-#[ignore = "long: the run on two shards also restarts on one"]
+#[ignore = "long: the run on three nodes also restarts on one shard"]
 fn kcat_on_one_shard() {
     check("kcat_on_one_shard", &KCAT, ONE_SHARD);
 }
@@ -179,6 +184,7 @@ fn kcat_on_three_nodes() {
 }
 
 #[test]
+#[ignore = "long: the run on three nodes has the same steps"]
 fn kcat_on_two_shards() {
     check("kcat_on_two_shards", &KCAT, TWO_SHARDS);
 }
@@ -195,6 +201,7 @@ fn every_client_reads_what_every_other_wrote() {
 }
 
 #[test]
+#[ignore = "long: the run on three nodes has the same steps"]
 fn every_client_copies_records_exactly_once() {
     copy_exactly_once("every_client_copies_records_exactly_once", harness::nodes_from_env());
 }
