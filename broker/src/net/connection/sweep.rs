@@ -43,7 +43,9 @@ impl Connection {
         self.state.fetched.borrow_mut().take_if(|(began, _)| now.saturating_duration_since(*began) >= limits::WATCHES_KEPT);
         // A slow client has until the next sweep to show what it has sent.
         let is_unread = self.progress.awaits_many.get() && self.wake_from(1).is_ok();
-        let quiet = now.saturating_duration_since(self.progress.active_at.get());
+        // The reader of a mute that has just ended may not have run yet.
+        let active_at = self.progress.active_at.get();
+        let quiet = now.saturating_duration_since(self.muted_until.get().map_or(active_at, |until| until.max(active_at)));
         let is_idle = idle_ms >= 0 && quiet.as_millis() as i64 >= idle_ms && !is_unread;
         if let Some(since) = self.progress.frame_at.get()
             && now.saturating_duration_since(since).as_secs() >= limits::FRAME_PROGRESS_SECONDS
