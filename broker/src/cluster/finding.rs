@@ -36,7 +36,8 @@ impl<D: Disk> Node<D> {
             return;
         }
         self.newest_generation.set(self.newest_generation.get().max(other.generation));
-        if let Some(member) = other.member {
+        // An old copy has the member id of its original, whose address still holds.
+        if let Some(member) = other.member.filter(|_| !self.is_old_copy(other)) {
             let mut addresses = self.addresses.borrow_mut();
             if addresses.len() >= ADDRESSES_MAX {
                 addresses.clear();
