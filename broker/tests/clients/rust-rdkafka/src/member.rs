@@ -94,9 +94,7 @@ pub(crate) fn member(args: &Args) -> Result<(), Failure> {
             Err(TryRecvError::Empty) => {}
         }
     }
-    consumer.unsubscribe();
-    // A partition list that is revoked by leaving comes as an event as well.
-    consumer.poll(Duration::from_millis(100));
+    // Closing revokes the partitions and leaves. Right after `unsubscribe`, a cooperative member may close without its LeaveGroup.
     drop(consumer);
     print(&json!({"event": "left", "at": now()}));
     Ok(())
