@@ -35,6 +35,7 @@ pub struct Framed<'a> {
 }
 
 /// Finds the schema's name: in `header`, the value of the record's last [`KEY_HEADER`] or [`VALUE_HEADER`], or else at the start of `data`.
+#[inline]
 pub fn split<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, &'static str> {
     let named = match header.unwrap_or(data) {
         [0, rest @ ..] => rest.split_first_chunk().map(|(id, rest)| (SchemaId::Id(i32::from_be_bytes(*id)), rest)),
@@ -61,11 +62,17 @@ impl Framed<'_> {
     }
 }
 
+/// The bytes with which a key or value names this id.
+pub fn prefix(id: i32) -> [u8; 5] {
+    let mut prefix = [0; 5];
+    prefix[1..].copy_from_slice(&id.to_be_bytes());
+    prefix
+}
+
 /// A key or value as a stock serializer writes it, from the id of its schema and what [`crate::Parsers::encode`] returned.
 pub fn join(id: i32, payload: &Payload) -> Vec<u8> {
     let mut data = Vec::with_capacity(payload.bytes.len() + 8);
-    data.push(0);
-    data.extend(id.to_be_bytes());
+    data.extend(prefix(id));
     match &payload.message {
         Message::Indexes(indexes) if indexes == &[0] => data.push(0),
         Message::Indexes(indexes) => {

@@ -118,23 +118,26 @@ impl Unread {
         self.finish(validated)
     }
 
-    /// Validates the records and returns their maximum timestamp.
-    fn validate_records(&self) -> Result<i64, RecordsError> {
+    /// Validates the records and returns their maximum timestamp. The inner error is that of their schemas.
+    fn validate_records(&self) -> Result<Result<i64, Produced>, RecordsError> {
         let header = self.batch.header();
         if self.timestamp_type == TimestampType::LogAppendTime && header.attributes.timestamp_type() == Stamp::LogAppendTime {
             let all = (0..header.record_count).take(MAX_FAULTS);
             return Err(RecordsError::Refused(all.map(|index| (index, Fault::TimestampType)).collect()));
         }
-        UNPACKER
-            .with_borrow_mut(|unpacker| validate::validate_within(&self.batch, &self.rules, self.longest, unpacker))
-            .map(|summary| summary.max_timestamp)
+        UNPACKER.with_borrow_mut(|unpacker| {
+            let Some(schemas) = &self.schemas else {
+                return validate::validate_within(&self.batch, &self.rules, self.longest, unpacker)
+                    .map(|summary| Ok(summary.max_timestamp));
+            };
+            let mut walk = schemas.walk(&self.partition.0);
+            let summary = validate::validate_watched(&self.batch, &self.rules, self.longest, unpacker, &mut walk)?;
+            Ok(walk.finish().map(|()| summary.max_timestamp))
+        })
     }
 
-    fn finish(self, validated: Result<i64, RecordsError>) -> Result<ValidBatch, Produced> {
-        let max_timestamp = validated.map_err(|error| self.refuse(&error))?;
-        if let Some(schemas) = &self.schemas {
-            schemas.check(&self.batch, &self.partition.0, self.rules.unpacked_bytes_max)?;
-        }
+    fn finish(self, validated: Result<Result<i64, Produced>, RecordsError>) -> Result<ValidBatch, Produced> {
+        let max_timestamp = validated.map_err(|error| self.refuse(&error))??;
         match self.codec {
             Some(codec) => self.recompress(codec),
             None => put_right(self.batch, max_timestamp, self.timestamp_type),

@@ -5,6 +5,7 @@
 
 use super::iter::MIN_RECORD_BYTES;
 use super::unpack::Source;
+use super::validate::{FRONT_BYTES, Field, Watcher};
 use crate::decode::{DecodeError, DecodeErrorKind};
 use crate::varint::{self, VarintError};
 
@@ -37,7 +38,7 @@ impl<'s, S: Source> Scan<'s, S> {
 
     /// Passes over a record.
     #[inline]
-    pub(super) fn record(&mut self) -> Option<Passed> {
+    pub(super) fn record(&mut self, watcher: &mut impl Watcher) -> Option<Passed> {
         let length = self.varint()?;
         if length < MIN_RECORD_BYTES as i32 - 1 {
             return self.fail(DecodeErrorKind::BadLength(length.into()));
@@ -46,8 +47,8 @@ impl<'s, S: Source> Scan<'s, S> {
         self.skip(1, end)?;
         let timestamp_delta = self.varlong()?;
         let offset_delta = self.varint()?;
-        let has_key = self.nullable(end)?;
-        self.nullable(end)?;
+        let has_key = self.nullable(end, Field::Key, watcher)?;
+        self.nullable(end, Field::Value, watcher)?;
         let headers = self.varint()?;
         // A header is at least two lengths.
         let possible = end.saturating_sub(self.at) / 2;
@@ -58,10 +59,10 @@ impl<'s, S: Source> Scan<'s, S> {
             return self.fail(DecodeErrorKind::CountTooLarge { count: headers as u64, possible });
         }
         for _ in 0..headers {
-            if !self.nullable(end)? {
+            if !self.nullable(end, Field::HeaderName, watcher)? {
                 return self.fail(DecodeErrorKind::UnexpectedNull);
             }
-            self.nullable(end)?;
+            self.nullable(end, Field::HeaderValue, watcher)?;
         }
         if self.at < end {
             return self.fail(DecodeErrorKind::TrailingBytes(end - self.at));
@@ -81,12 +82,29 @@ impl<'s, S: Source> Scan<'s, S> {
 
     /// Passes over bytes with their length in front; false for null.
     #[inline(always)]
-    fn nullable(&mut self, end: usize) -> Option<bool> {
+    fn nullable<W: Watcher>(&mut self, end: usize, field: Field, watcher: &mut W) -> Option<bool> {
         match self.varint()? {
-            -1 => Some(false),
+            -1 => {
+                watcher.field(field, None);
+                Some(false)
+            }
             length if length < 0 => self.fail(DecodeErrorKind::BadLength(length.into())),
-            length => self.skip(length as usize, end).map(|()| true),
+            length => {
+                if W::WATCHES {
+                    watcher.field(field, Some(self.front(length as usize)));
+                }
+                self.skip(length as usize, end).map(|()| true)
+            }
         }
+    }
+
+    /// The first of the next `length` bytes, which are not passed. There are fewer if the payload ends before.
+    #[inline(always)]
+    fn front(&mut self, length: usize) -> &[u8] {
+        let wanted = length.min(FRONT_BYTES);
+        while self.source.at_hand().len() < wanted && self.source.more() {}
+        let at_hand = self.source.at_hand();
+        &at_hand[..wanted.min(at_hand.len())]
     }
 
     /// Passes over bytes of a record that goes up to `end`.

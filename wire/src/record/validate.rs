@@ -16,6 +16,43 @@ use crate::error_code::ErrorCode;
 /// The most records at fault that one error lists.
 pub const MAX_FAULTS: usize = 10_000;
 
+/// The most bytes of a field that a [`Watcher`] sees.
+pub const FRONT_BYTES: usize = 24;
+
+/// A part of a record that has a length.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Field {
+    /// The key, which comes first.
+    Key,
+    /// The value.
+    Value,
+    /// The name of a header.
+    HeaderName,
+    /// The value of the header that was named last.
+    HeaderValue,
+}
+
+/// Sees how each field begins while a batch is validated. What it has seen means nothing if the validation fails.
+pub trait Watcher {
+    /// False spares the work of showing it fields.
+    const WATCHES: bool = true;
+    /// The next field: up to [`FRONT_BYTES`] of its first bytes, or `None` for null.
+    fn field(&mut self, field: Field, front: Option<&[u8]>);
+    /// The record with this number has no more fields.
+    fn record_ends(&mut self, index: i32);
+}
+
+/// Nobody watches.
+impl Watcher for () {
+    const WATCHES: bool = false;
+
+    #[inline(always)]
+    fn field(&mut self, _: Field, _: Option<&[u8]>) {}
+
+    #[inline(always)]
+    fn record_ends(&mut self, _: i32) {}
+}
+
 /// What the topic demands of records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordRules {
@@ -42,11 +79,13 @@ pub struct TimestampBounds {
 
 impl TimestampBounds {
     /// The first and the last timestamp that a record may carry.
+    #[inline]
     pub fn range(&self) -> (i64, i64) {
         (self.now_ms.saturating_sub(self.before_max_ms), self.now_ms.saturating_add(self.after_max_ms))
     }
 
     /// True when a record may carry this timestamp. -1, "no timestamp", always may.
+    #[inline]
     pub fn allow(&self, timestamp_ms: i64) -> bool {
         let (first, last) = self.range();
         timestamp_ms == -1 || (first..=last).contains(&timestamp_ms)
@@ -148,29 +187,47 @@ pub fn validate_within(
     longest: i32,
     unpacker: &mut Unpacker,
 ) -> Result<RecordSummary, RecordsError> {
+    validate_watched(batch, rules, longest, unpacker, &mut ())
+}
+
+/// The same with a watcher.
+pub fn validate_watched(
+    batch: &ValidBatch,
+    rules: &RecordRules,
+    longest: i32,
+    unpacker: &mut Unpacker,
+    watcher: &mut impl Watcher,
+) -> Result<RecordSummary, RecordsError> {
     let header = batch.header();
     let codec = header.compression().unwrap_or_default();
     if codec == Compression::None {
-        return look(header, rules, i32::MAX, &mut batch.payload());
+        return look(header, rules, i32::MAX, &mut batch.payload(), watcher);
     }
     let mut pieces = unpacker.open(codec, batch.payload(), rules.unpacked_bytes_max)?;
     // Where a stream could not be read on, what is missing of the records is its fault.
-    look(header, rules, longest, &mut pieces).map_err(|error| pieces.into_error().map_or(error, RecordsError::Compression))
+    look(header, rules, longest, &mut pieces, watcher).map_err(|error| pieces.into_error().map_or(error, RecordsError::Compression))
 }
 
 /// Looks at the records of a payload.
-fn look(header: &BatchHeader, rules: &RecordRules, longest: i32, source: &mut impl Source) -> Result<RecordSummary, RecordsError> {
+fn look(
+    header: &BatchHeader,
+    rules: &RecordRules,
+    longest: i32,
+    source: &mut impl Source,
+    watcher: &mut impl Watcher,
+) -> Result<RecordSummary, RecordsError> {
     let mut scan = Scan::new(source);
     let mut summary = RecordSummary { max_timestamp: i64::MIN };
     let mut faults = Vec::new();
     for index in 0..header.record_count {
-        let Some(record) = scan.record() else { return Err(RecordsError::Malformed { index, error: scan.error() }) };
+        let Some(record) = scan.record(watcher) else { return Err(RecordsError::Malformed { index, error: scan.error() }) };
         if record.length > longest {
             return Err(RecordsError::TooLong { index, length: record.length });
         }
         if rules.offsets_in_order && record.offset_delta != index {
             return Err(RecordsError::OffsetDelta { index, offset_delta: record.offset_delta });
         }
+        watcher.record_ends(index);
         let timestamp = header.base_timestamp.wrapping_add(record.timestamp_delta);
         summary.max_timestamp = summary.max_timestamp.max(timestamp);
         let fault = if rules.keys_required && !record.has_key {
