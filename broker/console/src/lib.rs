@@ -39,6 +39,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coreline_cli::embed::Route;
+use coreline_registry::{Query, SubjectVersion};
 
 pub use records::sieve::Schemas;
 
@@ -78,6 +79,14 @@ pub trait Process: Send + Sync {
     fn lower_thread(&self, work: Work);
     /// Returns the memory that the calling thread has freed to the system.
     fn give_back_memory(&self);
+    /// A number that grows whenever the broker may have stopped accepting a login.
+    fn changes(&self) -> u64 {
+        0
+    }
+    /// The broker's answer to this user's query by id or GUID, if that is a schema and needs no request. Does not block.
+    fn known_schema(&self, _user: &str, _query: Query) -> Option<SubjectVersion> {
+        None
+    }
 }
 
 /// Serves on a port until the process ends, and returns its address. Until the first connection, that is one sleeping thread.

@@ -20,6 +20,7 @@ pub mod quorum;
 pub(crate) mod rebirth;
 pub mod remote;
 pub mod route;
+pub mod schema_view;
 pub mod share;
 pub mod topic_log;
 pub mod topics;
@@ -170,6 +171,7 @@ impl Shard {
 
     fn renew_authorizer(&self) {
         self.authorizer.replace(Rc::new(Authorizer::new(Arc::new(Policy::of(&self.config)), &self.image())));
+        schema_view::follow(self);
     }
 
     /// Applies a publication: first to the partitions, then to the image that requests see.

@@ -8,6 +8,7 @@ use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
 use coreline_cli::embed::{OwnNode, Route};
 use coreline_console::{Options, Process, Schemas, Work, api};
+use coreline_registry::{Query, SubjectVersion};
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 
@@ -15,9 +16,11 @@ use super::addresses::resolve;
 use crate::config::{Config, HostPort, Listener, Source};
 use crate::error::Fatal;
 use crate::metadata::Endpoint;
+use crate::metadata::access::{Principal, Who};
 use crate::metrics::registry::{HTTP_CONNECTIONS, HTTP_REQUEST_TIME, HTTP_REQUESTS, HTTP_WAITING_READS};
 use crate::net::accept::BoundListener;
 use crate::security::audit;
+use crate::shard::schema_view;
 use crate::sys;
 use crate::tls::{Certificates, TlsContext};
 
@@ -206,6 +209,16 @@ impl Process for Broker {
 
     fn login_failed(&self, user: Option<&str>, browser: IpAddr, reason: &str) {
         audit::login_failed(user, browser, self.port_name, if user.is_some() { "password" } else { "OAUTHBEARER" }, reason);
+    }
+
+    fn changes(&self) -> u64 {
+        schema_view::changes()
+    }
+
+    fn known_schema(&self, user: &str, query: Query) -> Option<SubjectVersion> {
+        // Rules name users, also the anonymous one, and a user with a rule for single hosts cannot use the port.
+        let who = Who { principal: &Principal::user(user), address: self.address.ip(), listener: &self.endpoint.name };
+        schema_view::look_up(who, query)
     }
 
     fn give_back_memory(&self) {

@@ -10,7 +10,7 @@ use coreline_cli::embed::Login;
 use tokio::sync::Semaphore;
 
 use super::answer::Refusal;
-use super::limits::{ACCOUNT_IDLE_MAX, ACCOUNTS_MAX, LOGIN_REMEMBERED_FOR};
+use super::limits::{ACCOUNT_IDLE_MAX, ACCOUNTS_MAX, HOSTS_CHECKED_EVERY, LOGIN_REMEMBERED_FOR};
 use crate::locked;
 
 pub(super) struct Credentials {
@@ -48,6 +48,22 @@ pub(super) struct Account {
     /// Held during a check, so that many requests with the same credentials cause one.
     pub(super) turn: Arc<Semaphore>,
     verdict: Mutex<Verdict>,
+    recognition: Mutex<Option<Recognition>>,
+}
+
+/// The broker's word on who a client is, and that no ACL with a host applies to it.
+#[derive(Clone)]
+pub(super) struct Recognition {
+    pub(super) user: Arc<str>,
+    pub(super) at: Instant,
+    /// [`crate::Process::changes`] before the broker was asked.
+    pub(super) changes: u64,
+}
+
+impl Recognition {
+    pub(super) fn holds(&self, now: Instant, changes: u64) -> bool {
+        self.changes == changes && now.saturating_duration_since(self.at) < HOSTS_CHECKED_EVERY
+    }
 }
 
 #[derive(Clone, Default)]
@@ -63,7 +79,7 @@ pub(super) enum Verdict {
 
 impl Account {
     pub(super) fn new() -> Arc<Account> {
-        Arc::new(Account { turn: Arc::new(Semaphore::new(1)), verdict: Mutex::default() })
+        Arc::new(Account { turn: Arc::new(Semaphore::new(1)), verdict: Mutex::default(), recognition: Mutex::default() })
     }
 
     pub(super) fn verdict(&self) -> Verdict {
@@ -72,6 +88,15 @@ impl Account {
 
     pub(super) fn judge(&self, verdict: Verdict) {
         *locked(&self.verdict) = verdict;
+    }
+
+    pub(super) fn recognize(&self, recognition: Option<Recognition>) {
+        *locked(&self.recognition) = recognition;
+    }
+
+    /// The name of its user, if the broker would still serve its clients.
+    pub(super) fn user(&self, now: Instant, changes: u64) -> Option<Arc<str>> {
+        locked(&self.recognition).as_ref().filter(|known| known.holds(now, changes)).map(|known| Arc::clone(&known.user))
     }
 
     /// The login, if it needs no new check.
@@ -126,6 +151,15 @@ mod tests {
         assert!(accounts.of("right", later).login(now + LOGIN_REMEMBERED_FOR).is_none());
         accounts.expire(later + ACCOUNT_IDLE_MAX);
         assert!(accounts.all.is_empty());
+    }
+
+    #[test]
+    fn a_user_is_known_for_a_second_or_until_the_next_change() {
+        let (account, now) = (Account::new(), Instant::now());
+        assert_eq!(account.user(now, 0), None);
+        account.recognize(Some(Recognition { user: "ann".into(), at: now, changes: 7 }));
+        assert_eq!(account.user(now + HOSTS_CHECKED_EVERY / 2, 7).as_deref(), Some("ann"));
+        assert_eq!([account.user(now + HOSTS_CHECKED_EVERY, 7), account.user(now, 8)], [None, None]);
     }
 
     #[test]

@@ -26,6 +26,8 @@ pub(super) const MEMORY_BYTES_MAX: usize = 256 << 20;
 pub(super) const LOOKUPS_MAX: usize = 16;
 pub(super) const SCHEMA_CHANGES_MAX: usize = 16;
 pub(super) const TRANSFERS_MAX: usize = 32;
+/// A larger schema is written as JSON by one of those threads, not by the one that serves all connections.
+pub(super) const AT_ONCE_BYTES_MAX: usize = 64 << 10;
 /// Logins count as failed while they are checked, so this must stay well below the failures that an address may have.
 pub(super) const LOGINS_MAX: usize = 4;
 const _: () = assert!(2 * LOGINS_MAX <= crate::limits::FAILURES_OF_ADDRESS_MAX);
@@ -47,7 +49,7 @@ pub(super) const ACCOUNTS_MAX: usize = 1024;
 pub(super) const LOGIN_REMEMBERED_FOR: Duration = Duration::from_secs(60);
 /// Credentials that nobody sends for this long are forgotten.
 pub(super) const ACCOUNT_IDLE_MAX: Duration = Duration::from_secs(10 * 60);
-/// How often a Kafka client asks whether an ACL with a host has come to apply to its user.
+/// How often a Kafka client asks whether an ACL with a host has come to apply to its user. It also asks after each change of the metadata.
 pub(super) const HOSTS_CHECKED_EVERY: Duration = Duration::from_secs(1);
 /// Kafka clients between two requests, of all users together. Beyond, the oldest is closed.
 pub(super) const RESTING_CLIENTS_MAX: usize = 128;

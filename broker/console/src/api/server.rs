@@ -216,6 +216,9 @@ impl Server {
 
     /// The place and the memory stay taken until the work ends, also if the client leaves.
     async fn work(&self, request: Request) -> Result<Answer, Refusal> {
+        if let Some(answer) = self.service.answer_at_once(&request) {
+            return Ok(answer);
+        }
         let lane = request.route.lane(&request.query);
         let place = match lane {
             Lane::Lookup => queue_for(&self.lookups).await?,

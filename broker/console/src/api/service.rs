@@ -1,4 +1,4 @@
-//! `Service`: checks logins at the broker, keeps the Kafka clients of users between requests, and runs each request as its user. Blocks.
+//! `Service`: checks logins at the broker, keeps the Kafka clients of users between requests, and runs each request as its user. May block.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,9 +11,9 @@ use coreline_client::Cluster;
 use coreline_client::produce::Producer;
 use coreline_schema::Parsers;
 
-use super::accounts::{Account, Accounts, Credentials, Verdict};
+use super::accounts::{Account, Accounts, Credentials, Recognition, Verdict};
 use super::answer::{Answer, Refusal};
-use super::limits::{CLIENT_REST_MAX, HOSTS_CHECKED_EVERY, MEMORY_BYTES_MAX, OPERATION_MAX, RESTING_CLIENTS_MAX};
+use super::limits::{CLIENT_REST_MAX, MEMORY_BYTES_MAX, OPERATION_MAX, RESTING_CLIENTS_MAX};
 use super::query::Query;
 use super::route::Route;
 use super::{Options, consume, offsets, produce, schemas, topics};
@@ -45,8 +45,7 @@ struct Link {
     client: Client,
     lease: Arc<Lease>,
     producer: Option<Producer>,
-    /// When the broker last said that no ACL with a host applies.
-    checked: Instant,
+    recognition: Option<Recognition>,
 }
 
 /// A request of a known user.
@@ -127,6 +126,13 @@ impl Service {
         Ok(login)
     }
 
+    /// The answer to a request that needs no Kafka client. Does not block.
+    pub(super) fn answer_at_once(&self, request: &Request) -> Option<Answer> {
+        let Route::SchemaRead(read) = &request.route else { return None };
+        let user = request.account.user(Instant::now(), self.process.changes())?;
+        schemas::read_known(read, &request.query, |query| self.process.known_schema(&user, query))
+    }
+
     pub(super) fn answer(&self, request: &Request, has_left: &dyn Fn() -> bool) -> Result<Answer, Refusal> {
         let result = self.link(&request.account, &request.login).and_then(|mut link| {
             link.client.cluster().set_timeout(OPERATION_MAX);
@@ -154,10 +160,10 @@ impl Service {
         let rested = resting.iter().position(|(_, link)| Arc::ptr_eq(&link.account, account)).and_then(|at| resting.remove(at));
         drop(resting);
         let Some((_, mut link)) = rested else { return self.connect(account, login) };
-        if link.checked.elapsed() < HOSTS_CHECKED_EVERY {
+        if link.recognition.as_ref().is_some_and(|known| known.holds(Instant::now(), self.process.changes())) {
             return Ok(link);
         }
-        match link.check() {
+        match link.check(self.process.changes()) {
             // The broker closes the connections of a deleted user, and idle ones.
             Err(refusal) if refusal.status() == 503 => self.connect(account, login),
             checked => checked.map(|()| link),
@@ -172,8 +178,8 @@ impl Service {
             NoClient::Refused => Refusal::new(401, "The broker no longer accepts this login."),
             NoClient::Unreachable(why) => down(&why),
         })?;
-        let mut link = Link { account: Arc::clone(account), client, lease, producer: None, checked: Instant::now() };
-        link.check()?;
+        let mut link = Link { account: Arc::clone(account), client, lease, producer: None, recognition: None };
+        link.check(self.process.changes())?;
         Ok(link)
     }
 
@@ -185,6 +191,7 @@ impl Service {
 
     fn forget(&self, account: &Arc<Account>) {
         account.judge(Verdict::Refused);
+        account.recognize(None);
         locked(&self.resting).retain(|(_, link)| !Arc::ptr_eq(&link.account, account));
     }
 
@@ -196,13 +203,14 @@ impl Service {
 }
 
 impl Link {
-    fn check(&mut self) -> Result<(), Refusal> {
+    fn check(&mut self, changes: u64) -> Result<(), Refusal> {
         let caller = self.client.caller().map_err(|failure| down(failure.sentence().unwrap_or_default()))?;
         if caller.is_bound_to_hosts {
             let why = "brokers see the address of this port, not yours. Use a Kafka client, or another user.";
             return Err(Refusal::new(40301, format!("An ACL with a host applies to {}, and {why}", caller.user)));
         }
-        self.checked = Instant::now();
+        self.recognition = Some(Recognition { user: caller.user.into(), at: Instant::now(), changes });
+        self.account.recognize(self.recognition.clone());
         Ok(())
     }
 }

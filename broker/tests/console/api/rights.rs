@@ -6,7 +6,7 @@ use coreline_testkit::{cli, needs};
 use serde_json::json;
 
 use super::caller::Caller;
-use super::{avro, start};
+use super::{avro, record, start};
 use crate::CORELINE;
 use crate::certificates::Authority;
 use crate::provider::{EXPECTED, Signer};
@@ -90,6 +90,46 @@ fn a_login_is_checked_once_ends_with_its_user_and_guessing_is_limited() {
     caller.logged_in("ann", "guessed again").get("/topics").fails(429, "Wait a minute");
     ann.get("/topics").ok();
     assert!(node.broker.log.wait_for("listener=\"HTTP\"").is_some() && !node.broker.log.text().contains("guessed"));
+}
+
+#[test]
+fn a_lookup_by_id_needs_no_request_and_follows_rights_users_and_deletions_at_once() {
+    let (node, caller) = start(SECURED);
+    let admin = user(&node, &caller, "admin", "--admin");
+    let [ann, bob] = ["ann", "bob"].map(|name| user(&node, &caller, name, "--produce t"));
+    let guid = admin.post("/subjects/t-value/versions", avro("R", &["a"])).ok()["guid"].clone();
+    admin.post("/subjects/secret-value/versions", avro("S", &["a"])).ok();
+    let paths = ["/schemas/ids/1".to_owned(), format!("/schemas/guids/{}", guid.as_str().unwrap())];
+    let sees = |caller: &Caller| {
+        for path in paths.iter().cycle().take(4) {
+            assert_eq!(caller.get(path).ok()["schema"], record("R", &["a"]));
+        }
+    };
+    let requests = || {
+        let metrics = node.broker.http("GET /metrics HTTP/1.1").1;
+        let lines = metrics.lines().filter(|line| line.starts_with("coreline_requests_total") && line.contains("DescribeSchemas"));
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>()
+    };
+    (0..10).for_each(|_| sees(&ann));
+    // One a second is a request, however slow the machine is.
+    assert!((1..40).contains(&requests()), "{} requests for 40 lookups", requests());
+    ann.get("/schemas/ids/2").fails(40301, "");
+    node.run("acl add ann --deny all --topic t", "");
+    paths.iter().cycle().take(4).for_each(|path| drop(ann.get(path).fails(40301, "")));
+
+    sees(&bob);
+    node.run(&format!("user delete bob --local {}/coreline-data", node.home.path().display()), "");
+    bob.get(&paths[0]).fails(401, "");
+
+    admin.delete("/subjects/t-value").ok();
+    sees(&admin);
+    admin.delete("/subjects/t-value?permanent=true").ok();
+    paths.iter().for_each(|path| drop(admin.get(path).fails(40403, "")));
+
+    node.run("quota set --user admin request_percentage=1000", "");
+    let before = requests();
+    (0..5).for_each(|_| drop(admin.get("/schemas/ids/2").ok()));
+    assert!(requests() >= before + 4, "lookups count towards the quota");
 }
 
 #[test]

@@ -10,19 +10,34 @@ mod bodies;
 mod paths;
 mod shapes;
 
-use coreline_registry::{Deleted, Listing, SchemaType, SubjectVersion, TextFormat, Version};
+use coreline_registry::{Deleted, Listing, Query as Question, SchemaType, SubjectVersion, TextFormat, Version};
 use serde_json::json;
 
 use self::paths::unqualified;
 pub(super) use self::paths::{Change, Read};
 use super::answer::{Answer, Refusal};
-use super::limits::PARSED_WITHIN;
+use super::limits::{AT_ONCE_BYTES_MAX, PARSED_WITHIN};
 use super::query::Query;
 use super::raw::{Array, Object};
 use super::service::Call;
 
 /// The only context.
 const DEFAULT_CONTEXT: &str = ".";
+
+/// Answers a lookup by id or GUID as [`read`] does, if `known` has the schema.
+pub(super) fn read_known(read: &Read, query: &Query, known: impl Fn(Question) -> Option<SubjectVersion>) -> Option<Answer> {
+    let format = TextFormat::from_parameter(query.get("format").unwrap_or_default());
+    let small = |question| known(question).filter(|found| found.schema.size_bytes() <= AT_ONCE_BYTES_MAX);
+    Page::of(query).ok()?;
+    match read {
+        Read::ById { id, is_bare } if !query.flag("fetchMaxId") => {
+            let schema = small(Question::ById { id: *id, subject: query.get("subject").and_then(unqualified), format })?.schema;
+            Some(if *is_bare { Answer::of_text(schema.text) } else { shapes::schema(Object::new(), &schema).into() })
+        }
+        Read::ByGuid(guid) => Some(shapes::version(&small(Question::ByGuid { guid: guid.parse().ok()?, format })?).into()),
+        _ => None,
+    }
+}
 
 pub(super) fn read(call: &mut Call<'_>, read: &Read) -> Result<Answer, Refusal> {
     let request = call.request;
