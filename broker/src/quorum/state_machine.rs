@@ -183,8 +183,28 @@ pub(super) struct Snapshots<D: Disk> {
     disk: D,
     file: Mutex<Placed<D>>,
     pub(super) home: Rc<Home<D>>,
-    current: RefCell<Option<(SnapshotMeta, Bytes)>>,
+    current: RefCell<Option<(SnapshotMeta, Kept)>>,
     retry: DiskFullRetry,
+}
+
+/// A snapshot in memory.
+#[derive(Clone)]
+enum Kept {
+    Bytes(Bytes),
+    /// It is encoded again when somebody needs it. Its schemas are shared with the applied image, and its bytes would be a second copy.
+    Image {
+        image: Arc<MetadataImage>,
+        was_needed: bool,
+    },
+}
+
+impl Kept {
+    fn of(image: &MetadataImage, bytes: Bytes) -> Kept {
+        if image.schemas.used_bytes() <= INLINE_SCHEMA_BYTES_MAX {
+            return Kept::Bytes(bytes);
+        }
+        Kept::Image { image: Arc::new(image.clone()), was_needed: false }
+    }
 }
 
 impl<D: Disk> StateMachine<D> {
@@ -199,8 +219,9 @@ impl<D: Disk> StateMachine<D> {
         let machine = StateMachine { state: MetadataState::new(), snapshots };
         if let Some(found) = found {
             let (meta, image) = load(&found.bytes).map_err(|why| StorageError::corrupt(&found.path, None, why))?;
+            let kept = Kept::of(&image, Bytes::from_owner(found.bytes));
             machine.state.install(&meta, image);
-            *machine.snapshots.current.borrow_mut() = Some((meta, Bytes::from_owner(found.bytes)));
+            *machine.snapshots.current.borrow_mut() = Some((meta, kept));
         }
         Ok(machine)
     }
@@ -241,13 +262,28 @@ pub(super) async fn open_file<D: Disk>(disk: &D, dir: &Path) -> StorageResult<(S
 }
 
 impl<D: Disk> Snapshots<D> {
+    pub(super) async fn newest(&self) -> Option<MetadataSnapshot> {
+        let (meta, kept) = self.current.borrow().clone()?;
+        let (image, was_needed) = match kept {
+            Kept::Bytes(snapshot) => return Some(Snapshot { meta, snapshot }),
+            Kept::Image { image, was_needed } => (image, was_needed),
+        };
+        let encoded = (Arc::clone(&image), meta.clone());
+        let snapshot = compute(move || store(&encoded.0, &encoded.1)).await;
+        // The consensus library asks once at the start, but again and again for a member that does not answer.
+        if let Some((_, kept)) = self.current.borrow_mut().as_mut().filter(|(current, _)| *current == meta) {
+            *kept = if was_needed { Kept::Bytes(snapshot.clone()) } else { Kept::Image { image, was_needed: true } };
+        }
+        Some(Snapshot { meta, snapshot })
+    }
+
     /// Writes the newest one, if there is one, to another directory.
     pub(super) async fn copy_to(&self, disk: &D, dir: &Path) -> StorageResult<()> {
-        let Some((_, bytes)) = self.current.borrow().clone() else { return Ok(()) };
+        let Some(Snapshot { snapshot: bytes, .. }) = self.newest().await else { return Ok(()) };
         open_file(disk, dir).await?.0.write(disk, version_of(&bytes), &bytes).await
     }
 
-    async fn write(&self, meta: SnapshotMeta, bytes: Bytes) -> io::Result<()> {
+    async fn write(&self, meta: SnapshotMeta, image: &MetadataImage, bytes: Bytes) -> io::Result<()> {
         let mut file = self.file.lock().await;
         // The leader's snapshot has arrived while this one was made.
         if self.current.borrow().as_ref().is_some_and(|(current, _)| current.last_log_id > meta.last_log_id) {
@@ -256,7 +292,7 @@ impl<D: Disk> Snapshots<D> {
         let write =
             async |(disk, file): &mut Placed<D>| self.retry.write(disk, async || file.write(disk, version_of(&bytes), &bytes).await).await;
         self.home.write(&mut *file, &self.home.snapshot, write).await.map_err(|error| io::Error::other(error.to_string()))?;
-        *self.current.borrow_mut() = Some((meta, bytes));
+        *self.current.borrow_mut() = Some((meta, Kept::of(image, bytes)));
         Ok(())
     }
 }
@@ -289,14 +325,13 @@ impl<D: Disk> RaftStateMachine<QuorumTypes> for StateMachine<D> {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Bytes) -> Result<(), io::Error> {
         let (_, image) = load(&snapshot).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
-        self.snapshots.write(meta.clone(), snapshot).await?;
+        self.snapshots.write(meta.clone(), &image, snapshot).await?;
         self.state.install(meta, image);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<MetadataSnapshot>, io::Error> {
-        let current = self.snapshots.current.borrow();
-        Ok(current.as_ref().map(|(meta, bytes)| Snapshot { meta: meta.clone(), snapshot: bytes.clone() }))
+        Ok(self.snapshots.newest().await)
     }
 }
 
@@ -317,7 +352,7 @@ impl<D: Disk> RaftSnapshotBuilder<QuorumTypes> for SnapshotBuilder<D> {
         } else {
             compute(move || store(&image, &meta)).await
         };
-        self.snapshots.write(self.meta.clone(), bytes.clone()).await?;
+        self.snapshots.write(self.meta.clone(), &self.image, bytes.clone()).await?;
         tracing::info!(bytes = bytes.len(), last = ?self.meta.last_log_id.map(|id| id.index), "metadata snapshot written");
         Ok(Snapshot { meta: self.meta.clone(), snapshot: bytes })
     }

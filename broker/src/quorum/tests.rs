@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use coreline_registry::{Schema, SchemaType};
 use coreline_storage::io::Disk;
 use coreline_storage::io::glommio::GlommioDisk;
 use coreline_wire::ids::BrokerId;
@@ -12,6 +13,8 @@ use super::driver::{MetadataLog, QuorumConfig, QuorumError, QuorumHandle};
 use super::runtime::QuorumRuntime;
 use crate::controller::testing::World;
 use crate::controller::{ControllerRequest, NewTopic};
+use crate::metadata::record::MetadataRecord;
+use crate::metadata::schemas::{SchemaRecord, StoredSchema, VersionEntry};
 use crate::metadata::{MetadataDelta, MetadataImage};
 
 async fn start(root: &Path, config: QuorumConfig) -> Result<QuorumHandle<GlommioDisk>, QuorumError> {
@@ -149,6 +152,33 @@ fn snapshots_bound_the_log_and_give_the_same_image() {
     QuorumRuntime::run(async {
         let error = start(root.path(), config(4)).await.err().expect("refused").to_string();
         assert!(error.contains("the metadata log begins after entry"), "{error}");
+    });
+}
+
+#[test]
+fn a_snapshot_with_many_schemas_is_encoded_again_when_it_is_needed() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    let schema = StoredSchema::unparsed(Schema::new(SchemaType::Avro, "x".repeat(300_000)));
+    let entry = VersionEntry { id: 1, is_deleted: false, registered_ms: 0 };
+    let added = [SchemaRecord::Schema { id: 1, schema: schema.into() }, SchemaRecord::Version { subject: "s".into(), number: 1, entry }];
+    let removed = SchemaRecord::RemoveVersion { subject: "s".into(), number: 1 };
+    let written = QuorumRuntime::run(async {
+        let quorum = start(root.path(), QuorumConfig::new(BrokerId::new(1), 1)).await.expect("founded");
+        quorum.submit(added.map(MetadataRecord::Schema).to_vec()).await.expect("committed");
+        quorum.snapshot_of_all().await.expect("a snapshot of everything");
+        let written = super::state_machine::store(&quorum.image(), &quorum.state().meta());
+        quorum.submit(vec![MetadataRecord::Schema(removed)]).await.expect("committed");
+        assert!(quorum.snapshots.newest().await.is_some_and(|newest| newest.snapshot == written), "a later change is not in it");
+        quorum.shutdown().await;
+        written
+    });
+    QuorumRuntime::run(async {
+        let quorum = start(root.path(), QuorumConfig::new(BrokerId::new(1), 2)).await.expect("from snapshot and log");
+        let newest = async || quorum.snapshots.newest().await.expect("there is one").snapshot;
+        let [first, second, third] = [newest().await, newest().await, newest().await];
+        assert!(first == written && second == written);
+        assert!(first.as_ptr() != second.as_ptr() && second.as_ptr() == third.as_ptr(), "only the second encoding is kept");
+        quorum.shutdown().await;
     });
 }
 
