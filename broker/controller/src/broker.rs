@@ -3,6 +3,7 @@
 //! A broker that starts gets a new broker epoch and leads its partitions again. Each start raises the leader epoch of these partitions
 //! (KIP-320): after a crash, offsets of records that were not durable are assigned again, and clients can detect this only by the epoch.
 
+use coreline_metadata::feature::UNSTORED_ALONE;
 use coreline_metadata::image::PartitionImage;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
@@ -17,6 +18,7 @@ use crate::api::{ApiError, BrokerRegistration, ControllerResponse};
 pub fn register(image: &MetadataImage, registration: &BrokerRegistration, random: &mut dyn Randomness) -> Decision<ControllerResponse> {
     let id = registration.id;
     let mut records = found_cluster(image, random);
+    records.retain(|record| !matches!(record, MetadataRecord::FeatureLevel { name, .. } if UNSTORED_ALONE.contains(&name.as_str())));
     let last = image.broker(id).map_or(0, |broker| broker.epoch);
     let epoch = (last + 1).max(image.position.index as i64 + 1);
     records.push(MetadataRecord::RegisterBroker {

@@ -93,6 +93,7 @@ pub fn update_features(
             Err(error) => return Decision { records: Vec::new(), answer: Err(error) },
             Ok(current) if current != update.level => {
                 let level = match (update.name.as_str(), update.level) {
+                    (name, 1..) if coreline_metadata::feature::UNSTORED_ALONE.contains(&name) => 0,
                     (name, 0) if name == TRANSACTION_VERSION_FEATURE || needs_all_nodes(name) => SWITCHED_OFF,
                     // Older nodes may have joined meanwhile, so `after_upgrade` sets it.
                     (CORELINE | SCHEMA, _) if image.is_cluster() => 0,
@@ -115,7 +116,7 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         let message = format!("{} cannot go to level {}: {why}", update.name, update.level);
         Err(ApiError::new(ErrorCode::InvalidUpdateVersion, message))
     };
-    let current = image.feature(&update.name).unwrap_or(0).max(0);
+    let current = image.level(&update.name).unwrap_or(0).max(0);
     if update.direction == UpgradeType::Unknown {
         return refuse("the request asks for neither an upgrade nor a downgrade".to_owned());
     }
@@ -187,6 +188,21 @@ mod tests {
         for (update, words) in cases {
             assert_eq!(ask(&world, &[update]), Err(words.to_owned()));
         }
+    }
+
+    #[test]
+    fn a_node_that_runs_alone_leaves_no_level_of_the_registry_to_an_older_release() {
+        let mut world = World::new();
+        assert!(world.image.has_level(SCHEMA, 1) && world.image.feature(SCHEMA).is_none());
+        for (level, direction) in [(0, UpgradeType::SafeDowngrade), (1, UpgradeType::Upgrade)] {
+            world.apply(&update_features(&world.image, &[update(SCHEMA, level, direction)], false, BrokerId::new(1)).records);
+            assert_eq!(world.image.has_level(SCHEMA, 1), level == 1);
+        }
+        assert_eq!(world.image.feature(SCHEMA), None);
+        // An older release founds a cluster on these metadata.
+        world.image.highest_node_id = Some(BrokerId::new(1));
+        assert!(!world.image.has_level(SCHEMA, 1));
+        assert_eq!(World::cluster(1).image.feature(SCHEMA), Some(1));
     }
 
     #[test]

@@ -11,9 +11,19 @@ pub const STREAMS: &str = "streams.version";
 /// Level 1: every node speaks version 4 of the protocol between nodes, and the metadata may hold schemas.
 pub const SCHEMA: &str = coreline_registry::FEATURE;
 
+/// The features that a node which runs alone has at level 1 without a record. An older release would keep such a record, also when it
+/// grows into a cluster of nodes that lack the feature.
+pub const UNSTORED_ALONE: &[&str] = &[SCHEMA];
+
 impl MetadataImage {
+    /// The level of a feature, stored or [implied](UNSTORED_ALONE).
+    pub fn level(&self, name: &str) -> Option<i16> {
+        let is_implied = || UNSTORED_ALONE.contains(&name) && self.feature(CORELINE).is_some() && !self.is_cluster();
+        self.feature(name).or_else(|| is_implied().then_some(1))
+    }
+
     /// True if one of these features is finalized at `level` or above. None counts while older nodes are admitted.
     pub fn has_level(&self, name: &str, level: i16) -> bool {
-        self.feature(CORELINE) >= Some(1) && self.feature(name) >= Some(level)
+        self.feature(CORELINE) >= Some(1) && self.level(name) >= Some(level)
     }
 }

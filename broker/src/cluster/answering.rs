@@ -74,7 +74,9 @@ impl<D: Disk> Node<D> {
             (Call::Inquire(inquiry), _) => Box::pin(self.answer_inquiry(inquiry)).await.unwrap_or(Reply::NotLeader),
             (_, None) => Reply::NotLeader,
             (Call::Register { registration, old_log }, Some(member)) => {
-                let too_old = || admission::is_too_old(&member.quorum.image(), caller).map(|why| Admission::Refused(why.to_owned()));
+                let founding = "A new cluster has the features of the first node of --join: to found one with older nodes, name one first";
+                let too_old =
+                    || admission::is_too_old(&member.quorum.image(), caller).map(|why| Admission::Refused(format!("{why}. {founding}")));
                 if let Some(refusal) = too_old() {
                     return Reply::Admission(refusal);
                 }

@@ -7,6 +7,7 @@
 //! The versions come from `coreline_wire::api::ALL`, the features from `controller/src/features.rs`. `dispatch` responds to unsupported
 //! versions in v0 (KIP-511).
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use super::codec;
 use crate::controller::features;
 use crate::metadata::MetadataImage;
+use crate::metadata::feature::UNSTORED_ALONE;
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
 use crate::telemetry::subscription;
@@ -74,10 +76,12 @@ pub fn answer(image: &MetadataImage, request: &ApiVersionsRequest, version: i16)
             SupportedFeatureKey::default().with_name(feature.name.into()).with_min_version(feature.min).with_max_version(feature.max)
         };
         response.supported_features = features.map(supported).collect();
-        let finalized = |(name, level): (&std::sync::Arc<str>, i16)| {
+        let finalized = |(name, level): (&str, i16)| {
             FinalizedFeatureKey::default().with_name(name.to_string().into()).with_min_version_level(level).with_max_version_level(level)
         };
-        response.finalized_features = image.features().filter(|(_, level)| *level > 0).map(finalized).collect();
+        let names: BTreeSet<&str> = image.features().map(|(name, _)| &**name).chain(UNSTORED_ALONE.iter().copied()).collect();
+        let levels = names.into_iter().filter_map(|name| Some((name, image.level(name)?)));
+        response.finalized_features = levels.filter(|(_, level)| *level > 0).map(finalized).collect();
         // Clients ignore finalized features with a negative epoch. Kafka uses an offset of its metadata log; this is the index of a log
         // entry.
         response.finalized_features_epoch = if response.finalized_features.is_empty() { -1 } else { image.position.index as i64 };
