@@ -164,6 +164,21 @@ mod tests {
         assert_eq!(read(b"\0\x09", Part::Value).unwrap_err(), "version 9 of a record of type offset is not known");
     }
 
+    #[test]
+    fn records_that_only_kafka_writes_are_read() {
+        let value = |topic, key: &[u8], value: &[u8]| read(&record(topic, key, Some(value)), Part::Value).unwrap().unwrap();
+        let [first, last] = [5i64, 6].map(i64::to_be_bytes);
+        let update = [&b"\0\0\0\0\0\x01\0\0\0\x02"[..], &first, b"\x02", &first, &last, b"\x02\0\x01\0\0"].concat();
+        let range = r#"{"first_offset":5,"last_offset":6,"state":"Acknowledged","deliveries":1}"#;
+        let expected = format!(r#"{{"snapshot_epoch":1,"leader_epoch":2,"start_offset":5,"ranges":[{range}]}}"#);
+        assert_eq!(value("__share_group_state", b"\0\x01", &update), expected);
+        let topics = [&b"\0\0\x02"[..], &[0; 16], b"\x02t\0\0\0\x03\x01\0\0"].concat();
+        assert!(value("__consumer_offsets", b"\0\x04", &topics).ends_with(r#""topic":"t","partition_count":3,"partitions":[]}]}"#));
+        let fencing = [&b"\0\x01"[..], &[0; 14], b"\x07\0", &[0; 16], b"\x01\x03\x02\0\x09"].concat();
+        let transaction = value("__transaction_state", b"\0\0", &fencing);
+        assert!(transaction.contains("PrepareEpochFence") && transaction.ends_with(r#""next_producer_epoch":9}"#), "{transaction}");
+    }
+
     proptest! {
         #[test]
         fn any_bytes_give_json_or_a_reason(

@@ -89,6 +89,7 @@ const GROUPS: &[Layout] = &[
     },
     Layout { numbers: 2..=2, name: "classic_group", key: GROUP, value: CLASSIC_GROUP, newest: 4, flexible_from: 4 },
     plain(3, "consumer_group", GROUP, &[field("epoch", I32), tagged(0, "metadata_hash", I64)]),
+    plain(4, "consumer_topics", GROUP, &[field("topics", List(&Object(CONSUMER_TOPIC)))]),
     plain(5, "consumer_member", MEMBER, CONSUMER_MEMBER),
     plain(6, "consumer_target_epoch", GROUP, TARGET_EPOCH),
     plain(7, "consumer_target", MEMBER, &[field("partitions", PARTITIONS)]),
@@ -137,6 +138,14 @@ const CLASSIC_MEMBER: &[Field] = &[
     field("assignment_base64", Blob),
 ];
 
+/// Written by Kafka 4.0.
+const CONSUMER_TOPIC: &[Field] = &[
+    field("topic_id", Uuid),
+    field("topic", Text),
+    field("partition_count", I32),
+    field("partitions", List(&Object(&[field("partition", I32), field("racks", TEXTS)]))),
+];
+
 const CONSUMER_MEMBER: &[Field] = &[
     field("instance", Text),
     field("rack", Text),
@@ -168,8 +177,14 @@ const SHARE_TOPICS: &[Field] = &[
     field("deleting", List(&Object(&[field("topic_id", Uuid), field("topic", Text)]))),
 ];
 
-const STREAMS_GROUP: &[Field] =
-    &[field("epoch", I32), field("metadata_hash", I64), tagged(0, "validated_topology_epoch", I32), tagged(1, "settings", PAIRS)];
+const STREAMS_GROUP: &[Field] = &[
+    field("epoch", I32),
+    field("metadata_hash", I64),
+    tagged(0, "validated_topology_epoch", I32),
+    tagged(1, "settings", PAIRS),
+    tagged(2, "described_topology_epoch", I32),
+    tagged(3, "undescribed_topology_epoch", I32),
+];
 
 const STREAMS_MEMBER: &[Field] = &[
     field("instance", Text),
@@ -222,18 +237,22 @@ const TRANSACTION: &[Field] = &[
     field("producer_id", I64),
     field("producer_epoch", I16),
     field("timeout_ms", I32),
-    field("state", State(&["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"])),
+    field(
+        "state",
+        State(&["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"]),
+    ),
     field("partitions", List(&Object(&[field("topic", Text), field("partitions", NUMBERS)]))),
     field("update_timestamp", I64),
     field("start_timestamp", I64),
     tagged(0, "previous_producer_id", I64),
     tagged(1, "next_producer_id", I64),
     tagged(2, "transaction_version", I16),
+    tagged(3, "next_producer_epoch", I16),
     tagged(4, "last_producer_epoch", I16),
 ];
 
 const SHARE_KEY: &[Field] = &[field("group", Text), field("topic_id", Uuid), field("partition", I32)];
-const SHARES: &[Layout] = &[plain(0, "share_snapshot", SHARE_KEY, SHARE_SNAPSHOT)];
+const SHARES: &[Layout] = &[plain(0, "share_snapshot", SHARE_KEY, SHARE_SNAPSHOT), plain(1, "share_update", SHARE_KEY, SHARE_UPDATE)];
 
 const SHARE_SNAPSHOT: &[Field] = &[
     field("snapshot_epoch", I32),
@@ -246,6 +265,15 @@ const SHARE_SNAPSHOT: &[Field] = &[
     tagged(0, "finished_records", I32),
     tagged(100, "sequence", I64),
     tagged(101, "log_epoch", I32),
+];
+
+/// Most records that Kafka writes to this topic.
+const SHARE_UPDATE: &[Field] = &[
+    field("snapshot_epoch", I32),
+    field("leader_epoch", I32),
+    field("start_offset", I64),
+    field("ranges", List(&Object(SHARE_RANGE))),
+    tagged(0, "finished_records", I32),
 ];
 
 const SHARE_RANGE: &[Field] = &[
