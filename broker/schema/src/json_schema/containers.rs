@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::inclusion::{Comparison, Differences, difference};
 use super::node::Node;
-use super::shape::{STRING, Shape};
+use super::shape::{OBJECT, STRING, Shape};
 
 impl Comparison {
     pub(super) fn objects<'a>(&mut self, writer: &Shape<'a>, reader: Node<'a>, path: &str) -> Differences {
@@ -38,6 +38,11 @@ impl Comparison {
         found.extend(witnesses.map(|part| self.other_properties(part, reader, path)).min_by_key(Vec::len).unwrap_or_default());
         let required = writer.required();
         for name in reader.list("required").iter().filter_map(|name| name.value.as_str()).filter(|name| !required.contains(name)) {
+            // As with an Avro field, the reader is expected to fill it in.
+            let rule = reader.get("properties").and_then(|properties| properties.member(name));
+            if rule.is_some_and(|rule| rule.parts().iter().chain([&rule]).any(|part| part.member("default").is_some())) {
+                continue;
+            }
             let kind = if written.contains(name) { "REQUIRED_ATTRIBUTE_ADDED" } else { "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL" };
             found.push(difference(kind, &format!("{path}/required/{name}"), NEWLY_REQUIRED));
         }
@@ -48,6 +53,18 @@ impl Comparison {
             found.extend(self.within(&names, rule, &format!("{path}/propertyNames")));
         }
         found
+    }
+
+    /// Whether a branch is a named type of record that requires a property which the writer's records do not list.
+    ///
+    /// That proves nothing if the writer's content model is open. But a union of event types could otherwise never get another one.
+    pub(super) fn is_other_record<'a>(&mut self, writer: &Shape<'a>, branch: Node<'a>) -> bool {
+        let is_named = branch.get("$ref").is_some() || branch.get("title").is_some();
+        let is_record = writer.types == OBJECT && !writer.all("properties").is_empty();
+        let listed =
+            |name: &str| writer.required().contains(&name) || writer.all("properties").iter().any(|all| all.member(name).is_some());
+        let mut is_unknown = |name: &str| !listed(name) && self.property(writer, name).parts.iter().all(|part| part.value == true);
+        is_named && is_record && Shape::of([branch]).required().into_iter().any(&mut is_unknown)
     }
 
     /// What the writer can put under a name.
@@ -171,5 +188,4 @@ const ADDED_TO_OPEN: &str = "the {reader} schema restricts a property under whos
 const REMOVED_FROM_CLOSED: &str = "the {writer} schema has a property that the closed content model of the {reader} schema refuses";
 const NOT_COVERED: &str =
     "only one schema lists the property, and the {reader} schema refuses values that the {writer} schema allows for it";
-const NEWLY_REQUIRED: &str = "the {reader} schema requires a property that the {writer} schema can leave out. A default does not help, \
-    because validators do not fill it in";
+const NEWLY_REQUIRED: &str = "the {reader} schema requires a property that the {writer} schema can leave out, and has no default for it";

@@ -1,6 +1,8 @@
 //! Whether every value that one JSON Schema allows is allowed by another.
 //!
-//! The answer "yes" is a proof. Whatever cannot be proved is a difference, and so is a changed keyword whose effect is not worked out here.
+//! Whatever cannot be proved is a difference, and so is a changed keyword whose effect is not worked out here. Three things are assumed,
+//! as Confluent's registry does: annotations such as `format` are not checked, a reader fills in the default of a required property, and
+//! a record of one named type in a `oneOf` does not have what only another one requires.
 //! Keywords that no draft defines have no effect on validation. The names of the differences are Confluent's.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,7 +118,9 @@ impl Comparison {
                 nearest.push(found);
                 continue;
             }
-            let is_rival = |(other, node): &(usize, &Node<'a>)| keyword == "oneOf" && *other != index && !self.is_apart(writer, **node);
+            let is_rival = |(other, node): &(usize, &Node<'a>)| {
+                keyword == "oneOf" && *other != index && !self.is_apart(writer, **node) && !self.is_other_record(writer, **node)
+            };
             let Some((rival, _)) = branches.iter().enumerate().find(is_rival) else { return Vec::new() };
             let what = format!(
                 "a value of the {{writer}} schema may fit both branch {index} and branch {rival} of the {{reader}} schema, which oneOf refuses: \

@@ -169,11 +169,10 @@ const LIMITS: [Limit; 8] = [
 ];
 
 /// Keywords that the writer must have with the same value, or with a multiple of it.
-const EXACT: [(&str, Types, &str, &str); 6] = [
+///
+/// `format`, `contentEncoding` and `contentMediaType` are annotations, which no draft obliges a validator to check.
+const EXACT: [(&str, Types, &str, &str); 3] = [
     ("pattern", STRING, "PATTERN_ADDED", "PATTERN_CHANGED"),
-    ("format", STRING, "FORMAT_ADDED", "FORMAT_CHANGED"),
-    ("contentEncoding", STRING, "KEYWORD_CHANGED", "KEYWORD_CHANGED"),
-    ("contentMediaType", STRING, "KEYWORD_CHANGED", "KEYWORD_CHANGED"),
     ("multipleOf", NUMBER, "MULTIPLE_OF_ADDED", "MULTIPLE_OF_CHANGED"),
     ("uniqueItems", ARRAY, "UNIQUE_ITEMS_ADDED", "UNIQUE_ITEMS_ADDED"),
 ];

@@ -93,6 +93,26 @@ fn changes_get_confluents_names() {
 }
 
 #[test]
+fn formats_defaults_and_new_event_types_are_compatible() {
+    assert_eq!(kinds(&json("{'format':'email','contentEncoding':'base64'}"), &json("{'format':'uri'}")), [""; 0]);
+
+    let closed = |more: &str| json(&format!("{{'additionalProperties':false,'definitions':{{'n':{{'default':1}}}}{more}}}"));
+    for (rule, expected) in
+        [("{'default':1}", &[][..]), ("{'$ref':'#/definitions/n'}", &[]), ("{}", &["REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL"])]
+    {
+        assert_eq!(kinds(&closed(&format!(",'required':['a'],'properties':{{'a':{rule}}}")), &closed("")), expected, "{rule}");
+    }
+
+    let event = |required: &str| format!(r#"{{"type":"object","properties":{{"id":{{}},"{required}":{{}}}},"required":["{required}"]}}"#);
+    let (order, refund, any) = (event("total"), event("reason"), event("id"));
+    let union = |branches: &str| with(json(&format!("{{'oneOf':[{branches}]}}")), &[("order", &order), ("refund", &refund), ("any", &any)]);
+    let orders = union("{'$ref':'order'}");
+    assert_eq!(kinds(&union("{'$ref':'refund'},{'$ref':'order'}"), &orders), [""; 0]);
+    // An order with an id fits both.
+    assert_eq!(kinds(&union("{'$ref':'any'},{'$ref':'order'}"), &orders), ["COMBINED_TYPE_SUBSCHEMAS_CHANGED"]);
+}
+
+#[test]
 fn a_property_added_to_an_open_model_gets_advice() {
     let found =
         Parsers::new().incompatibilities(&json("{'properties':{'a':{'type':'null'}}}"), &[json("{}")], Direction::Backward).unwrap();
