@@ -11,15 +11,19 @@ use std::sync::mpsc::{self, Receiver};
 use std::task::Poll;
 use std::time::Duration;
 
+use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::NodeDisks;
 use coreline_storage::disks::start::OpenDisks;
 use coreline_storage::disks::survey::{Found, Survey};
 use coreline_storage::io::sim::SharedTime;
 use coreline_storage::io::{Disk, SimDisk};
+use coreline_wire::ids::BrokerId;
 
+use crate::cluster::joining::new_member_id;
+use crate::cluster::node_file::NodeFile;
 use crate::config::{Config, Protocol};
-use crate::error::Fatal;
-use crate::metadata::Endpoint;
+use crate::error::{Fatal, judge_storage};
+use crate::metadata::{Endpoint, MetadataImage};
 use crate::metrics::ShardMetrics;
 use crate::net::accept::Net;
 use crate::net::connection;
@@ -30,6 +34,7 @@ use crate::net::transport::Transport;
 use crate::partition::PartitionManager;
 use crate::peer::memory::MemoryNetwork;
 use crate::peer::{Hello, Identity, Peers};
+use crate::quorum::offline;
 use crate::quorum::store::LogReader;
 use crate::quota::{QuotaRegistry, WindowSpec};
 use crate::random;
@@ -245,6 +250,18 @@ impl SimulatedBroker {
     pub fn stop(&self) {
         self.lifecycle.report(Event::Signal("SIGTERM"));
     }
+}
+
+/// Does what `coreline cluster recover` does to the data directory of a node that is down, whose metadata were `image`.
+///
+/// # Errors
+/// When the directory belongs to no cluster, or cannot be written.
+pub async fn recover(disk: &SimDisk, dir: &DataDir, image: MetadataImage, node: BrokerId) -> Result<(), Fatal> {
+    disk.share_time(Rc::new(Time));
+    let file = NodeFile::read(disk, dir).await.map_err(|error| judge_storage(&error))?;
+    let file = file.ok_or_else(|| Fatal::new("the data directory belongs to no cluster"))?;
+    offline::begin_log(disk, &dir.quorum(), &super::recover::leap(image, node), new_member_id()?).await?;
+    NodeFile { generation: file.generation + 1, ..file }.write(disk, dir).await.map_err(|error| judge_storage(&error))
 }
 
 /// Creates the directories and finds out what they are.

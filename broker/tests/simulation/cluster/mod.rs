@@ -21,6 +21,8 @@ mod replicas;
 mod replication;
 mod returns;
 mod scene;
+mod schema_writers;
+mod schemas;
 mod several_disks;
 mod shape;
 mod share_groups;
