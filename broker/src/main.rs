@@ -30,7 +30,6 @@ fn main() -> ExitCode {
         Command::Config(command) => return ExitCode::from(u8::try_from(coreline_cli::run_config(&command, &MetadataLogs)).unwrap_or(1)),
         Command::Print(text) => return ExitCode::from(u8::try_from(coreline_cli::print(&text)).unwrap_or(1)),
     };
-    sys::forget_relocations();
     preflight::before_threads();
     logging::init(&config);
     if let Err(error) = preflight::named_files::prepare_audit_log(&config).and_then(audit::start) {

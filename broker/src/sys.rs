@@ -166,26 +166,6 @@ pub fn give_back_memory() {
     unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
-/// Unmaps the pages of the program's read-only data, which return when they are read.
-///
-/// The loader has read all relocations there, megabytes that are never needed again, also those of parsers that this process never runs.
-pub fn forget_relocations() {
-    // SAFETY: no pointers.
-    let [address, count, page] = [libc::AT_PHDR, libc::AT_PHNUM, libc::AT_PAGESZ].map(|key| unsafe { libc::getauxval(key) } as usize);
-    if address == 0 || page == 0 {
-        return;
-    }
-    // SAFETY: the kernel names the program's own headers, which stay mapped and unchanged.
-    let headers = unsafe { std::slice::from_raw_parts(std::ptr::with_exposed_provenance::<libc::Elf64_Phdr>(address), count) };
-    let Some(base) = headers.iter().find(|header| header.p_type == libc::PT_PHDR).map(|own| address - own.p_vaddr as usize) else { return };
-    for segment in headers.iter().filter(|header| header.p_type == libc::PT_LOAD && header.p_flags == libc::PF_R) {
-        let start = base + segment.p_vaddr as usize;
-        let (first, end) = (start.next_multiple_of(page), (start + segment.p_filesz as usize) / page * page);
-        // SAFETY: whole pages of the file that nobody can have written, so they return as they are. Errors leave them mapped.
-        unsafe { libc::madvise(std::ptr::without_provenance_mut(first), end.saturating_sub(first), libc::MADV_DONTNEED) };
-    }
-}
-
 /// Lets go of this thread's empty pages. The allocator does that only after many allocations, so idle threads would hold megabytes.
 pub(crate) fn release_empty_pages() {
     /// An empty page outlasts so many collections. A forced one would also unmap what the shards are about to use again.
