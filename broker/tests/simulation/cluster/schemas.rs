@@ -100,7 +100,8 @@ async fn round(nodes: &Nodes, rng: &mut Rng) {
 
 /// The others go on without one node, and are then lost for good. That node becomes the only voter, and empty ones join it.
 async fn recover(nodes: &Nodes, writers: &Writers, rng: &mut Rng) {
-    let (survivor, safe) = (rng.below(nodes.all().len() as u64) as usize, writers.kept());
+    // One that `cluster.join` names. If all of those are empty, they found a new cluster.
+    let (survivor, safe) = (rng.below(3) as usize, writers.kept());
     await_current(writers, survivor).await;
     cut_off(nodes, survivor);
     await_versions(writers).await;
@@ -113,7 +114,6 @@ async fn recover(nodes: &Nodes, writers: &Writers, rng: &mut Rng) {
     let (disk, dir) = (nodes.disk(survivor), DataDir::new("/data"));
     simulated::recover(&disk, &dir, MetadataImage::clone(&image), BrokerId::new(survivor as i32)).await.unwrap();
     nodes.network().heal();
-    // The others are empty, and would found a cluster of their own.
     nodes.start(survivor);
     await_current(writers, survivor).await;
     heal(nodes).await;
