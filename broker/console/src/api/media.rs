@@ -56,7 +56,7 @@ pub(super) fn of_body(content_type: &str, offered: &[&'static str]) -> Result<&'
     if given.is_empty() || given.eq_ignore_ascii_case("application/octet-stream") {
         return Ok(offered[0]);
     }
-    let wrong = || Refusal::new(415, format!("Content-Type {} is not supported here. Use one of {}.", shown(given), offered.join(", ")));
+    let wrong = || Refusal::new(415, format!("HTTP 415 Unsupported Media Type: {}. Use one of {}.", shown(given), offered.join(", ")));
     offered.iter().copied().find(|media| media.eq_ignore_ascii_case(given)).ok_or_else(wrong)
 }
 
@@ -72,14 +72,15 @@ pub(super) fn of_response(accept: &str, offered: &[&'static str]) -> Result<&'st
         let quality = parts.find_map(|part| part.strip_prefix("q=")?.parse::<f32>().ok()).unwrap_or(1.0);
         let named = offered.iter().copied().find(|media| media.eq_ignore_ascii_case(wanted));
         let rank = (quality, named.is_some());
-        if let Some(media) = named.or(matches!(wanted, "*" | "*/*" | "application/*").then_some(offered[0]))
+        let is_wildcard = matches!(wanted, "*" | "application/*") || wanted.starts_with("*/");
+        if let Some(media) = named.or(is_wildcard.then_some(offered[0]))
             && quality > 0.0
             && best.is_none_or(|(so_far, _)| rank > so_far)
         {
             best = Some((rank, media));
         }
     }
-    let wrong = || Refusal::new(406, format!("Accept names no type of this path. Use one of {}.", offered.join(", ")));
+    let wrong = || Refusal::new(406, format!("HTTP 406 Not Acceptable: the header Accept must allow one of {}.", offered.join(", ")));
     best.map(|(_, media)| media).ok_or_else(wrong)
 }
 
@@ -91,7 +92,7 @@ mod tests {
     fn the_response_has_the_type_that_the_client_likes_best() {
         let chosen = |accept| of_response(accept, OF_SCHEMAS).map_err(|refusal| refusal.code);
         // The second is the default of Java's HttpURLConnection.
-        for accept in ["", "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2", "application/json;q=0.5, application/*"] {
+        for accept in ["", "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2", "application/json;q=0.5, application/*", "*/json"] {
             assert_eq!(chosen(accept), Ok(OF_SCHEMAS[0]), "{accept}");
         }
         assert_eq!(chosen("*/*, Application/JSON"), Ok("application/json"));

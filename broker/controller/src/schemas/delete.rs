@@ -61,16 +61,16 @@ impl Draft<'_> {
 
     /// A soft-deleted schema still resolves by its id, so what it references must stay, if only soft-deleted.
     fn check_unreferenced(&self, subject: &str, number: i32, permanent: bool) -> Outcome<()> {
-        let blocks = |id: &i32| {
+        let blocks = |id: i32| {
             // An import may have brought a version that references itself.
-            let mut others = self.image.versions_of_id(*id).filter(|(other, version, _)| (&***other, *version) != (subject, number));
+            let mut others = self.image.versions_of_id(id).filter(|(other, version, _)| (&***other, *version) != (subject, number));
             others.any(|(_, _, entry)| permanent || !entry.is_deleted)
         };
-        match self.image.referrers(subject, number).find(blocks) {
-            None => Ok(()),
-            Some(id) => Err(Code::ReferenceExists.because(format!(
-                "One or more references exist to the schema {{subject={subject},version={number}}}, such as from the schema with id {id}."
-            ))),
+        if !self.image.referrers(subject, number).any(blocks) {
+            return Ok(());
         }
+        // Clients compare the whole sentence with Confluent's. The path `referencedby` lists the referrers.
+        let why = format!("One or more references exist to the schema {{magic=1,keytype=SCHEMA,subject={subject},version={number}}}.");
+        Err(Code::ReferenceExists.because(why))
     }
 }

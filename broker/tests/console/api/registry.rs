@@ -66,7 +66,8 @@ fn references_metadata_and_rules_are_kept() {
         caller.post("/subjects/outer/versions", proto("import \"inner.proto\"; message Outer { Inner a = 1; }", references.clone())).ok();
     assert_eq!(caller.get("/schemas/ids/2").ok(), json!({ "schemaType": "PROTOBUF", "references": references, "schema": outer["schema"] }));
     assert_eq!(caller.get("/subjects/inner/versions/1/referencedby").ok(), json!([2]));
-    caller.delete("/subjects/inner").fails(42206, "");
+    let refused = caller.delete("/subjects/inner").fails(42206, "");
+    assert_eq!(refused["message"], "One or more references exist to the schema {magic=1,keytype=SCHEMA,subject=inner,version=1}.");
     let serialized = caller.get("/schemas/ids/2?format=serialized").ok();
     assert_ne!(serialized["schema"], outer["schema"]);
     assert_eq!(caller.post("/subjects/outer", serialized).ok()["id"], 2);
@@ -156,5 +157,7 @@ fn unknown_paths_methods_and_types_get_errors_in_confluents_shape() {
     assert!(wrong.head.contains("allow: GET\r") && wrong.head.contains("content-type: application/vnd.schemaregistry.v1+json"));
     assert!(caller.with("Accept", "application/json").get("/subjects").head.contains("content-type: application/json"));
     caller.with("Accept", "application/vnd.schemaregistry.v2+json").get("/subjects").fails(406, "v1+json");
+    caller.with("Accept", "text/*").get("/subjects").fails(406, "HTTP 406 Not Acceptable");
+    caller.with("Content-Type", "text/html").post("/subjects/s", "{}").fails(415, "HTTP 415 Unsupported Media Type");
     caller.get("/subjects?limit=all").fails(400, "limit");
 }
