@@ -4,6 +4,7 @@
 //! fall behind is dropped, and a weaker durability class is remembered for the nodes that ran under it.
 
 use coreline_metadata::config::authorization::MODE_KEY;
+use coreline_metadata::config::balance;
 use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
 use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance};
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
@@ -139,8 +140,8 @@ fn alter_resource(image: &MetadataImage, alteration: &ConfigAlteration, records:
         });
     };
     if let Some(before) = before.filter(|_| alteration.replace_all) {
-        // A client that replaces all settings must not switch authorization off by leaving it out.
-        let stays = |key: &str| key == MODE_KEY || REPORTED_KEYS.contains(&key);
+        // A client that replaces all settings must not switch authorization off, or balancing on, by leaving it out.
+        let stays = |key: &str| key == MODE_KEY || key == balance::MODE_KEY || REPORTED_KEYS.contains(&key);
         for key in before.keys().filter(|key| !stays(key) && !alteration.entries.iter().any(|(name, _)| **name == ***key)) {
             record(key, None);
         }

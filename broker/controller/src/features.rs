@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use coreline_metadata::MetadataImage;
-use coreline_metadata::feature::{CORELINE, SCHEMA, SHARE, STREAMS};
+use coreline_metadata::config::balance::{self, BalanceMode};
+use coreline_metadata::feature::{BALANCE, CORELINE, SCHEMA, SHARE, STREAMS};
 use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use coreline_wire::api;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
@@ -44,7 +45,8 @@ pub struct Feature {
 }
 
 /// The features that come on once all nodes have them.
-const OF_ALL_NODES: [Feature; 4] = [
+const OF_ALL_NODES: [Feature; 5] = [
+    Feature { name: BALANCE, min: 0, max: 1, initial: 1 },
     Feature { name: CORELINE, min: 0, max: 1, initial: 1 },
     Feature { name: SCHEMA, min: 0, max: 1, initial: 1 },
     Feature { name: SHARE, min: 0, max: 2, initial: 2 },
@@ -56,9 +58,9 @@ pub fn supported() -> impl Iterator<Item = Feature> {
     let group = Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 };
     let metadata = Feature { name: METADATA_VERSION_FEATURE, min: METADATA_VERSION, max: METADATA_VERSION, initial: METADATA_VERSION };
     let group = api::find(CONSUMER_GROUP_HEARTBEAT).map(|_| group);
-    let [own, schema, share, streams] = OF_ALL_NODES;
+    let [balance, own, schema, share, streams] = OF_ALL_NODES;
     let transaction = Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 };
-    [own].into_iter().chain(group).chain([metadata, schema, share, streams, transaction])
+    [balance, own].into_iter().chain(group).chain([metadata, schema, share, streams, transaction])
 }
 
 pub(super) fn needs_all_nodes(name: &str) -> bool {
@@ -70,7 +72,16 @@ pub(super) fn needs_all_nodes(name: &str) -> bool {
 pub fn after_upgrade(image: &MetadataImage, upgraded: &[(BrokerId, i64)]) -> Vec<MetadataRecord> {
     let all = image.is_cluster() && image.brokers().all(|broker| upgraded.contains(&(broker.id, broker.epoch)));
     let due = OF_ALL_NODES.iter().filter(|feature| all && image.feature(feature.name).is_none());
-    due.map(|feature| MetadataRecord::FeatureLevel { name: feature.name.to_owned(), level: feature.initial }).collect()
+    let levels = due.map(|feature| MetadataRecord::FeatureLevel { name: feature.name.to_owned(), level: feature.initial });
+    // An operator has placed the replicas of an upgraded cluster, so nothing moves until they ask for it.
+    let has_mode = image.config(&ConfigResource::broker_default()).is_some_and(|settings| settings.contains_key(balance::MODE_KEY));
+    let advise = (all && image.feature(BALANCE).is_none() && !has_mode).then(|| MetadataRecord::Config {
+        kind: ConfigResourceKind::Broker,
+        resource: String::new(),
+        key: balance::MODE_KEY.to_owned(),
+        value: Some(BalanceMode::Advise.name().to_owned()),
+    });
+    levels.chain(advise).collect()
 }
 
 /// True when groups may use the new consumer protocol.
@@ -96,7 +107,7 @@ pub fn update_features(
                     (name, 1..) if coreline_metadata::feature::UNSTORED_ALONE.contains(&name) => 0,
                     (name, 0) if name == TRANSACTION_VERSION_FEATURE || needs_all_nodes(name) => SWITCHED_OFF,
                     // Older nodes may have joined meanwhile, so `after_upgrade` sets it.
-                    (CORELINE | SCHEMA, _) if image.is_cluster() => 0,
+                    (BALANCE | CORELINE | SCHEMA, _) if image.is_cluster() => 0,
                     (_, level) => level,
                 };
                 records.push(MetadataRecord::FeatureLevel { name: update.name.clone(), level });
@@ -131,7 +142,7 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         let range = if feature.min == feature.max { feature.min.to_string() } else { format!("{}-{}", feature.min, feature.max) };
         return refuse(format!("node {node} has the level(s) {range}"));
     }
-    let is_awaited = feature.name == SCHEMA && image.is_cluster() && image.feature(SCHEMA).is_none();
+    let is_awaited = [BALANCE, SCHEMA].contains(&feature.name) && image.is_cluster() && image.feature(feature.name).is_none();
     match (update.level.cmp(&current), update.direction) {
         (std::cmp::Ordering::Less, UpgradeType::Upgrade) => refuse("that is a downgrade, and the request asks for an upgrade".to_owned()),
         (std::cmp::Ordering::Greater, UpgradeType::SafeDowngrade | UpgradeType::UnsafeDowngrade) => {
@@ -227,6 +238,21 @@ mod tests {
             assert!(!world.image.has_level(SHARE, 1));
             world.apply(&after_upgrade(&world.image, &runs));
             assert_eq!(world.image.has_level(SHARE, 1), level == 1);
+        }
+    }
+
+    #[test]
+    fn a_new_cluster_balances_and_an_upgraded_one_advises_unless_it_has_a_mode() {
+        let mode = |world: &World| balance::BalanceSettings::of(&world.image).mode;
+        for (chosen, expected) in [(None, BalanceMode::Advise), (Some("leaders"), BalanceMode::Leaders)] {
+            let mut world = World::cluster(3);
+            assert_eq!(mode(&world), BalanceMode::All);
+            world.apply(&[MetadataRecord::FeatureLevel { name: BALANCE.to_owned(), level: 0 }]);
+            world.set(ConfigResource::broker_default(), balance::MODE_KEY, chosen).expect("set");
+            assert_eq!(mode(&world), BalanceMode::Off);
+            let runs: Vec<_> = world.image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
+            world.apply(&after_upgrade(&world.image, &runs));
+            assert_eq!(mode(&world), expected);
         }
     }
 

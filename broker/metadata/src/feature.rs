@@ -10,6 +10,8 @@ pub const SHARE: &str = "share.version";
 pub const STREAMS: &str = "streams.version";
 /// Level 1: every node speaks version 4 of the protocol between nodes, and the metadata may hold schemas.
 pub const SCHEMA: &str = coreline_registry::FEATURE;
+/// Level 1: every node speaks version 5 of the protocol between nodes: planned changes of leader, slow nodes, repair and balancing.
+pub const BALANCE: &str = "balance.version";
 
 /// The features that a node which runs alone has at level 1 without a record. An older release would keep such a record, also when it
 /// grows into a cluster of nodes that lack the feature.

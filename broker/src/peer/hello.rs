@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 4);
+const VERSIONS: (u16, u16) = (1, 5);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -80,6 +80,11 @@ impl Hello {
     /// True if the node can also read all that level 1 of `schema.version` allows.
     pub fn has_schemas(&self) -> bool {
         self.versions.1 >= 4
+    }
+
+    /// True if the node can also read all that level 1 of `balance.version` allows.
+    pub fn has_balance(&self) -> bool {
+        self.versions.1 >= 5
     }
 
     /// Decides whether this node accepts a connection from `other`.

@@ -9,6 +9,7 @@
 
 pub mod alter;
 pub mod authorization;
+pub mod balance;
 pub mod broker_keys;
 pub mod budget;
 pub mod certificate_reload;

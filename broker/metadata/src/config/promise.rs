@@ -7,7 +7,7 @@
 use coreline_storage::config::DurabilityClass;
 
 use super::topic::{ConfigMap, ConfigSource, Overrides};
-use super::{Config, Value, durability, registry};
+use super::{Config, Value, balance, durability, registry};
 use crate::partition::MIN_ISR_BY_REPLICAS;
 use crate::{ConfigResource, MetadataImage};
 
@@ -15,8 +15,16 @@ use crate::{ConfigResource, MetadataImage};
 pub const MIN_ISR_KEY: &str = "min.insync.replicas";
 
 /// The broker settings that no single node of a cluster can have.
-pub const CLUSTER_WIDE_KEYS: [&str; 5] =
-    [MIN_ISR_KEY, "unclean.leader.election.enable", "log.durability.class", "log.flush.interval.messages", "log.flush.interval.ms"];
+pub const CLUSTER_WIDE_KEYS: [&str; 8] = [
+    MIN_ISR_KEY,
+    "unclean.leader.election.enable",
+    "log.durability.class",
+    "log.flush.interval.messages",
+    "log.flush.interval.ms",
+    balance::MODE_KEY,
+    balance::REPAIR_AFTER_KEY,
+    balance::WINDOW_KEY,
+];
 
 /// What a topic of a cluster promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -43,6 +43,8 @@ fn no_tiered_storage(text: &str) -> Result<(), String> {
 settings! {
     /// The effective settings of one topic, one typed field per key of [`TOPIC_KEYS`].
     pub struct TopicSettings from TOPIC_KEYS {
+        /// Whether balancing may move the topic's leaders and replicas. Lost replicas are replaced either way. Coreline's own.
+        balance_enable: bool = "balance.enable" => Spec::new("true").dynamic().only_when_set();
         /// Treatment of old records: `delete` by age and size, `compact` to the last record of each key, both, or nothing.
         cleanup_policy: Vec<String> = "cleanup.policy" =>
             Spec::new("delete").list_of(CLEANUP_POLICIES, true).dynamic().synonym("log.cleanup.policy");

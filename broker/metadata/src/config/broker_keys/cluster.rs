@@ -1,6 +1,7 @@
 //! Broker settings for a cluster: joining it, the port between nodes, elections and heartbeats.
 
 use super::subject::subject;
+use crate::config::balance::MODES;
 use crate::config::cluster::{check_address, check_addresses, check_id};
 use crate::config::key::{Spec, Unit};
 
@@ -34,4 +35,12 @@ subject! {
     broker_session_timeout_ms: i32 = "broker.session.timeout.ms" => Spec::new("3000").at_least(1).unit(Unit::Ms);
     /// Time between two heartbeats of a node to the controller. Diverges: Kafka's default is 2000.
     broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms" => Spec::new("500").at_least(1).unit(Unit::Ms);
+    /// What the cluster moves by itself. `off`: nothing. `advise`: it measures load and proposes moves. `leaders`: it moves leaders.
+    /// `all`: it also moves replicas, and replaces lost ones. An upgraded cluster gets `advise`. One value for all nodes. Coreline's own.
+    balance_mode: String = "balance.mode" => Spec::new("all").one_of(MODES).dynamic();
+    /// The replicas of a node or a disk that is absent for this long are replaced on other nodes; -1 never. It needs `balance.mode=all`.
+    /// One value for all nodes. Coreline's own.
+    balance_repair_after_ms: i64 = "balance.repair.after.ms" => Spec::new("900000").or_never(1000).unit(Unit::Ms).dynamic();
+    /// Load is measured over this time before anything moves. One value for all nodes. Coreline's own.
+    balance_window_ms: i64 = "balance.window.ms" => Spec::new("300000").range(1000, 86_400_000).unit(Unit::Ms).dynamic();
 }

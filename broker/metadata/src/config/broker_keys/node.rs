@@ -10,6 +10,8 @@ subject! {
     node_id: i32 = "node.id" => Spec::new("1").at_least(0);
     /// The data directories, one for each disk, separated by commas; created if they do not exist.
     log_dirs: String = "log.dirs" => Spec::new("./coreline-data").check(check_directories);
+    /// Directories of `log.dirs` that get no new replicas, or `*` for all (KIP-1066). Their replicas stay and keep working.
+    cordoned_log_dirs: Vec<String> = "cordoned.log.dirs" => Spec::new("").dynamic().of_one_broker();
     /// Addresses of the Kafka listeners: `HOST:PORT`, or `NAME://HOST:PORT,...` for several, each with its own name and port. Port 0
     /// takes a free port; without a host a listener binds all addresses.
     listeners: String = "listeners" => Spec::new("PLAINTEXT://127.0.0.1:9092").check(check_listeners);
