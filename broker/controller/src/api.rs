@@ -10,6 +10,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, Topi
 use coreline_wire::message::import::{Control, Imports};
 use serde::{Deserialize, Serialize};
 
+use super::repair::{Overdue, RepairRound};
 use super::schemas::{SchemaRequest, SchemaResponse};
 use super::security::{SecurityRequest, SecurityResponse};
 
@@ -184,6 +185,24 @@ pub enum ControllerRequest {
     },
     /// Change the schema registry. Sent only at `schema.version` 1, so the controller knows this request.
     Schemas(SchemaRequest),
+    /// Let the successors of a leader's partitions lead. Sent only at `balance.version` 1. The answer is `Maintained`.
+    HandOver {
+        /// The leader.
+        leader: BrokerId,
+        /// The partitions whose successor has every acknowledged record.
+        ready: Vec<Handover>,
+    },
+    /// Note whether a node's disk is slow. Sent only at `balance.version` 1. The answer is `DiskReported`.
+    ReportSlow {
+        /// Its node id.
+        id: BrokerId,
+        /// The broker epoch from its registration. A request with another epoch changes nothing.
+        epoch: i64,
+        /// Its disk makes producers miss the latency objective.
+        slow: bool,
+    },
+    /// Replace a bounded number of lost replicas, and end the repairs that are no longer needed. Submitted about once a second.
+    Repair(Overdue),
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.
@@ -256,6 +275,8 @@ pub enum ControllerResponse {
     Import(Result<Imports, ApiError>),
     /// To `Schemas`.
     Schemas(SchemaResponse),
+    /// To `Repair`.
+    Repair(RepairRound),
 }
 
 /// A topic to create.
@@ -402,6 +423,15 @@ pub struct IsrChange {
     pub partition_epoch: i32,
     /// The whole new ISR. For a replica that enters it, the broker epoch is that of the run which has caught up (KIP-903).
     pub isr: Vec<(BrokerId, i64)>,
+}
+
+/// A leader's word that its successor may lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handover {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The partition epoch of the state that names the successor.
+    pub partition_epoch: i32,
 }
 
 /// A Kafka error for one element of a request.

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use coreline_metadata::config::promise::Promise;
+use coreline_metadata::planted::planted;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::ids::{TopicId, TopicPartition};
 
+use super::repair_notes::{self, Spared};
 use super::replica_state::{Nodes, ReplicaState};
 
 /// The partitions that a decision has changed so far.
@@ -17,11 +19,13 @@ pub(super) struct Changes<'a> {
     /// Of the topic that was changed last.
     promise: Option<(TopicId, Promise)>,
     records: Vec<MetadataRecord>,
+    /// The replicas that are absent during the unclean elections of this decision.
+    spared: Spared,
 }
 
 impl<'a> Changes<'a> {
     pub(super) fn new(image: &'a MetadataImage, nodes: &'a Nodes) -> Changes<'a> {
-        Changes { image, nodes, changed: BTreeMap::new(), promise: None, records: Vec::new() }
+        Changes { image, nodes, changed: BTreeMap::new(), promise: None, records: Vec::new(), spared: Spared::new() }
     }
 
     /// A partition with the changes of this decision.
@@ -43,7 +47,11 @@ impl<'a> Changes<'a> {
         if after != *before {
             check(tp, before, &after);
             let after = PartitionImage { partition_epoch: before.partition_epoch + 1, ..after };
+            let was_unclean = after.unclean_epoch != before.unclean_epoch;
             self.records.push(record(tp, before, &after));
+            if was_unclean && self.image.has_balance() && !planted!(RepairAfterUncleanElection) {
+                self.spared.extend(after.replicas.iter().filter(|id| !self.nodes.can_lead(tp, **id)).map(|id| (tp, *id)));
+            }
             self.changed.insert(tp, after);
         }
         Some(result)
@@ -61,7 +69,11 @@ impl<'a> Changes<'a> {
         self.records.len()
     }
 
-    pub(super) fn into_records(self) -> Vec<MetadataRecord> {
+    pub(super) fn into_records(mut self) -> Vec<MetadataRecord> {
+        if !self.spared.is_empty() {
+            self.spared.extend(&self.nodes.spared);
+            self.records.extend(repair_notes::store_spared(self.image, &self.spared));
+        }
         self.records
     }
 }

@@ -6,7 +6,7 @@
 use coreline_metadata::config::authorization::MODE_KEY;
 use coreline_metadata::config::balance;
 use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
-use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance};
+use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance, SLOW_KEY};
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
 use coreline_metadata::placement::LAYOUT_KEY;
 use coreline_metadata::record::MetadataRecord;
@@ -21,12 +21,23 @@ use super::changes::Changes;
 use super::decision::Decision;
 use super::former::FORMER_KEY;
 use super::registration::highest_epoch;
+use super::repair_notes::{REPAIRS_KEY, SPARED_KEY};
 use super::replica_state::Nodes;
 use crate::api::{ApiError, ConfigAlteration};
 
 /// The settings of a node that hold its own reports. No client changes them.
-const REPORTED_KEYS: [&str; 7] =
-    [FULL_KEY, DAMAGED_KEY, LAYOUT_KEY, FORMER_KEY, MOVED_KEY, Hindrance::Blocked.key(), Hindrance::Offline.key()];
+const REPORTED_KEYS: [&str; 10] = [
+    FULL_KEY,
+    SLOW_KEY,
+    REPAIRS_KEY,
+    SPARED_KEY,
+    DAMAGED_KEY,
+    LAYOUT_KEY,
+    FORMER_KEY,
+    MOVED_KEY,
+    Hindrance::Blocked.key(),
+    Hindrance::Offline.key(),
+];
 
 /// Returns one result per resource. A refused resource does not affect the others.
 pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], validate_only: bool) -> Decision<Vec<Result<(), ApiError>>> {

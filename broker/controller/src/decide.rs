@@ -10,8 +10,8 @@ use coreline_metadata::record::MetadataRecord;
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
-    broker, client_quota, config, disks, election, features, import, isr, liveness, maintain, partitions, placement, producer_id, reassign,
-    registration, schemas, security, topic,
+    broker, client_quota, config, disks, election, features, handover, import, isr, liveness, maintain, partitions, placement, producer_id,
+    reassign, registration, repair, schemas, security, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
 
@@ -76,6 +76,9 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::FinishUpgrade { upgraded } => {
             Decision { records: features::after_upgrade(image, upgraded), answer: ControllerResponse::Maintained }
         }
+        ControllerRequest::HandOver { leader, ready } => handover::hand_over(image, *leader, ready),
+        ControllerRequest::Repair(overdue) => repair::repair(image, overdue).map(ControllerResponse::Repair),
+        ControllerRequest::ReportSlow { id, epoch, slow } => disks::report_slow(image, *id, *epoch, *slow),
         ControllerRequest::ReportHindered { id, epoch, changes } => disks::report_hindered(image, (*id, *epoch), changes),
         ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),
         ControllerRequest::ReportDamage { id, epoch, damaged, mended } => disks::report_damage(image, (*id, *epoch), damaged, mended),

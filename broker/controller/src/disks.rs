@@ -5,13 +5,14 @@
 //! | is on a full disk | only if all others in sync are too | the same; for `__consumer_offsets` also while min ISR needs it |
 //! | is damaged | only if no intact one with room is in sync | while min ISR needs it. Once out, it is emptied before it may return |
 //! | is on one of several disks that is offline | never | never |
+//! | is on a slow disk | only if all others in sync are drained or worse off | as before |
 //!
 //! A full leader also gives way to a member of the ELR, if the others are enough for min ISR.
 //! A lead only ever moves to a replica that is better off, so nothing moves when all disks are full.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_metadata::disks::{DAMAGED_KEY, Disks, FULL_KEY, Hindrance};
+use coreline_metadata::disks::{DAMAGED_KEY, Disks, FULL_KEY, Hindrance, SLOW_KEY};
 use coreline_metadata::image::is_coordinator_topic;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
@@ -32,6 +33,21 @@ const LIST_BYTES_MAX: usize = 16 * 1024;
 pub(super) fn report_room(image: &MetadataImage, id: BrokerId, epoch: i64, full: bool) -> Decision<ControllerResponse> {
     let record = current(image, id, epoch).and_then(|_| set(image, id, FULL_KEY, full.then(|| "true".to_owned())));
     follow(image, record, |_| ())
+}
+
+/// Notes whether a node's disk is slow; `maintain.rs` then moves its leads. Only one node can be: if several are, they probably share
+/// the cause, and the rest could not take all their load.
+pub(super) fn report_slow(image: &MetadataImage, id: BrokerId, epoch: i64, slow: bool) -> Decision<ControllerResponse> {
+    let others = || image.brokers().map(|node| node.id).filter(move |other| *other != id);
+    let mut records = Vec::new();
+    if current(image, id, epoch).is_some() && !slow {
+        records.extend(set(image, id, SLOW_KEY, None));
+    } else if current(image, id, epoch).is_some() && image.has_balance() && !others().any(|other| image.is_slow(other)) {
+        // A node that is down may still have the mark.
+        records.extend(others().filter_map(|other| set(image, other, SLOW_KEY, None)));
+        records.extend(set(image, id, SLOW_KEY, Some("true".to_owned())));
+    }
+    Decision { records, answer: ControllerResponse::DiskReported }
 }
 
 /// Notes replicas of a node that are damaged, and others that it has emptied.
@@ -134,7 +150,7 @@ fn avoid(state: &mut ReplicaState<'_>, uses_reserve: bool) {
         }
     }
     if let Some(better) = nodes.relief(tp, &state.now) {
-        state.lead(better);
+        state.pass_lead(better);
     }
     // A leader that cannot store the metadata never admits a follower to the ISR.
     if nodes.disks.refuses(state.now.leader, tp)

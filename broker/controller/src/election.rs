@@ -1,5 +1,6 @@
 //! Decides ElectLeaders requests (KIP-183, KIP-460), which elect the preferred replica or any live one.
 //!
+//! A preferred replica only becomes the leader's successor here (`handover.rs`), and the handler waits until it leads.
 //! Error codes and messages are those of Apache Kafka 4.3.1.
 
 use coreline_metadata::protocol_text;
@@ -50,7 +51,7 @@ fn elect(changes: &mut Changes<'_>, kind: ElectionType, name: &str, index: Parti
             return Err(ApiError::new(ErrorCode::ElectionNotNeeded, "The partition already has the leader that it would get."));
         }
         ElectionType::Preferred if nodes.is_welcome(tp, partition, preferred) => {
-            changes.edit(tp, |state| state.lead(preferred));
+            changes.edit(tp, |state| state.pass_lead(preferred));
         }
         ElectionType::Unclean if partition.replicas.iter().any(|id| nodes.is_active(*id)) => {
             changes.edit(tp, |state| state.elect(true));

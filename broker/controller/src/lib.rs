@@ -3,8 +3,8 @@
 //! `api` has the requests and answers. `decide` and the files it calls are pure functions of image, request, limits and randomness.
 //! The broker's `controller/driver.rs` runs them on the metadata shard, and every shard sends its requests through `client`.
 //!
-//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `reassign` and `maintain` change partitions. They all do so
-//! through `changes`, by the rules of `replica_state`.
+//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `handover`, `reassign`, `repair` and `maintain` change
+//! partitions. They all do so through `changes`, by the rules of `replica_state`.
 
 #[cfg(test)]
 mod address_tests;
@@ -27,6 +27,9 @@ mod disks;
 pub mod election;
 pub mod features;
 mod former;
+mod handover;
+#[cfg(test)]
+mod handover_tests;
 pub mod import;
 mod isr;
 pub mod limits;
@@ -40,6 +43,10 @@ pub mod placement;
 pub mod producer_id;
 pub mod reassign;
 mod registration;
+pub mod repair;
+mod repair_notes;
+#[cfg(test)]
+mod repair_tests;
 mod replica_state;
 mod returning;
 pub mod rules;

@@ -51,8 +51,16 @@ fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId]) {
         let first = partition.replicas.first().copied().filter(|id| *id != partition.leader && steady.contains(id));
         nodes.relief(tp, partition).or(first.filter(|id| nodes.is_welcome(tp, partition, *id)))
     };
-    for (tp, leader) in image.partitions().filter_map(|(tp, partition)| Some((tp, better(tp, partition)?))).take(CHANGES_PER_ROUND_MAX) {
-        changes.edit(tp, |state| state.lead(leader));
+    for (tp, partition) in image.partitions() {
+        if changes.len() == CHANGES_PER_ROUND_MAX {
+            break;
+        }
+        match better(tp, partition) {
+            Some(leader) => changes.edit(tp, |state| state.pass_lead(leader)),
+            // An edit drops a successor that is no longer wanted.
+            None if partition.successor().is_some() => changes.edit(tp, |_| ()),
+            None => None,
+        };
     }
 }
 

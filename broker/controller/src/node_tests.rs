@@ -32,6 +32,7 @@ pub(super) fn state(world: &World) -> (i32, Vec<i32>, Vec<i32>) {
 
 fn alter_isr(world: &mut World, request: &ControllerRequest) -> Result<(), ErrorCode> {
     let ControllerResponse::AlterPartitions(mut results) = world.submit(request) else { panic!("another answer") };
+    world.hand_over();
     results.remove(0).map_err(|error| error.code)
 }
 
@@ -45,12 +46,15 @@ pub(super) fn reassign(world: &mut World, target: Option<&[i32]>) -> Result<(), 
     else {
         panic!("another answer")
     };
+    world.hand_over();
     results.remove(0).map_err(|error| error.code)
 }
 
 pub(super) fn maintain(world: &mut World, steady: &[i32], voters: &[u64]) -> usize {
     world.submit(&ControllerRequest::Maintain { steady: broker_ids(steady), voters: voters.to_vec() });
-    world.history.last().map_or(0, Vec::len)
+    let records = world.history.last().map_or(0, Vec::len);
+    world.hand_over();
+    records
 }
 
 /// All live replicas catch up.

@@ -3,7 +3,7 @@
 //! A node copies a bounded number of partitions at a time. Further reassignments wait in the image until `maintain.rs` starts them. Error
 //! codes and messages are those of Apache Kafka 4.3.1.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coreline_metadata::image::is_coordinator_topic;
@@ -14,8 +14,8 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::changes::Changes;
 use super::decision::Decision;
-use super::placement;
 use super::replica_state::Nodes;
+use super::{placement, repair_notes};
 use crate::api::{ApiError, Reassignment};
 
 /// Most reassignments that add a replica to one node at a time.
@@ -51,8 +51,17 @@ impl Moves {
 pub fn reassign(image: &MetadataImage, partitions: &[Reassignment], factor_may_change: bool) -> Decision<Vec<Result<(), ApiError>>> {
     let nodes = Nodes::of(image);
     let (mut changes, mut moves) = (Changes::new(image, &nodes), Moves::of(image));
-    let answer = partitions.iter().map(|asked| one(&mut changes, &mut moves, asked, factor_may_change)).collect();
-    Decision { records: changes.into_records(), answer }
+    let answer: Vec<_> = partitions.iter().map(|asked| one(&mut changes, &mut moves, asked, factor_may_change)).collect();
+    let mut records = changes.into_records();
+    if !nodes.repairs.is_empty() {
+        // A repair that an operator has touched is theirs: the return of the absent node does not cancel it.
+        let accepted = partitions.iter().zip(&answer).filter(|(_, result)| result.is_ok());
+        let touched: BTreeSet<_> = accepted.map(|(asked, _)| (image.topic_id(&asked.topic), asked.partition)).collect();
+        let mut repairs = nodes.repairs.clone();
+        repairs.retain(|(tp, _), _| !touched.contains(&(Some(tp.topic), tp.partition)));
+        records.extend(repair_notes::store_repairs(image, &repairs));
+    }
+    Decision { records, answer }
 }
 
 fn one(changes: &mut Changes<'_>, moves: &mut Moves, asked: &Reassignment, factor_may_change: bool) -> Result<(), ApiError> {

@@ -14,13 +14,23 @@ use coreline_metadata::partition::min_isr;
 use coreline_metadata::planted::planted;
 use coreline_metadata::{MetadataImage, PartitionImage};
 
+use super::repair_notes::{self, Repairs, Spared};
+
 /// The nodes as a decision sees them, including its own changes.
 pub(super) struct Nodes {
     /// The nodes that may be elected, each with the first broker epoch of its directory.
     active: Vec<(BrokerId, i64)>,
     /// The nodes that lead only if no other can.
     drained: Vec<BrokerId>,
+    /// The node whose disk is slow.
+    slow: Option<BrokerId>,
+    /// The nodes that are being decommissioned.
+    leaving: Vec<BrokerId>,
+    /// All leaders know how to hand over to a successor.
+    hand_over: bool,
     pub(super) disks: Disks,
+    pub(super) repairs: Repairs,
+    pub(super) spared: Spared,
     /// The replicas that are empty, because their records are in a directory that their node no longer has.
     left_behind: BTreeSet<(BrokerId, TopicPartition)>,
 }
@@ -29,6 +39,7 @@ pub(super) struct Nodes {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fitness {
     Welcome,
+    Slow,
     Drained,
     Damaged,
     Full,
@@ -41,7 +52,12 @@ impl Nodes {
         Nodes {
             active: active.collect(),
             drained: drained.collect(),
+            slow: image.brokers().map(|broker| broker.id).find(|id| image.is_slow(*id)),
+            leaving: image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect(),
+            hand_over: image.has_balance() && !planted!(LeadMovedAtOnce),
             disks: Disks::of(image),
+            repairs: repair_notes::repairs(image),
+            spared: repair_notes::spared(image),
             left_behind: super::former::left_behind(image),
         }
     }
@@ -60,7 +76,7 @@ impl Nodes {
         self.first_epoch(id).is_some()
     }
 
-    fn can_lead(&self, tp: TopicPartition, id: BrokerId) -> bool {
+    pub(super) fn can_lead(&self, tp: TopicPartition, id: BrokerId) -> bool {
         self.is_active(id) && !self.disks.is_offline(id, tp)
     }
 
@@ -69,6 +85,7 @@ impl Nodes {
             _ if self.disks.refuses(id, tp) => Fitness::Full,
             _ if self.disks.damaged.contains(&(id, tp)) => Fitness::Damaged,
             _ if self.drained.contains(&id) => Fitness::Drained,
+            _ if self.slow == Some(id) => Fitness::Slow,
             _ => Fitness::Welcome,
         }
     }
@@ -104,11 +121,17 @@ pub(super) struct ReplicaState<'a> {
     /// The leader epoch rises even if the leader stays.
     new_epoch: bool,
     unclean: bool,
+    /// It is not in `now` until [`ReplicaState::finish`], which checks that it is still wanted.
+    successor: Option<BrokerId>,
 }
 
 impl<'a> ReplicaState<'a> {
     pub(super) fn new(id: TopicPartition, before: &PartitionImage, promise: Promise, nodes: &'a Nodes) -> ReplicaState<'a> {
-        ReplicaState { id, now: before.clone(), promise, nodes, new_epoch: false, unclean: false }
+        let (mut now, successor) = (before.clone(), before.successor());
+        if successor.is_some() {
+            now.last_leader = BrokerId::NONE;
+        }
+        ReplicaState { id, now, promise, nodes, new_epoch: false, unclean: false, successor }
     }
 
     /// Replaces the ISR. Those who leave it stay eligible, unless [`ReplicaState::finish`] finds it large enough.
@@ -150,6 +173,40 @@ impl<'a> ReplicaState<'a> {
         (self.now.leader, self.now.last_leader, self.new_epoch) = (id, BrokerId::NONE, true);
     }
 
+    /// Moves the lead to a member of the ISR by plan: through the leader if that is able, otherwise at once.
+    pub(super) fn pass_lead(&mut self, id: BrokerId) {
+        match self.can_hand_over() {
+            true => self.successor = Some(id),
+            false => self.lead(id),
+        }
+    }
+
+    /// Lets the successor lead, if it is still wanted.
+    pub(super) fn hand_over(&mut self) {
+        if let Some(id) = self.successor.filter(|id| self.wanted_successor() == Some(*id)) {
+            self.lead(id);
+        }
+    }
+
+    /// True if the leader can see to it that a successor has its records.
+    fn can_hand_over(&self) -> bool {
+        let (nodes, leader) = (self.nodes, self.now.leader);
+        nodes.hand_over && nodes.is_active(leader) && nodes.fitness(self.id, leader) <= Fitness::Drained
+    }
+
+    /// The successor that a reassignment waits for, or the named one while the reason for it lasts.
+    fn wanted_successor(&self) -> Option<BrokerId> {
+        let (now, nodes) = (&self.now, self.nodes);
+        if !self.can_hand_over() {
+            return None;
+        }
+        if now.removing.contains(&now.leader) && self.is_move_complete() {
+            return self.best(&select(&now.isr, |id| !now.removing.contains(&id)));
+        }
+        let is_preferred = |id: BrokerId| now.replicas.first() == Some(&id) && nodes.is_welcome(self.id, now, id);
+        self.successor.filter(|id| *id != now.leader && (is_preferred(*id) || nodes.relief(self.id, now) == Some(*id)))
+    }
+
     /// Finds a leader if there is none: from the ISR, else from the ELR. Otherwise the partition waits, unless `unclean` allows a loss or
     /// nobody is left to wait for and the last leader is back.
     pub(super) fn elect(&mut self, unclean: bool) {
@@ -181,7 +238,7 @@ impl<'a> ReplicaState<'a> {
 
     /// Starts a reassignment, or replaces the one that runs. Returns false and changes nothing if that would drop the only replicas that
     /// have all records, which can be those that the replaced reassignment has added. If it would leave fewer of them than min ISR, they
-    /// stay until the new reassignment ends.
+    /// stay until the new reassignment ends. So does a leader that has to hand over first.
     pub(super) fn move_to(&mut self, target: &[BrokerId]) -> bool {
         let origin = self.now.origin();
         let stays = |id: &BrokerId| target.contains(id) || origin.contains(id);
@@ -197,24 +254,39 @@ impl<'a> ReplicaState<'a> {
         let is_eligible = |id: &BrokerId| self.now.isr.contains(id) || self.now.elr.contains(id);
         let too_few =
             self.now.replicas.iter().filter(|id| stays(id) && is_eligible(id)).count() < self.now.min_isr(self.promise.min_insync_replicas);
-        let removing = select(&self.now.replicas, |id| !target.contains(&id) && (origin.contains(&id) || too_few && is_eligible(&id)));
+        let is_needed = |id: BrokerId| too_few && is_eligible(&id) || id == self.now.leader && self.can_hand_over();
+        let removing = select(&self.now.replicas, |id| !target.contains(&id) && (origin.contains(&id) || is_needed(id)));
         self.set_replicas(target.iter().chain(&*removing).copied().collect());
         self.now.adding = select(&self.now.replicas, |id| !origin.contains(&id));
         (self.now.removing, self.now.planned) = (removing, Arc::default());
         true
     }
 
-    /// Ends the reassignment if all added replicas are in sync, and if dropping the others leaves the partition as safe as it was.
-    fn complete_move(&mut self) {
+    /// True if all added replicas are in sync, and if dropping the others leaves the partition as safe as it was.
+    fn is_move_complete(&self) -> bool {
         let now = &self.now;
         if !now.is_moving() || !now.adding.iter().all(|id| now.isr.contains(id) || now.removing.contains(id)) {
-            return;
+            return false;
         }
         let target = select(&now.replicas, |id| !now.removing.contains(&id));
         let staying = select(&now.isr, |id| target.contains(&id));
         let as_before = now.isr.iter().filter(|id| !now.adding.contains(id)).count().min(target.len());
-        if staying.len() >= min_isr(self.promise.min_insync_replicas, target.len()).max(as_before) && self.best(&staying).is_some() {
-            self.set_replicas(target);
+        staying.len() >= min_isr(self.promise.min_insync_replicas, target.len()).max(as_before)
+            && self.best(&staying).is_some()
+            && !now.removing.iter().any(|id| self.must_keep(*id))
+    }
+
+    /// True for a replica that a repair was replacing when an unclean election happened. Only an operator gives up what it may have.
+    fn must_keep(&self, id: BrokerId) -> bool {
+        let (nodes, replica) = (self.nodes, (self.id, id));
+        let was_passed_over = self.unclean && !planted!(RepairAfterUncleanElection) || nodes.spared.contains(&replica);
+        was_passed_over && nodes.repairs.contains_key(&replica) && !self.now.isr.contains(&id) && !nodes.leaving.contains(&id)
+    }
+
+    /// Ends the reassignment if it is complete, unless the leader has to hand over first.
+    fn complete_move(&mut self) {
+        if self.is_move_complete() && !(self.now.removing.contains(&self.now.leader) && self.can_hand_over()) {
+            self.set_replicas(select(&self.now.replicas, |id| !self.now.removing.contains(&id)));
             (self.now.adding, self.now.removing) = (Arc::default(), Arc::default());
         }
     }
@@ -236,6 +308,9 @@ impl<'a> ReplicaState<'a> {
         self.elect(false);
         if self.now.isr.len() >= self.now.min_isr(self.promise.min_insync_replicas) && !planted!(ElrKept) {
             self.now.elr = Arc::default();
+        }
+        if let Some(successor) = self.wanted_successor() {
+            self.now.last_leader = successor;
         }
         if self.new_epoch {
             self.now.leader_epoch = self.now.leader_epoch.next();

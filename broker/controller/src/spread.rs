@@ -94,7 +94,7 @@ impl Spread {
             active.min_by_key(|node| (node.full, node.leaders[0], node.replicas[0], node.shards[node.shard(tp)].1, node.leaders[1]))?;
         let (mut replicas, round) = (vec![leader.id], leader.leaders[1]);
         while replicas.len() < factor
-            && let Some(next) = self.best(tp, &replicas, self.start + round)
+            && let Some(next) = self.best(tp, &replicas, self.start + round, |_| true)
         {
             replicas.push(next.id);
         }
@@ -108,17 +108,27 @@ impl Spread {
 
     /// An active node for one more replica of an existing partition.
     pub(super) fn one_more(&mut self, tp: TopicPartition, replicas: &[BrokerId]) -> Option<BrokerId> {
-        let id = self.best(tp, replicas, self.start).filter(|node| node.active)?.id;
+        self.one_more_of(tp, replicas, |_| true)
+    }
+
+    /// The same among the nodes that pass a test.
+    pub(super) fn one_more_of(
+        &mut self,
+        tp: TopicPartition,
+        replicas: &[BrokerId],
+        is_able: impl Fn(BrokerId) -> bool,
+    ) -> Option<BrokerId> {
+        let id = self.best(tp, replicas, self.start, is_able).filter(|node| node.active)?.id;
         let at = self.find(id)?;
         self.nodes[at].add(tp, false, 0..2);
         Some(id)
     }
 
-    fn best(&self, tp: TopicPartition, taken: &[BrokerId], start: usize) -> Option<&Load> {
+    fn best(&self, tp: TopicPartition, taken: &[BrokerId], start: usize, is_able: impl Fn(BrokerId) -> bool) -> Option<&Load> {
         let racks: Vec<&Arc<str>> = taken.iter().filter_map(|id| self.nodes[self.find(*id)?].rack.as_ref()).collect();
         let in_rack = |node: &Load| racks.iter().filter(|rack| Some(**rack) == node.rack.as_ref()).count();
         self.in_turn(start)
-            .filter(|node| !taken.contains(&node.id))
+            .filter(|node| !taken.contains(&node.id) && is_able(node.id))
             .min_by_key(|node| (!node.active, in_rack(node), node.full, node.replicas[0], node.shards[node.shard(tp)].0, node.replicas[1]))
     }
 

@@ -12,7 +12,7 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 use super::decide::decide;
 use super::decision::{ConfigValidator, ControllerLimits, Decision, Env, Randomness};
 use crate::api::{
-    ApiError, BrokerRegistration, ConfigAlteration, ControllerRequest, ControllerResponse, CreatedTopic, IsrChange, NewTopic,
+    ApiError, BrokerRegistration, ConfigAlteration, ControllerRequest, ControllerResponse, CreatedTopic, Handover, IsrChange, NewTopic,
     NodeRegistration,
 };
 
@@ -195,6 +195,22 @@ impl World {
         let isr = isr.iter().map(|id| (*id, self.epoch(id.get()))).collect();
         let change = IsrChange { partition: tp, leader_epoch: now.leader_epoch, partition_epoch: now.partition_epoch, isr };
         ControllerRequest::AlterPartitions { broker: now.leader, broker_epoch: self.epoch(now.leader.get()), changes: vec![change] }
+    }
+
+    /// The requests of all leaders that have a successor.
+    pub fn handovers(&self) -> Vec<ControllerRequest> {
+        let request = |(partition, now): (TopicPartition, &PartitionImage)| {
+            let ready = vec![Handover { partition, partition_epoch: now.partition_epoch }];
+            ControllerRequest::HandOver { leader: now.leader, ready }
+        };
+        self.image.partitions().filter(|(_, now)| now.successor().is_some()).map(request).collect()
+    }
+
+    /// All these leaders hand over.
+    pub fn hand_over(&mut self) {
+        for request in self.handovers() {
+            self.submit(&request);
+        }
     }
 
     pub fn set(&mut self, resource: ConfigResource, key: &str, value: Option<&str>) -> Result<(), ApiError> {

@@ -10,6 +10,8 @@ use super::image::{ConfigResource, MetadataImage};
 
 /// The setting that is `true` while a node refuses records for lack of room.
 pub const FULL_KEY: &str = "broker.disk.full";
+/// The setting that is `true` while a node's own disk makes its producers miss the latency objective.
+pub const SLOW_KEY: &str = "broker.disk.slow";
 /// The setting that lists the replicas of a node that cannot be read completely, as `TOPIC:PARTITION,...`.
 pub const DAMAGED_KEY: &str = "broker.damaged.replicas";
 

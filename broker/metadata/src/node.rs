@@ -91,6 +91,11 @@ impl MetadataImage {
         self.is_set(id, super::disks::FULL_KEY)
     }
 
+    /// True if the node runs, and gives up its leads because its disk is slow.
+    pub fn is_slow(&self, id: BrokerId) -> bool {
+        self.is_set(id, super::disks::SLOW_KEY) && self.is_active(id)
+    }
+
     fn is_set(&self, id: BrokerId, key: &str) -> bool {
         self.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(key)).is_some_and(|value| &**value == "true")
     }

@@ -43,7 +43,8 @@ pub struct PartitionImage {
     /// Leader epoch of the last unclean election; -1 if there was none.
     pub unclean_epoch: LeaderEpoch,
     /// While there is no leader: the last one, unless it has lost its copy. Otherwise -1, or the [`directory_mark`] of the last leader's
-    /// data directory while another one has its place, or its [`copy_mark`].
+    /// data directory while another one has its place, or its [`copy_mark`]. While there is a leader: -1, or its
+    /// [`PartitionImage::successor`].
     pub last_leader: BrokerId,
 }
 
@@ -78,7 +79,13 @@ impl PartitionImage {
 
     /// The last leader of a partition without a leader, if it still has its copy.
     pub fn last_holder(&self) -> Option<BrokerId> {
-        Some(self.last_leader).filter(|id| id.get() >= 0)
+        Some(self.last_leader).filter(|id| id.get() >= 0 && self.leader == BrokerId::NONE)
+    }
+
+    /// The follower in sync that is to lead as soon as the leader confirms that it has every acknowledged record. It shares a field with
+    /// the last leader, so that snapshots keep their format. Needs `balance.version` 1.
+    pub fn successor(&self) -> Option<BrokerId> {
+        Some(self.last_leader).filter(|id| self.leader != BrokerId::NONE && *id != self.leader && self.isr.contains(id))
     }
 
     /// The last leader of a partition without a leader, if it has returned with a copy of its data directory.

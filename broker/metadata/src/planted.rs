@@ -90,6 +90,16 @@ pub mod bugs {
         UnreachableLeaderKept,
         /// Each request for a vote dials anew, and gives up after the election timeout.
         VoteDialsAnew,
+        /// A planned change of leader happens at once, whatever the successor has.
+        LeadMovedAtOnce,
+        /// acks=1 does not wait for the successor while the controller is asked to let it lead.
+        AcknowledgedDuringHandover,
+        /// A new replica reports records that it has not flushed, so the old one is removed too early.
+        RemovedBeforeFlush,
+        /// The replicas of a partition without a leader are replaced.
+        RepairWithoutLeader,
+        /// Repair replaces a replica that was absent during an unclean election.
+        RepairAfterUncleanElection,
         /// An imported partition keeps a leader epoch below that of its source.
         EpochNotRaised,
         /// The cluster hands out producer ids that imported batches have.

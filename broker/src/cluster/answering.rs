@@ -155,8 +155,8 @@ impl<D: Disk> Node<D> {
 
 /// True for the requests that the leader makes after its own checks. No node forwards them.
 pub(super) fn is_leaders_own(request: &ControllerRequest) -> bool {
-    use ControllerRequest::{FenceBroker, FinishUpgrade, Maintain, OnBehalf, RegisterBroker, RegisterNode, ReportRoom};
+    use ControllerRequest::{FenceBroker, FinishUpgrade, Maintain, OnBehalf, RegisterBroker, RegisterNode, Repair, ReportRoom};
     matches!(request, RegisterBroker(_) | RegisterNode(_) | FenceBroker { .. } | Maintain { .. } | ReportRoom { .. })
-        || matches!(request, FinishUpgrade { .. })
+        || matches!(request, FinishUpgrade { .. } | Repair(_))
         || matches!(request, OnBehalf { request, .. } if is_leaders_own(request))
 }

@@ -29,6 +29,7 @@ impl<D: Disk> Node<D> {
         self.spawn(async |node| node.watch().await);
         self.spawn(async |node| node.change_members().await);
         self.spawn(async |node| node.maintain().await);
+        self.spawn(async |node| node.repair().await);
         self.spawn(async |node| node.lead_from_best_place().await);
     }
 
@@ -119,8 +120,8 @@ impl<D: Disk> Node<D> {
             let image = member.quorum.image();
             // An image from before this leader's first entry may lack registrations.
             let is_current = image.position.quorum_epoch == status.term && !self.leaving.get();
-            let Some(change) = voters::next_change(&status, &voters::candidates(&image), image.wanted_voters()).filter(|_| is_current)
-            else {
+            let candidates = voters::candidates_with(&image, self.sessions.borrow().absences.lost());
+            let Some(change) = voters::next_change(&status, &candidates, image.wanted_voters()).filter(|_| is_current) else {
                 continue;
             };
             let Some(_turn) = self.take_turn() else { continue };

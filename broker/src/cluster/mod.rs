@@ -2,17 +2,18 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `founding`, `admission`, `vacancy`, `sessions`, `voters`, `lease`, `readiness` | the decisions, pure |
+//! | `founding`, `admission`, `vacancy`, `sessions`, `absences`, `voters`, `lease`, `readiness` | the decisions, pure |
 //! | `joining`, `ran_alone`, `node_file`, `further_dirs` | the start: finding the cluster, registering, and what the disks remember |
 //! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
 //! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
-//! | `answering`, `leading`, `reach` | replies to other nodes; what the quorum's leader does by itself |
+//! | `answering`, `leading`, `reach`, `repairing` | replies to other nodes; what the quorum's leader does by itself |
 //! | `succession` | what the leader does before one data directory takes the place of another |
 //! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
 //! | `forwarding`, `living`, `describing` | requests to the controller; heartbeats and the controlled stop; state of the quorum |
 //!
 //! All of it runs on the metadata shard. Caller: `start/`.
 
+mod absences;
 mod admission;
 mod answering;
 mod calls;
@@ -36,6 +37,7 @@ pub(crate) mod place_file;
 mod ran_alone;
 mod reach;
 mod readiness;
+mod repairing;
 mod sessions;
 mod succession;
 mod vacancy;

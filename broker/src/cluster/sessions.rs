@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use coreline_wire::ids::BrokerId;
 
+use super::absences::Absences;
+
 /// A node that is live and has room for this long gets its preferred partitions back.
 const STEADY_AFTER: Duration = Duration::from_secs(30);
 
@@ -16,6 +18,8 @@ pub(super) type Run = (BrokerId, i64);
 pub(super) struct Sessions {
     live: BTreeMap<Run, Session>,
     reviewed_at: Option<Instant>,
+    /// The nodes and disks that are away. Like the sessions, they begin anew with each election.
+    pub(super) absences: Absences,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -1,12 +1,14 @@
 //! Decides the next change of the quorum's members from the registered nodes. Pure.
 //!
 //! Every registered log is a member. One of them votes in a cluster of one or two nodes, three from three nodes on, five on request. A
-//! voter stays until its log is replaced, its node is decommissioned or a node of an emptier rack can vote. Only a node that is live and
-//! has caught up gets a vote.
+//! voter stays until its log is replaced, its node is decommissioned, or another can vote that is in an emptier rack or takes the place of
+//! a node under repair. Only a node that is live and has caught up gets a vote.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+
+use coreline_wire::ids::BrokerId;
 
 use crate::metadata::MetadataImage;
 use crate::quorum::member::{MemberChange, QuorumStatus};
@@ -27,13 +29,21 @@ pub(super) struct Candidate {
     active: bool,
     /// It is not being decommissioned.
     stays: bool,
+    /// It has been fenced for `balance.repair.after.ms`. It votes only if no other node can, so the voters never become fewer.
+    is_lost: bool,
 }
 
 /// The registered nodes, by node id.
 pub(super) fn candidates(image: &MetadataImage) -> Vec<Candidate> {
+    candidates_with(image, &[])
+}
+
+/// The same, of which some have been absent for too long.
+pub(super) fn candidates_with(image: &MetadataImage, lost: &[BrokerId]) -> Vec<Candidate> {
     let nodes = image.brokers().filter_map(|broker| {
         let (member, rack) = (broker.node.as_ref()?.member, broker.rack.clone());
-        Some(Candidate { member, rack, active: broker.is_active(), stays: !image.is_decommissioning(broker.id) })
+        let is_lost = broker.fenced && lost.contains(&broker.id);
+        Some(Candidate { member, rack, active: broker.is_active(), stays: !image.is_decommissioning(broker.id), is_lost })
     });
     nodes.collect()
 }
@@ -101,7 +111,7 @@ fn choose(status: &QuorumStatus, voters: &BTreeSet<u64>, nodes: &[Candidate], co
         let free = nodes.iter().filter(is_able).filter(|node| chosen.iter().all(|voter| voter.member != node.member));
         let best = free.min_by_key(|node| {
             let in_rack = chosen.iter().filter(|voter| voter.rack == node.rack).count();
-            (Some(node.member) != status.leader, in_rack, !voters.contains(&node.member), !is_caught_up(status, node.member))
+            (Some(node.member) != status.leader, node.is_lost, in_rack, !voters.contains(&node.member), !is_caught_up(status, node.member))
         });
         chosen.push(best?);
     }
@@ -152,7 +162,7 @@ mod tests {
     }
 
     fn nodes(members: &[u64]) -> Vec<Candidate> {
-        members.iter().map(|member| Candidate { member: *member, rack: None, active: true, stays: true }).collect()
+        members.iter().map(|member| Candidate { member: *member, rack: None, active: true, stays: true, is_lost: false }).collect()
     }
 
     fn next_change(status: &QuorumStatus, nodes: &[Candidate]) -> Option<MemberChange> {
@@ -214,6 +224,15 @@ mod tests {
         for (members, expected) in [(&[1, 2, 3, 4][..], voters([2, 3, 4])), (&[1, 2, 3], voters([2]))] {
             let mut nodes = nodes(members);
             nodes[0].stays = false;
+            assert_eq!(next_change(&status(&[1, 2, 3], members), &nodes), expected);
+        }
+    }
+
+    #[test]
+    fn a_lost_node_gives_its_vote_to_any_other_but_keeps_it_if_there_is_none() {
+        for (members, expected) in [(&[1, 2, 3, 4][..], voters([1, 3, 4])), (&[1, 2, 3], None)] {
+            let mut nodes = nodes(members);
+            nodes[1] = Candidate { rack: Some("its own".into()), active: false, is_lost: true, ..nodes[1].clone() };
             assert_eq!(next_change(&status(&[1, 2, 3], members), &nodes), expected);
         }
     }

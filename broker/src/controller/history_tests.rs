@@ -10,6 +10,7 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 use super::testing::{Seeded, World};
 use crate::config::promise::Promise;
 use crate::controller::api::*;
+use crate::controller::repair::Overdue;
 use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
 use crate::metadata::record::{decode_batch, encode_batch};
 use crate::metadata::replay::replay_batch;
@@ -99,6 +100,7 @@ impl History {
         check(!now.origin().is_empty() && !now.target().is_empty(), "there are replicas before and after a move");
         check(now.isr.iter().all(|id| image.broker(*id).is_some_and(|broker| !broker.fenced)), "a fenced node is in no ISR");
         check(now.elr.is_empty() || now.isr.len() < now.min_isr(promise.min_insync_replicas), "no ELR while the high watermark moves");
+        check(now.leader == BrokerId::NONE || now.last_leader == now.successor().unwrap_or(BrokerId::NONE), "a successor is in sync");
         match now.leader {
             BrokerId::NONE => check(now.isr.is_empty() && !now.elr.iter().any(|id| image.is_active(*id)), "whoever can lead does"),
             leader => check(now.isr.contains(&leader), "the leader is in sync"),
@@ -251,6 +253,26 @@ impl History {
         self.submit(request);
     }
 
+    fn hand_over(&mut self) {
+        for request in self.world.handovers() {
+            self.submit(request);
+            self.seen.insert("handed over");
+        }
+    }
+
+    /// Repairs as if everything that is absent had been so for long.
+    fn repair(&mut self) {
+        let nodes = self.nodes().into_iter().collect();
+        let before = self.world.image.clone();
+        let ControllerResponse::Repair(round) = self.submit(ControllerRequest::Repair(Overdue { nodes, ..Overdue::default() })) else {
+            panic!("another answer")
+        };
+        self.seen.extend((round.started > 0).then_some("repaired"));
+        for (tp, now) in self.world.image.partitions() {
+            assert_eq!(before.partition(tp).map(|was| was.target().len()), Some(now.target().len()), "a repair keeps the number: {now:?}");
+        }
+    }
+
     /// With all nodes back, leaders and the controller reach a state in which nothing is left to do.
     fn heal(&mut self) {
         for id in self.nodes() {
@@ -268,6 +290,7 @@ impl History {
                 assert_eq!(self.submit(request), ControllerResponse::AlterPartitions(vec![Ok(())]));
             }
             self.submit(maintain.clone());
+            self.hand_over();
         }
         for (_, now) in self.world.image.partitions() {
             assert!(now.leader == now.replicas[0] && now.isr.len() == now.replicas.len() && !now.is_moving(), "not at rest: {now:?}");
@@ -292,6 +315,11 @@ fn no_history_elects_a_replica_that_lacks_acknowledged_records_unnoticed() {
             History { world, random: Seeded::new(seed), complete: BTreeMap::new(), written: BTreeSet::new(), delayed: Vec::new(), seen };
         for step in 0..300 {
             history.step();
+            match step % 5 {
+                1 | 3 => history.hand_over(),
+                4 => history.repair(),
+                _ => {}
+            }
             if history.random.below(2) == 0 {
                 history.produce();
             }
@@ -307,5 +335,5 @@ fn no_history_elects_a_replica_that_lacks_acknowledged_records_unnoticed() {
         assert_eq!(replayed, history.world.image);
         seen = history.seen;
     }
-    assert_eq!(seen, BTreeSet::from(["from the ELR", "last leader", "moved", "unclean"]));
+    assert_eq!(seen, BTreeSet::from(["from the ELR", "handed over", "last leader", "moved", "repaired", "unclean"]));
 }

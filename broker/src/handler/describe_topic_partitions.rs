@@ -125,7 +125,7 @@ fn describe(image: &MetadataImage, topic: &TopicImage, page: Range<usize>, liste
             .with_replica_nodes(protocol_ids(&partition.replicas))
             .with_isr_nodes(protocol_ids(&partition.isr))
             .with_eligible_leader_replicas(Some(protocol_ids(&partition.elr)))
-            .with_last_known_elr(Some(Some(BrokerId(partition.last_leader.get())).into_iter().filter(|id| id.0 >= 0).collect()))
+            .with_last_known_elr(Some(partition.last_holder().into_iter().map(|id| BrokerId(id.get())).collect()))
             .with_offline_replicas(offline(image, partition, listener))
     });
     DescribeTopicPartitionsResponseTopic::default()

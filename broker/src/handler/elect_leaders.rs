@@ -4,6 +4,7 @@
 //! - v2: flexible
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_wire::error_code::ErrorCode;
@@ -15,7 +16,15 @@ use super::codec;
 use crate::controller::api::{ElectionType, Elections};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
 use crate::request::{HandlerResult, RequestContext};
+use crate::runtime::clock;
+use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
+use crate::time;
+
+/// Longest wait for the leaders to hand over, which covers their first four attempts.
+const HANDED_OVER_WITHIN: Duration = Duration::from_secs(5);
+/// Time between two looks at the metadata meanwhile.
+const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// Responds when the new leaders are active.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -31,13 +40,40 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
                 .as_ref()
                 .map(|topics| topics.iter().map(|topic| (topic.topic.to_string(), topic.partitions.clone())).collect());
             match ask_controller(shard, ctx, ControllerRequest::ElectLeaders { kind, topics }, request.timeout_ms).await {
-                Ok(ControllerResponse::ElectLeaders(elections)) => Ok(elections),
+                Ok(ControllerResponse::ElectLeaders(mut elections)) => {
+                    if kind == ElectionType::Preferred {
+                        wait_for_handovers(shard, &mut elections, request.timeout_ms).await;
+                    }
+                    Ok(elections)
+                }
                 Ok(_) => Err(wrong_answer()),
                 Err(error) => Err(error),
             }
         }
     };
     codec::encode(ctx, &answer(&request, outcome, ctx.api_version))
+}
+
+/// Waits until the leaders have handed over. A change that takes too long is reported as failed, but the leader keeps trying.
+async fn wait_for_handovers(shard: &Shard, elections: &mut [Elections], timeout_ms: i32) {
+    // The client must still be there for the answer.
+    let deadline = time::now() + HANDED_OVER_WITHIN.min(Duration::from_millis(timeout_ms.unsigned_abs().into()) / 2);
+    let elected = elections.iter_mut().flat_map(|(topic, results)| {
+        let topic = topic.as_str();
+        results.iter_mut().filter(|(_, result)| result.is_ok()).map(move |(index, result)| (topic, *index, result))
+    });
+    let mut pace = Pace::new();
+    for (topic, index, result) in elected {
+        pace.step().await;
+        let state = || shard.image().topic_by_name(topic).and_then(|topic| topic.partition(index).cloned());
+        while state().is_some_and(|now| now.successor().is_some()) && time::now() < deadline {
+            clock::sleep(LOOK_EVERY).await;
+        }
+        if state().is_some_and(|now| now.replicas.first() != Some(&now.leader)) {
+            let why = "The preferred replica does not have all records yet. It leads when it has caught up.";
+            *result = Err(ApiError::new(ErrorCode::PreferredLeaderNotAvailable, why));
+        }
+    }
 }
 
 pub(super) fn answer(request: &ElectLeadersRequest, outcome: Result<Vec<Elections>, ApiError>, version: i16) -> ElectLeadersResponse {

@@ -19,6 +19,7 @@ use coreline_wire::record::batch::{BatchHeader, Origin, RawBatch, ValidBatch};
 use super::admission::Admission;
 use super::claim::Claim;
 use super::first_batch::{self, TRY_AGAIN, Waiting};
+use super::leader::LeaderState;
 use super::recode::{ReadHere, Unread};
 use super::schema_check::{SchemaCheck, UNSURE};
 use super::transaction::Turn;
@@ -382,8 +383,13 @@ pub(super) async fn place<D: Disk>(
     }
 }
 
-/// How long an append still has to wait because this node is handing its partitions to their followers.
+/// How long an append still has to wait because this node is handing the partition to a follower, or all of them before it stops.
 pub(super) fn held_for<D: Disk>(partitions: &PartitionManager<D>, partition: &Partition<D>) -> Option<Duration> {
+    if let Some(until_us) = partition.as_leader(LeaderState::held_until_us).flatten()
+        && let left_us @ 1.. = until_us.saturating_sub(monotonic_us())
+    {
+        return Some(Duration::from_micros(left_us));
+    }
     let left = partitions.held_until.get()?.saturating_duration_since(time::now());
     (!left.is_zero() && partition.isr().len() > 1).then_some(left)
 }
@@ -471,6 +477,7 @@ impl<D: Disk> Placed<D> {
         let (partition, end) = (&self.partition, self.end);
         let mark = match acks {
             Acks::None => return Ok(ErrorCode::None),
+            Acks::Leader if partition.acks_limit.get() < end => &partition.acks_limit,
             Acks::Leader => &partition.ack_end,
             Acks::All if crate::planted::planted!(AcknowledgedBeforeFollowers) => &partition.ack_end,
             Acks::All => &partition.high_watermark,

@@ -66,7 +66,7 @@ impl<D: Disk> Partition<D> {
 
     /// The position to report to the leader of `epoch`.
     pub fn follower_position(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
-        self.following(epoch).map(|_| self.log.position())
+        self.following(epoch).map(|_| LogPosition { ack_end: self.reported_end(epoch), ..self.log.position() })
     }
 
     /// Tells `changes` whenever the position of this follower has moved.
@@ -188,7 +188,7 @@ impl<D: Disk> Partition<D> {
         Ok(changed?)
     }
 
-    fn is_electable(&self) -> bool {
+    pub(super) fn is_electable(&self) -> bool {
         let assigned = self.assigned.borrow();
         assigned.isr.contains(&self.broker) || assigned.elr.contains(&self.broker)
     }

@@ -11,6 +11,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::changes::Number;
 use super::divergence::{self, LogPosition, LogShape, Mismatch};
+use super::handover::Handover;
 use crate::metadata::PartitionImage;
 use crate::planted::planted;
 
@@ -80,6 +81,8 @@ pub struct LeaderState {
     pub(super) proposal: Option<Vec<(BrokerId, i64)>>,
     /// When the proposal was made, if it removes a replica.
     pub(super) shrinking_since_us: Option<u64>,
+    /// Set while the metadata name a successor.
+    pub(super) handover: Option<Box<Handover>>,
 }
 
 impl LeaderState {
@@ -97,6 +100,7 @@ impl LeaderState {
             followers: Vec::new(),
             proposal: None,
             shrinking_since_us: None,
+            handover: None,
         };
         state.apply(image, min_isr, now_us);
         state
@@ -119,6 +123,7 @@ impl LeaderState {
             (self.proposal, self.shrinking_since_us) = (None, None);
         }
         (self.partition_epoch, self.isr, self.min_isr) = (image.partition_epoch, Arc::clone(&image.isr), min_isr);
+        self.set_successor(image.successor());
         self.followers.retain(|follower| image.replicas.contains(&follower.id));
         for &id in image.replicas.iter() {
             if id != self.id && self.followers.iter().all(|follower| follower.id != id) {

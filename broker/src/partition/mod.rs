@@ -16,6 +16,7 @@ pub mod fetch;
 pub mod first_batch;
 mod follower_wait;
 pub mod following;
+pub mod handover;
 pub mod import;
 pub mod isr;
 pub mod leader;
@@ -25,6 +26,7 @@ pub mod lookup;
 pub mod manager;
 pub mod messages;
 mod moves;
+mod new_replica;
 mod reborn;
 pub mod recode;
 mod relations;
@@ -168,6 +170,8 @@ pub struct Partition<D: Disk> {
     /// Records below this offset satisfy the topic's durability class on this node (flushed, unless the topic requires less). acks=1 waits
     /// for this offset.
     pub ack_end: Watermark,
+    /// acks=1 also waits for this offset. It is `Offset::MAX` except during a planned change of leader.
+    acks_limit: Watermark,
     /// The last stable offset, for readers of committed records. Only kept up to date while they wait for it.
     stable: Watermark,
     notes: RefCell<transaction::Notes>,
@@ -179,6 +183,7 @@ pub struct Partition<D: Disk> {
     role: RefCell<Role>,
     trust: RefCell<Trust>,
     absence: Cell<following::Absence>,
+    copy_flush: Cell<new_replica::CopyFlush>,
     /// The partition in the newest metadata.
     assigned: RefCell<PartitionImage>,
     lost_leads: Cell<LostLeads>,
@@ -212,6 +217,7 @@ impl<D: Disk> Partition<D> {
             topic,
             high_watermark: Watermark::new(high_watermark),
             ack_end: Watermark::new(log.ack_end_offset()),
+            acks_limit: Watermark::new(Offset::MAX),
             stable: Watermark::new(Offset::ZERO),
             notes: RefCell::default(),
             is_watched: Cell::new(false),
@@ -220,6 +226,7 @@ impl<D: Disk> Partition<D> {
             role: RefCell::new(Role::follower(LeaderEpoch::NONE)),
             trust: RefCell::new(Trust::at_opening(image, broker)),
             absence: Cell::default(),
+            copy_flush: Cell::default(),
             assigned: RefCell::new(image.clone()),
             lost_leads: Cell::default(),
             follower_wait: Cell::default(),
@@ -319,6 +326,12 @@ impl<D: Disk> Partition<D> {
                     if leader.serves_consumers(watcher.node) { watcher.tell() } else { watcher.changes.defer(watcher.number) }
                 }
             }
+        }
+        let acks_limit = role.leader().map_or(Offset::MAX, leader::LeaderState::acks_limit);
+        if acks_limit < self.acks_limit.get() {
+            self.acks_limit.reset(acks_limit);
+        } else {
+            self.acks_limit.advance(acks_limit);
         }
         self.check_offsets(&role);
     }
@@ -448,6 +461,7 @@ impl<D: Disk> Partition<D> {
         self.high_watermark.close();
         self.stable.close();
         self.ack_end.close();
+        self.acks_limit.close();
         self.watchers.take().iter().for_each(Watcher::tell);
     }
 }

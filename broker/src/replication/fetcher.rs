@@ -177,7 +177,9 @@ async fn take_records<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherSt
     }
     match append_all(follower, &partition, state, records, batches, pace).await {
         Ok(()) => {
-            partition.learn(FollowerState { epoch, high_watermark: records.high_watermark, log_start: records.log_start });
+            let leader = FollowerState { epoch, high_watermark: records.high_watermark, log_start: records.log_start };
+            partition.learn(leader);
+            partition.flush_copy(leader);
             follower.repairs.follow_log_start(&partition);
             state.borrow_mut().succeeded(records.number);
         }

@@ -6,7 +6,7 @@
 //!     |                     <-- records, offsets -----                          --> isr_keeper --> controller
 //!  repairs: truncation, log start                       pace, throttles: how fast replicas catch up
 //!  damage, disks: replicas that cannot be read or written
-//!  takeover: leaders that cannot be reached
+//!  takeover: leaders that cannot be reached             handovers: planned changes of leader
 //! ```
 //! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
 //! catch up, so that those in sync never wait behind old records.
@@ -17,6 +17,7 @@ mod fetcher;
 mod fetcher_state;
 #[cfg(any(test, debug_assertions))]
 pub mod fuzz;
+mod handovers;
 mod isr_keeper;
 mod messages;
 mod pace;
@@ -53,6 +54,7 @@ use crate::shard::Shard;
 use crate::time;
 use fetcher::LeaderShard;
 use fetcher_state::FetcherState;
+use handovers::Handovers;
 use isr_keeper::IsrKeeper;
 use repairs::Repairs;
 use throttles::Throttles;
@@ -65,7 +67,7 @@ const HELD_POLL: Duration = Duration::from_millis(1);
 /// The replication of one shard.
 pub struct Replication {
     replicas: Rc<dyn Running>,
-    keeping: [Task<()>; 3],
+    keeping: [Task<()>; 4],
     /// They change logs, and are never cancelled.
     changing: [Task<()>; 2],
 }
@@ -82,6 +84,7 @@ impl Replication {
             followed: RefCell::default(),
             disks: RefCell::new(Disks::of(&partitions.image())),
             keeper: IsrKeeper::default(),
+            handovers: Handovers::default(),
             repairs: Repairs::new(),
             throttles: Throttles::new(shard.quotas.catch_up()),
             stopped: Watermark::new(0),
@@ -105,6 +108,8 @@ impl Replication {
                 task_queue::spawn(Queue::Background, "isr", isr_keeper::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "replica_damage", damage::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", takeover::run(Rc::clone(&replicas))),
+                // Producers wait for it.
+                task_queue::spawn(Queue::Produce, "isr", handovers::run(Rc::clone(&replicas))),
             ],
             changing: [
                 task_queue::spawn(Queue::Background, "replica_repair", repairs::run(Rc::clone(&replicas))),
@@ -151,6 +156,7 @@ struct Replicas<D: Disk> {
     /// As of the last publication.
     disks: RefCell<Disks>,
     keeper: IsrKeeper,
+    handovers: Handovers,
     repairs: Repairs<D>,
     throttles: Throttles,
     /// 1 after the stop.
@@ -212,6 +218,7 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
             Some((leader, epoch)) => self.fetcher(leader).borrow_mut().follow(id, epoch),
             None => self.look_for_candidate(partition),
         }
+        self.handovers.look_at(partition);
     }
 
     fn appended(&self, partition: &Partition<D>) {

@@ -1,7 +1,7 @@
 //! The settings that tell the controller what to do with the nodes of a cluster. They exist only in the metadata log, not in files.
 
 use super::key::{Key, Kind, Spec};
-use crate::disks::{DAMAGED_KEY, FULL_KEY};
+use crate::disks::{DAMAGED_KEY, FULL_KEY, SLOW_KEY};
 use crate::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
 use crate::placement::LAYOUT_KEY;
 
@@ -13,6 +13,7 @@ pub static NODE_KEYS: &[Key] = &[
         "The node's replicas move to other nodes, and then it is taken out of the cluster. Set by `coreline cluster decommission`.",
     ),
     switch(FULL_KEY, "The node refuses records for lack of room, so other replicas lead and are in sync. Only the cluster sets it."),
+    switch(SLOW_KEY, "The node's disk makes producers miss `latency.objective.ms`, so other replicas lead. Only the cluster sets it."),
     Key {
         name: DAMAGED_KEY,
         kind: Kind::String,

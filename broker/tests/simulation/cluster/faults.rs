@@ -150,6 +150,9 @@ impl Faults {
     /// A few faults, some in quick succession or aimed at a moment; then everything heals and all nodes run again.
     pub(super) async fn round(&mut self) {
         self.wait(self.shape.calm / 5).await;
+        if self.shape.has_repair {
+            self.begin_repair().await;
+        }
         let (mut aimed, mut left) = (None, 1 + self.rng.below(6));
         while left > 0 {
             let (kind, node) = (pick(&mut self.rng, &self.shape.kinds), aimed.take().unwrap_or_else(|| self.victim()));
@@ -185,6 +188,21 @@ impl Faults {
         self.nodes.heal();
         if self.rng.percent(60) {
             self.wait_until_whole().await;
+        }
+    }
+
+    /// Keeps a node down until one of its replicas is being replaced, so that the next faults meet a repair.
+    async fn begin_repair(&mut self) {
+        let node = self.victim();
+        let Some(id) = self.nodes.id(node) else { return };
+        self.kill(node, Loss::Process);
+        for _ in 0..1_000 {
+            let image = replicas::newest_image(&self.nodes);
+            if image.is_some_and(|image| image.partitions().any(|(_, partition)| partition.removing.contains(&id))) {
+                self.nodes.count("faults during a repair");
+                return self.wait(20 * self.shape.latency).await;
+            }
+            clock::sleep(Duration::from_millis(5)).await;
         }
     }
 

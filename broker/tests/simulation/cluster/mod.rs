@@ -5,6 +5,7 @@
 mod disks;
 mod faults;
 mod garbage;
+mod handover;
 mod health;
 mod invariants;
 mod keys;
@@ -17,6 +18,7 @@ mod operator;
 #[cfg(debug_assertions)]
 mod planted;
 mod probe;
+mod repair;
 mod replicas;
 mod replication;
 mod returns;
@@ -78,6 +80,7 @@ pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
         ("shared memory lost in class replicated", 200),
         ("shared memory lost in class memory", 400),
         ("snapshots restored in place", 200),
+        ("faults during a repair", 100),
         ("snapshots that lack committed records", 200),
     ];
     faults::NAMES.iter().map(|name| (*name, 200)).chain(checks).collect()
@@ -101,6 +104,7 @@ fn run_seed(seed: u64, has_transactions: bool, has_share_group: bool) -> Ran {
     let shape = Shape { has_streams: seed % 5 == 1, ..Shape::new(&mut rng) };
     let shape = if has_transactions { shape.with_transactions(&mut rng) } else { shape };
     let shape = if has_share_group { shape.with_share_group() } else { shape };
+    let shape = if shape.nodes > 3 && seed % 3 == 2 { shape.with_repair() } else { shape };
     tracing::info!(?shape);
     let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
     let mut watch = Watch::new(&nodes, &weak);

@@ -3,8 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_broker::metadata::PartitionImage;
 use coreline_broker::metrics::{Counter, Gauge};
 use coreline_broker::partition::Partition;
+use coreline_broker::planted::bugs::{Bug, PLANTED};
 use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::{SimulatedTask, Simulation, spawn_on};
 use coreline_broker::shard::Shard;
@@ -46,12 +48,28 @@ pub(super) fn play(settings: &'static [&str], configs: &'static [(&str, &str)], 
     for seed in crate::seeds::seeds(1) {
         let simulation = Simulation::new(seed);
         let playing = async move {
-            let set = Scene::set(Nodes::fixed(5, settings, seed), configs).await;
+            let nodes = Nodes::fixed(5, settings, seed);
+            if settings.contains(&"log.dirs=/data,/more") {
+                nodes.all().for_each(|node| nodes.add_disk(node));
+            }
+            let set = Scene::set(nodes, configs).await;
             scene(set.clone()).await;
             set.nodes.end();
         };
         simulation.run(spawn_on(0, playing)).expect("all tasks wait, but no timer is left");
     }
+}
+
+/// Checks that a scene fails with these words if the bug is planted. A release build has no planted bugs.
+pub(super) fn finds(bug: Bug, words: &str, scene: impl Fn()) {
+    if !cfg!(debug_assertions) {
+        return;
+    }
+    PLANTED.set(Some(bug));
+    let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(scene));
+    PLANTED.set(None);
+    let failure = outcome.err().and_then(|panic| panic.downcast::<String>().ok());
+    assert!(failure.as_ref().is_some_and(|text| text.contains(words)), "{bug:?} is not found: {failure:?}");
 }
 
 pub(super) async fn sleep_ms(ms: u64) {
@@ -136,6 +154,11 @@ impl Scene {
         let topic = ReassignableTopic::default().with_name(text(TOPIC).into()).with_partitions(vec![part]);
         let moved = self.call(self.outsider, 0, AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])).await;
         assert_eq!(moved.responses[0].partitions[0].error_code, 0, "{moved:?}");
+    }
+
+    /// The partition in the newest metadata of any node.
+    pub(super) fn partition(&self) -> PartitionImage {
+        newest_image(&self.nodes).unwrap().topic_by_name(TOPIC).unwrap().partitions[0].clone()
     }
 
     /// A node's replica.

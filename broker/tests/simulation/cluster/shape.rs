@@ -32,6 +32,8 @@ pub(super) struct Shape {
     pub(super) keyed: Option<Cleanup>,
     pub(super) transactions: Option<Transactions>,
     pub(super) has_share_group: bool,
+    /// Absent replicas are replaced after a second, and each round of faults begins with that.
+    pub(super) has_repair: bool,
     /// Longest pause of a producer.
     pub(super) pause: Duration,
     /// The group of each consumer, as an index.
@@ -78,6 +80,7 @@ impl Shape {
             keyed,
             transactions: None,
             has_share_group: false,
+            has_repair: false,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),
             has_streams: false,
             members: pick::<&[usize]>(rng, &[&[], &[], &[], &[0], &[1], &[0], &[1], &[0, 1]]).to_vec(),
@@ -101,6 +104,11 @@ impl Shape {
             calm: Duration::from_secs(5),
             ..short
         }
+    }
+
+    pub(super) fn with_repair(mut self) -> Shape {
+        self.settings.push("balance.repair.after.ms=1000".to_owned());
+        Shape { has_repair: true, ..self }
     }
 
     pub(super) fn with_share_group(mut self) -> Shape {
