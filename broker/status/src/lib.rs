@@ -7,10 +7,12 @@
 //! | `latency/` | the samples of requests, and why they are slow |
 //! | `activity` | the rates of topics, and the history of rates and lags |
 //! | `lag` | the lag of a group |
-//! | `plan` | where replicas go |
+//! | `plan` | where replicas go on command |
+//! | `balance/` | what the controller moves by itself, by measured load |
 //! | `inspect` | what a running broker adds to a debug bundle |
 
 pub mod activity;
+pub mod balance;
 pub mod health;
 pub mod inspect;
 pub mod lag;
