@@ -196,7 +196,7 @@ pub const CLUSTER_EXAMPLES: &[(&str, &[&str])] = &[
         &["coreline cluster move orders:0 --to 2,3", "coreline cluster move orders --to 1,2 --wait", "coreline cluster move --cancel"],
     ),
     ("cluster replace", &["coreline cluster replace 2 --with 4 --wait"]),
-    ("cluster balance", &["coreline cluster balance --dry-run", "coreline cluster balance --wait"]),
+    ("cluster balance", &["coreline cluster balance --status", "coreline cluster balance --dry-run", "coreline cluster balance --wait"]),
     ("cluster drain", &["coreline cluster drain 2 && echo node 2 may be stopped"]),
     ("cluster resume", &["coreline cluster resume 2"]),
     ("cluster quorum voters", &["coreline cluster quorum voters 3"]),

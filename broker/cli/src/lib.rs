@@ -79,7 +79,7 @@ mod user;
 pub use client::metadata::LEDGER_PREFIX;
 pub use coreline_auth::{self as tls, scram};
 pub use coreline_http as https;
-pub use coreline_status::{activity, health, lag};
+pub use coreline_status::{activity, balance, health, lag};
 pub use coreline_text::{nearest, properties};
 
 use clap::Subcommand;

@@ -10,6 +10,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, Topi
 use coreline_wire::message::import::{Control, Imports};
 use serde::{Deserialize, Serialize};
 
+use super::balance::BalanceMove;
 use super::repair::{Overdue, RepairRound};
 use super::schemas::{SchemaRequest, SchemaResponse};
 use super::security::{SecurityRequest, SecurityResponse};
@@ -203,6 +204,17 @@ pub enum ControllerRequest {
     },
     /// Replace a bounded number of lost replicas, and end the repairs that are no longer needed. Submitted about once a second.
     Repair(Overdue),
+    /// Make or cancel the balancer's moves, as far as they still fit.
+    Balance(Vec<BalanceMove>),
+    /// Let the balancer move what operators have placed: drop these notes if they still have these values. The answer is `Maintained`.
+    ReleasePlacements(Vec<(TopicId, String)>),
+    /// Note whether all data directories of a node are cordoned. Sent only at `balance.version` 1. The answer is `DiskReported`.
+    ReportCordon {
+        /// Its node id.
+        id: BrokerId,
+        /// If they are, the setting that this is about; see `coreline_metadata::cordon`.
+        report: Option<String>,
+    },
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.
@@ -277,6 +289,8 @@ pub enum ControllerResponse {
     Schemas(SchemaResponse),
     /// To `Repair`.
     Repair(RepairRound),
+    /// To `Balance`: whether each move was made.
+    Balanced(Vec<bool>),
 }
 
 /// A topic to create.

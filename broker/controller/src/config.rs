@@ -11,7 +11,7 @@ use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, V
 use coreline_metadata::placement::LAYOUT_KEY;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
-use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage};
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage, cordon};
 use coreline_storage::config::DurabilityClass;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
@@ -26,7 +26,8 @@ use super::replica_state::Nodes;
 use crate::api::{ApiError, ConfigAlteration};
 
 /// The settings of a node that hold its own reports. No client changes them.
-const REPORTED_KEYS: [&str; 10] = [
+const REPORTED_KEYS: [&str; 11] = [
+    cordon::REPORT_KEY,
     FULL_KEY,
     SLOW_KEY,
     REPAIRS_KEY,

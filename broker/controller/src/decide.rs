@@ -10,8 +10,8 @@ use coreline_metadata::record::MetadataRecord;
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
-    broker, client_quota, config, disks, election, features, handover, import, isr, liveness, maintain, partitions, placement, producer_id,
-    reassign, registration, repair, schemas, security, topic,
+    balance, broker, client_quota, config, disks, election, features, handover, import, isr, liveness, maintain, partitions, placement,
+    producer_id, reassign, registration, repair, schemas, security, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
 
@@ -28,7 +28,7 @@ pub fn decide_witnessed<W: Witness>(image: &MetadataImage, request: &ControllerR
     };
     match refusal {
         Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
-        None => with_chosen_id(decide_allowed(image, request, env), env),
+        None => balance::with_placements(image, request, with_chosen_id(decide_allowed(image, request, env), env)),
     }
 }
 
@@ -78,6 +78,9 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         }
         ControllerRequest::HandOver { leader, ready } => handover::hand_over(image, *leader, ready),
         ControllerRequest::Repair(overdue) => repair::repair(image, overdue).map(ControllerResponse::Repair),
+        ControllerRequest::Balance(moves) => balance::balance(image, moves).map(ControllerResponse::Balanced),
+        ControllerRequest::ReleasePlacements(notes) => balance::release(image, notes),
+        ControllerRequest::ReportCordon { id, report } => balance::report_cordon(image, *id, report.as_deref()),
         ControllerRequest::ReportSlow { id, epoch, slow } => disks::report_slow(image, *id, *epoch, *slow),
         ControllerRequest::ReportHindered { id, epoch, changes } => disks::report_hindered(image, (*id, *epoch), changes),
         ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),

@@ -3,13 +3,16 @@
 //! `api` has the requests and answers. `decide` and the files it calls are pure functions of image, request, limits and randomness.
 //! The broker's `controller/driver.rs` runs them on the metadata shard, and every shard sends its requests through `client`.
 //!
-//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `handover`, `reassign`, `repair` and `maintain` change
+//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `handover`, `reassign`, `repair`, `balance` and `maintain` change
 //! partitions. They all do so through `changes`, by the rules of `replica_state`.
 
 #[cfg(test)]
 mod address_tests;
 pub mod addresses;
 pub mod api;
+pub mod balance;
+#[cfg(test)]
+mod balance_tests;
 pub mod broker;
 mod changes;
 pub mod client;

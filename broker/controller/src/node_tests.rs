@@ -347,7 +347,7 @@ fn a_decommissioned_node_is_emptied_and_forgotten_when_it_no_longer_votes() {
         world.image.brokers().map(|broker| broker.id.get()).collect::<Vec<_>>()
     };
     assert_eq!((empty(&mut world, &[101]), empty(&mut world, &[102])), (vec![1, 2, 3, 4], vec![2, 3, 4]));
-    assert!(world.image.partitions().all(|(_, partition)| partition.isr.len() == 3) && world.image.configs().next().is_none());
+    assert!(world.image.partitions().all(|(_, partition)| partition.isr.len() == 3) && world.image.configs().all(|(of, _)| of.is_note()));
     world.fence(4);
     assert_eq!((reassign(&mut world, Some(&[2, 3])), decommission(&mut world, 4)), (Ok(()), Ok(())));
     assert_eq!(empty(&mut world, &[102]), [2, 3], "the offsets topic shrinks with the cluster");

@@ -84,6 +84,9 @@ pub(super) fn spread(
         let staying = if registered < image.brokers().count() { " not being decommissioned" } else { "" };
         return Err(refuse(&format!("the cluster has {registered} broker(s){staying}.")));
     }
+    if factor > registered - nodes.cordoned() {
+        return Err(refuse(&format!("{} of the {registered} broker(s) are cordoned; see cordoned.log.dirs.", nodes.cordoned())));
+    }
     nodes.begin(image, topic);
     let first = image.topic(topic).map_or(0, |topic| topic.partitions.len() as PartitionIndex);
     let place = |partition| Some(Replicas::of(image, nodes.partition(TopicPartition { topic, partition }, factor)?));
@@ -152,6 +155,9 @@ pub(super) fn check_brokers(image: &MetadataImage, replicas: &[BrokerId], presen
         }
         if !present.contains(id) && image.is_decommissioning(*id) {
             return wrong(format!("Broker {id} is being decommissioned and takes no new replicas."));
+        }
+        if !present.contains(id) && image.is_cordoned(*id) {
+            return wrong(format!("Broker {id} takes no new replicas, because cordoned.log.dirs names all its directories."));
         }
     }
     Ok(())

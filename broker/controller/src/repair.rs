@@ -191,5 +191,5 @@ impl Round<'_> {
 }
 
 fn takes_replicas(image: &MetadataImage, id: BrokerId) -> bool {
-    image.is_active(id) && !image.is_drained(id) && !image.is_full(id) && image.cordoned_dirs(id).all(|path| path != "*")
+    image.is_active(id) && !image.is_drained(id) && !image.is_full(id) && !image.is_cordoned(id)
 }

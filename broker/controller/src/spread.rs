@@ -23,6 +23,8 @@ struct Load {
     rack: Option<Arc<str>>,
     active: bool,
     full: bool,
+    /// All its directories are cordoned, so it is never chosen.
+    cordoned: bool,
     layout: Layout,
     /// Replicas of the current topic, and of all topics.
     replicas: [usize; 2],
@@ -59,6 +61,7 @@ impl Spread {
             rack: broker.rack.clone(),
             active: broker.is_active(),
             full: image.is_full(broker.id),
+            cordoned: image.is_cordoned(broker.id),
             layout: image.layout(broker.id).unwrap_or(Layout::round_robin(1)),
             replicas: [0; 2],
             leaders: [0; 2],
@@ -74,6 +77,11 @@ impl Spread {
     /// Number of nodes, including fenced ones.
     pub(super) fn len(&self) -> usize {
         self.nodes.len()
+    }
+
+    /// Number of those that take no new replicas.
+    pub(super) fn cordoned(&self) -> usize {
+        self.nodes.iter().filter(|node| node.cordoned).count()
     }
 
     /// Turns to a topic, which may be new.
@@ -134,7 +142,7 @@ impl Spread {
 
     fn in_turn(&self, start: usize) -> impl Iterator<Item = &Load> {
         let (before, from) = self.nodes.split_at(start % self.nodes.len().max(1));
-        from.iter().chain(before)
+        from.iter().chain(before).filter(|node| !node.cordoned)
     }
 
     fn find(&self, id: BrokerId) -> Option<usize> {

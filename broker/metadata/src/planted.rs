@@ -146,6 +146,12 @@ pub mod bugs {
         SchemaIdUsedAgain,
         /// After a loss of metadata, schema ids go on where the remaining entries end.
         SchemaIdsNotJumped,
+        /// The balancer moves partitions that an operator has placed.
+        OperatorOverruled,
+        /// The balancer elects another leader, and leaves the order of the replicas as it is.
+        BalancedByElection,
+        /// A node whose directories are all cordoned gets new replicas.
+        CordonIgnored,
         /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
         PermitOutlivesMarker,
         /// A first batch stays in the append queue of its shard while it asks the coordinator.

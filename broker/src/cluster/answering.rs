@@ -157,6 +157,6 @@ impl<D: Disk> Node<D> {
 pub(super) fn is_leaders_own(request: &ControllerRequest) -> bool {
     use ControllerRequest::{FenceBroker, FinishUpgrade, Maintain, OnBehalf, RegisterBroker, RegisterNode, Repair, ReportRoom};
     matches!(request, RegisterBroker(_) | RegisterNode(_) | FenceBroker { .. } | Maintain { .. } | ReportRoom { .. })
-        || matches!(request, FinishUpgrade { .. } | Repair(_))
+        || matches!(request, FinishUpgrade { .. } | Repair(_) | ControllerRequest::Balance(_) | ControllerRequest::ReleasePlacements(_))
         || matches!(request, OnBehalf { request, .. } if is_leaders_own(request))
 }

@@ -50,6 +50,14 @@ pub(super) enum Inquiry {
     Ends,
     LeaderEpoch(TopicPartition),
     Reaches(BrokerId),
+    /// This and the following are sent only at `balance.version` 1.
+    Load {
+        with_replicas: bool,
+    },
+    /// Has a replica moved to the disk with this index, or created there. The reply is `LogMoves`.
+    MoveLog(TopicPartition, usize),
+    /// Only the quorum's leader has an answer.
+    Balance,
 }
 
 /// The reply to a [`Call`].
@@ -75,6 +83,28 @@ pub(super) enum Reply {
     LeaderEpoch(LeaderEpoch),
     /// Whether the node can connect to that other one.
     Reaches(bool),
+    /// The node's `LoadReport`.
+    Load(Encoded),
+    /// False if the node refuses.
+    LogMoves(bool),
+    /// The balancer's `Status` as JSON.
+    Balance(String),
+}
+
+/// A value that a pool thread encodes and decodes, so that a shard only copies it. serde would handle a `Vec<u8>` byte by byte.
+#[derive(Debug)]
+pub(super) struct Encoded(pub(super) Vec<u8>);
+
+impl Serialize for Encoded {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Encoded {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Encoded, D::Error> {
+        <&[u8]>::deserialize(deserializer).map(|bytes| Encoded(bytes.to_vec()))
+    }
 }
 
 /// What a node knows of the way to its cluster's leader.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_status::balance::Status;
 use coreline_status::health::Facts;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
@@ -47,6 +48,10 @@ impl<D: Disk> QuorumSource for Node<D> {
         Box::pin(self.ends_of_others())
     }
 
+    fn balance(&self) -> LocalBoxFuture<'_, Option<Status>> {
+        Box::pin(self.ask_for_balance())
+    }
+
     fn not_ready(&self) -> Option<String> {
         let (Some(member), Some(shard), true) = (self.member(), self.shard(), self.hears_leader() && !self.is_fenced()) else {
             return Some("out of touch with the controller".to_owned());
@@ -78,6 +83,7 @@ impl<D: Disk> QuorumSource for Node<D> {
         metrics.set(Gauge::QuorumHasLeader, self.hears_leader().into());
         metrics.set(Gauge::QuorumLag, leaders_entry.saturating_sub(self.image().position.index) as i64);
         metrics.total(Counter::QuorumElections, self.leaders_seen.get());
+        self.balancing.observe(metrics);
     }
 }
 

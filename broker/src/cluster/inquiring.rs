@@ -12,13 +12,13 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_util::future::{join, join_all, join3};
 
 use super::calls::{Call, Inquiry, Reply, exchange};
-use super::{Node, ran_alone};
+use super::{Node, balancing, ran_alone};
 use crate::metadata::MetadataImage;
 use crate::metrics::topics::TopicShare;
 use crate::peer::{PeerError, Purpose};
 use crate::runtime::clock;
 use crate::shard::quorum::{QuorumMember, QuorumSource};
-use crate::shard::{health, topics};
+use crate::shard::{health, load, topics};
 use crate::time;
 
 /// The first version of the protocol between nodes that has `Call::Inquire`.
@@ -41,6 +41,9 @@ impl<D: Disk> Node<D> {
             }
             Inquiry::LeaderEpoch(partition) => Reply::LeaderEpoch(self.image().partition(partition)?.leader_epoch),
             Inquiry::Reaches(id) => Reply::Reaches(self.reaches(id).await),
+            Inquiry::Load { with_replicas } => balancing::answer_load(&shard, with_replicas).await?,
+            Inquiry::MoveLog(partition, disk) => Reply::LogMoves(load::move_log(&shard, partition, disk).await),
+            Inquiry::Balance => self.answer_balance().await?,
             Inquiry::Ends => {
                 let led = topics::of_node(&shard).await?.into_iter().filter(|share| !share.logs.is_empty());
                 Reply::Ends(led.map(|share| (share.topic, share.to_ends())).collect())

@@ -30,6 +30,7 @@ impl<D: Disk> Node<D> {
         self.spawn(async |node| node.change_members().await);
         self.spawn(async |node| node.maintain().await);
         self.spawn(async |node| node.repair().await);
+        self.spawn(async |node| node.run_balancer().await);
         self.spawn(async |node| node.lead_from_best_place().await);
     }
 

@@ -7,6 +7,7 @@
 //! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
 //! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
 //! | `answering`, `leading`, `reach`, `repairing` | replies to other nodes; what the quorum's leader does by itself |
+//! | `balancing`, `balance_view` | the balancer on the quorum's leader, and the metadata as it reads them |
 //! | `succession` | what the leader does before one data directory takes the place of another |
 //! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
 //! | `forwarding`, `living`, `describing` | requests to the controller; heartbeats and the controlled stop; state of the quorum |
@@ -16,6 +17,8 @@
 mod absences;
 mod admission;
 mod answering;
+mod balance_view;
+mod balancing;
 mod calls;
 mod copied_log;
 mod describing;
@@ -103,6 +106,8 @@ pub struct Node<D: Disk> {
     room: OnceCell<Claims>,
     /// Only on the leader.
     sessions: RefCell<Sessions>,
+    /// Likewise.
+    balancing: balancing::Shown,
     /// By address: the latest call to register that is being answered.
     registering: RefCell<BTreeMap<String, Rc<()>>>,
     /// Whoever changes the quorum's members, or gives a directory the place of another, holds a clone. See `Node::take_turn`.
@@ -143,6 +148,7 @@ impl<D: Disk> Node<D> {
             leaving: Cell::new(false),
             room: OnceCell::new(),
             sessions: RefCell::default(),
+            balancing: balancing::Shown::default(),
             registering: RefCell::default(),
             turn: Rc::default(),
             idle: RefCell::default(),

@@ -9,11 +9,11 @@ use coreline_wire::ids::TopicId;
 
 use super::api::{ApiError, ControllerError, ControllerRequest};
 use crate::config::registry;
-use crate::metadata::MetadataImage;
 use crate::metadata::import::ImportRecord;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::schemas::SchemaRecord;
 use crate::metadata::security::SecurityRecord;
+use crate::metadata::{MetadataImage, placed};
 use crate::security::audit::{self, Change};
 use crate::security::authorizer::Caller;
 
@@ -85,6 +85,8 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
             MetadataRecord::Partition { topic, .. } => count(TopicId(*topic), "add-partitions"),
             MetadataRecord::PartitionChange { topic, .. } => count(TopicId(*topic), "change-partitions"),
             MetadataRecord::PartitionState { partition, .. } => count(partition.topic, "change-partitions"),
+            // It follows from the request's other changes.
+            MetadataRecord::Config { kind, resource, .. } if placed::is_note(*kind, resource) => {}
             MetadataRecord::Config { kind, resource, key, value } => {
                 let is_secret = registry::broker_key(key).is_some_and(|key| key.is_sensitive());
                 let name = format!("{kind:?} {resource}");

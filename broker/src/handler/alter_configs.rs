@@ -25,7 +25,7 @@ use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
 use crate::security::gate::Gate;
-use crate::shard::Shard;
+use crate::shard::{Shard, cordon};
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 
@@ -119,6 +119,10 @@ pub(super) async fn submit(shard: &Shard, ctx: &RequestContext, plans: Vec<Plan>
     for (i, plan) in plans.into_iter().enumerate() {
         match plan {
             Ok(Some(alteration)) => {
+                if let Err(why) = cordon::check(shard, &alteration) {
+                    results.push(Err(ApiError::new(ErrorCode::InvalidRequest, why)));
+                    continue;
+                }
                 resources.push(alteration);
                 waiting.push(i);
                 results.push(Ok(()));

@@ -3,7 +3,7 @@
 //! - v1: selects the endpoint type (KIP-919); controllers have no separate endpoints here
 //! - v2: fenced brokers on request (KIP-1073)
 //!
-//! Diverges: tagged fields of Coreline's own ask for the health of the cluster and for samples of latency, which needs the right to
+//! Diverges: tagged fields of Coreline's own ask for health, samples of latency and the status of balancing, which need the right to
 //! describe the cluster, for rates and lags, and on the operator socket for the files of a debug bundle.
 
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coreline_status::health::{ASK_CALLER, ASK_HEALTH, Answer, Caller, Health, TAG};
 use coreline_status::latency::samples;
-use coreline_status::{activity, inspect};
+use coreline_status::{activity, balance, inspect};
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -53,6 +53,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if let Some(question) = request.unknown_tagged_fields.get(&activity::TAG) {
         response = match Box::pin(super::activity::answer(shard, &gate, question)).await {
             Ok(json) => response.with_unknown_tagged_field(activity::TAG, json),
+            Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
+        };
+    }
+    if request.unknown_tagged_fields.contains_key(&balance::TAG) {
+        response = match Box::pin(super::balance::answer(shard, &gate)).await {
+            Ok(json) => response.with_unknown_tagged_field(balance::TAG, json),
             Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
         };
     }

@@ -3,12 +3,13 @@
 //! - v2: flexible
 //! - v3: an error code for the whole response
 //! - v4: total and usable bytes of the volume (KIP-827)
-//! - v5: whether a directory is cordoned (KIP-1066); always false
+//! - v5: whether a directory is cordoned (KIP-1066)
 //!
 //! A partition that moves is listed in its target too, as a future replica. The lag is that of a follower behind the high watermark.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_storage::disks::{self, Trouble};
@@ -42,14 +43,14 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         response.results.push(answer((disk, dir.dir.absolute()), &asked, &sizes, size_of(shard, dir).await));
     }
     pace.steps(asked.len()).await;
-    if ctx.api_version < CORDONED_VERSION { codec::encode(ctx, &response) } else { encode_cordoned(&response) }
+    if ctx.api_version < CORDONED_VERSION { codec::encode(ctx, &response) } else { encode_cordoned(&response, shard.disks.volumes()) }
 }
 
 /// First version with the cordoned state.
 const CORDONED_VERSION: i16 = 5;
 
 /// Encodes version 5: like version 4, with one more field at the end of each directory.
-fn encode_cordoned(response: &DescribeLogDirsResponse) -> HandlerResult {
+fn encode_cordoned(response: &DescribeLogDirsResponse, dirs: &[Arc<disks::Volume>]) -> HandlerResult {
     const NO_TAGS: u8 = 0;
     let fails = |error| HandlerError::close(format!("cannot encode the response: {error}"));
     let mut body = BytesMut::new();
@@ -57,11 +58,11 @@ fn encode_cordoned(response: &DescribeLogDirsResponse) -> HandlerResult {
     body.put_i16(response.error_code);
     // A compact array begins with its length plus one.
     body.put_u8(u8::try_from(response.results.len() + 1).map_err(|error| fails(error.to_string()))?);
-    for result in &response.results {
+    for (result, dir) in response.results.iter().zip(dirs) {
         result.encode(&mut body, CORDONED_VERSION - 1).map_err(|error| fails(error.to_string()))?;
         debug_assert_eq!(body.last(), Some(&NO_TAGS), "a structure without tags ends with their number");
         body.truncate(body.len() - 1);
-        body.put_u8(false.into());
+        body.put_u8(dir.is_cordoned().into());
         body.put_u8(NO_TAGS);
     }
     body.put_u8(NO_TAGS);
@@ -83,7 +84,7 @@ async fn size_of(shard: &Shard, dir: &disks::Volume) -> Option<Volume> {
 /// The requested partitions that exist, without duplicates, sorted by name and number; all partitions without a list.
 fn asked(image: &MetadataImage, request: &DescribeLogDirsRequest) -> Vec<Asked> {
     let Some(topics) = &request.topics else {
-        let of_topic = |topic: &&std::sync::Arc<crate::metadata::TopicImage>| {
+        let of_topic = |topic: &&Arc<crate::metadata::TopicImage>| {
             let (name, id, count) = (topic.name.to_string(), topic.id, topic.partitions.len() as i32);
             (0..count).map(move |partition| (name.clone(), TopicPartition { topic: id, partition }))
         };

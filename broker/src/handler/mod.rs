@@ -15,6 +15,7 @@ pub mod alter_schemas;
 pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
+mod balance;
 pub mod broker_logger;
 pub mod codec;
 pub mod consumer_group_describe;

@@ -166,6 +166,14 @@ metrics! {
         CompactionBytesWritten = "coreline_compaction_written_bytes_total",
         /// Leaders of the metadata quorum that this node of a cluster has seen since its start.
         QuorumElections = "coreline_quorum_elections_total",
+        /// Changes of leader that the balancer has begun while this node was the controller.
+        BalanceLeaderMoves = "coreline_balance_leader_moves_total",
+        /// Moves of a replica to another node that the balancer has begun.
+        BalanceReplicaMoves = "coreline_balance_replica_moves_total",
+        /// Moves of a replica to another disk of its node that the balancer has begun.
+        BalanceDiskMoves = "coreline_balance_disk_moves_total",
+        /// Moves that the balancer has cancelled, because their target was down or nearly full.
+        BalanceCancelled = "coreline_balance_cancelled_moves_total",
         /// Records removed by compaction.
         RecordsCompacted = "coreline_compacted_records_total",
         /// Idle producers that a partition has forgotten early, because it had more than `producer.ids.per.partition`.
@@ -220,6 +228,10 @@ metrics! {
         QuorumHasLeader = "coreline_quorum_has_leader",
         /// Entries of the metadata log that the leader had at this node's last heartbeat, and that this node has not applied.
         QuorumLag = "coreline_quorum_lag_entries",
+        /// Moves of the balancer that have not ended; 0 unless this node is the controller.
+        BalanceRunning = "coreline_balance_running_moves",
+        /// Shards, disks and counts that the balancer finds uneven; 0 unless this node is the controller.
+        BalanceUneven = "coreline_balance_uneven",
         /// Requests in progress.
         RequestsInFlight = "coreline_requests_in_flight",
         /// Bytes of requests in progress.

@@ -348,6 +348,7 @@ pub(super) async fn place<D: Disk>(
                         partition.admitted(batch.header(), claim, turn);
                     }
                     partitions.metrics().appended(partition.id.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
+                    partition.count_produce(batch.size_bytes());
                     partition.appended(appended.base_offset, batch.size_bytes());
                     partitions.replicator().inspect(|replicator| replicator.appended(partition));
                 }

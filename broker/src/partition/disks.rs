@@ -11,6 +11,7 @@ use super::PartitionManager;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue};
 use crate::runtime::yield_budget::Pace;
+use crate::time;
 
 /// Beside a disk that hangs, work that takes this long is not waited for.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -59,22 +60,35 @@ impl<D: Disk> PartitionManager<D> {
         let (mut pace, mut codes) = (Pace::new(), Vec::with_capacity(moves.len()));
         for &(id, disk) in moves {
             pace.step().await;
-            codes.push(match self.get(id) {
-                Ok(partition) => match self.stores().move_log(id, disk).await {
-                    Ok(()) => ErrorCode::None,
-                    Err(error) => {
-                        tracing::warn!(partition = %id, topic = %partition.topic, %error, "refused to move a partition to another directory");
-                        ErrorCode::KafkaStorageError
-                    }
-                },
-                Err(code @ ErrorCode::KafkaStorageError) => code,
-                Err(_) if !self.stores().node().are_several() => ErrorCode::None,
-                Err(_) => {
-                    self.stores().prefer(id, disk);
-                    ErrorCode::ReplicaNotAvailable
-                }
-            });
+            let code = self.move_log(id, disk).await;
+            if let (ErrorCode::None, Ok(partition)) = (code, self.get(id)) {
+                partition.placed_at.set(Some(time::now()));
+            }
+            codes.push(code);
         }
         codes
+    }
+
+    pub(super) async fn move_log(&self, id: TopicPartition, disk: usize) -> ErrorCode {
+        // KIP-1066. A replica's own disk cancels its move, cordoned or not.
+        let is_at_home = self.get(id).is_ok() && self.stores().home(id) == Some(disk);
+        if self.stores().node().volumes()[disk].is_cordoned() && !is_at_home {
+            return ErrorCode::InvalidReplicaAssignment;
+        }
+        match self.get(id) {
+            Ok(partition) => match self.stores().move_log(id, disk).await {
+                Ok(()) => ErrorCode::None,
+                Err(error) => {
+                    tracing::warn!(partition = %id, topic = %partition.topic, %error, "refused to move a partition to another directory");
+                    ErrorCode::KafkaStorageError
+                }
+            },
+            Err(code @ ErrorCode::KafkaStorageError) => code,
+            Err(_) if !self.stores().node().are_several() => ErrorCode::None,
+            Err(_) => {
+                self.stores().prefer(id, disk);
+                ErrorCode::ReplicaNotAvailable
+            }
+        }
     }
 }

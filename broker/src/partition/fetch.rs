@@ -213,6 +213,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
     {
         (answer.limited, answer.aborted) = (next_offset < end, aborted);
         answer.bytes = answer.records.iter().map(|chunk| chunk.len() as u64).sum();
+        partition.count_fetch(answer.bytes);
         return answer;
     }
     if grant == Grant::Memory {
@@ -236,6 +237,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
         Ok((plan, aborted)) => {
             (answer.limited, answer.aborted) = (plan.next_offset < end, aborted);
             answer.bytes = plan.bytes as u64;
+            partition.count_fetch(answer.bytes);
             answer.records = plan.spans.into_iter().map(into_chunk).collect();
             answer
         }

@@ -80,6 +80,7 @@ impl<D: Disk> Partition<D> {
     pub fn append_from_leader(&self, epoch: LeaderEpoch, batch: &ValidBatch) -> Option<Result<(), AppendError>> {
         // Its leader may still have the deleted topic of this id.
         self.following(epoch).filter(|_| self.closed().is_none_or(|closed| !closed.is_reborn))?;
+        self.count_copy(batch.size_bytes());
         let origin = if self.uses_reserve() { AppendOrigin::ReplicaOfCoordinator } else { AppendOrigin::Replica };
         let context = AppendContext { now_ms: time::now_ms(), leader_epoch: epoch, origin };
         Some(self.log.append(batch, context).map(drop))

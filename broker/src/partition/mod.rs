@@ -22,6 +22,7 @@ pub mod isr;
 pub mod leader;
 pub mod leading;
 pub mod led;
+pub mod load;
 pub mod lookup;
 pub mod manager;
 pub mod messages;
@@ -179,6 +180,10 @@ pub struct Partition<D: Disk> {
     pub is_watched: Cell<bool>,
     /// Bytes that it has appended as a leader with followers.
     appended_bytes: Cell<u64>,
+    /// Its bytes and requests, for the balancer.
+    work: Cell<u64>,
+    /// When an operator last chose its disk.
+    placed_at: Cell<Option<Instant>>,
     broker: BrokerId,
     role: RefCell<Role>,
     trust: RefCell<Trust>,
@@ -222,6 +227,8 @@ impl<D: Disk> Partition<D> {
             notes: RefCell::default(),
             is_watched: Cell::new(false),
             appended_bytes: Cell::new(0),
+            work: Cell::new(0),
+            placed_at: Cell::new(None),
             broker,
             role: RefCell::new(Role::follower(LeaderEpoch::NONE)),
             trust: RefCell::new(Trust::at_opening(image, broker)),

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_status::balance::ReplicaLoad;
 use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_storage::{StorageError, StoreStats};
@@ -39,6 +40,12 @@ pub trait Partitions<R> {
     fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
     /// Id and bytes of the log of each, with its log start offset and high watermark.
     fn ends(&self) -> Vec<(TopicPartition, u64, std::ops::Range<Offset>)>;
+    /// The load of each replica, for the balancer.
+    fn loads(&self) -> LocalBoxFuture<'_, Vec<ReplicaLoad>>;
+    /// Moves a replica to a disk for the balancer, or names the disk for one that is about to come. False if that is refused.
+    fn balance_to(&self, id: TopicPartition, disk: usize) -> LocalBoxFuture<'_, bool>;
+    /// Notes the free space of a node's only disk in its volume.
+    fn look_at_space(&self) -> LocalBoxFuture<'_, ()>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
     fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>;
 
@@ -112,6 +119,18 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn ends(&self) -> Vec<(TopicPartition, u64, std::ops::Range<Offset>)> {
         self.all().iter().map(|one| (one.id, one.log.size_bytes(), one.log.log_start_offset()..one.high_watermark.get())).collect()
+    }
+
+    fn loads(&self) -> LocalBoxFuture<'_, Vec<ReplicaLoad>> {
+        Box::pin(PartitionManager::loads(self))
+    }
+
+    fn balance_to(&self, id: TopicPartition, disk: usize) -> LocalBoxFuture<'_, bool> {
+        Box::pin(PartitionManager::balance_to(self, id, disk))
+    }
+
+    fn look_at_space(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.stores().look_at_space())
     }
 
     fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)> {

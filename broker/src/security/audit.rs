@@ -87,6 +87,14 @@ pub fn changed(caller: &Caller, change: &Change, outcome: &str) {
     writer::hand_in(line.with("detail", &change.detail).with("outcome", outcome));
 }
 
+/// Records a move that the controller's balancer has begun or cancelled. `outcome` is `done` or `unknown`.
+pub fn balanced(change: &Change, outcome: &str) {
+    if is_kept() {
+        let line = Line::new("change").with("principal", "balancer").with("action", change.action).with("name", &change.name);
+        writer::hand_in(line.with("detail", &change.detail).with("outcome", outcome));
+    }
+}
+
 fn about(event: &'static str, who: Who<'_>) -> Line {
     let line = Line::new(event).with("principal", who.principal);
     let line = if who.principal.is_by_token() { line.with("by", "token") } else { line };

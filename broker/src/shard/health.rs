@@ -181,6 +181,7 @@ fn add_nodes(facts: &mut Facts, image: &MetadataImage, listener: &str) {
             drained: image.is_drained(id),
             leaving: image.is_decommissioning(id),
             full: image.is_full(id),
+            cordoned: image.is_cordoned(id),
             damaged: disks.damaged_on(id).filter_map(|tp| label(image, tp)).collect(),
         });
         // A further listener on loopback is for tools on the node's own host.

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coreline_status::activity::{NodeActivity, Subject};
+use coreline_status::balance::{Ask, ShardLoad, Status};
 use coreline_status::health::{Condition, Facts};
 use coreline_status::latency::Scope;
 use coreline_wire::ids::BrokerId;
@@ -76,6 +77,12 @@ pub enum ShardRequest {
     Watch(Arc<Scope>),
     /// Rates and lags, from the metadata shard.
     Activity(Box<Subject>),
+    /// The load of a shard, for the balancer.
+    Load(Ask),
+    /// The balancer's move of a replica to a disk, for its owner.
+    BalanceLog(coreline_wire::TopicPartition, usize),
+    /// The status of the controller's balancer, from the metadata shard.
+    Balance,
     /// Answered with `Pong` (health check, tests).
     Ping,
 }
@@ -117,6 +124,12 @@ pub enum ShardReply {
     Watching(i64),
     /// To `Activity`; `None` if a shard does not respond.
     Activity(Option<Box<NodeActivity>>),
+    /// To `Load`.
+    Load(ShardLoad),
+    /// To `BalanceLog`: false if it is refused.
+    LogMoves(bool),
+    /// To `Balance`; `None` if the controller does not answer.
+    Balance(Option<Box<Status>>),
     /// To `Ping`.
     Pong,
 }
@@ -137,6 +150,8 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Publish(_) | ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Kind::Ordinary,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) => Kind::Ordinary,
+            ShardRequest::Load(_) | ShardRequest::BalanceLog(..) => Kind::Ordinary,
+            ShardRequest::Balance => Kind::Parked,
         }
     }
 
@@ -151,6 +166,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) => Queue::Background,
+            ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Balance => Queue::Background,
         }
     }
 }
@@ -217,6 +233,9 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             ShardRequest::Activity(subject) => {
                 ShardReply::Activity(Box::pin(super::activity::answer(&shard, &subject)).await.map(Box::new))
             }
+            ShardRequest::Load(ask) => ShardReply::Load(super::load::of_shard(&shard, ask).await),
+            ShardRequest::BalanceLog(partition, disk) => ShardReply::LogMoves(shard.partitions.balance_to(partition, disk).await),
+            ShardRequest::Balance => ShardReply::Balance(super::load::status(&shard).await.map(Box::new)),
             ShardRequest::Ping => ShardReply::Pong,
         }
     })

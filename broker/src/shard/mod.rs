@@ -7,6 +7,7 @@ pub mod ask;
 pub mod attendance;
 pub mod catch_up;
 pub mod commit_pause;
+pub mod cordon;
 pub mod deposed;
 pub mod disks;
 pub mod group;
@@ -14,6 +15,7 @@ pub mod health;
 pub mod host_check;
 pub mod latency;
 pub mod lifecycle;
+pub mod load;
 pub mod messages;
 pub mod producer_ids;
 pub mod quorum;
@@ -146,6 +148,8 @@ pub struct Shard {
     pub directory_id: [u8; 16],
     /// The data directories.
     pub disks: Arc<NodeDisks>,
+    /// Counts the changes of the brokers' settings and of the features.
+    pub settings_changes: Watermark<i64>,
     /// 0, and 1 once the broker drains; long polls wait for this value too.
     pub stopping: Watermark<i64>,
 }
@@ -176,6 +180,12 @@ impl Shard {
 
     /// Applies a publication: first to the partitions, then to the image that requests see.
     pub async fn publish(&self, publication: &Publication) -> Result<(), StorageError> {
+        let brokers = |resource: &ConfigResource| resource.kind == ConfigResourceKind::Broker;
+        let is_first = self.settings_changes.get() == 0;
+        let has_settings = is_first || publication.delta.features_changed || publication.delta.configs_changed.iter().any(brokers);
+        if has_settings {
+            cordon::apply(self, &publication.image);
+        }
         self.partitions.apply(&publication.image, &publication.delta).await?;
         if publication.delta.client_quotas_changed {
             self.quotas.set(publication.image.client_quotas());
@@ -183,12 +193,14 @@ impl Shard {
         if publication.delta.configs_changed.iter().any(|resource| resource.kind == ConfigResourceKind::ClientMetrics) {
             self.telemetry_version.set(self.telemetry_version.get() + 1);
         }
-        let brokers = |resource: &ConfigResource| resource.kind == ConfigResourceKind::Broker;
         if self.id == ShardId::METADATA && publication.delta.configs_changed.iter().any(brokers) {
             self.net.set_limits(&effective::broker_settings(&self.config, &publication.image));
         }
         latency::name_topics(self);
         *self.image.borrow_mut() = publication.image.clone();
+        if has_settings {
+            self.settings_changes.advance(self.settings_changes.get() + 1);
+        }
         self.renew_authorizer();
         share::follow(self, publication);
         if let Some(groups) = &self.coordinator {
@@ -216,6 +228,8 @@ impl Shard {
         }
         if self.id == ShardId::METADATA {
             self.net.set_limits(&effective::broker_settings(&self.config, &self.image()));
+            cordon::apply(self, &self.image());
+            self.settings_changes.advance(self.settings_changes.get() + 1);
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! What a shard may ask about the metadata quorum and the other nodes of a cluster. `cluster/` answers on the metadata shard.
 
+use coreline_status::balance::Status;
 use coreline_status::health::Facts;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
@@ -17,6 +18,8 @@ pub trait QuorumSource {
     fn survey(&self) -> LocalBoxFuture<'_, Facts>;
     /// The high watermarks of the partitions that the other nodes lead, as far as they answer.
     fn ends(&self) -> LocalBoxFuture<'_, Vec<TopicShare>>;
+    /// The status of the controller's balancer; `None` if the controller does not answer.
+    fn balance(&self) -> LocalBoxFuture<'_, Option<Status>>;
     /// Why an orchestrator must not count on this node now, if it must not.
     fn not_ready(&self) -> Option<String>;
     /// True if the controller has answered so recently that this node still leads what its metadata say.

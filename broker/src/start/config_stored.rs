@@ -32,7 +32,7 @@ impl StoredSettings for MetadataLogs {
     fn all(&self, path: &Path, kind: Option<Kind>) -> Result<Vec<(Resource, Vec<ConfigRow>)>, Failure> {
         let image = read(path)?;
         let mut found = Vec::new();
-        for (of, _) in image.configs().filter(|(of, _)| !of.is_life()) {
+        for (of, _) in image.configs().filter(|(of, _)| !of.is_note()) {
             let name = of.name.to_string();
             let (its_kind, resource) = match of.kind {
                 ConfigResourceKind::Topic => (Kind::Topic, Resource::Topic(name)),

@@ -43,7 +43,7 @@ use crate::shard::messages::{self, Mesh};
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
 use crate::shard::share::ShareGroups;
 use crate::shard::transaction::{self, hanging, markers, relay};
-use crate::shard::{Connections, Shard};
+use crate::shard::{Connections, Shard, cordon};
 use crate::spare::BoxedFuture;
 use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, first_user, maintenance, node, stores};
@@ -195,6 +195,7 @@ impl<D: Disk> Core<D> {
             metrics,
             lifecycle: Arc::clone(&lifecycle),
             net: connections,
+            settings_changes: Watermark::new(0),
             stopping: Watermark::new(0),
             coordinator: groups.clone(),
             transactions: transaction::driver_among(&config, shards, Rc::clone(&known)),
@@ -277,7 +278,7 @@ impl<D: Disk> Core<D> {
         Ok(Serving { core: self, replication, coordinating, maintaining, cleaning })
     }
 
-    /// Starts the work for transactions, and on the metadata shard the group coordinator.
+    /// Starts the work for transactions, and on the metadata shard the group coordinator and the report of cordoned directories.
     fn coordinate(&self) -> Vec<Task<()>> {
         let shard = self.shard();
         let mut tasks = vec![task_queue::spawn(Queue::Background, "hanging_transactions", async move { hanging::run(&shard).await })];
@@ -285,6 +286,8 @@ impl<D: Disk> Core<D> {
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { timers.run().await }));
         tasks.push(task_queue::spawn(Queue::Net, "markers", async move { markers::run(&shard, &shard.transactions).await }));
         let Some(groups) = self.groups.clone() else { return tasks };
+        let shard = self.shard();
+        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { cordon::report(&shard).await }));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
         }

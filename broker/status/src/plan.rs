@@ -52,7 +52,11 @@ pub fn with_factor<'a>(state: &'a State, partitions: &[&'a Placed], factor: usiz
     let one = |p: &&'a Placed| {
         let mut replicas = p.target().to_vec();
         while replicas.len() < factor {
-            let free = state.nodes.iter().filter(|node| node.takes_replicas() && !replicas.contains(&node.id)).map(|node| node.id);
+            let free = state
+                .nodes
+                .iter()
+                .filter(|node| node.takes_replicas() && !node.cordoned && !replicas.contains(&node.id))
+                .map(|node| node.id);
             let Some(best) = free.min_by_key(|id| (in_rack(state, &replicas, *id), load.of(p, *id))) else { break };
             load.add(p, &[best], 1);
             replicas.push(best);
@@ -109,7 +113,7 @@ fn shift<'a>(load: &mut Load<'a>, p: &'a Placed, replicas: &mut [i32], from: i32
 
 /// Moves one replica of a partition, if that makes racks or counts more even.
 fn even_counts<'a>(state: &State, load: &mut Load<'a>, p: &'a Placed, replicas: &mut [i32]) -> Option<()> {
-    let others = state.nodes.iter().filter(|node| node.takes_replicas() && !node.full && !replicas.contains(&node.id));
+    let others = state.nodes.iter().filter(|node| node.takes_replicas() && !node.full && !node.cordoned && !replicas.contains(&node.id));
     let steps = others.flat_map(|to| (0..replicas.len()).map(move |place| (place, to.id))).filter_map(|(place, to)| {
         let (racks, gain) = (rack_gain(state, replicas, replicas[place], to)?, load.gain(p, replicas[place], to));
         (racks > 0 || gain.is_some()).then_some(((racks, gain, Reverse(load.of(p, to))), place, to))
@@ -122,8 +126,9 @@ fn even_counts<'a>(state: &State, load: &mut Load<'a>, p: &'a Placed, replicas: 
 /// Exchanges a large replica of a node with many bytes for a small one of a node with few. Racks and counts stay as even as they are.
 fn even_bytes<'a>(state: &State, load: &mut Load<'a>, plan: &mut Plan<'a>, sizes: &[i64]) -> Option<()> {
     let held = |node: i32| (0..plan.len()).filter(|at| plan[*at].1.contains(&node)).collect::<Vec<_>>();
-    let mut nodes: Vec<_> =
-        state.nodes.iter().map(|node| (held(node.id).iter().map(|at| sizes[*at]).sum::<i64>(), node.id, node.full)).collect();
+    // An exchange gives a replica to both nodes.
+    let open = state.nodes.iter().filter(|node| !node.cordoned);
+    let mut nodes: Vec<_> = open.map(|node| (held(node.id).iter().map(|at| sizes[*at]).sum::<i64>(), node.id, node.full)).collect();
     nodes.sort_unstable();
     // The replicas that may go from one node to another, the smallest first.
     let movable = |from: i32, to: i32| {
@@ -206,6 +211,14 @@ mod tests {
         assert_eq!((plan.len(), bytes(1), bytes(2), counts(&balanced, 1)), (4, 22, 22, vec![4, 4]));
         assert!(super::balance(&balanced, &size).is_empty());
         assert!(super::balance(&state, &|p| size(p) >> 10).is_empty(), "not for a few megabytes");
+    }
+
+    #[test]
+    fn a_cordoned_node_gets_no_replica() {
+        let mut state = State::sample(&["", "", ""], &[&[1][..], &[2]].repeat(4));
+        state.nodes[2].cordoned = true;
+        assert!(balance(&state).is_empty());
+        assert!(with_factor(&state, &[&state.partitions[0]], 3).iter().all(|(_, replicas)| *replicas == [1, 2]));
     }
 
     #[test]

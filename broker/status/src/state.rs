@@ -24,6 +24,8 @@ pub struct Node {
     pub leaving: bool,
     /// Its disk takes no records.
     pub full: bool,
+    /// All its data directories are in `cordoned.log.dirs`.
+    pub cordoned: bool,
     /// As `TOPIC:PARTITION`.
     pub damaged: BTreeSet<String>,
 }

@@ -110,7 +110,8 @@ impl NodeDisks {
         let mut counts = self.counts();
         let rank = |disk: &usize| {
             let volume = &self.volumes[*disk];
-            (volume.trouble(), wish != Some(*disk), std::cmp::Reverse(volume.space().free / (counts[*disk] + 1)), counts[*disk])
+            let room = std::cmp::Reverse(volume.space().free / (counts[*disk] + 1));
+            (volume.trouble(), volume.is_cordoned(), wish != Some(*disk), room, counts[*disk])
         };
         let disk = (0..self.volumes.len()).min_by_key(rank).expect("a node has a data directory");
         counts[disk] += 1;

@@ -115,6 +115,14 @@ impl<D: Disk> Stores<D> {
         self.0.stores[0].as_ref().expect("no shard starts without its first store")
     }
 
+    /// Brings [`Volume::space`](super::Volume::space) of the first disk up to date. After an error it stays as it was.
+    pub async fn look_at_space(&self) {
+        let logs = self.first().logs();
+        if let Ok(space) = logs.disk.space().await {
+            logs.volume.note_space(space);
+        }
+    }
+
     /// The stores that were opened, with their disks.
     pub fn each(&self) -> impl Iterator<Item = (usize, &Store<D>)> {
         self.0.stores.iter().enumerate().filter_map(|(disk, store)| Some((disk, store.as_ref()?)))

@@ -24,6 +24,7 @@ pub struct Volume {
     pub claims: Claims,
     pub(crate) syncs: SharedSyncs,
     hangs: AtomicBool,
+    is_cordoned: AtomicBool,
     free: AtomicU64,
     total: AtomicU64,
     /// The quickest durable write that a store has measured at its opening, ns.
@@ -44,8 +45,8 @@ pub enum Trouble {
 impl Volume {
     /// A volume whose size is not known yet.
     pub fn new(dir: DataDir, poison: Poison, claims: Claims) -> Volume {
-        let (syncs, hangs, free, total) = Default::default();
-        Volume { dir, poison, claims, syncs, hangs, free, total, flush_ns: AtomicU64::new(u64::MAX) }
+        let (syncs, hangs, is_cordoned, free, total) = Default::default();
+        Volume { dir, poison, claims, syncs, hangs, is_cordoned, free, total, flush_ns: AtomicU64::new(u64::MAX) }
     }
 
     /// The gravest one.
@@ -62,6 +63,16 @@ impl Volume {
     /// Notes it. True if that is news.
     pub fn note_hang(&self, hangs: bool) -> bool {
         self.hangs.swap(hangs, Relaxed) != hangs
+    }
+
+    /// Whether it gets no new partitions while another volume can take them (KIP-1066).
+    pub fn is_cordoned(&self) -> bool {
+        self.is_cordoned.load(Relaxed)
+    }
+
+    /// Notes it. True if that is news.
+    pub fn set_cordoned(&self, is_cordoned: bool) -> bool {
+        self.is_cordoned.swap(is_cordoned, Relaxed) != is_cordoned
     }
 
     /// A store has measured the time of a small durable write, ns. The least counts, because stores open together and delay each other.

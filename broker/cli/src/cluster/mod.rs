@@ -1,5 +1,6 @@
 //! `coreline cluster`: its commands, and those that only list: info, brokers, features, logdirs, metadata.
 
+pub(crate) mod balance;
 mod decommission;
 mod elect;
 mod exposure;
@@ -18,9 +19,10 @@ use clap::{Args, Subcommand};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 use serde::Serialize;
 
+use self::balance::BalanceArgs;
 use self::decommission::DecommissionArgs;
 use self::elect::ElectArgs;
-use self::moves::{MoveArgs, PlanArgs, ReplaceArgs};
+use self::moves::{MoveArgs, ReplaceArgs};
 use crate::client::metadata::{Metadata, Topics};
 use crate::client::{ClientError, To};
 use crate::failure::Failure;
@@ -92,8 +94,8 @@ enum ClusterCommand {
     Replace(ReplaceArgs),
     /// Move partitions to other nodes, or list or cancel the moves in progress.
     Move(MoveArgs),
-    /// Spread replicas, bytes and leaders evenly over nodes and racks.
-    Balance(PlanArgs),
+    /// Spread replicas, bytes and leaders evenly over nodes and racks, or with --status show what the cluster moves by itself.
+    Balance(BalanceArgs),
     /// Give partitions their preferred leader now, or with --unclean any leader.
     Elect(ElectArgs),
 }
@@ -122,7 +124,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Decommission(args) => decommission::decommission(session, args)?,
         ClusterCommand::Replace(args) => moves::replace(session, args)?,
         ClusterCommand::Move(args) => moves::move_partitions(session, args)?,
-        ClusterCommand::Balance(args) => moves::balance(session, args)?,
+        ClusterCommand::Balance(args) => balance::balance(session, args)?,
         ClusterCommand::Elect(args) => elect::elect(session, args)?,
         ClusterCommand::Metadata => metadata(session)?,
     }

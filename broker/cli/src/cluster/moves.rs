@@ -270,6 +270,7 @@ fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Actio
         let why = match disks.get(&id).and_then(|disk| disk.as_ref().ok()?.free_bytes) {
             _ if node.fenced => "is down".to_string(),
             _ if node.leaving => "is being decommissioned".to_string(),
+            _ if node.cordoned && action != Action::Cancel => "has all its directories in cordoned.log.dirs".to_string(),
             _ if node.full && action != Action::Cancel => "has a full disk".to_string(),
             Some(free) if free < bytes => format!("would get {}, but has only {} free", show_bytes(bytes), show_bytes(free)),
             _ => continue,

@@ -24,6 +24,8 @@ pub(crate) const LEAVING: &str = "broker.leaving";
 const FULL: &str = "broker.disk.full";
 /// The setting that lists the damaged replicas of a node.
 const DAMAGED: &str = "broker.damaged.replicas";
+/// The setting of a node whose data directories are all cordoned.
+const CORDONED: &str = "broker.cordoned";
 /// A setting that only Coreline's brokers have.
 const OWN_SETTING: &str = "log.durability.class";
 
@@ -173,13 +175,14 @@ fn read_settings(cluster: &mut Cluster, nodes: &mut [Node]) -> Result<bool, Clie
     }
     let ask = |node: &Node| {
         let resource = DescribeConfigsResource::default().with_resource_type(4).with_resource_name(text(&node.id.to_string()));
-        resource.with_configuration_keys(Some([DRAINED, LEAVING, FULL, DAMAGED, OWN_SETTING].map(text).to_vec()))
+        resource.with_configuration_keys(Some([DRAINED, LEAVING, FULL, DAMAGED, CORDONED, OWN_SETTING].map(text).to_vec()))
     };
     let answer = cluster.call(&To::Any, |_| DescribeConfigsRequest::default().with_resources(nodes.iter().map(ask).collect()))?;
     for node in nodes {
         let own = answer.results.iter().filter(|result| *result.resource_name == *node.id.to_string()).flat_map(|result| &result.configs);
         let is_set = |name: &str| own.clone().any(|setting| &*setting.name == name && setting.value.as_deref() == Some("true"));
         (node.drained, node.leaving, node.full) = (is_set(DRAINED), is_set(LEAVING), is_set(FULL));
+        node.cordoned = own.clone().any(|setting| &*setting.name == CORDONED);
         let damaged = own.filter(|setting| &*setting.name == DAMAGED).filter_map(|setting| setting.value.as_deref());
         node.damaged = damaged.flat_map(|list| list.split(',')).map(str::to_owned).collect();
     }

@@ -176,6 +176,11 @@ impl Client {
         Ok((cluster::nodes::node_rows(&mut self.0, &state), state))
     }
 
+    /// As `cluster balance --status`.
+    pub fn balance(&mut self) -> Result<crate::balance::Status, Failure> {
+        cluster::balance::fetch(&mut self.0)
+    }
+
     /// The samples of `cluster latency`.
     pub fn latency(&mut self, window: latency::Window) -> Result<latency::Samples, Failure> {
         self.latency_of(window, &latency::Scope::default())

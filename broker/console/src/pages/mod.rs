@@ -1,6 +1,7 @@
 //! The addresses of all pages that change nothing. Lists fetch details only for their visible rows, unless they are sorted by one.
 
 mod access;
+mod balance;
 mod charts;
 mod diff;
 mod downloads;
@@ -22,6 +23,7 @@ use crate::site::Visit;
 pub(crate) fn answer(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
     let page = match visit.request.path.trim_end_matches('/') {
         "" => overview::page,
+        "/balance" => balance::page,
         "/node" => node::status,
         "/node/partitions" => node::partitions,
         "/node/settings" => node::settings,

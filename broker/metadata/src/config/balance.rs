@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use coreline_wire::ids::BrokerId;
-
 use super::{Value, registry};
 use crate::{ConfigResource, MetadataImage, feature};
 
@@ -85,11 +83,5 @@ impl MetadataImage {
     pub fn is_pinned(&self, topic: &str) -> bool {
         let stored = self.topic_config(topic).and_then(|settings| settings.get(ENABLE_KEY));
         stored.is_some_and(|value| value.trim().eq_ignore_ascii_case("false"))
-    }
-
-    /// The stored value of `cordoned.log.dirs` of a node: paths, or `*` for all.
-    pub fn cordoned_dirs(&self, id: BrokerId) -> impl Iterator<Item = &str> {
-        let stored = self.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(CORDONED_KEY));
-        stored.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|path| !path.is_empty())
     }
 }

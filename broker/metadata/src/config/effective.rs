@@ -99,6 +99,14 @@ pub fn producer_id_expiration_ms(config: &Config, image: &MetadataImage) -> i64 
     }
 }
 
+/// The entries of `cordoned.log.dirs` for this node.
+pub fn cordoned_log_dirs(config: &Config, image: &MetadataImage) -> Vec<String> {
+    match registry::broker_key(super::balance::CORDONED_KEY).map(|key| broker_value(config, image, key)) {
+        Some(Value::List(entries)) => entries,
+        _ => config.cordoned_log_dirs.clone(),
+    }
+}
+
 fn broker_value(config: &Config, image: &MetadataImage, key: &'static Key) -> Value {
     with_topic_overrides(config, image, "", |overrides| config.resolve_broker_key(key, overrides).value)
 }

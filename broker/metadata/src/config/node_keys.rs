@@ -22,6 +22,13 @@ pub static NODE_KEYS: &[Key] = &[
         spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
     },
     Key {
+        name: crate::cordon::REPORT_KEY,
+        kind: Kind::String,
+        optional: false,
+        doc: "Set while all data directories of the node are in `cordoned.log.dirs`, so it gets no new replicas. Only the cluster sets it.",
+        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
+    },
+    Key {
         name: LAYOUT_KEY,
         kind: Kind::String,
         optional: false,

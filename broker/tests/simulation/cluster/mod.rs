@@ -2,6 +2,7 @@
 //!
 //! The clients and their checker are those of the trials on real processes.
 
+mod balance;
 mod disks;
 mod faults;
 mod garbage;

@@ -139,8 +139,17 @@ impl Nodes {
 
     /// Machines whose `node.id` is their index, with further settings. `{n}` in a setting stands for that index.
     pub(super) fn fixed(count: usize, more: &[&str], seed: u64) -> Nodes {
+        Nodes::fixed_up_to(3, count, more, seed)
+    }
+
+    /// The same with one shard each, so that a node is as busy as its shard.
+    pub(super) fn with_one_shard(count: usize, more: &[&str], seed: u64) -> Nodes {
+        Nodes::fixed_up_to(1, count, more, seed)
+    }
+
+    fn fixed_up_to(shards_max: u64, count: usize, more: &[&str], seed: u64) -> Nodes {
         let settings = [&["cluster.join=n1,n2,n3", "node.id={n}"], more].concat().into_iter().map(str::to_owned).collect();
-        Nodes::with(count, settings, (3, Duration::from_millis(1)), seed)
+        Nodes::with(count, settings, (shards_max, Duration::from_millis(1)), seed)
     }
 
     fn with(count: usize, mut settings: Vec<String>, (shards_max, latency): (u64, Duration), seed: u64) -> Nodes {

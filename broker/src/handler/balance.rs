@@ -1,0 +1,23 @@
+//! Answers the tagged field of DescribeCluster that asks for the status of the controller's balancer.
+//!
+//! It needs Describe on the cluster. Moves of topics that the client may not describe are listed without their topic.
+
+use bytes::Bytes;
+use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_wire::error_code::ErrorCode;
+
+use crate::runtime::ShardId;
+use crate::security::gate::Gate;
+use crate::shard::{Shard, ShardReply, ShardRequest};
+
+/// The content of the field, or the error of the response.
+pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>) -> Result<Bytes, (ErrorCode, String)> {
+    if !gate.sees(ResourceType::Cluster, CLUSTER_NAME) {
+        return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Describe on the cluster".into()));
+    }
+    let Ok(ShardReply::Balance(Some(mut status))) = shard.mesh.call(ShardId::METADATA, ShardRequest::Balance).await else {
+        return Err((ErrorCode::RequestTimedOut, "the controller does not answer".into()));
+    };
+    status.keep_topics(|topic| gate.sees(ResourceType::Topic, topic));
+    Ok(serde_json::to_vec(&status).expect("it has only texts and numbers").into())
+}

@@ -1,0 +1,66 @@
+//! Gathers the node's load report for the controller's balancer, and passes its moves between disks to the owner shards.
+
+use std::time::Duration;
+
+use coreline_status::balance::{Ask, DiskLoad, LoadReport, REQUEST_WORK, ShardLoad, Status};
+use coreline_storage::disks::{Trouble, Volume};
+use coreline_storage::io::DiskSpace;
+use coreline_wire::TopicPartition;
+use futures_util::future::join_all;
+
+use super::{Shard, ShardReply, ShardRequest, health};
+use crate::config::balance::BalanceMode;
+use crate::runtime::{busy, clock, simulation};
+use crate::time;
+
+/// Time for the answer of a shard.
+const SHARD_WITHIN: Duration = Duration::from_secs(2);
+/// Tasks take no time in a simulation, so there a request counts as this long.
+const SIMULATED_REQUEST_US: u64 = 10_000;
+
+/// One shard's part of the report.
+pub(super) async fn of_shard(shard: &Shard, ask: Ask) -> ShardLoad {
+    let replicas = if ask == Ask::Replicas { shard.partitions.loads().await } else { Vec::new() };
+    let busy_us = match simulation::is_running() {
+        true => shard.partitions.loads().await.iter().map(|replica| replica.work).sum::<u64>() * SIMULATED_REQUEST_US / REQUEST_WORK,
+        false => busy::totals().0.as_micros() as u64,
+    };
+    ShardLoad { at_us: time::monotonic_us(), busy_us, carries_data: shard.layout.carries_data(shard.id), replicas }
+}
+
+/// The report of the node; `None` if a shard does not respond.
+pub async fn of_node(shard: &Shard, ask: Ask) -> Option<LoadReport> {
+    // Several disks are watched all the time. A look at one that hangs would take one more thread of the pool.
+    if !shard.disks.are_several() && health::hung_disk(&shard.config).is_none() {
+        shard.partitions.look_at_space().await;
+    }
+    let of_shard = async |id| match clock::within(SHARD_WITHIN, shard.mesh.call(id, ShardRequest::Load(ask))).await {
+        Some(Ok(ShardReply::Load(load))) => Some(load),
+        _ => None,
+    };
+    let shards = join_all(shard.mesh.shards().map(of_shard)).await.into_iter().collect::<Option<_>>()?;
+    Some(LoadReport { shards, disks: shard.disks.volumes().iter().map(|volume| of_disk(volume)).collect() })
+}
+
+fn of_disk(volume: &Volume) -> DiskLoad {
+    let DiskSpace { free, total } = match volume.trouble() {
+        Some(Trouble::Hung | Trouble::Offline) => DiskSpace { free: 0, total: 0 },
+        Some(Trouble::Full) | None => volume.space(),
+    };
+    DiskLoad { path: volume.dir.absolute(), total_bytes: total, free_bytes: free.min(total), is_cordoned: volume.is_cordoned() }
+}
+
+/// Begins to move a replica to a disk, or names the disk for one that is about to come. False if the node refuses.
+pub async fn move_log(shard: &Shard, partition: TopicPartition, disk: usize) -> bool {
+    let reply = shard.mesh.call(shard.layout.owner(partition), ShardRequest::BalanceLog(partition, disk)).await;
+    matches!(reply, Ok(ShardReply::LogMoves(true)))
+}
+
+/// On the metadata shard: what the controller's balancer shows. `None` if the controller does not answer.
+pub(super) async fn status(shard: &Shard) -> Option<Status> {
+    let Some(quorum) = &shard.quorum else {
+        let summary = "Nothing is measured or moved, because this node runs alone.".to_owned();
+        return Some(Status { mode: BalanceMode::Off.name().to_owned(), summary, ..Status::default() });
+    };
+    quorum.balance().await
+}
