@@ -125,8 +125,8 @@ impl<D: Disk> Node<D> {
             let orders = planning.round(Round { now, settings, metadata: &view, asked, reports });
             (planning, orders)
         };
-        let orders;
-        (*balancer, orders) = blocking::compute(round).await;
+        let (planned, orders) = blocking::compute(round).await;
+        *balancer = planned;
         self.balancing.status.replace(Some(balancer.status().clone()));
         for step in self.carry_out(member, &image, orders).await {
             balancer.refused(step.partition, settings);
@@ -151,14 +151,10 @@ impl<D: Disk> Node<D> {
         let (start, mut refused) = if audit::is_kept() && !audit::has_room() { (Vec::new(), start) } else { (start, Vec::new()) };
         let all = cancel.into_iter().map(|step| (step, true)).chain(start.into_iter().map(|step| (step, false)));
         let (on_nodes, in_metadata): (Vec<_>, Vec<_>) = all.partition(|(step, _)| step.kind == Kind::Disk);
-        let to_disk = async |(step, is_cancel): &(Step, bool)| {
-            let place = if *is_cancel { &step.from } else { &step.to };
-            let reply = self.ask_node(image, place.node, Inquiry::MoveLog(step.partition, place.disk)).await;
-            reply.ok().map(|reply| matches!(reply, Reply::LogMoves(true)))
-        };
-        let mut outcomes = join_all(on_nodes.iter().map(&to_disk)).await;
-        // Only a wish: without it, the node chooses the disk by free space.
-        join_all(in_metadata.iter().filter(|(step, is_cancel)| step.to.path.is_some() && !is_cancel).map(&to_disk)).await;
+        let mut outcomes = join_all(on_nodes.iter().map(|(step, is_cancel)| self.name_disk(image, step, *is_cancel))).await;
+        // Only a wish: without it, the node chooses the disk of a new replica by free space.
+        let with_choice = in_metadata.iter().filter(|(step, is_cancel)| step.to.path.is_some() && !is_cancel);
+        join_all(with_choice.map(|(step, _)| self.name_disk(image, step, false))).await;
         outcomes.extend(submit(member, &in_metadata).await);
         for ((step, is_cancel), is_made) in on_nodes.into_iter().chain(in_metadata).zip(outcomes) {
             match is_made {
@@ -167,6 +163,13 @@ impl<D: Disk> Node<D> {
             }
         }
         refused
+    }
+
+    /// Tells a node on which disk a replica belongs. Returns whether it agrees, or `None` if it does not answer.
+    async fn name_disk(&self, image: &MetadataImage, step: &Step, is_cancel: bool) -> Option<bool> {
+        let place = if is_cancel { &step.from } else { &step.to };
+        let reply = self.ask_node(image, place.node, Inquiry::MoveLog(step.partition, place.disk)).await.ok()?;
+        Some(matches!(reply, Reply::LogMoves(true)))
     }
 
     /// Writes a step to the log, the audit log and the metrics.
@@ -241,8 +244,8 @@ async fn submit<D: Disk>(member: &Member<D>, steps: &[(Step, bool)]) -> Vec<Opti
 
 async fn release_placements<D: Disk>(member: &Member<D>, placements: &mut Placements) {
     let (image, now, mut reviewing) = (member.quorum.image(), monotonic(), std::mem::take(placements));
-    let due;
-    (due, *placements) = blocking::compute(move || (reviewing.review(&image, now), reviewing)).await;
+    let (due, reviewed) = blocking::compute(move || (reviewing.review(&image, now), reviewing)).await;
+    *placements = reviewed;
     if !due.is_empty() {
         // What is not released now is due at the next look.
         let _ = member.controller.client().submit(ControllerRequest::ReleasePlacements(due)).await;

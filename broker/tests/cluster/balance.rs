@@ -7,6 +7,7 @@ use std::time::Duration;
 use coreline_status::balance::Status;
 use coreline_testkit::client::Network;
 use coreline_testkit::load::Load;
+use coreline_testkit::machine::skipped;
 use coreline_testkit::nodes::{Cluster, report};
 use futures_lite::future::block_on;
 
@@ -37,8 +38,10 @@ fn the_status_shows_load_and_a_cordoned_node_gets_no_replicas() {
         now.nodes.len() == 3 && now.nodes.iter().all(|node| node.busy_mean_and_max().is_some())
     });
     for node in 0..3 {
-        let shown = cluster.wait_for("the status", |cluster| run(cluster, node, "cluster balance --status"));
-        assert!(shown.contains("balance.window.ms=1000") && shown.contains("BUSIEST-SHARD"), "{shown}");
+        cluster.wait_for("the status through each node", |cluster| {
+            let shown = run(cluster, node, "cluster balance --status")?;
+            if shown.contains("balance.window.ms=1000") && shown.contains("BUSIEST-SHARD") { Ok(()) } else { Err(shown) }
+        });
     }
 
     run(&cluster, 2, &format!("config set broker {id} cordoned.log.dirs={dir}")).unwrap();
@@ -112,6 +115,10 @@ fn three_nodes() -> Cluster {
 #[ignore = "long: watches forty windows"]
 fn a_new_node_gets_its_share_without_a_command() {
     let mut cluster = three_nodes();
+    let now = wait_for_status(&mut cluster, "the disks", |now| now.nodes.first().is_some_and(|node| !node.disks.is_empty()));
+    if now.nodes[0].disks[0].full > Some(0.75) {
+        return skipped("no replica moves to a file system that is this full; set TMPDIR to another one");
+    }
     beside_producers(&mut cluster, &Vec::from_iter(0..PARTITIONS), Duration::from_secs(2), |cluster| {
         let new = cluster.add();
         cluster.set_join(new, &[0, 1, 2]);

@@ -13,6 +13,8 @@ fn one_console_serves_three_nodes_through_the_loss_of_one() {
     (0..3).for_each(|n| drop(visitor.change("produce", &format!("topic=t&partition={n}&value={n}")).is(200, "Sent to")));
     cluster.wait_until_whole();
     visitor.change("drain-node", &format!("node={id}")).is(200, "safe to stop").is(200, &format!("resume-node?node={id}"));
+    let shows_load = |page: String| if page.contains("Busiest shard") { Ok(()) } else { Err(page) };
+    cluster.wait_for("the load of the nodes", |_| shows_load(visitor.get("/balance").0));
     cluster.kill(&[2]);
     cluster.wait_for("the overview to name the dead node", |_| {
         let page = visitor.get("/").0;

@@ -18,6 +18,7 @@ const PAGES: &[(&str, &str)] = &[
     ("/topic/settings?topic=t", "topic describe t"),
     ("/group?group=g", "group describe g"),
     ("/latency", "cluster latency"),
+    ("/balance", "cluster balance --status"),
     ("/access", "user list"),
     ("/access/acls", "acl list"),
     ("/access/quotas", "quota list"),

@@ -3,7 +3,7 @@
 //! `CORELINE_SEEDS=N` runs N seeds of each seeded test.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::model::{DISK_BYTES, Dice, GB, Model, Trap, WINDOW, id};
 use super::*;
@@ -116,8 +116,8 @@ fn a_hot_shard_of_single_replicas_gives_small_ones_away() {
     for seed in seeds(3) {
         let mut model = Model::new(seed, 3, 2, 1);
         for (turn, part) in model.add_topic(120, 1, &[0, 1, 2], GB).iter_mut().enumerate() {
-            part.busy = if turn % 6 == 0 { 0.04 } else { 0.02 };
-            part.size_bytes = if turn % 12 == 0 { 30 * GB } else { GB };
+            part.busy = if turn.is_multiple_of(6) { 0.04 } else { 0.02 };
+            part.size_bytes = if turn.is_multiple_of(12) { 30 * GB } else { GB };
         }
         model.run(10.0);
         assert!(worst_shard(&model) < 1.25 && model.busy().concat().iter().all(|busy| *busy < 0.6), "seed {seed}: {:?}", model.busy());
@@ -443,11 +443,11 @@ fn plan_many_partitions(nodes: usize, topics: usize) -> Duration {
         model.pass(WINDOW / 10);
         let asked = model.balancer.due(model.now, model.settings, &model).expect("a sample is due");
         let (reports, mut balancer) = (model.reports(asked), std::mem::take(&mut model.balancer));
-        let stopwatch = std::time::UNIX_EPOCH.elapsed().unwrap();
+        let began = Instant::now();
         let orders = balancer.round(Round { now: model.now, settings: model.settings, metadata: &model, asked, reports });
         if !orders.start.is_empty() {
             assert!([Kind::Leader, Kind::Replica].iter().all(|kind| orders.start.iter().any(|step| step.kind == *kind)));
-            return std::time::UNIX_EPOCH.elapsed().unwrap().saturating_sub(stopwatch);
+            return began.elapsed();
         }
         assert!(model.now < 2 * WINDOW, "{:?}", balancer.status().summary);
         model.balancer = balancer;
