@@ -28,9 +28,15 @@ impl<M: Metadata> Planner<'_, M> {
         let is_open = |planner: &Self| planner.forecast.levels.shard_mark(shard) != Mark::Within;
         let (mut obstacles, before) = (Obstacles::default(), self.batch.steps.len());
         if obstacles.pass(require(explained >= EXPLAINED_SHARE_MIN, Obstacle::OtherWork)).is_some() {
-            while is_open(self)
+            // If a lead weighs more than its estimate, the forecast would send all of them away. So one round moves no larger share of the
+            // shard's work than the share of its time that is above the mean, and the next round measures again.
+            let levels = &self.forecast.levels;
+            let mut allowance = explained * (1.0 - levels.busy_mean / levels.shards[shard].busy);
+            while allowance > 0.0
+                && is_open(self)
                 && let Some((from, to)) = self.find_lead(shard, least, &mut obstacles)
             {
+                allowance -= self.forecast.replicas[from].busy;
                 self.move_lead(subject, from, to, finding.clone());
             }
             let may_copy = self.batch.steps.len() == before && !obstacles.has(Obstacle::Turn);

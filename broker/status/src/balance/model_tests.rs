@@ -112,6 +112,18 @@ fn a_hot_node_gives_leads_away_after_a_whole_window_and_copies_nothing() {
 }
 
 #[test]
+fn leads_that_weigh_more_than_their_estimate_do_not_all_go_at_once() {
+    let mut model = one_hot_node(1);
+    // So few requests cannot explain the time of the shards.
+    model.garble = |_, mut report| {
+        report.shards.iter_mut().flat_map(|shard| &mut shard.replicas).for_each(|replica| replica.work /= 400);
+        Ok(report)
+    };
+    model.run(10.0);
+    assert!(worst_shard(&model) < 1.2, "{:?}", model.busy());
+}
+
+#[test]
 fn a_hot_shard_of_single_replicas_gives_small_ones_away() {
     for seed in seeds(3) {
         let mut model = Model::new(seed, 3, 2, 1);
