@@ -17,6 +17,7 @@ use crate::checkpoint::table::{BASE_NAME, CheckpointFile, CheckpointTable, check
 use crate::checkpoint::{Checkpoints, background, cycle, log_start};
 use crate::cleaner::Cleaner;
 use crate::cleaner::compaction::{CompactionConfig, CompactionReport};
+use crate::cleaner::pace::Pacer;
 use crate::cleaner::retention::RetentionReport;
 use crate::cleaner::scrub::ScrubReport;
 use crate::cleaner::stats::CleanedStats;
@@ -312,6 +313,11 @@ impl<D: Disk> Store<D> {
     /// `stop_cleaning`; an error only of the device's poison. Damage is in the report, the log and the count of damaged blocks.
     pub async fn scrub(&self, bytes_per_second: u64) -> Result<ScrubReport, StorageError> {
         self.0.cleaner.scrub(bytes_per_second).await
+    }
+
+    /// Makes compaction, the scrubber and moves from this disk take their bytes from a budget, within their own limits.
+    pub fn pace_with(&self, pacer: Rc<dyn Pacer>) {
+        self.0.cleaner.pace_with(pacer);
     }
 
     /// Stops compaction and the scrubber at their next step, permanently: the shard is shutting down.

@@ -3,6 +3,7 @@
 pub mod compaction;
 pub(crate) mod cut;
 pub(crate) mod linked;
+pub mod pace;
 mod removal;
 pub mod retention;
 pub mod scrub;
@@ -33,6 +34,7 @@ pub(crate) struct Cleaner<D: Disk> {
     /// Logs that compaction has looked at since all that were due had a turn.
     had_their_turn: RefCell<BTreeSet<TopicPartition>>,
     stopped: Cell<bool>,
+    pacer: RefCell<Option<Rc<dyn pace::Pacer>>>,
 }
 
 impl<D: Disk> Cleaner<D> {
@@ -47,6 +49,7 @@ impl<D: Disk> Cleaner<D> {
             compacting: Cell::new(None),
             had_their_turn: RefCell::default(),
             stopped: Cell::new(false),
+            pacer: RefCell::default(),
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use coreline_wire::ids::{Offset, TopicPartition};
 
 use super::Cleaner;
+use super::pace::Work;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile};
 use crate::log::write::segment_writer::segment_file;
@@ -129,16 +130,23 @@ async fn scrub_segment<D: Disk>(
     Ok(true)
 }
 
-/// Waits as long as `bytes` take, in short steps, so that a stop is not kept waiting; false then.
+/// Waits as long as `bytes` take and the node's budget asks, in short steps, so that a stop is not kept waiting; false then.
 async fn pause<D: Disk>(cleaner: &Cleaner<D>, bytes: u64, bytes_per_second: u64) -> Result<bool, StorageError> {
     let store = &cleaner.logs;
-    let until = store.disk.now() + Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64);
+    let (began, usual) = (store.disk.now(), Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64));
     loop {
         if cleaner.is_stopped() {
             return Ok(false);
         }
         store.poison.check()?;
-        let left = until.saturating_sub(store.disk.now());
+        let waited = store.disk.now().saturating_sub(began);
+        let left = match usual.saturating_sub(waited) {
+            Duration::ZERO => {
+                let wanted = cleaner.take_share(Work::Scrub, bytes).err().unwrap_or_default();
+                wanted.min((usual * SLOWED_MAX).saturating_sub(waited))
+            }
+            left => left,
+        };
         if left.is_zero() {
             return Ok(true);
         }
@@ -148,5 +156,7 @@ async fn pause<D: Disk>(cleaner: &Cleaner<D>, bytes: u64, bytes_per_second: u64)
 
 /// Blocks read at once: 1 MiB.
 const STEP_BLOCKS: u32 = 16;
+/// The budget makes a pass at most this many times as long.
+const SLOWED_MAX: u32 = 8;
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 const PAUSE_STEP: Duration = Duration::from_millis(200);

@@ -19,6 +19,7 @@ use super::staging::{self, Staged};
 use super::{Stores, folder};
 use crate::checkpoint::table::CheckpointEntry;
 use crate::cleaner::linked;
+use crate::cleaner::pace::{Credit, Work};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::log::Log;
@@ -163,7 +164,8 @@ impl<D: Disk> Stores<D> {
         let Some((home, log)) = self.home(tp).filter(|home| *home != disk).zip(self.log(tp)) else { return Ok(true) };
         let (source, target) = (self.working(home)?, self.working(disk)?);
         let swaps = log.inner().steady().await;
-        let one = Move { stores: self, tp, disk, source, target, log, swaps, is_listed: Cell::new(false) };
+        let credit = RefCell::new(Credit::new(log.size_bytes(), 1));
+        let one = Move { stores: self, tp, disk, source, target, log, swaps, credit, is_listed: Cell::new(false) };
         one.log.inner().set_stage(Stage::Copying);
         // Work on a target that hangs cannot be dropped, but the log need not wait for it.
         let release = async {
@@ -192,6 +194,8 @@ struct Move<'a, D: Disk> {
     log: Log<D>,
     /// Of the log, when the copy began.
     swaps: u64,
+    /// New records come on top of the node's budget, so the move ends however much is produced.
+    credit: RefCell<Credit>,
     /// The target's table may have the log.
     is_listed: Cell<bool>,
 }
@@ -217,11 +221,21 @@ impl<D: Disk> Move<'_, D> {
 
     async fn before_piece(&self, bytes: u64, rate: &dyn Fn() -> Option<u64>) -> StorageResult<()> {
         let (clock, running) = (&self.source.logs().disk, &self.stores.0.moves.running);
+        while let Err(wait) = self.check().map(|()| self.take_share(bytes))? {
+            clock.sleep(wait.min(PAUSE_MAX)).await;
+        }
         while let Some(Err(seconds)) = self.check().map(|()| rate())?.map(|rate| self.stores.node().take_rate(bytes, rate, clock.now())) {
             clock.sleep(Duration::from_secs_f64(seconds).min(PAUSE_MAX)).await;
         }
         running.set(running.get().map(|(tp, arrival)| (tp, Arrival { bytes: arrival.bytes + bytes, ..arrival })));
         Ok(())
+    }
+
+    fn take_share(&self, bytes: u64) -> Result<(), Duration> {
+        if self.credit.borrow_mut().pays(self.log.size_bytes(), bytes) {
+            return Ok(());
+        }
+        self.source.cleaner().take_share(Work::Move, bytes)
     }
 
     /// Steps 1 and 2. Returns the entry in the target's table.

@@ -183,6 +183,8 @@ pub(crate) struct LogInner<D: Disk> {
     front: Cell<Option<uncached::Front>>,
     /// See [`Log::hold_deletions`].
     pub(crate) holds_deletions: Cell<bool>,
+    /// See [`Log::deleting_passes`].
+    pub(crate) deleting_passes: Cell<u32>,
     /// The flusher or the binder is writing to a segment; the other one waits.
     is_written: Cell<bool>,
     pub(crate) moving: moving::Moving<D>,
@@ -217,6 +219,7 @@ impl<D: Disk> Log<D> {
             completed_end: Cell::new(None),
             front: Cell::new(None),
             holds_deletions: Cell::new(false),
+            deleting_passes: Cell::new(0),
             is_written: Cell::new(false),
             moving: moving::Moving::new(),
         });

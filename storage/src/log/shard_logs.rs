@@ -49,6 +49,8 @@ pub(crate) struct ShardLogs<D: Disk> {
     pub(crate) space: SpaceGuard,
     pub(crate) damage: Damage,
     pub(crate) cuts: CutQueue<D>,
+    /// Bytes that were appended to compacted logs.
+    pub(crate) compactable_bytes: Cell<u64>,
     logs: RefCell<BTreeMap<TopicPartition, Log<D>>>,
     /// Logs that the checkpoint does not cover.
     dirty: RefCell<BTreeSet<TopicPartition>>,
@@ -75,6 +77,7 @@ impl<D: Disk> ShardLogs<D> {
             space: SpaceGuard::new(claims, config.free_bytes_min == Some(0)),
             damage: Damage::default(),
             cuts: CutQueue::default(),
+            compactable_bytes: Cell::new(0),
             disk,
             dir,
             volume,

@@ -153,6 +153,11 @@ impl SpaceGuard {
         self.space.get().filter(|_| !self.full.get()).map_or(0, |space| space.free)
     }
 
+    /// The file system at the last look.
+    pub(crate) fn last_seen(&self) -> Option<DiskSpace> {
+        self.space.get()
+    }
+
     /// Everything that waited for room is written.
     pub(crate) fn note_written(&self) {
         self.full.set(false);

@@ -20,6 +20,7 @@ use super::plan::{Dirty, SegmentFacts, groups};
 use super::swap::{self, NewSegment, SwapFile};
 use super::{CompactionConfig, CompactionReport, facts};
 use crate::cleaner::Cleaner;
+use crate::cleaner::pace::{Credit, Work};
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::read::scan;
@@ -58,7 +59,8 @@ pub(super) async fn run<D: Disk>(
         open_transactions: HashSet::new(),
         scratch: Vec::new(),
     };
-    let ended = match compact(cleaner, log, &sources, dirty, pass, &mut Throttle::new(cleaner, config)).await {
+    log.deleting_passes.set(log.deleting_passes.get().wrapping_add(u32::from(!pass.holds_deletions)));
+    let ended = match compact(cleaner, log, &sources, dirty, pass, &mut Throttle::new(cleaner, log, dirty, config)).await {
         Ok(report) => return Ok(report.inspect(|report| log.state.borrow_mut().forget_aborted_below(report.cleaned_to))),
         Err(ended) => ended,
     };
@@ -266,6 +268,10 @@ impl<'a> Chunks<'a> {
 /// Bounds the bytes per second, and lets everybody else run between two steps.
 pub(super) struct Throttle<'a, D: Disk> {
     cleaner: &'a Cleaner<D>,
+    log: &'a LogInner<D>,
+    is_overdue: bool,
+    /// With it a pass ends before as many dirty bytes have come again, so the backlog does not grow.
+    credit: Credit,
     bytes_per_second: f64,
     read_bytes: u32,
     /// When the bytes spent so far are paid for.
@@ -273,9 +279,12 @@ pub(super) struct Throttle<'a, D: Disk> {
 }
 
 impl<'a, D: Disk> Throttle<'a, D> {
-    fn new(cleaner: &'a Cleaner<D>, config: &CompactionConfig) -> Throttle<'a, D> {
+    fn new(cleaner: &'a Cleaner<D>, log: &'a LogInner<D>, dirty: Dirty, config: &CompactionConfig) -> Throttle<'a, D> {
         Throttle {
             cleaner,
+            log,
+            is_overdue: dirty.overdue,
+            credit: Credit::new(cleaner.logs.compactable_bytes.get(), dirty.cost_per_byte()),
             bytes_per_second: config.bytes_per_second.max(BYTES_PER_SECOND_MIN),
             read_bytes: config.read_bytes.clamp(READ_BYTES_MIN, READ_BYTES_MAX),
             paid: cleaner.logs.disk.now(),
@@ -284,12 +293,29 @@ impl<'a, D: Disk> Throttle<'a, D> {
 
     /// Waits until `bytes` more may be read or written. `Closed` if the shard is shutting down.
     async fn spend(&mut self, bytes: usize) -> Result<(), StorageError> {
+        while let Err(wait) = self.take_share(bytes as u64) {
+            self.wait(wait.min(WAIT_STEP)).await?;
+        }
         let now = self.cleaner.logs.disk.now();
         let wait = self.paid.saturating_sub(now);
         self.paid = self.paid.max(now) + Duration::from_secs_f64((bytes as f64 / self.bytes_per_second).min(3600.0));
-        // Also without a bound: this goes through the reactor, so others get their turn. In short steps, so that a stop is not kept
-        // waiting.
-        let mut left = wait;
+        // Also without a bound: this goes through the reactor, so others get their turn.
+        self.wait(wait).await
+    }
+
+    /// Takes bytes of the node's budget, unless the pass is urgent or new records have paid for them.
+    fn take_share(&mut self, bytes: u64) -> Result<(), Duration> {
+        // A cut and a deletion wait for the end of the pass.
+        let is_in_the_way = self.log.state.borrow().cuts.is_running() || self.log.state.borrow().closed;
+        let is_urgent = self.is_overdue || is_in_the_way || self.cleaner.needs_room();
+        if is_urgent || self.credit.pays(self.cleaner.logs.compactable_bytes.get(), bytes) {
+            return Ok(());
+        }
+        self.cleaner.take_share(Work::Compaction, bytes)
+    }
+
+    /// Sleeps in short steps, so that a stop is not kept waiting.
+    async fn wait(&self, mut left: Duration) -> Result<(), StorageError> {
         loop {
             if self.cleaner.is_stopped() {
                 return Err(StorageError::Closed);

@@ -74,6 +74,15 @@ pub struct Dirty {
     pub dirty_ppm: u32,
     /// It is time: the share is above the configured one, or a record is too old to wait.
     pub due: bool,
+    /// A record is older than `max.compaction.lag.ms`.
+    pub overdue: bool,
+}
+
+impl Dirty {
+    /// Most bytes that a pass reads and writes for each dirty byte: it reads the dirty part, then reads and writes the whole log.
+    pub fn cost_per_byte(self) -> u64 {
+        1 + 2_000_000u64.div_ceil(self.dirty_ppm.max(1).into())
+    }
 }
 
 /// Makes the decision.
@@ -118,7 +127,7 @@ pub fn judge(log: &LogFacts<'_>) -> Judgement {
         return Judgement::Clean;
     }
     let dirty_ppm = (u128::from(dirty_bytes) * 1_000_000 / u128::from(clean_bytes + dirty_bytes)) as u32;
-    Judgement::Dirty(Dirty { from, end, dirty_ppm, due: overdue || dirty_ppm > log.config.min_cleanable_dirty_ppm })
+    Judgement::Dirty(Dirty { from, end, dirty_ppm, overdue, due: overdue || dirty_ppm > log.config.min_cleanable_dirty_ppm })
 }
 
 /// Which segments become one: as many in a row as fit into `segment.bytes`, into the index's bound and into 31 bits of relative offsets.
@@ -181,7 +190,7 @@ mod tests {
     }
 
     fn dirty(from: i64, end: i64, percent: u32, due: bool) -> Judgement {
-        Judgement::Dirty(Dirty { from: Offset::new(from), end: Offset::new(end), dirty_ppm: percent * 10_000, due })
+        Judgement::Dirty(Dirty { from: Offset::new(from), end: Offset::new(end), dirty_ppm: percent * 10_000, due, overdue: false })
     }
 
     #[test]
@@ -230,7 +239,9 @@ mod tests {
         let s = segments(5);
         for (lag, due) in [(1_900, true), (1_899, true), (1_901, false)] {
             let c = LogConfig { max_compaction_lag_ms: lag - 1, ..config() };
-            assert_eq!(judge(&facts(&c, &s, 30)), dirty(30, 40, 25, due), "{lag} ms");
+            let expected = Dirty { from: Offset::new(30), end: Offset::new(40), dirty_ppm: 250_000, due, overdue: due };
+            assert_eq!(judge(&facts(&c, &s, 30)), Judgement::Dirty(expected), "{lag} ms");
+            assert_eq!(expected.cost_per_byte(), 9);
         }
     }
 

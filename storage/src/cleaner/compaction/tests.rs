@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use coreline_wire::{TopicId, TopicPartition};
 use futures_lite::future::{block_on, or, pending, yield_now};
 
 use super::{CompactionConfig, CompactionReport};
+use crate::cleaner::pace::{Pacer, Work};
 use crate::config::CleanupPolicy;
 use crate::data_dir::{DataDir, JournalId};
 use crate::io::SimDisk;
@@ -524,6 +526,55 @@ fn a_bound_on_bytes_per_second_is_kept_and_a_stop_is_heard() {
             world.fill(&store, &log, 60).await;
             store.stop_cleaning();
             assert_eq!(store.compact_next(world.now_ms, &slow).await.unwrap(), None);
+        })
+        .await;
+    });
+}
+
+/// A budget that has nothing to give.
+struct UsedUp;
+
+impl Pacer for UsedUp {
+    fn take(&self, _: Work, _: u64) -> Result<(), Duration> {
+        Err(Duration::from_secs(3_600))
+    }
+}
+
+#[test]
+fn without_a_budget_compaction_and_the_scrubber_wait_but_keep_their_floors() {
+    use crate::io::Disk;
+    let mut world = World::new(9);
+    let disk = SimDisk::new(9);
+    disk.mkdir(ROOT);
+    block_on(async {
+        let store = open(&disk).await;
+        beside(&store, async {
+            let log = store.open_log(TP, log_config(4096)).await.unwrap();
+            let (config, compactions) = (CompactionConfig::default(), || store.stats().cleaned.compactions);
+            world.fill(&store, &log, 60).await;
+            let scrubbing = async || {
+                let began = disk.now();
+                store.scrub(1 << 20).await.unwrap();
+                (disk.now() - began).as_secs_f64()
+            };
+            let usual = scrubbing().await;
+            store.pace_with(Rc::new(UsedUp));
+            let slowed = scrubbing().await / usual;
+            assert!((7.5..8.5).contains(&slowed), "the scrubber takes {slowed} times as long");
+
+            let now_ms = world.now_ms;
+            let producing = async {
+                disk.sleep(Duration::from_secs(5)).await;
+                assert_eq!(store.stats().cleaned.compaction_bytes_read, 0, "it waits for the budget");
+                world.fill(&store, &log, 70).await;
+            };
+            futures_lite::future::zip(store.compact_next(now_ms, &config), producing).await.0.unwrap();
+            assert_eq!((compactions(), log.deleting_passes()), (1, 1), "as many new records pay for the pass");
+
+            log.update_config(LogConfig { max_compaction_lag_ms: 1, ..log_config(4096) });
+            log.hold_deletions(true);
+            store.compact_next(world.now_ms, &config).await.unwrap();
+            assert_eq!((compactions(), log.deleting_passes()), (2, 1), "an overdue pass does not wait");
         })
         .await;
     });

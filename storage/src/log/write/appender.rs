@@ -161,6 +161,9 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
             });
         }
     };
+    if config.cleanup_policy.compact {
+        store.compactable_bytes.set(store.compactable_bytes.get() + bytes as u64);
+    }
     if place.roll {
         state.segments.roll();
     }
