@@ -215,6 +215,15 @@ pub enum ControllerRequest {
         /// If they are, the setting that this is about; see `coreline_metadata::cordon`.
         report: Option<String>,
     },
+    /// Take slow followers out of ISRs, on behalf of their leader. Sent only at `balance.version` 1. The answer is `AlterPartitions`.
+    EvictFollowers {
+        /// The leader.
+        broker: BrokerId,
+        /// Its broker epoch.
+        broker_epoch: i64,
+        /// The changes.
+        changes: Vec<IsrChange>,
+    },
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.

@@ -72,6 +72,9 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::AlterPartitions { broker, broker_epoch, changes } => {
             isr::alter_partitions(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
         }
+        ControllerRequest::EvictFollowers { broker, broker_epoch, changes } => {
+            isr::evict_followers(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
+        }
         ControllerRequest::Maintain { steady, voters } => maintain::maintain(image, steady, voters, env.limits),
         ControllerRequest::FinishUpgrade { upgraded } => {
             Decision { records: features::after_upgrade(image, upgraded), answer: ControllerResponse::Maintained }

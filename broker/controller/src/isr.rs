@@ -22,11 +22,44 @@ pub(super) fn alter_partitions(
     broker_epoch: i64,
     asked: &[IsrChange],
 ) -> Decision<Vec<Result<(), ApiError>>> {
+    alter_if(image, (broker, broker_epoch), asked, |_, _| Ok(()))
+}
+
+/// The same for followers that are only slow. The leader may have decided before a setting changed or a node was drained.
+pub(super) fn evict_followers(
+    image: &MetadataImage,
+    broker: BrokerId,
+    broker_epoch: i64,
+    asked: &[IsrChange],
+) -> Decision<Vec<Result<(), ApiError>>> {
+    alter_if(image, (broker, broker_epoch), asked, |state, isr| {
+        let refuse = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        let min_isr = state.now.min_isr(state.promise.min_insync_replicas);
+        if !image.topic_name(state.id.topic).is_some_and(|topic| image.evicts_slow_followers(topic)) {
+            return refuse("There is no latency objective, or the topic keeps slow followers.");
+        }
+        if !isr.iter().all(|id| state.now.isr.contains(id)) {
+            return refuse("An eviction admits no replica.");
+        }
+        if !image.has_floor(&state.nodes.disks, (state.id, &state.now), min_isr, |id| isr.contains(&id)) {
+            return refuse("The partition is moving, or too few replicas would stay in sync.");
+        }
+        Ok(())
+    })
+}
+
+/// Makes the changes whose new ISR passes the usual checks and `also`.
+fn alter_if(
+    image: &MetadataImage,
+    (broker, broker_epoch): (BrokerId, i64),
+    asked: &[IsrChange],
+    also: impl Fn(&ReplicaState<'_>, &[BrokerId]) -> Result<(), ApiError>,
+) -> Decision<Vec<Result<(), ApiError>>> {
     let nodes = Nodes::of(image);
     let mut changes = Changes::new(image, &nodes);
     let one = |change: &IsrChange| {
         let result = changes.edit(change.partition, |state| {
-            let checked = check(image, state, (broker, broker_epoch), change);
+            let checked = check(image, state, (broker, broker_epoch), change).and_then(|isr| also(state, &isr).map(|()| isr));
             if change.partition_epoch == state.now.partition_epoch {
                 state.now.partition_epoch += 1;
             }

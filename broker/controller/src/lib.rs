@@ -28,6 +28,8 @@ pub mod decision;
 mod disk_tests;
 mod disks;
 pub mod election;
+#[cfg(test)]
+mod eviction_tests;
 pub mod features;
 mod former;
 mod handover;

@@ -19,6 +19,7 @@ pub mod image;
 pub mod import;
 pub mod life;
 pub mod node;
+pub mod objective;
 pub mod partition;
 pub mod placed;
 pub mod placement;

@@ -56,6 +56,10 @@ pub mod bugs {
         FollowerWatermarkUnbounded,
         /// acks=all is answered when the leader alone has the records. This bug and all after it are outside the model of replication.
         AcknowledgedBeforeFollowers,
+        /// A slow follower stops counting when its eviction is requested.
+        EvictedBeforeCommit,
+        /// Slow followers leave the ISR however few replicas stay.
+        EvictedBelowFloor,
         /// An append that has waited is placed although the lead was lost meanwhile.
         AppendAfterLostLead,
         /// Replicas stay eligible although the ISR is large enough for the high watermark to move without them.

@@ -182,6 +182,10 @@ metrics! {
         IsrShrinks = "coreline_isr_shrinks_total",
         /// Changes that added a replica to the ISR of a partition that this shard leads.
         IsrExpands = "coreline_isr_expands_total",
+        /// Changes that removed a follower from an ISR because it missed the latency objective.
+        SlowEvictions = "coreline_isr_slow_evictions_total",
+        /// Produce requests that took longer than the latency objective; one for partitions of several shards counts on each.
+        ObjectiveMisses = "coreline_latency_objective_misses_total",
         /// Bytes of record batches sent to followers.
         ReplicaBytesSent = "coreline_replication_sent_bytes_total",
         /// Bytes of record batches received from leaders.
@@ -272,6 +276,10 @@ metrics! {
         Leaderless = "coreline_leaderless_partitions",
         /// Records that the slowest follower of a partition that this shard leads is behind.
         ReplicaLagMax = "coreline_replica_lag_max_records",
+        /// Nodes that this node's leaders find too slow for the latency objective.
+        SlowFollowers = "coreline_slow_followers",
+        /// Bytes per second that this node's background work may use now; 0 while nothing is paced.
+        BackgroundBudget = "coreline_background_budget_bytes_per_second",
         /// Free bytes in the data directory's file system when the shard last checked; 0 until its first write.
         DiskFreeBytes = "coreline_disk_free_bytes",
         /// 1 while produce requests are rejected because disk space is low.

@@ -126,8 +126,10 @@ pub async fn produce<D: Disk>(
             planted(stage, stamps).await;
         }
     }
-    if let (Some(replicator), Appender::Client { .. }) = (replicator, appender) {
-        replicator.produced(began_us);
+    // A node that runs alone paces nothing unless it has an objective.
+    let objective = partitions.objective.get().filter(|objective| replicator.is_some() || objective.us().is_some());
+    if let (Some(objective), Appender::Client { .. }) = (objective, appender) {
+        objective.produced(began_us, monotonic_us());
     }
     let mut produced = List::default();
     for outcome in placed {
@@ -350,7 +352,12 @@ pub(super) async fn place<D: Disk>(
                     partitions.metrics().appended(partition.id.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
                     partition.count_produce(batch.size_bytes());
                     partition.appended(appended.base_offset, batch.size_bytes());
-                    partitions.replicator().inspect(|replicator| replicator.appended(partition));
+                    if let Some(replicator) = partitions.replicator() {
+                        replicator.appended(partition);
+                        if acks == Acks::All {
+                            replicator.awaits_followers(partition, origin == AppendOrigin::Client);
+                        }
+                    }
                 }
                 return placed(Some(appended), appended.last_offset.next());
             }

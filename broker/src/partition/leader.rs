@@ -55,6 +55,8 @@ pub(super) struct Follower {
     target: (Offset, u64),
     /// Consumers were sent to it (KIP-392).
     serves_consumers: bool,
+    /// It is outside the ISR, but the high watermark waits for it, so that it can join although it is slower than the others.
+    pub(super) is_recalled: bool,
 }
 
 impl Follower {
@@ -73,16 +75,18 @@ pub struct LeaderState {
     /// The log end offset when the epoch began. Earlier leaders may have acknowledged everything below it.
     pub(super) epoch_start: Offset,
     high_watermark: Offset,
-    ack_end: Offset,
+    pub(super) ack_end: Offset,
     pub(super) isr: Arc<[BrokerId]>,
     min_isr: usize,
     pub(super) followers: Vec<Follower>,
     /// The ISR that was requested for this partition epoch, with broker epochs. The controller may accept it until that epoch has passed.
     pub(super) proposal: Option<Vec<(BrokerId, i64)>>,
-    /// When the proposal was made, if it removes a replica.
+    /// Since when a replica that lags has to leave the ISR, while a proposal is open.
     pub(super) shrinking_since_us: Option<u64>,
     /// Set while the metadata name a successor.
     pub(super) handover: Option<Box<Handover>>,
+    /// The proposal removes followers that are only slow.
+    pub(super) is_evicting: bool,
 }
 
 impl LeaderState {
@@ -101,6 +105,7 @@ impl LeaderState {
             proposal: None,
             shrinking_since_us: None,
             handover: None,
+            is_evicting: false,
         };
         state.apply(image, min_isr, now_us);
         state
@@ -121,10 +126,12 @@ impl LeaderState {
     pub fn apply(&mut self, image: &PartitionImage, min_isr: usize, now_us: u64) {
         if image.partition_epoch != self.partition_epoch {
             (self.proposal, self.shrinking_since_us) = (None, None);
+            self.is_evicting = false;
         }
         (self.partition_epoch, self.isr, self.min_isr) = (image.partition_epoch, Arc::clone(&image.isr), min_isr);
         self.set_successor(image.successor());
         self.followers.retain(|follower| image.replicas.contains(&follower.id));
+        self.followers.iter_mut().filter(|follower| image.isr.contains(&follower.id)).for_each(|follower| follower.is_recalled = false);
         for &id in image.replicas.iter() {
             if id != self.id && self.followers.iter().all(|follower| follower.id != id) {
                 self.followers.push(Follower {
@@ -136,6 +143,7 @@ impl LeaderState {
                     caught_up_us: image.isr.contains(&id).then_some(now_us),
                     target: (Offset::MAX, now_us),
                     serves_consumers: false,
+                    is_recalled: false,
                 });
             }
         }
@@ -223,6 +231,7 @@ impl LeaderState {
             follower.caught_up_us = Some(now_us);
         }
         follower.subscriber = None;
+        follower.is_recalled = false;
     }
 
     /// True until a subscription has ended or was replaced.
@@ -230,19 +239,26 @@ impl LeaderState {
         self.followers.iter().any(|follower| follower.subscriber == Some(who))
     }
 
-    /// True if the high watermark waits for this replica.
+    /// True if this replica is in the ISR or may be at any moment.
     pub fn counts(&self, replica: BrokerId) -> bool {
         let proposed = self.proposal.as_ref().map(|isr| isr.iter().any(|(id, _)| *id == replica));
         match proposed {
             Some(false) if planted!(PendingShrinkCounts) => false,
+            Some(false) if self.is_evicting && planted!(EvictedBeforeCommit) => false,
             Some(true) if !planted!(PendingExpansionIgnored) => true,
             _ => self.isr.contains(&replica),
         }
     }
 
+    /// True if the high watermark waits for this replica.
+    pub fn waits_for(&self, replica: BrokerId) -> bool {
+        self.counts(replica) || self.followers.iter().any(|follower| follower.id == replica && follower.is_recalled)
+    }
+
     /// The follower that keeps the high watermark below the leader's own acknowledged end.
     pub fn awaited(&self) -> Option<BrokerId> {
-        let behind = self.followers.iter().filter(|follower| follower.ack_end < self.ack_end && self.counts(follower.id));
+        let behind =
+            self.followers.iter().filter(|follower| follower.ack_end < self.ack_end && (follower.is_recalled || self.counts(follower.id)));
         behind.min_by_key(|follower| follower.ack_end).map(|follower| follower.id)
     }
 
@@ -272,12 +288,12 @@ impl LeaderState {
         self.followers.iter().any(|follower| follower.id == replica && follower.serves_consumers)
     }
 
-    fn advance(&mut self) {
+    pub(super) fn advance(&mut self) {
         if self.isr.len() < self.min_isr && !planted!(MinIsrIgnored) {
             return;
         }
         let is_ignored = |follower: &Follower| planted!(SilentFollowerIgnored) && follower.ack_end == Offset::NONE;
-        let counted = self.followers.iter().filter(|follower| self.counts(follower.id) && !is_ignored(follower));
+        let counted = self.followers.iter().filter(|follower| (follower.is_recalled || self.counts(follower.id)) && !is_ignored(follower));
         let lowest = counted.fold(self.ack_end, |lowest, follower| lowest.min(follower.ack_end));
         self.high_watermark = self.high_watermark.max(lowest);
     }

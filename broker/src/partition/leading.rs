@@ -38,6 +38,7 @@ impl<D: Disk> Partition<D> {
 
     /// Changes the leader's state and moves the high watermark accordingly; `None` if this node is not the leader.
     pub fn lead<T>(&self, change: impl FnOnce(&mut LeaderState) -> T) -> Option<T> {
+        self.settle_lateness();
         let outcome = self.role.borrow_mut().leader_mut().map(change);
         self.move_high_watermark();
         outcome
@@ -77,7 +78,7 @@ impl<D: Disk> Partition<D> {
 
     /// `None` if the subscription has ended.
     pub fn standing(&self, who: Subscriber) -> Option<Standing> {
-        let counts = self.as_leader(|leader| leader.is_subscribed(who).then(|| leader.counts(who.replica)))??;
+        let counts = self.as_leader(|leader| leader.is_subscribed(who).then(|| leader.waits_for(who.replica)))??;
         let throttled = !counts && (self.is_throttled_leader() || self.is_throttled_follower(who.replica));
         Some(Standing {
             log_start: self.log.log_start_offset(),

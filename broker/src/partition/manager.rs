@@ -26,6 +26,7 @@ use super::{Partition, PartitionConfig};
 use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use crate::metrics::{Counter, ShardMetrics};
 use crate::purgatory::AppendQueue;
+use crate::quota::objective::Objective;
 use crate::runtime::ShardId;
 use crate::runtime::placement::Layout;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
@@ -39,8 +40,8 @@ pub trait Replicator<D: Disk> {
     fn assigned(&self, partition: &Partition<D>);
     /// A leader has appended records.
     fn appended(&self, partition: &Partition<D>);
-    /// A client's produce request that came at this time has its answer.
-    fn produced(&self, began_us: u64);
+    /// The acknowledgement of those records waits for the followers.
+    fn awaits_followers(&self, partition: &Partition<D>, is_of_client: bool);
     /// All partitions match a new image.
     fn published(&self, delta: &MetadataDelta);
     /// Updates the metrics of replication before they are read.
@@ -103,6 +104,8 @@ pub struct PartitionManager<D: Disk> {
     pub ask_replicas: OnceCell<AskReplicas>,
     /// Likewise.
     pub catch_up: OnceCell<super::schema_check::CatchUpForAppend>,
+    /// Likewise.
+    pub objective: OnceCell<Rc<Objective>>,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
     pub frame_cost: Cell<FrameCost>,
     /// When an append last stopped waiting for the disk inside the append queue.
@@ -140,6 +143,7 @@ impl<D: Disk> PartitionManager<D> {
             ask_coordinator: OnceCell::new(),
             ask_replicas: OnceCell::new(),
             catch_up: OnceCell::new(),
+            objective: OnceCell::new(),
             disk_waited_us: Cell::new(0),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }

@@ -12,6 +12,7 @@ pub mod delete_records;
 mod disks;
 pub mod divergence;
 pub mod doubt;
+pub mod eviction;
 pub mod fetch;
 pub mod first_batch;
 mod follower_wait;
@@ -19,6 +20,7 @@ pub mod following;
 pub mod handover;
 pub mod import;
 pub mod isr;
+pub mod lateness;
 pub mod leader;
 pub mod leading;
 pub mod led;
@@ -37,6 +39,7 @@ pub mod serve;
 mod stalled;
 mod succession;
 pub mod throttled;
+mod tombstone_visit;
 mod transaction;
 pub mod watch;
 
@@ -91,6 +94,8 @@ pub struct PartitionConfig {
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`.
     pub throttled_followers: ThrottledReplicas,
+    /// `replica.slow.eviction.enable`.
+    pub evicts_slow_followers: bool,
     /// Set while the topic is closed to clients.
     pub closed: Option<Closed>,
     /// Set if the topic validates the schema ids of records.
@@ -124,6 +129,7 @@ impl PartitionConfig {
             closed,
             schemas: schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
+            evicts_slow_followers: settings.replica_slow_eviction_enable,
             compression,
             record_bytes_max: settings.max_decompressed_message_bytes,
             compression_level: compression.and_then(|codec| settings.compression_level(codec)),
@@ -193,6 +199,8 @@ pub struct Partition<D: Disk> {
     assigned: RefCell<PartitionImage>,
     lost_leads: Cell<LostLeads>,
     follower_wait: Cell<follower_wait::FollowerWait>,
+    /// Set from the first append that is timed against a latency objective. It outlasts leader epochs.
+    timing: RefCell<Option<Box<eviction::Timing>>>,
     /// On the leader one for each subscribed follower, on a follower its own.
     watchers: RefCell<Vec<Watcher>>,
     /// The log is being truncated or emptied.
@@ -237,6 +245,7 @@ impl<D: Disk> Partition<D> {
             assigned: RefCell::new(image.clone()),
             lost_leads: Cell::default(),
             follower_wait: Cell::default(),
+            timing: RefCell::default(),
             watchers: RefCell::default(),
             repairing: Cell::new(false),
             config: RefCell::new(config),
@@ -303,6 +312,7 @@ impl<D: Disk> Partition<D> {
         if self.repairing.get() {
             return;
         }
+        self.settle_lateness();
         self.ack_end.advance(end);
         self.move_high_watermark();
         if matches!(*self.role.borrow(), Role::Follower(_)) {

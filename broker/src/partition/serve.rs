@@ -144,6 +144,9 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     fn observe(&self) {
         self.metrics().observe_store(&self.stores().stats());
         self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
+        if let Some(objective) = self.objective.get() {
+            objective.observe();
+        }
         if let Some(replicator) = self.replicator() {
             replicator.observe();
         }

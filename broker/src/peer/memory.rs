@@ -36,6 +36,8 @@ struct Shared {
     cut: RefCell<BTreeSet<(String, String)>>,
     /// How much longer it takes an address to make a connection.
     dial_delays: RefCell<BTreeMap<String, Duration>>,
+    /// How much longer all bytes from and to an address take.
+    node_delays: RefCell<BTreeMap<String, Duration>>,
     connections: RefCell<Vec<Weak<Connection>>>,
 }
 
@@ -45,8 +47,16 @@ struct Connection([(String, MemorySocket); 2]);
 impl MemoryNetwork {
     /// Creates a network in which bytes take `latency` from node to node. Call it from a task whose node is never killed.
     pub fn new(latency: Duration) -> MemoryNetwork {
-        let (ports, cut, dial_delays, connections) = Default::default();
-        MemoryNetwork(Rc::new(Shared { carrier: simulation::node(), latency: Cell::new(latency), ports, cut, dial_delays, connections }))
+        let (ports, cut, dial_delays, node_delays, connections) = Default::default();
+        MemoryNetwork(Rc::new(Shared {
+            carrier: simulation::node(),
+            latency: Cell::new(latency),
+            ports,
+            cut,
+            dial_delays,
+            node_delays,
+            connections,
+        }))
     }
 
     /// Changes the time from node to node.
@@ -74,13 +84,24 @@ impl MemoryNetwork {
         self.0.dial_delays.borrow_mut().insert(from.to_owned(), delay);
     }
 
+    /// Delays all bytes from and to an address until [`MemoryNetwork::heal`] or [`MemoryNetwork::end_node_delays`].
+    pub fn delay_node(&self, address: &str, delay: Duration) {
+        self.0.node_delays.borrow_mut().insert(address.to_owned(), delay);
+    }
+
+    /// Ends the delays of [`MemoryNetwork::delay_node`].
+    pub fn end_node_delays(&self) {
+        self.0.node_delays.borrow_mut().clear();
+    }
+
     /// True if nothing is cut or delayed.
     pub fn is_sound(&self) -> bool {
-        self.0.cut.borrow().is_empty() && self.0.dial_delays.borrow().is_empty()
+        self.0.cut.borrow().is_empty() && self.0.dial_delays.borrow().is_empty() && self.0.node_delays.borrow().is_empty()
     }
 
     /// Ends all cuts and delays.
     pub fn heal(&self) {
+        self.end_node_delays();
         self.0.dial_delays.borrow_mut().clear();
         self.0.cut.borrow_mut().clear();
     }
@@ -103,7 +124,8 @@ impl MemoryNetwork {
     }
 
     async fn travel(&self, from: &str, to: &str) {
-        clock::sleep(self.0.latency.get()).await;
+        let delay: Duration = [from, to].into_iter().filter_map(|end| self.0.node_delays.borrow().get(end).copied()).sum();
+        clock::sleep(self.0.latency.get() + delay).await;
         while self.is_cut(from, to) {
             clock::sleep(RETRANSMIT).await;
         }

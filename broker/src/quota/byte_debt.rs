@@ -2,7 +2,6 @@
 //!
 //! The debt is kept in bytes and not as a time, so that a new rate applies to it at once.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, PoisonError};
 
 /// The debts of a node.
@@ -12,23 +11,6 @@ pub struct CatchUpDebts {
     pub sent: ByteDebt,
     /// Against `follower.replication.throttled.rate`.
     pub received: ByteDebt,
-    /// What the pace of catching up follows.
-    pub producers: ProducerWaits,
-    /// The connections that share that pace.
-    pub paced: AtomicU64,
-}
-
-/// The produce requests of all shards of a node. Each shard adds its own a few times a second.
-#[derive(Debug, Default)]
-pub struct ProducerWaits {
-    /// Their number.
-    pub all: AtomicU64,
-    /// The number of those that waited longer than usual.
-    pub slow: AtomicU64,
-    /// Until this time in microseconds, producers count as active.
-    pub active_until_us: AtomicU64,
-    /// Until this time, their waits are not the usual ones, because replicas catch up.
-    pub disturbed_until_us: AtomicU64,
 }
 
 /// Millionths of a byte, and the time in microseconds at which they were owed.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use hashbrown::HashMap;
 
 use super::byte_debt::CatchUpDebts;
+use super::objective::NodeObjective;
 use super::table::BucketKey;
 use super::tokens::Tokens;
 use super::window::{SharedRate, WindowSpec};
@@ -52,6 +53,8 @@ pub struct QuotaRegistry {
     shared: [Arc<Bucket>; QuotaKey::ALL.len()],
     /// The usage of the node's replication throttles.
     pub catch_up: Arc<CatchUpDebts>,
+    /// The node's budget for background work.
+    pub objective: Arc<NodeObjective>,
 }
 
 impl QuotaRegistry {
@@ -62,7 +65,15 @@ impl QuotaRegistry {
 
     fn bounded(rates: WindowSpec, mutations: WindowSpec, buckets_max: usize) -> QuotaRegistry {
         let shared = QuotaKey::ALL.map(|_| Arc::new(Bucket::new(rates, mutations)));
-        QuotaRegistry { rates, mutations, buckets_max, buckets: Mutex::default(), shared, catch_up: Arc::default() }
+        QuotaRegistry {
+            rates,
+            mutations,
+            buckets_max,
+            buckets: Mutex::default(),
+            shared,
+            catch_up: Arc::default(),
+            objective: Arc::default(),
+        }
     }
 
     /// The window of rates.

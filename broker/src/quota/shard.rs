@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::byte_debt::CatchUpDebts;
+use super::objective::Objective;
 use super::registry::{Bucket, QuotaRegistry};
 use super::table::QuotaTable;
 use crate::metadata::client_quota::{ClientQuotas, QuotaKey};
@@ -44,6 +45,8 @@ pub struct QuotaClient<'a> {
 
 /// One shard's view of the quotas.
 pub struct ShardQuotas {
+    /// The latency objective, and the budget for background work.
+    pub objective: Rc<Objective>,
     registry: Arc<QuotaRegistry>,
     metrics: Rc<ShardMetrics>,
     table: RefCell<QuotaTable>,
@@ -56,6 +59,7 @@ impl ShardQuotas {
     /// No quotas yet.
     pub fn new(registry: Arc<QuotaRegistry>, metrics: Rc<ShardMetrics>) -> ShardQuotas {
         ShardQuotas {
+            objective: Rc::new(Objective::new(Arc::clone(&registry.objective), Rc::clone(&metrics))),
             registry,
             metrics,
             table: RefCell::default(),

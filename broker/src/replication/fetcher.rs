@@ -154,6 +154,9 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
         }
         follower.shard.metrics.add(Counter::ReplicaBytesReceived, bytes as u64);
         state.borrow_mut().took_answer(bytes);
+        if gives_way {
+            follower.shard.quotas.objective.caught_up(bytes as u64);
+        }
         if gives_way && bytes > 0 && follower.partitions.stores().is_pressed() {
             clock::sleep(PRESSED_PAUSE).await;
         }
@@ -175,8 +178,16 @@ async fn take_records<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherSt
     if partition.is_throttled_follower(follower.shard.node_id()) {
         follower.throttles.received(records.bytes, monotonic_us());
     }
+    let objective = &follower.shard.quotas.objective;
+    // Only a replica in sync keeps producers waiting.
+    let is_timed = objective.us().is_some() && records.bytes > 0 && partition.isr().contains(&follower.shard.node_id());
+    let began_us = is_timed.then(monotonic_us);
     match append_all(follower, &partition, state, records, batches, pace).await {
         Ok(()) => {
+            if let Some(began_us) = began_us {
+                follower.probe.borrow_mut().appended(id, partition.log.log_end_offset(), began_us);
+                follower.note_stored(&partition);
+            }
             let leader = FollowerState { epoch, high_watermark: records.high_watermark, log_start: records.log_start };
             partition.learn(leader);
             partition.flush_copy(leader);
@@ -255,11 +266,21 @@ async fn append<D: Disk>(
     }
 }
 
+impl<D: Disk> Replicas<D> {
+    /// Counts the appends of a follower as requests, if the one that is being timed is stored now.
+    fn note_stored(&self, partition: &Partition<D>) {
+        if let Some(timed) = self.probe.borrow_mut().stored(partition.id, partition.ack_end.get()) {
+            self.shard.quotas.objective.copied(timed.appends, timed.began_us, monotonic_us());
+        }
+    }
+}
+
 impl<D: Disk> FollowedPartitions for Replicas<D> {
     fn position(&self, id: TopicPartition, epoch: LeaderEpoch) -> Option<LogPosition> {
         let partition = self.partitions.get(id).ok()?;
         // Its high watermark may just have reached the leader's log start.
         self.repairs.follow_log_start(&partition);
+        self.note_stored(&partition);
         partition.follower_position(epoch)
     }
 

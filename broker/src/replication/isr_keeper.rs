@@ -1,7 +1,8 @@
 //! `IsrKeeper`: asks the controller for the ISR changes that `partition/isr.rs` proposes, with one request of a shard at a time.
 //!
 //! Replicas that are ready to join are handled at once. Lag is found by a round over the partitions that are not at rest, which also
-//! repeats open requests. The result is never taken from the answer, only from the published metadata.
+//! repeats open requests. The result is never taken from the answer, only from the published metadata. Evictions of slow followers
+//! (`slow.rs`) take the same way, in a request of their own so that the controller can check their floor.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -14,9 +15,11 @@ use coreline_wire::ids::BrokerId;
 
 use super::Replicas;
 use crate::controller::{ControllerRequest, ControllerResponse, IsrChange};
+use crate::metrics::Counter;
 use crate::partition::Partition;
 use crate::partition::doubt::Surroundings;
 use crate::partition::isr::{LagLimit, Registration};
+use crate::partition::leader::LeaderState;
 use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::yield_budget::Pace;
@@ -82,7 +85,7 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
             true => replicas.partitions.all(),
             false => ids.into_iter().filter_map(|id| replicas.partitions.get(id).ok()).collect(),
         };
-        let (mut changes, mut lagging) = (Vec::new(), BTreeSet::new());
+        let (mut changes, mut evictions, mut lagging) = (Vec::new(), Vec::new(), BTreeSet::new());
         for partition in partitions {
             pace.step().await;
             if partition.is_in_doubt() {
@@ -94,6 +97,10 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
                 keeper.watch(&partition);
             }
             let Some(change) = change else { continue };
+            if partition.as_leader(LeaderState::is_evicting) == Some(true) {
+                evictions.push(change);
+                continue;
+            }
             lagging.extend(partition.isr().iter().copied().filter(|id| change.isr.iter().all(|(member, _)| member != id)));
             changes.push(change);
         }
@@ -105,6 +112,11 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
         }
         for some in changes.chunks(CHANGES_MAX) {
             if !submit(&replicas, some.to_vec()).await {
+                clock::sleep(RETRY_AFTER).await;
+            }
+        }
+        for some in evictions.chunks(CHANGES_MAX) {
+            if !submit_evictions(&replicas, some.to_vec()).await {
                 clock::sleep(RETRY_AFTER).await;
             }
         }
@@ -137,30 +149,56 @@ fn propose<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>, lag_max: D
     let (image, disks, isr) = (replicas.partitions.image(), replicas.disks.borrow(), partition.isr());
     let needed = if partition.uses_reserve() { min_isr } else { 1 };
     let is_barred = |id: BrokerId| disks.stays_out((id, partition.id), &isr, needed) || disks.damaged.contains(&(id, partition.id));
-    let registration =
-        |id: BrokerId| image.broker(id).map(|broker| Registration { epoch: broker.epoch, may_join: broker.is_active() && !is_barred(id) });
+    let stance = replicas.slow.stance(partition, &image, &disks);
+    let registration = |id: BrokerId| {
+        let may_join = !is_barred(id) && !stance.kept_out.contains(&id);
+        image.broker(id).map(|broker| Registration { epoch: broker.epoch, may_join: may_join && broker.is_active() })
+    };
     let limit = LagLimit { now_us: monotonic_us(), max_us: u64::try_from(lag_max.as_micros()).unwrap_or(u64::MAX) };
-    let change = partition.lead(|leader| leader.isr_change(partition.id, partition.log.log_end_offset(), limit, registration))??;
+    let change = partition.lead(|leader| {
+        leader.recall(&stance.recalled, limit.now_us, registration);
+        let usual = leader.isr_change(partition.id, partition.log.log_end_offset(), limit, registration);
+        usual.or_else(|| leader.evict(partition.id, &stance.evicted, registration))
+    })?;
+    if change.is_none() && partition.as_leader(LeaderState::has_recalled) != Some(true) {
+        return None;
+    }
     // A replica that counts from now on must not wait among those that catch up.
     partition.tell_watchers();
-    Some(change)
+    change
 }
 
 /// True if the controller has accepted all changes.
 pub(super) async fn submit<D: Disk>(replicas: &Replicas<D>, changes: Vec<IsrChange>) -> bool {
     let (broker, broker_epoch) = (replicas.shard.node_id(), replicas.peers.identity().get().broker_epoch);
-    let answer = clock::within(
-        ANSWER_WITHIN,
-        replicas.shard.controller.submit(ControllerRequest::AlterPartitions { broker, broker_epoch, changes }),
-    );
-    match answer.await {
+    let count = changes.len();
+    count_accepted(replicas, ControllerRequest::AlterPartitions { broker, broker_epoch, changes }).await == count
+}
+
+/// The same for followers that are only slow.
+async fn submit_evictions<D: Disk>(replicas: &Replicas<D>, changes: Vec<IsrChange>) -> bool {
+    // A request that was open when the feature level fell must still be settled, by a controller of any release.
+    if !replicas.partitions.image().has_balance() {
+        return submit(replicas, changes).await;
+    }
+    let (broker, broker_epoch) = (replicas.shard.node_id(), replicas.peers.identity().get().broker_epoch);
+    let count = changes.len();
+    let accepted = count_accepted(replicas, ControllerRequest::EvictFollowers { broker, broker_epoch, changes }).await;
+    replicas.shard.metrics.add(Counter::SlowEvictions, accepted as u64);
+    accepted == count
+}
+
+async fn count_accepted<D: Disk>(replicas: &Replicas<D>, request: ControllerRequest) -> usize {
+    match clock::within(ANSWER_WITHIN, replicas.shard.controller.submit(request)).await {
         Some(Ok(ControllerResponse::AlterPartitions(results))) => {
-            let refusal = results.into_iter().find_map(Result::err);
-            refusal.inspect(|refusal| tracing::debug!(?refusal, "the controller refused a change of an ISR")).is_none()
+            if let Some(Err(refusal)) = results.iter().find(|result| result.is_err()) {
+                tracing::debug!(?refusal, "the controller refused a change of an ISR");
+            }
+            results.iter().flatten().count()
         }
         other => {
             tracing::debug!(answer = ?other, "no answer to a change of an ISR");
-            false
+            0
         }
     }
 }

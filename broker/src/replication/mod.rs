@@ -5,12 +5,14 @@
 //!  fetcher (fetcher_state)  -- Fetch: what changed -->  session (session_state) --> partition/leader.rs: high watermark
 //!     |                     <-- records, offsets -----                          --> isr_keeper --> controller
 //!  repairs: truncation, log start                       pace, throttles: how fast replicas catch up
+//!  append_probe: how long its appends take              slow (slow_state): followers that miss the latency objective
 //!  damage, disks: replicas that cannot be read or written
 //!  takeover: leaders that cannot be reached             handovers: planned changes of leader
 //! ```
 //! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
 //! catch up, so that those in sync never wait behind old records.
 
+mod append_probe;
 mod damage;
 mod disks;
 mod fetcher;
@@ -25,6 +27,8 @@ mod repairs;
 mod session;
 mod session_state;
 mod silence;
+mod slow;
+mod slow_state;
 mod takeover;
 mod throttles;
 
@@ -36,7 +40,7 @@ use std::time::Duration;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
-use futures_lite::future::or;
+use futures_lite::future::{or, zip};
 use futures_util::future::LocalBoxFuture;
 use hashbrown::HashMap;
 
@@ -52,11 +56,13 @@ use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, clock};
 use crate::shard::Shard;
 use crate::time;
+use append_probe::AppendProbe;
 use fetcher::LeaderShard;
 use fetcher_state::FetcherState;
 use handovers::Handovers;
 use isr_keeper::IsrKeeper;
 use repairs::Repairs;
+use slow::SlowFollowers;
 use throttles::Throttles;
 
 /// How long appends stay held while the controller moves the leaders. If it has not done so by then, they continue.
@@ -85,11 +91,14 @@ impl Replication {
             disks: RefCell::new(Disks::of(&partitions.image())),
             keeper: IsrKeeper::default(),
             handovers: Handovers::default(),
+            slow: SlowFollowers::default(),
+            probe: RefCell::default(),
             repairs: Repairs::new(),
             throttles: Throttles::new(shard.quotas.catch_up()),
             stopped: Watermark::new(0),
         });
         replicas.set_rates();
+        replicas.slow.follow(&partitions.image());
         partitions.give_up_damaged();
         partitions.replicate_with(Rc::downgrade(&replicas) as _);
         let mut all = partitions.all();
@@ -103,9 +112,10 @@ impl Replication {
             }
         };
         replicas.peers.on_accept(Purpose::Replica, Rc::new(serve));
+        let keeping_isr = zip(isr_keeper::run(Rc::clone(&replicas)), slow::run(Rc::clone(&replicas)));
         Replication {
             keeping: [
-                task_queue::spawn(Queue::Background, "isr", isr_keeper::run(Rc::clone(&replicas))),
+                task_queue::spawn(Queue::Background, "isr", async { _ = keeping_isr.await }),
                 task_queue::spawn(Queue::Background, "replica_damage", damage::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", takeover::run(Rc::clone(&replicas))),
                 // Producers wait for it.
@@ -157,6 +167,8 @@ struct Replicas<D: Disk> {
     disks: RefCell<Disks>,
     keeper: IsrKeeper,
     handovers: Handovers,
+    slow: SlowFollowers,
+    probe: RefCell<AppendProbe>,
     repairs: Repairs<D>,
     throttles: Throttles,
     /// 1 after the stop.
@@ -174,7 +186,9 @@ impl<D: Disk> Replicas<D> {
     }
 
     fn set_rates(&self) {
-        self.throttles.set_rates(&effective::broker_settings(&self.shard.config, &self.partitions.image()));
+        let settings = effective::broker_settings(&self.shard.config, &self.partitions.image());
+        self.throttles.set_rates(&settings);
+        self.slow.set_return_ms(settings.replica_slow_return_ms);
     }
 
     fn leader_shard(&self, partition: &Partition<D>, node: BrokerId) -> Option<LeaderShard> {
@@ -225,12 +239,12 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
         self.keeper.watch(partition);
     }
 
-    fn produced(&self, began_us: u64) {
-        let now_us = time::monotonic_us();
-        self.throttles.produced(now_us - began_us, now_us);
+    fn awaits_followers(&self, partition: &Partition<D>, is_of_client: bool) {
+        self.slow.time(partition, is_of_client);
     }
 
     fn published(&self, delta: &MetadataDelta) {
+        self.slow.follow(&self.partitions.image());
         if delta.configs_changed.iter().any(|resource| resource.kind == ConfigResourceKind::Broker) {
             self.set_rates();
         }
@@ -263,6 +277,7 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
         metrics.set(Gauge::UnderReplicated, under_replicated);
         metrics.set(Gauge::BelowMinIsr, below_min);
         metrics.set(Gauge::ReplicaLagMax, lag);
+        metrics.set(Gauge::SlowFollowers, self.shard.quotas.objective.slow_followers().len() as i64);
         if self.shard.id == ShardId::METADATA {
             let image = self.partitions.image();
             metrics.set(Gauge::Leaderless, image.partitions().filter(|(_, partition)| partition.leader == BrokerId::NONE).count() as i64);

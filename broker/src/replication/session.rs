@@ -91,12 +91,12 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
     let changes = Rc::clone(state.borrow().changes());
     let allowed_us = || if state.borrow().has_throttled() { leader.throttles.sending_allowed_us(monotonic_us()) } else { 0 };
     let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
-    let mut paced = None;
+    let (objective, mut paced) = (&leader.shard.quotas.objective, None);
     loop {
         until_due(&changes, || state.borrow().answer_due_us(allowed_us())).await;
         let now_us = monotonic_us();
-        paced = state.borrow().is_catching_up().then(|| paced.take().unwrap_or_else(|| leader.throttles.share_pace()));
-        state.borrow_mut().set_pace(|| leader.throttles.pace(now_us), now_us);
+        paced = state.borrow().is_catching_up().then(|| paced.take().unwrap_or_else(|| objective.share_pace()));
+        state.borrow_mut().set_pace(|| objective.catch_up_rate(now_us), now_us);
         // Asked also without a waiting replica, because this answer may find one.
         state.borrow_mut().begin_answer(leader.throttles.sending_allowed_us(now_us), now_us);
         while let Some(step) = { state.borrow_mut().step(leader) } {
@@ -132,6 +132,9 @@ async fn add_records<D: Disk>(leader: &Replicas<D>, state: &RefCell<SessionState
                 }
             }
         }
+    }
+    if let Some((_, bytes)) = found.filter(|_| read.is_paced) {
+        leader.shard.quotas.objective.caught_up(bytes.into());
     }
     let news = state.borrow_mut().have_read(read, found, leader);
     match news {
@@ -196,7 +199,9 @@ impl<D: Disk> LedPartitions for Replicas<D> {
 
     fn standing(&self, id: TopicPartition, who: Subscriber) -> Option<Standing> {
         let partition = self.partitions.get(id).ok()?;
-        let standing = partition.standing(who)?;
+        let mut standing = partition.standing(who)?;
+        // An evicted follower is not paced: it has to stay close behind, and its own delay is what is measured.
+        standing.in_sync = standing.in_sync || !standing.throttled && self.slow.is_slow(who.replica) && partition.may_evict();
         // A full disk would refuse records. It still has to learn the log start offset, which makes room.
         let is_full = self.disks.borrow().refuses(who.replica, id) && !partition.uses_reserve();
         let is_spared = is_full && partition.as_leader(|leader| leader.counts(who.replica)) == Some(false);

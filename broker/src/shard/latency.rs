@@ -128,5 +128,5 @@ pub async fn of_scope(shard: &Shard, window: Window, scope: Scope) -> Option<Nod
         sum.standstills = Some(standstills.between(since_ms.unwrap_or(i64::MIN).clamp(sum.from_ms, sum.until_ms), sum.until_ms));
         sum
     });
-    Some(NodeSamples { node: shard.node_id().get(), ..sum.await })
+    Some(NodeSamples { node: shard.node_id().get(), objective: shard.quotas.objective.describe(time::monotonic_us()), ..sum.await })
 }

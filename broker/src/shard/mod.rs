@@ -196,6 +196,9 @@ impl Shard {
         if self.id == ShardId::METADATA && publication.delta.configs_changed.iter().any(brokers) {
             self.net.set_limits(&effective::broker_settings(&self.config, &publication.image));
         }
+        if publication.delta.configs_changed.iter().any(brokers) {
+            self.set_objective(&publication.image);
+        }
         latency::name_topics(self);
         *self.image.borrow_mut() = publication.image.clone();
         if has_settings {
@@ -231,7 +234,14 @@ impl Shard {
             cordon::apply(self, &self.image());
             self.settings_changes.advance(self.settings_changes.get() + 1);
         }
+        self.set_objective(&self.image());
         Ok(())
+    }
+
+    /// Applies `latency.objective.ms`, from the metadata or the settings of this node.
+    pub(crate) fn set_objective(&self, image: &MetadataImage) {
+        let objective_ms = effective::broker_settings(&self.config, image).latency_objective_ms;
+        self.quotas.objective.set(objective_ms.map(|ms| ms.unsigned_abs() * 1_000));
     }
 
     /// Ends the long polls of this shard when the broker is stopping.

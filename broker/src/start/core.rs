@@ -210,6 +210,9 @@ impl<D: Disk> Core<D> {
         let _ = partitions.ask_coordinator.set(relay::asking(&shard));
         let _ = partitions.ask_replicas.set(relay::confirming(&shard));
         let _ = partitions.catch_up.set(crate::shard::catch_up::for_appends(&shard));
+        shard.set_objective(&opened.image);
+        let _ = partitions.objective.set(Rc::clone(&shard.quotas.objective));
+        partitions.stores().each().for_each(|(_, store)| store.pace_with(Rc::clone(&shard.quotas.objective) as _));
         let mut storing = stores::run(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.

@@ -7,6 +7,9 @@ use std::process::{Child, Command, Stdio};
 
 use nix::sched::{CloneFlags, unshare};
 
+/// The address of the bridge, where the trial itself runs.
+pub const BRIDGE: &str = "10.77.0.254";
+
 /// The address of a node. Clients are on the bridge itself.
 pub fn host(node: usize) -> String {
     format!("10.77.0.{}", node + 1)
@@ -64,6 +67,13 @@ impl Namespaces {
     /// Drops all packets from one node to another.
     pub fn cut(&self, from: usize, to: usize) {
         run(self.command(to, "nft").arg(format!("add rule ip trial cuts ip saddr {} drop", host(from)))).unwrap();
+    }
+
+    /// Leads the connections that a node makes to one `HOST:PORT` to another. Fails if the kernel has no NAT.
+    pub fn redirect(&self, node: usize, from: &str, to: &str) -> Result<(), String> {
+        let (host, port) = from.split_once(':').expect("an address with a port");
+        let chain = "add chain ip trial detours { type nat hook output priority -100; }";
+        run(self.command(node, "nft").arg(format!("{chain}; add rule ip trial detours ip daddr {host} tcp dport {port} dnat to {to}")))
     }
 
     /// Ends all cuts.

@@ -2,7 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
@@ -20,16 +21,22 @@ pub struct Relay {
 impl Relay {
     /// Returns an address that leads to `to`.
     pub fn to(self, to: String) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        self.switched("127.0.0.1", to, Arc::new(AtomicBool::new(true)))
+    }
+
+    /// The same with an address of `host`, and bytes are delayed only while `is_far` is set.
+    pub fn switched(self, host: &str, to: String, is_far: Arc<AtomicBool>) -> String {
+        let listener = TcpListener::bind((host, 0)).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         spawn(move || {
             for near in listener.incoming().flatten() {
-                let to = to.clone();
+                let (to, is_far) = (to.clone(), Arc::clone(&is_far));
+                let delay = move || if is_far.load(Ordering::Relaxed) { self.one_way } else { Duration::ZERO };
                 spawn(move || {
                     sleep(self.connecting);
                     if let Ok(far) = TcpStream::connect(to) {
-                        copy(near.try_clone().unwrap(), far.try_clone().unwrap(), self.one_way, None);
-                        copy(far, near, self.one_way, self.answer_bytes_per_s);
+                        copy(near.try_clone().unwrap(), far.try_clone().unwrap(), delay.clone(), None);
+                        copy(far, near, delay, self.answer_bytes_per_s);
                     }
                 });
             }
@@ -38,12 +45,12 @@ impl Relay {
     }
 }
 
-fn copy(mut from: TcpStream, mut to: TcpStream, delay: Duration, bytes_per_s: Option<u32>) {
+fn copy(mut from: TcpStream, mut to: TcpStream, delay: impl Fn() -> Duration + Send + 'static, bytes_per_s: Option<u32>) {
     let (sender, receiver) = mpsc::channel();
     spawn(move || {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(len @ 1..) = from.read(&mut buffer) {
-            let _ = sender.send((Instant::now() + delay, buffer[..len].to_vec()));
+            let _ = sender.send((Instant::now() + delay(), buffer[..len].to_vec()));
             sleep(bytes_per_s.map_or(Duration::ZERO, |rate| Duration::from_secs(len as u64) / rate));
         }
     });

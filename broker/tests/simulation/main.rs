@@ -55,6 +55,11 @@ fn a_share_group_finishes_every_record_once() {
 }
 
 #[test]
+fn slow_followers_leave_the_isr_and_nothing_is_lost() {
+    explore("slow_followers_leave", cluster::run_with_objective, 4, &[("slow followers", 2), ("evictions", 5)]);
+}
+
+#[test]
 fn one_seed_twice_gives_the_same_cluster() {
     let run = |seed| outcome(cluster::run, seed, Plan::default()).unwrap();
     (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));

@@ -123,7 +123,8 @@ fn print(out: &mut Out, mut report: Report, when: &str, top: usize) -> Result<()
     let all = report.percentiles;
     let figures = [("p50", all.p50_us), ("p99", all.p99_us), ("p99.9", all.p999_us)];
     let figures: String = figures.iter().filter_map(|(name, us)| Some(format!(", {name} <= {}", show_us((*us)?)))).collect();
-    out.title(&format!("{}: {} in {when}{figures}", report.api.name(), count(report.requests as usize, "request")))?;
+    let objective = report.objective_us.map(|us| format!(" (objective: p99 <= {})", show_us(us))).unwrap_or_default();
+    out.title(&format!("{}: {} in {when}{figures}{objective}", report.api.name(), count(report.requests as usize, "request")))?;
     report.slowest.truncate(top);
     let Some(verdict) = &report.verdict else { return section(out, &report.slowest) };
     out.line(&verdict.sentence)?;

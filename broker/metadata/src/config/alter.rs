@@ -13,7 +13,7 @@ use super::topic::{ConfigMap, Overrides};
 use super::value::{Value, parse_list};
 use super::{Config, kafka_absent, registry, resource_keys};
 use crate::MetadataImage;
-use crate::protocol_text;
+use crate::{objective, protocol_text};
 
 /// The operation of an IncrementalAlterConfigs entry (KIP-339).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,9 +221,10 @@ fn canonical(scope: Scope, map: ConfigMap) -> Result<ConfigMap, AlterError> {
         match key.parse(&text) {
             Ok(value) => result.insert(name, value.to_string().into()),
             Err(reason) => {
-                // Kafka returns error 42 for brokers and 40 for other resources.
-                let code =
-                    if matches!(scope, Scope::Broker | Scope::Brokers) { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };
+                // Kafka returns error 42 for brokers and 40 for other resources. It has no balancing and no latency objective.
+                let is_own = name.starts_with("balance.") || [objective::OBJECTIVE_KEY, objective::RETURN_KEY].contains(&&*name);
+                let is_of_broker = matches!(scope, Scope::Broker | Scope::Brokers);
+                let code = if is_of_broker && !is_own { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };
                 return Err(AlterError::new(code, protocol_text::invalid_setting(key.refused_part(&text), name, reason)));
             }
         };

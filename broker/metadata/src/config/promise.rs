@@ -9,13 +9,13 @@ use coreline_storage::config::DurabilityClass;
 use super::topic::{ConfigMap, ConfigSource, Overrides};
 use super::{Config, Value, balance, durability, registry};
 use crate::partition::MIN_ISR_BY_REPLICAS;
-use crate::{ConfigResource, MetadataImage};
+use crate::{ConfigResource, MetadataImage, objective};
 
 /// Name of the setting, for topics and brokers.
 pub const MIN_ISR_KEY: &str = "min.insync.replicas";
 
 /// The broker settings that no single node of a cluster can have.
-pub const CLUSTER_WIDE_KEYS: [&str; 8] = [
+pub const CLUSTER_WIDE_KEYS: [&str; 10] = [
     MIN_ISR_KEY,
     "unclean.leader.election.enable",
     "log.durability.class",
@@ -24,6 +24,8 @@ pub const CLUSTER_WIDE_KEYS: [&str; 8] = [
     balance::MODE_KEY,
     balance::REPAIR_AFTER_KEY,
     balance::WINDOW_KEY,
+    objective::OBJECTIVE_KEY,
+    objective::RETURN_KEY,
 ];
 
 /// What a topic of a cluster promises.

@@ -150,6 +150,8 @@ settings! {
         remote_log_delete_on_disable: bool = "remote.log.delete.on.disable" => Spec::new("false").dynamic();
         /// Move old segments to tiered storage. Accepted, has no effect: there is no tiered storage, and `true` is refused.
         remote_storage_enable: bool = "remote.storage.enable" => Spec::new("false").check(no_tiered_storage).dynamic();
+        /// Let a follower that makes producers miss `latency.objective.ms` leave the ISR early. Coreline's own.
+        replica_slow_eviction_enable: bool = "replica.slow.eviction.enable" => Spec::new("true").dynamic().only_when_set();
         /// Size of a partition's log above which its oldest segments are deleted; -1 no limit.
         retention_bytes: i64 = "retention.bytes" =>
             Spec::new("-1").unit(Unit::Bytes).dynamic().synonym("log.retention.bytes");

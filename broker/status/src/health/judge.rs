@@ -159,6 +159,8 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let damaged = facts.state.partitions.iter().filter(|p| is_damaged(facts, node, p));
         let (damaged, only_copies): (Vec<&Placed>, Vec<&Placed>) = damaged.partition(|p| p.replicas.len() > 1);
         let own = condition(facts, id);
+        let finds_it_slow = |leader: i32| condition(facts, leader).is_some_and(|leader| leader.slow_followers.contains(&id));
+        let evicted: Vec<&Placed> = behind.iter().copied().filter(|p| p.leader.is_some_and(finds_it_slow)).collect();
         let directories = own.map_or(&[][..], |own| &own.directories);
         found.extend(directories.iter().map(|dir| finding(format!("node {id}: {}", dir.what), &dir.next)));
         found.push(match own {
@@ -197,6 +199,10 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
             Some(own) if !own.bad_certificates.is_empty() => finding(
                 format!("node {id} has an expired or refused certificate for {}", own.bad_certificates.join(", ")),
                 "its log says why; replace the files before you restart it",
+            ),
+            _ if !evicted.is_empty() => finding(
+                format!("node {id} is too slow for the latency objective, and is kept out of the ISR of {}", some_of(facts, &evicted)),
+                "check its disk, its CPU and its network; it keeps copying, and returns by itself when it holds the objective again",
             ),
             _ if !behind.is_empty() => {
                 let free = own.and_then(|own| own.free_bytes).map(|free| format!(" ({} free)", show_bytes(free)));
@@ -289,6 +295,16 @@ mod tests {
         let expected =
             ["(t:3): nobody can read or write there | start node 2;", "(t:2): producers", "node 2 () is down", "node 3 is live, but"];
         assert!(said.len() == 4 && said.iter().zip(expected).all(|(said, part)| said.contains(part)), "{said:#?}");
+    }
+
+    #[test]
+    fn a_slow_follower_is_named_while_it_is_out_of_the_isr() {
+        let mut facts = seen(State::sample(&["", "", ""], &[&[1, 2, 3], &[1, 3, 2]]));
+        facts.reports.insert(1, Report::Given(Condition { slow_followers: [3].into(), ..Condition::default() }));
+        assert!(judge(&facts).healthy, "all copies count");
+        facts.state.partitions[1].in_sync = vec![1, 2];
+        let what = "node 3 is too slow for the latency objective, and is kept out of the ISR of 1 partition (t:1)";
+        assert_eq!(judge(&facts).problems.iter().map(|finding| &*finding.what).collect::<Vec<_>>(), [what]);
     }
 
     #[test]

@@ -104,6 +104,8 @@ pub struct Condition {
     pub damaged: BTreeSet<String>,
     /// Number of partitions that it leads and that acknowledge nothing, although enough replicas count as in sync.
     pub stalled: usize,
+    /// The nodes that its leaders find too slow for the latency objective.
+    pub slow_followers: BTreeSet<i32>,
     /// It does not catch up with the controller's metadata.
     pub lacks_metadata: bool,
     /// It has emptied the logs of topics that were imported under a used id, up to this position of the metadata log.

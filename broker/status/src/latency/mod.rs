@@ -7,10 +7,12 @@
 //! | `report` | the report and its parts |
 //! | `verdict` | the cause, its place, and the sentence |
 //! | `standstill` | the times that a node stood still |
+//! | `objective` | what the nodes do for the latency objective |
 //! | `notes` | what the figures leave out |
 
 mod bands;
 mod notes;
+mod objective;
 mod report;
 pub mod samples;
 mod standstill;

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::Samples;
 use super::bands::{Counts, Percentiles, Stack, StageShare, shares};
 use super::notes::{self, HeldBack};
+use super::objective;
 use super::samples::{Api, BANDS, BOUNDS_US, Band, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, SlowRequest};
 use super::standstill::{self, StandstillRow};
 use super::verdict::{self, Verdict};
@@ -21,6 +22,9 @@ pub struct Report {
     /// Their percentiles.
     #[serde(flatten)]
     pub percentiles: Percentiles,
+    /// `latency.objective.ms`, for Produce.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objective_us: Option<u64>,
     /// Why the slowest 1 % were slow; `None` without requests.
     pub verdict: Option<Verdict>,
     /// The times that nodes stood still, the worst first.
@@ -117,11 +121,17 @@ pub fn analyze(samples: &Samples, api: Api) -> Report {
     slowest.extend(nodes.iter().filter_map(|node| Some(slow_rows(node.node, &node.scoped.as_ref()?.earlier, api))).flatten());
     slowest.sort_by_key(|row| Reverse(row.request.total_us));
     slowest.truncate(SLOWEST_MAX);
+    let mut notes = verdict.as_ref().map_or_else(Vec::new, |verdict| notes::notes(nodes, verdict, held_back.as_ref(), &standstills));
+    let objective_us = nodes.iter().find_map(|node| Some(node.objective.as_ref()?.objective_us)).filter(|_| api == Api::Produce);
+    if objective_us.is_some() {
+        notes.extend(objective::notes(nodes));
+    }
     Report {
         api,
+        objective_us,
         requests,
         percentiles: counts.percentiles(),
-        notes: verdict.as_ref().map_or_else(Vec::new, |verdict| notes::notes(nodes, verdict, held_back.as_ref(), &standstills)),
+        notes,
         verdict,
         standstills,
         held_back,

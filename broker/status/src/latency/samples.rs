@@ -2,7 +2,7 @@
 //!
 //! Other clients never see that field, and other brokers ignore it. Stages go by name, so that nodes of different releases add up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -134,6 +134,23 @@ pub struct NodeSamples {
     /// Set if the samples are only those of a [`Scope`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scoped: Option<Scoped>,
+    /// As of now, whatever the window. `None` without `latency.objective.ms`, and from an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objective: Option<NodeObjective>,
+}
+
+/// What a node does for its latency objective.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeObjective {
+    /// The p99 of Produce that it tries to hold.
+    pub objective_us: u64,
+    /// Bytes per second that its background work may use; `None` while nothing is paced.
+    pub budget_bytes_per_s: Option<u64>,
+    /// It has missed the objective with background work at its floors, and now paces by the learned p99.
+    pub is_out_of_reach: bool,
+    /// The nodes that its leaders find too slow.
+    pub slow_followers: BTreeSet<i32>,
 }
 
 /// The times that a shard could not run, for one cause.

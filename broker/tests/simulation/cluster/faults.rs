@@ -153,6 +153,9 @@ impl Faults {
         if self.shape.has_repair {
             self.begin_repair().await;
         }
+        if self.shape.has_objective {
+            super::slow_followers::slow_down_a_follower(&self.nodes, &mut self.rng).await;
+        }
         let (mut aimed, mut left) = (None, 1 + self.rng.below(6));
         while left > 0 {
             let (kind, node) = (pick(&mut self.rng, &self.shape.kinds), aimed.take().unwrap_or_else(|| self.victim()));

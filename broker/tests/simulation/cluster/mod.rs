@@ -31,6 +31,7 @@ mod shape;
 mod share_groups;
 mod share_load;
 mod share_starts;
+mod slow_followers;
 mod streams;
 mod transaction_requests;
 mod transactional;
@@ -100,12 +101,24 @@ pub(crate) fn run_with_share_group(seed: u64, _: Plan) -> Ran {
     run_seed(seed, false, true)
 }
 
+/// A quarter of the seeds have transactions here too.
+pub(crate) fn run_with_objective(seed: u64, _: Plan) -> Ran {
+    let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
+    let shape = Shape::new(&mut rng);
+    let shape = if seed % 4 == 3 { shape.with_transactions(&mut rng) } else { shape };
+    run_shape(&simulation, slow_followers::with_objective(shape, &mut rng), rng)
+}
+
 fn run_seed(seed: u64, has_transactions: bool, has_share_group: bool) -> Ran {
     let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
     let shape = Shape { has_streams: seed % 5 == 1, ..Shape::new(&mut rng) };
     let shape = if has_transactions { shape.with_transactions(&mut rng) } else { shape };
     let shape = if has_share_group { shape.with_share_group() } else { shape };
     let shape = if shape.nodes > 3 && seed % 3 == 2 { shape.with_repair() } else { shape };
+    run_shape(&simulation, shape, rng)
+}
+
+fn run_shape(simulation: &Simulation, shape: Shape, mut rng: Rng) -> Ran {
     tracing::info!(?shape);
     let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
     let mut watch = Watch::new(&nodes, &weak);

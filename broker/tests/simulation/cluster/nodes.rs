@@ -302,6 +302,7 @@ impl Nodes {
     /// The same, but the faults of one node and its links last, and so does slow dialling. A disk that crawls becomes merely slow.
     pub(super) fn heal_all_but(&self, faulty: usize) {
         let others = || self.all().filter(|node| *node != faulty);
+        self.network().end_node_delays();
         if self.0.crawling.borrow().contains(&faulty) {
             self.slow_down(faulty, SLOW_POLLS);
         }

@@ -54,9 +54,13 @@ const OF_TRANSACTIONS: [(Option<Bug>, Option<OfStorage>); 5] = [
     (None, Some(OfStorage::DuplicateOfEndedTransaction)),
 ];
 
+/// Searched in seeds that have a latency objective and slow followers.
+const OF_OBJECTIVE: [Bug; 2] = [Bug::EvictedBeforeCommit, Bug::EvictedBelowFloor];
+
 /// Searches the bugs with these names, or all. Prints the first seed that finds each, and what it has seen.
 fn search(names: Option<&str>) {
     let all = OF_BROKER.map(|bug| (Some(bug), None)).into_iter().chain(OF_STORAGE.map(|bug| (None, Some(bug)))).chain(OF_TRANSACTIONS);
+    let all = all.chain(OF_OBJECTIVE.map(|bug| (Some(bug), None)));
     let name = |of_broker: Option<Bug>, of_storage: Option<OfStorage>| {
         of_broker.map_or_else(|| format!("{:?}", of_storage.unwrap()), |bug| format!("{bug:?}"))
     };
@@ -68,6 +72,9 @@ fn search(names: Option<&str>) {
         let run = |seed, is_planted| {
             PLANTED.set(of_broker.filter(|_| is_planted));
             plant(of_storage.filter(|_| is_planted));
+            if of_broker.is_some_and(|bug| OF_OBJECTIVE.contains(&bug)) {
+                return outcome(super::run_with_objective, seed, Plan::default());
+            }
             outcome(
                 if OF_TRANSACTIONS.contains(&(of_broker, of_storage)) { super::run_with_transactions } else { super::run },
                 seed,

@@ -34,6 +34,8 @@ pub(super) struct Shape {
     pub(super) has_share_group: bool,
     /// Absent replicas are replaced after a second, and each round of faults begins with that.
     pub(super) has_repair: bool,
+    /// There is a latency objective, and each round of faults begins with a slow follower.
+    pub(super) has_objective: bool,
     /// Longest pause of a producer.
     pub(super) pause: Duration,
     /// The group of each consumer, as an index.
@@ -81,6 +83,7 @@ impl Shape {
             transactions: None,
             has_share_group: false,
             has_repair: false,
+            has_objective: false,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),
             has_streams: false,
             members: pick::<&[usize]>(rng, &[&[], &[], &[], &[0], &[1], &[0], &[1], &[0, 1]]).to_vec(),

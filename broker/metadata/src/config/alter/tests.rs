@@ -26,6 +26,17 @@ fn set_and_delete_change_only_their_key() {
 }
 
 #[test]
+fn a_bad_objective_window_or_mode_is_an_invalid_config() {
+    let set = |name, value| alter(Scope::Brokers, &[], &[(name, AlterOp::Set, Some(value))]).map(drop).map_err(|(code, _)| code);
+    assert_eq!(set("latency.objective.ms", "1"), Ok(()));
+    for (name, value) in
+        [("latency.objective.ms", "0"), ("latency.objective.ms", "soon"), ("balance.window.ms", "999"), ("balance.mode", "x")]
+    {
+        assert_eq!(set(name, value), Err(ErrorCode::InvalidConfig), "{name}={value}");
+    }
+}
+
+#[test]
 fn lists_grow_and_shrink_from_the_effective_value() {
     let policy = |current: &[(&str, &str)], op, items| {
         alter(Scope::Topic, current, &[("cleanup.policy", op, Some(items))]).map(|m| m["cleanup.policy"].to_string())

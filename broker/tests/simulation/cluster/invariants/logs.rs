@@ -23,6 +23,8 @@ pub(super) struct Look {
     epoch: LeaderEpoch,
     /// On the leader: the size of its ISR, and whether that is below the minimum.
     led: Option<(usize, bool)>,
+    /// While the leader asks for the eviction of a slow follower: the replicas that would stay, and min ISR.
+    eviction: Option<(usize, usize)>,
 }
 
 impl Look {
@@ -30,7 +32,8 @@ impl Look {
         let (log, epoch) = (&partition.log, partition.leader_epoch());
         let led = partition.as_leader(|leader| (leader.in_sync_count(), leader.in_sync_count() < leader.min_isr()));
         let (start, settled, end) = (log.log_start_offset(), log.ack_end_offset(), log.log_end_offset());
-        Look { start, high_watermark: partition.high_watermark.get(), settled, end, epoch, led }
+        let eviction = partition.as_leader(|leader| Some((leader.size_after_eviction()?, leader.min_isr()))).flatten();
+        Look { start, high_watermark: partition.high_watermark.get(), settled, end, epoch, led, eviction }
     }
 }
 
@@ -109,6 +112,11 @@ impl Logs {
             if look.epoch >= self.newest.unclean_epoch && !(is_below_min && self.newest.unclean_epoch != LeaderEpoch::NONE) {
                 self.committed = self.committed.max(look.high_watermark);
             }
+        }
+        if let Some((staying, min_isr)) = look.eviction.filter(|_| before.is_none_or(|before| before.eviction.is_none())) {
+            nodes.count("evictions");
+            let (replicas, has_two) = (partition.replica_count(), staying >= 2);
+            assert!(has_two && staying >= min_isr && 2 * staying > replicas, "{name}: an eviction leaves {staying} of {replicas} replicas");
         }
         if before.is_some_and(|before| look.end < before.end) && self.newest.replicas.contains(&id) {
             note(nodes, Moment::Truncated, node, "truncations");

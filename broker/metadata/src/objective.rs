@@ -1,0 +1,68 @@
+//! The latency objective in the metadata, and the rule for how far an ISR may shrink for its sake. Pure.
+//!
+//! Leaders and the controller apply the same rule, each to the metadata that it has.
+
+use coreline_wire::ids::{BrokerId, TopicPartition};
+
+use crate::config::{Value, registry};
+use crate::disks::Disks;
+use crate::planted::planted;
+use crate::{ConfigResource, MetadataImage, PartitionImage};
+
+/// The setting with the p99 of Produce that the cluster tries to hold.
+pub const OBJECTIVE_KEY: &str = "latency.objective.ms";
+/// The setting that says for how long a slow follower stays out of the ISR.
+pub const RETURN_KEY: &str = "replica.slow.return.ms";
+/// The setting of a topic that keeps slow followers in its ISR where it is `false`.
+pub const EVICTION_KEY: &str = "replica.slow.eviction.enable";
+
+/// The fewest replicas that an eviction leaves in the ISR: min ISR, a majority of the replicas, and two.
+pub fn isr_floor(replicas: usize, min_isr: usize) -> usize {
+    if planted!(EvictedBelowFloor) { 1 } else { min_isr.max(replicas / 2 + 1).max(2) }
+}
+
+impl MetadataImage {
+    /// The objective of a cluster in microseconds, if it has one. A node that runs alone may also have it in its own settings.
+    pub fn latency_objective_us(&self) -> Option<u64> {
+        let stored = self.config(&ConfigResource::broker_default())?.get(OBJECTIVE_KEY)?;
+        match registry::broker_key(OBJECTIVE_KEY)?.parse(stored) {
+            Ok(Value::Int(ms)) => Some(ms.unsigned_abs() * 1_000),
+            _ => None,
+        }
+    }
+
+    /// True if slow followers may leave the ISRs of the topic with this name.
+    pub fn evicts_slow_followers(&self, topic: &str) -> bool {
+        let stored = self.topic_config(topic).and_then(|settings| settings.get(EVICTION_KEY));
+        let has_opted_out = stored.is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
+        self.has_balance() && self.latency_objective_us().is_some() && !has_opted_out
+    }
+
+    /// True if a partition can do without the members of its ISR that do not `stay`. A member that is drained, is stopping or has a bad
+    /// disk may be gone at any moment, so it does not count toward the floor.
+    pub fn has_floor(
+        &self,
+        disks: &Disks,
+        (tp, partition): (TopicPartition, &PartitionImage),
+        min_isr: usize,
+        stays: impl Fn(BrokerId) -> bool,
+    ) -> bool {
+        let has_sound_disk = |id: BrokerId| !disks.refuses(id, tp) && !disks.damaged.contains(&(id, tp));
+        let is_firm = |id: BrokerId| stays(id) && self.is_active(id) && !self.is_drained(id) && has_sound_disk(id);
+        let firm = partition.isr.iter().filter(|id| is_firm(**id)).count();
+        !partition.is_moving() && firm >= isr_floor(partition.replicas.len(), min_isr)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_floor_is_min_isr_a_majority_and_two() {
+        let cases = [((1, 1), 2), ((2, 1), 2), ((3, 1), 2), ((3, 2), 2), ((3, 3), 3), ((4, 2), 3), ((5, 2), 3), ((5, 4), 4)];
+        for ((replicas, min_isr), floor) in cases {
+            assert_eq!(isr_floor(replicas, min_isr), floor, "{replicas} replicas, min ISR {min_isr}");
+        }
+    }
+}
