@@ -104,6 +104,7 @@ fn every_setting_that_kafka_has_is_asked_about() {
     let own = [
         "node.id",
         "log.dirs",
+        "cordoned.log.dirs",
         "listeners",
         "advertised.listeners",
         "listener.security.protocol.map",
@@ -128,6 +129,8 @@ fn every_setting_that_kafka_has_is_asked_about() {
         missing.extend(here.map(|key| format!("{place} {}", key.name)));
     }
     let dynamic = BROKER_KEYS.iter().chain(NO_EFFECT_KEYS).filter(|key| key.applies() == Applies::Dynamic && is_kafkas("BROKER", key.name));
+    // Its values are paths of one broker, so `Verdicts.java` does not ask about it.
+    let dynamic = dynamic.filter(|key| key.name != "cordoned.log.dirs");
     missing.extend(dynamic.filter(|key| !asked.contains(&("broker", key.name))).map(|key| format!("broker {}", key.name)));
     assert!(missing.is_empty(), "run config/Verdicts.java again; nothing is known of {missing:?}");
 }
