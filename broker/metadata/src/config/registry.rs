@@ -104,8 +104,9 @@ mod tests {
 
     #[test]
     fn a_topic_key_agrees_with_the_broker_key_that_gives_its_default() {
-        // In Kafka, too, these are settings of topics alone.
-        let alone = ["remote.", "follower.replication.", "leader.replication.", "internal.", "errors.", "confluent."];
+        // These are settings of topics alone: in Kafka too, but for the last two, which are Coreline's own.
+        let alone =
+            ["remote.", "follower.replication.", "leader.replication.", "internal.", "errors.", "confluent.", "balance.", "replica.slow."];
         for key in TOPIC_KEYS.iter().filter(|key| !alone.iter().any(|prefix| key.name.starts_with(prefix))) {
             let name = key.synonym().unwrap_or_else(|| panic!("{} has no broker key", key.name));
             let broker = broker_key(name).unwrap_or_else(|| panic!("{name} is not declared"));
