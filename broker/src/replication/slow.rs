@@ -89,6 +89,10 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
         for partition in slow.listed.take().into_iter().filter_map(|id| replicas.partitions.get(id).ok()) {
             let now_us = monotonic_us();
             let has_more = partition.report_lateness(now_us, |report| {
+                // Such a replica gets no records. Its silence would keep the node's other replicas out for as long as that lasts.
+                if !report.is_in_sync && replicas.disks.borrow().refuses(report.follower, partition.id) {
+                    return;
+                }
                 slow.state.borrow_mut().report(report, now_us);
                 let holds_up = report.is_in_sync && (report.missed > 0 || report.overdue_since_us.is_some());
                 delayed.extend(holds_up.then_some((partition.id, report.follower)));
