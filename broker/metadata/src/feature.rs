@@ -15,7 +15,7 @@ pub const BALANCE: &str = "balance.version";
 
 /// The features that a node which runs alone has at level 1 without a record. An older release would keep such a record, also when it
 /// grows into a cluster of nodes that lack the feature.
-pub const UNSTORED_ALONE: &[&str] = &[SCHEMA];
+pub const UNSTORED_ALONE: &[&str] = &[BALANCE, SCHEMA];
 
 impl MetadataImage {
     /// The level of a feature, stored or [implied](UNSTORED_ALONE).
