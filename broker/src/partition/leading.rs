@@ -54,6 +54,11 @@ impl<D: Disk> Partition<D> {
         self.as_leader(|leader| leader.is_cut_off(monotonic_us)) == Some(true)
     }
 
+    /// True if this node leads, and a follower in sync has stored the records below `end`.
+    pub fn is_stored_by_follower(&self, end: Offset) -> bool {
+        self.as_leader(|leader| leader.followers.iter().any(|other| leader.isr.contains(&other.id) && other.is_level(end))) == Some(true)
+    }
+
     /// Starts a follower's subscription, which `changes` is told about from now on. Returns the offset from which it needs records.
     pub fn subscribe(&self, who: Subscriber, epoch: LeaderEpoch, position: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal> {
         let from = self.lead(|leader| leader.subscribe(who, epoch, position, &self.log, monotonic_us())).ok_or(Refusal::NotLeader)??;

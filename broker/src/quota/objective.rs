@@ -25,6 +25,8 @@ pub struct NodeObjective {
     budget: Mutex<Budget>,
     produced: SharedRequests,
     copied: SharedRequests,
+    /// The appends of its leaders.
+    own_disk: Mutex<DiskCount>,
     /// Until this time in microseconds, the node has requests.
     active_until_us: AtomicU64,
     /// Until this time, their waits are not the usual ones, because of background work.
@@ -35,6 +37,17 @@ pub struct NodeObjective {
     connections: AtomicU64,
     /// By shard, the nodes that it finds slow.
     slow_followers: Mutex<BTreeMap<u16, BTreeSet<i32>>>,
+}
+
+/// Appends, as they judge the node's own disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskCount {
+    /// All of them.
+    pub all: u64,
+    /// Those that have missed the objective because of this disk.
+    pub missed: u64,
+    /// Those that no follower has stored in time either.
+    pub missed_anyway: u64,
 }
 
 /// [`Requests`] of all shards.
@@ -112,6 +125,20 @@ impl Objective {
             own.share_at_us = now_us + SHARED_EVERY_US;
         }
         has_missed
+    }
+
+    /// Counts appends of a leader.
+    pub fn count_own_disk(&self, more: DiskCount) {
+        let mut count = self.node.own_disk.lock().unwrap_or_else(PoisonError::into_inner);
+        count.all += more.all;
+        count.missed += more.missed;
+        count.missed_anyway += more.missed_anyway;
+    }
+
+    /// All appends of the node so far: first as a leader, then as a follower.
+    pub fn own_disk(&self) -> [DiskCount; 2] {
+        let (led, copied) = (*self.node.own_disk.lock().unwrap_or_else(PoisonError::into_inner), self.node.copied.get());
+        [led, DiskCount { all: copied.all, missed: copied.missed, missed_anyway: 0 }]
     }
 
     /// Counts a connection among those that share the budget, until the result is dropped.

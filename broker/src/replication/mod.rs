@@ -7,6 +7,7 @@
 //!  repairs: truncation, log start                       pace, throttles: how fast replicas catch up
 //!  append_probe: how long its appends take              slow (slow_state): followers that miss the latency objective
 //!  damage, disks: replicas that cannot be read or written
+//!                                                       slow_disk: a leader whose own disk misses the latency objective
 //!  takeover: leaders that cannot be reached             handovers: planned changes of leader
 //! ```
 //! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
@@ -28,6 +29,7 @@ mod session;
 mod session_state;
 mod silence;
 mod slow;
+mod slow_disk;
 mod slow_state;
 mod takeover;
 mod throttles;
@@ -63,6 +65,7 @@ use handovers::Handovers;
 use isr_keeper::IsrKeeper;
 use repairs::Repairs;
 use slow::SlowFollowers;
+use slow_disk::DiskProbe;
 use throttles::Throttles;
 
 /// How long appends stay held while the controller moves the leaders. If it has not done so by then, they continue.
@@ -73,7 +76,7 @@ const HELD_POLL: Duration = Duration::from_millis(1);
 /// The replication of one shard.
 pub struct Replication {
     replicas: Rc<dyn Running>,
-    keeping: [Task<()>; 4],
+    keeping: [Task<()>; 5],
     /// They change logs, and are never cancelled.
     changing: [Task<()>; 2],
 }
@@ -92,6 +95,7 @@ impl Replication {
             keeper: IsrKeeper::default(),
             handovers: Handovers::default(),
             slow: SlowFollowers::default(),
+            disk_probe: DiskProbe::default(),
             probe: RefCell::default(),
             repairs: Repairs::new(),
             throttles: Throttles::new(shard.quotas.catch_up()),
@@ -118,6 +122,7 @@ impl Replication {
                 task_queue::spawn(Queue::Background, "isr", async { _ = keeping_isr.await }),
                 task_queue::spawn(Queue::Background, "replica_damage", damage::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", takeover::run(Rc::clone(&replicas))),
+                task_queue::spawn(Queue::Background, "isr", slow_disk::run(Rc::clone(&replicas))),
                 // Producers wait for it.
                 task_queue::spawn(Queue::Produce, "isr", handovers::run(Rc::clone(&replicas))),
             ],
@@ -168,6 +173,7 @@ struct Replicas<D: Disk> {
     keeper: IsrKeeper,
     handovers: Handovers,
     slow: SlowFollowers,
+    disk_probe: DiskProbe,
     probe: RefCell<AppendProbe>,
     repairs: Repairs<D>,
     throttles: Throttles,
@@ -237,6 +243,9 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
 
     fn appended(&self, partition: &Partition<D>) {
         self.keeper.watch(partition);
+        if self.slow.limits().objective_us.is_some() {
+            self.disk_probe.appended(partition);
+        }
     }
 
     fn awaits_followers(&self, partition: &Partition<D>, is_of_client: bool) {
@@ -245,6 +254,7 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
 
     fn published(&self, delta: &MetadataDelta) {
         self.slow.follow(&self.partitions.image());
+        self.disk_probe.look_again();
         if delta.configs_changed.iter().any(|resource| resource.kind == ConfigResourceKind::Broker) {
             self.set_rates();
         }

@@ -59,6 +59,10 @@ impl SlowFollowers {
         }
     }
 
+    pub(super) fn limits(&self) -> Limits {
+        Limits { objective_us: self.objective_us.get(), return_us: self.return_us.get() }
+    }
+
     pub(super) fn is_slow(&self, follower: BrokerId) -> bool {
         self.state.borrow().is_slow(follower)
     }
@@ -108,7 +112,7 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
 /// Renews the verdicts, and tells the operator of those that have changed.
 fn judge<D: Disk>(replicas: &Replicas<D>) {
     let (slow, image) = (&replicas.slow, replicas.partitions.image());
-    let limits = Limits { objective_us: slow.objective_us.get(), return_us: slow.return_us.get() };
+    let limits = slow.limits();
     let mut state = slow.state.borrow_mut();
     let before = state.slow();
     state.look(limits, |id| image.broker(id).map(|broker| broker.epoch), monotonic_us());

@@ -154,7 +154,7 @@ pub(super) fn silence_us(objective_us: u64) -> u64 {
 
 const SECOND_US: u64 = 1_000_000;
 /// A second is bad if the follower is blamed for more than 1 % of its batches, and for at least so many. A ratio alone accuses idle nodes.
-const MISSED_MIN: u64 = 5;
+pub(super) const MISSED_MIN: u64 = 5;
 /// A follower is slow after so many bad seconds among the last [`SECONDS`].
 const BAD_SECONDS: u32 = 3;
 const SECONDS: u8 = 5;

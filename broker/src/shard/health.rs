@@ -122,6 +122,7 @@ pub async fn condition(shard: &Shard) -> Condition {
         offline_directory: shard.disks.offline().map(|disk| shard.disks.volumes()[disk].dir.absolute()),
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
+        has_slow_disk: shard.image().is_slow(shard.node_id()),
         slow_followers: shard.quotas.objective.slow_followers(),
         runs: Some(shard.lifecycle.attendance.runs()),
         ..*own

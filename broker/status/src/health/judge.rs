@@ -200,6 +200,10 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
                 format!("node {id} has an expired or refused certificate for {}", own.bad_certificates.join(", ")),
                 "its log says why; replace the files before you restart it",
             ),
+            Some(own) if own.has_slow_disk => finding(
+                format!("the disk of node {id} is too slow for the latency objective, so other replicas lead in its place"),
+                "check the disk and what else uses it; the node leads again by itself when it holds the objective",
+            ),
             _ if !evicted.is_empty() => finding(
                 format!("node {id} is too slow for the latency objective, and is kept out of the ISR of {}", some_of(facts, &evicted)),
                 "check its disk, its CPU and its network; it keeps copying, and returns by itself when it holds the objective again",

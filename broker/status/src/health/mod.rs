@@ -106,6 +106,8 @@ pub struct Condition {
     pub stalled: usize,
     /// The nodes that its leaders find too slow for the latency objective.
     pub slow_followers: BTreeSet<i32>,
+    /// It gives up its leads, because its disk is too slow for the latency objective.
+    pub has_slow_disk: bool,
     /// It does not catch up with the controller's metadata.
     pub lacks_metadata: bool,
     /// It has emptied the logs of topics that were imported under a used id, up to this position of the metadata log.

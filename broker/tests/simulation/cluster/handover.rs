@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use coreline_broker::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
 use coreline_broker::planted::bugs::Bug;
+use coreline_broker::shard::health::facts;
 use coreline_broker::time;
+use coreline_cli::health::judge;
 use coreline_wire::ErrorCode;
 use futures_util::future::join;
 use kafka_protocol::messages::ElectLeadersRequest;
 
-use super::nodes::address;
+use super::nodes::{SLOW_POLLS, address};
+use super::replicas::{are_led_by_preferred, newest_image};
 use super::replication::cut;
 use super::scene::{Scene, finds, play, sleep_ms};
+use super::wait_for;
 
 const REPLICATED: &[(&str, &str)] = &[("durability.class", "replicated")];
 const LOST: &str = "acknowledged records are lost";
@@ -143,5 +147,39 @@ fn a_successor_that_is_always_more_than_100_ms_behind_gets_the_lead_too() {
         let draining = scene.set_config(Some(scene.replicas[0]), DRAINED_KEY, "true");
         let (acknowledged, ()) = join(write_until_refused(&scene, 5), draining).await;
         next_offset(&scene, acknowledged).await;
+    });
+}
+
+#[test]
+fn a_leader_with_a_slow_disk_hands_over_is_named_and_leads_again_when_the_disk_is_quick() {
+    play(&["latency.objective.ms=20", "replica.slow.return.ms=2000"], &[], async |scene| {
+        let old = scene.replicas[0];
+        let is_slow = || newest_image(&scene.nodes).unwrap().is_slow((old as i32).into());
+        // Returns the time of the last write.
+        let write_for = async |seconds: u64| {
+            let (began, mut last) = (time::now(), Duration::MAX);
+            while (time::now() - began).as_secs() < seconds {
+                let sent = time::now();
+                last = scene.produce(scene.partition().leader.get() as usize, 1, 10).await.map_or(Duration::MAX, |_| time::now() - sent);
+                sleep_ms(30).await;
+            }
+            last
+        };
+        scene.nodes.slow_down(old, 3 * SLOW_POLLS);
+        write_for(1).await;
+        assert!(!is_slow(), "one second is not enough");
+        let last = write_for(7).await;
+        assert!(is_slow() && last < Duration::from_millis(20), "{last:?} at {:?}", scene.partition());
+        write_for(4).await;
+        assert!(is_slow() && scene.partition().isr.len() == 3, "its appends as a follower are still timed");
+        let health = judge(&facts(&scene.nodes.broker(scene.outsider).unwrap().shards()[0], "PLAINTEXT").await);
+        assert!(
+            health.problems.iter().any(|problem| problem.what.starts_with(&format!("the disk of node {old} is too slow"))),
+            "{health:?}"
+        );
+        scene.nodes.heal();
+        write_for(5).await;
+        assert!(!is_slow());
+        wait_for("the preferred leader", async || are_led_by_preferred(&scene.nodes)).await;
     });
 }
