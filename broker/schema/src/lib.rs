@@ -10,6 +10,7 @@ pub mod frame;
 mod job;
 pub mod json;
 mod json_schema;
+mod long_job;
 mod parsers;
 mod protobuf;
 
