@@ -121,9 +121,10 @@ mod tests {
     use super::*;
     use crate::controller::NewTopic;
     use crate::controller::testing::{World, broker_ids};
-    use crate::metadata::import::{Closure, ImportRecord, Purpose};
+    use crate::metadata::import::ImportRecord;
     use crate::metadata::record::MetadataRecord;
     use crate::metadata::{ConfigResource, placed};
+    use coreline_wire::message::import::{Closure, Purpose};
 
     #[test]
     fn pinned_closed_and_placed_partitions_stay() {
