@@ -77,6 +77,7 @@ pub struct Facts {
 
 /// The outcome of asking a node about itself.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "most nodes answer")]
 pub enum Report {
     /// It has answered.
     Given(Condition),
