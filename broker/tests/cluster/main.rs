@@ -40,6 +40,7 @@ mod operate;
 mod prometheus;
 mod reassignment;
 mod reborn;
+mod repair;
 mod restore_in_use;
 mod schema_commands;
 mod schema_moves;
