@@ -47,6 +47,7 @@ async fn write(mut client: Client<impl Network>, writer: usize, is_over: &Atomic
 }
 
 /// Any node may be asked, and may not know the new leader yet.
+#[allow(clippy::disallowed_methods)] // The test's own thread, which is no shard.
 fn has_moved(cluster: &mut Cluster, old: usize) -> bool {
     std::thread::sleep(Duration::from_millis(20));
     cluster.leader(TOPIC, 0) != old
@@ -63,6 +64,7 @@ impl Drop for Over<'_> {
 
 #[test]
 #[ignore = "long: moves a leader again and again under full load"]
+#[allow(clippy::disallowed_methods)] // The test's own thread, which is no shard.
 fn planned_changes_of_leader_lose_no_record_with_acks_1() {
     let mut cluster = Cluster::start(CORELINE, 4);
     let class: &[_] = if coreline_testkit::kafka::is_target() { &[] } else { &[("durability.class", "replicated")] };
@@ -110,6 +112,7 @@ fn replicas(cluster: &Cluster) -> Result<Vec<[Vec<i64>; 2]>, String> {
 
 #[test]
 #[ignore = "long: waits for balance.repair.after.ms twice"]
+#[allow(clippy::disallowed_methods)] // The test's own thread, which is no shard.
 fn one_of_four_nodes_is_replaced_without_a_command_unless_it_returns_in_time() {
     let mut cluster = Cluster::start(CORELINE, 4);
     let mut traffic = Traffic::start(&mut cluster);
