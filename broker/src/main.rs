@@ -15,12 +15,11 @@ static ALLOCATOR: Allocator = Allocator;
 fn main() -> ExitCode {
     // Until the settings are known. Reading them would otherwise take 10 MB of huge pages, which stay.
     preflight::set_huge_pages(false);
-    let lower_priority = || {
-        // Only long jobs go to the idle class: on a busy host, every registration would wait there.
+    coreline_schema::serve_if_child(|| {
+        // Not the idle class: on a busy host, a registration would wait for minutes.
         sys::give_way(false);
         sys::lower_this_thread();
-    };
-    coreline_schema::serve_if_child(lower_priority, sys::make_idle);
+    });
     let config = match cli::parse() {
         Command::Serve(config) => *config,
         Command::Log(command) => return ExitCode::from(u8::try_from(log_tool::run(&command)).unwrap_or(1)),

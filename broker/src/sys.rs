@@ -262,12 +262,6 @@ pub fn give_way(only_idle: bool) {
     unsafe { libc::sched_setscheduler(0, policy, &std::mem::zeroed()) };
 }
 
-/// Leaves a thread, also one of a child process, little more than the time that nobody else wants.
-pub fn make_idle(thread: libc::pid_t) {
-    // SAFETY: zeroed memory is a valid `sched_param`, and it outlives the call. Errors leave the thread unchanged.
-    unsafe { libc::sched_setscheduler(thread, libc::SCHED_IDLE, &std::mem::zeroed()) };
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

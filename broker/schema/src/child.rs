@@ -7,10 +7,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
@@ -21,19 +20,17 @@ use serde::de::DeserializeOwned;
 
 use crate::engine::Engine;
 use crate::job::{Answer, Error, Job};
-use crate::long_job::{self, Step, Watch};
 
 /// The only argument of the child process.
 pub const CHILD_COMMAND: &str = "schema-parser";
 
-/// Puts a thread into the idle class. It is set in a program that can be its own child.
-static MAKE_IDLE: OnceLock<fn(i32)> = OnceLock::new();
+static CAN_START: AtomicBool = AtomicBool::new(false);
 
 /// To be called first in `main`. In a child process it calls `lower_priority`, serves jobs until the parent is gone, and exits. In any
-/// other process it only notes that this program can be its own child, whose threads `make_idle` puts into the idle class.
-pub fn serve_if_child(lower_priority: impl FnOnce(), make_idle: fn(i32)) {
+/// other process it only notes that this program can be its own child.
+pub fn serve_if_child(lower_priority: impl FnOnce()) {
     if !std::env::args_os().skip(1).eq([CHILD_COMMAND]) {
-        let _ = MAKE_IDLE.set(make_idle);
+        CAN_START.store(true, Ordering::Relaxed);
         return;
     }
     lower_priority();
@@ -52,7 +49,7 @@ pub fn serve_if_child(lower_priority: impl FnOnce(), make_idle: fn(i32)) {
 }
 
 pub(crate) fn can_start() -> bool {
-    MAKE_IDLE.get().is_some()
+    CAN_START.load(Ordering::Relaxed)
 }
 
 fn limit_process() -> io::Result<()> {
@@ -113,49 +110,8 @@ impl Child {
     }
 
     pub(crate) fn run(&mut self, job: &Job<'_>) -> Result<Answer, Error> {
-        send(&mut self.socket, job).map_err(|error| self.end(&error))?;
-        // The other jobs are bounded by the size of their records, and a reader waits for them.
-        if !matches!(job, Job::Check(_) | Job::Compare { .. }) {
-            return self.answer();
-        }
-        let process = self.process.id();
-        let mut watch = None;
-        let began = Instant::now();
-        while !self.answers_within(long_job::LOOK_EVERY) {
-            let (now, cpu_time) = (Instant::now(), long_job::cpu_time(process));
-            if now - began >= JOB_WAIT_MAX {
-                return Err(self.end(&io::ErrorKind::TimedOut.into()));
-            }
-            match watch.get_or_insert_with(|| Watch::new(now, cpu_time)).look(now, cpu_time) {
-                Step::Wait => {}
-                Step::MakeIdle => MAKE_IDLE.get().into_iter().for_each(|make_idle| long_job::threads(process).for_each(make_idle)),
-                Step::BeginAgain => {
-                    *self = Child::start()?;
-                    send(&mut self.socket, job).map_err(|error| self.end(&error))?;
-                    return self.answer();
-                }
-            }
-        }
-        let answer = self.answer();
-        // The next job must not begin in the idle class.
-        if watch.is_some_and(|watch| watch.is_idle) {
-            self.kill();
-        }
-        answer
-    }
-
-    fn answers_within(&self, time: Duration) -> bool {
-        let mut socket = [PollFd::new(self.socket.as_fd(), PollFlags::POLLIN)];
-        poll(&mut socket, PollTimeout::try_from(time).unwrap_or(PollTimeout::MAX)).is_ok_and(|ready| ready > 0)
-    }
-
-    fn answer(&mut self) -> Result<Answer, Error> {
-        receive(&mut self.socket).unwrap_or_else(|error| Err(self.end(&error)))
-    }
-
-    fn kill(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        let answer = send(&mut self.socket, job).and_then(|()| receive(&mut self.socket));
+        answer.unwrap_or_else(|error| Err(self.end(&error)))
     }
 
     /// Ends the process after a failed job, and says what happened to it.
@@ -184,7 +140,8 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        self.kill();
+        let _ = self.process.kill();
+        let _ = self.process.wait();
     }
 }
 

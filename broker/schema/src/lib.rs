@@ -10,7 +10,6 @@ pub mod frame;
 mod job;
 pub mod json;
 mod json_schema;
-mod long_job;
 mod parsers;
 mod protobuf;
 
