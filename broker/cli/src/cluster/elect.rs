@@ -65,7 +65,9 @@ pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failu
             None if only_shown => Ok("needs `coreline cluster replace` first: no replica is live".to_string()),
             Some(ErrorCode::None) => Ok("elected".to_string()),
             Some(ErrorCode::ElectionNotNeeded) => Ok("not needed".to_string()),
-            Some(ErrorCode::PreferredLeaderNotAvailable) => Err("first replica is out of sync or drained, or did not catch up in time".to_string()),
+            Some(ErrorCode::PreferredLeaderNotAvailable) => {
+                Err("first replica is out of sync or drained, or did not catch up in time".to_string())
+            }
             Some(ErrorCode::EligibleLeadersNotAvailable) => Err("no replica is live".to_string()),
             other => Err(other.unwrap_or(&ErrorCode::UnknownServerError).to_string()),
         };
