@@ -42,11 +42,12 @@ impl<D: Disk> Node<D> {
             return Ok(None);
         }
         if node.last_epoch >= 0 {
+            let answering = self.call_the_roll(leader).await;
             let turn = self.take_turn().ok_or(BUSY)?;
             // Its own log is replaced in any case. It still votes if its successor has not become a voter.
-            self.relieve(leader, node.facts.member).await?;
+            self.relieve(leader, &answering, node.facts.member).await?;
             if let Some(successor) = ousted_member(&leader.quorum.image(), node) {
-                self.relieve(leader, successor).await?;
+                self.relieve(leader, &answering, successor).await?;
             }
             return Ok(Some(turn));
         }
@@ -65,10 +66,10 @@ impl<D: Disk> Node<D> {
     }
 
     /// Returns when the quorum has a majority without this member.
-    async fn relieve(&self, leader: &Member<D>, member: u64) -> Result<(), String> {
+    async fn relieve(&self, leader: &Member<D>, answering: &BTreeSet<u64>, member: u64) -> Result<(), String> {
         let status = leader.quorum.status();
         let image = leader.quorum.image();
-        let chosen = match voters::relief(&status, &voters::candidates(&image), member) {
+        let chosen = match voters::relief(&status, &voters::candidates(&image), answering, member) {
             Relief::Needless => return Ok(()),
             Relief::NotYet => return Err("the metadata quorum needs another node that can vote".to_owned()),
             Relief::Voters(chosen) => chosen,
@@ -77,6 +78,15 @@ impl<D: Disk> Node<D> {
         leader.quorum.change(&status, MemberChange::Voters(chosen)).await.map_err(|_| BUSY)?;
         tracing::warn!(?nodes, "a data directory returns while a voter is down: these nodes vote until more can");
         Ok(())
+    }
+
+    /// Of the other members that seem to follow, those that accept a connection now.
+    async fn call_the_roll(&self, leader: &Member<D>) -> BTreeSet<u64> {
+        let status = leader.quorum.status();
+        let others = status.members.iter().copied().filter(|member| Some(*member) != status.leader);
+        let following = others.filter(|member| voters::is_present(&status, *member));
+        let greet = async |member: u64| self.dial_member(member, Purpose::Control).await.ok().map(|_| member);
+        join_all(following.map(greet)).await.into_iter().flatten().collect()
     }
 
     /// Asks at every address at which a node may be. It takes as long as one attempt to connect.

@@ -90,11 +90,12 @@ pub(super) enum Relief {
 }
 
 /// Decides how the quorum keeps a majority without `leaving`. A voter that is down may never return, so it loses its vote with it. As
-/// always, there are three voters again as soon as three nodes can vote.
-pub(super) fn relief(status: &QuorumStatus, nodes: &[Candidate], leaving: u64) -> Relief {
+/// always, there are three voters again as soon as three nodes can vote. `answering` are the members that have just been reached.
+pub(super) fn relief(status: &QuorumStatus, nodes: &[Candidate], answering: &BTreeSet<u64>, leaving: u64) -> Relief {
     let [voters] = &status.voters[..] else { return Relief::NotYet };
-    // A process that has just ended is fenced before its silence is long enough to notice.
-    let is_there = |node: &&Candidate| (node.active || Some(node.member) == status.leader) && is_present(status, node.member);
+    // The silence of a process that has just ended is too short to notice, and a new leader may not have fenced it yet.
+    let runs = |node: &Candidate| node.active && answering.contains(&node.member);
+    let is_there = |node: &&Candidate| (runs(node) || Some(node.member) == status.leader) && is_present(status, node.member);
     let others: Vec<Candidate> = nodes.iter().filter(|node| node.member != leaving).filter(is_there).cloned().collect();
     if !voters.contains(&leaving) || 2 * others.iter().filter(|node| voters.contains(&node.member)).count() > voters.len() {
         return Relief::Needless;
@@ -242,7 +243,7 @@ mod tests {
         let without = |voters: &[u64], members: &[u64], down: &[u64], leaving: u64| {
             let mut status = status(voters, members);
             status.progress.retain(|member, _| !down.contains(member));
-            relief(&status, &nodes(members), leaving)
+            relief(&status, &nodes(members), &status.members, leaving)
         };
         assert_eq!(without(&[1, 2, 3], &[1, 2, 3], &[], 3), Relief::Needless);
         assert_eq!(without(&[1, 2, 3], &[1, 2, 3, 4], &[2], 4), Relief::Needless, "it has no vote");
@@ -254,7 +255,9 @@ mod tests {
         assert_eq!(without(&[1], &[1, 2], &[2], 1), Relief::NotYet);
         let mut just_fenced = nodes(&[1, 2, 3]);
         just_fenced[1].active = false;
-        assert_eq!(relief(&status(&[1, 2, 3], &[1, 2, 3]), &just_fenced, 3), Relief::Voters([1].into()));
+        let unsuspecting = status(&[1, 2, 3], &[1, 2, 3]);
+        assert_eq!(relief(&unsuspecting, &just_fenced, &[1, 2, 3].into(), 3), Relief::Voters([1].into()));
+        assert_eq!(relief(&unsuspecting, &nodes(&[1, 2, 3]), &[3].into(), 3), Relief::Voters([1].into()), "it has just been killed");
     }
 
     #[test]
